@@ -279,10 +279,10 @@ fn look_up(
             return Ok(at(reader, partition, pending).filter(|_| exists));
         }
         MAX_TIMESTAMP => reader
-            .max_timestamp(limit, bound)
+            .max_timestamp_from(partition.start_offset(), limit, bound)
             .map_err(|error| errors::of_log(&error))?,
         timestamp if timestamp >= 0 => reader
-            .offset_for_timestamp(timestamp, limit, bound)
+            .offset_for_timestamp_from(partition.start_offset(), timestamp, limit, bound)
             .map_err(|error| errors::of_log(&error))?,
         _ => return Err(ResponseError::UnsupportedVersion),
     };

@@ -27,7 +27,18 @@ impl LogReader {
         limit: LogPosition,
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, LogError> {
-        let start = self.start_offset();
+        self.offset_for_timestamp_from(0, timestamp, limit, max_decompressed)
+    }
+
+    /// The same among the records from `start` on. A log learns a committed start offset only after the journal has it.
+    pub fn offset_for_timestamp_from(
+        &self,
+        start: i64,
+        timestamp: i64,
+        limit: LogPosition,
+        max_decompressed: usize,
+    ) -> Result<Option<TimestampedOffset>, LogError> {
+        let start = start.max(self.start_offset());
         for segment in self.segments.load().iter() {
             if segment.base_offset() > limit.segment_base {
                 break;
@@ -48,9 +59,10 @@ impl LogReader {
                         if header.max_timestamp < timestamp || header.last_offset() < start {
                             continue;
                         }
-                        if let Some(found) =
-                            self.record_at_time(segment, position, &header, timestamp, start, max_decompressed)?
-                        {
+                        let mut records = self.record_times(segment, position, header, start, max_decompressed)?;
+                        let is_older =
+                            |it: &Result<TimestampedOffset, _>| it.as_ref().is_ok_and(|it| it.timestamp < timestamp);
+                        if let Some(found) = records.find(|it| !is_older(it)).transpose()? {
                             return Ok(Some(found));
                         }
                     }
@@ -70,7 +82,17 @@ impl LogReader {
         limit: LogPosition,
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, LogError> {
-        let mut newest = None;
+        self.max_timestamp_from(0, limit, max_decompressed)
+    }
+
+    /// The same among the records from `start` on.
+    pub fn max_timestamp_from(
+        &self,
+        start: i64,
+        limit: LogPosition,
+        max_decompressed: usize,
+    ) -> Result<Option<TimestampedOffset>, LogError> {
+        let (start, mut newest) = (start.max(self.start_offset()), None);
         for segment in self.segments.load().iter() {
             if segment.base_offset() > limit.segment_base {
                 break;
@@ -83,9 +105,9 @@ impl LogReader {
         }
         match newest {
             // The newest batch may lie above the limit, or be empty: then nothing below the limit is that new.
-            Some(timestamp) => match self.offset_for_timestamp(timestamp, limit, max_decompressed)? {
+            Some(timestamp) => match self.offset_for_timestamp_from(start, timestamp, limit, max_decompressed)? {
                 Some(found) => Ok(Some(found)),
-                None => self.max_timestamp_by_scan(limit, max_decompressed),
+                None => self.max_timestamp_by_scan(start, limit, max_decompressed),
             },
             None => Ok(None),
         }
@@ -93,38 +115,46 @@ impl LogReader {
 
     fn max_timestamp_by_scan(
         &self,
+        start: i64,
         limit: LogPosition,
         max_decompressed: usize,
     ) -> Result<Option<TimestampedOffset>, LogError> {
-        let start = self.start_offset();
         let mut newest: Option<i64> = None;
         for segment in self.segments.load().iter() {
             if segment.base_offset() > limit.segment_base {
                 break;
             }
             let mut walk = HeaderWalk::new(segment.file().clone(), 0, self.segment_end(segment, limit)?);
-            while let Step::Batch { header, .. } = walk.step().map_err(|error| self.read_error(segment, error))? {
+            while let Step::Batch { position, header } = walk.step().map_err(|error| self.read_error(segment, error))? {
                 // One that compaction has emptied keeps the time of what it had.
-                if header.last_offset() >= start && header.record_count > 0 {
+                if header.last_offset() < start || header.record_count == 0 {
+                    continue;
+                }
+                if header.base_offset >= start {
                     newest = newest.max(Some(header.max_timestamp));
+                    continue;
+                }
+                // The header may have the timestamp of a deleted record.
+                for record in self.record_times(segment, position, header, start, max_decompressed)? {
+                    newest = newest.max(Some(record?.timestamp));
                 }
             }
         }
         match newest {
-            Some(timestamp) => self.offset_for_timestamp(timestamp, limit, max_decompressed),
+            Some(timestamp) => self.offset_for_timestamp_from(start, timestamp, limit, max_decompressed),
             None => Ok(None),
         }
     }
 
-    fn record_at_time(
+    /// The records of a batch from `start` on.
+    fn record_times(
         &self,
         segment: &Segment,
         position: u64,
-        header: &BatchHeader,
-        timestamp: i64,
+        header: BatchHeader,
         start: i64,
         max_decompressed: usize,
-    ) -> Result<Option<TimestampedOffset>, LogError> {
+    ) -> Result<impl Iterator<Item = Result<TimestampedOffset, LogError>>, LogError> {
         let slice = Slice {
             file: segment.file().clone(),
             position,
@@ -135,7 +165,7 @@ impl LogReader {
             self.note_batch(segment.file(), position, slice.len, &error);
             error
         })?;
-        let damaged = |error: &dyn std::fmt::Display| {
+        let damaged = move |error: &dyn std::fmt::Display| {
             self.found_damage(
                 segment,
                 position,
@@ -144,16 +174,13 @@ impl LogReader {
             )
         };
         let records = Records::new(&bytes.into(), max_decompressed).map_err(|error| damaged(&error))?;
-        for record in records {
-            let record = record.map_err(|error| damaged(&error))?;
-            if record.timestamp >= timestamp && record.offset >= start {
-                return Ok(Some(TimestampedOffset {
-                    timestamp: record.timestamp,
-                    offset: record.offset,
-                    leader_epoch: header.leader_epoch,
-                }));
-            }
-        }
-        Ok(None)
+        Ok(records.filter_map(move |record| match record {
+            Ok(record) => (record.offset >= start).then_some(Ok(TimestampedOffset {
+                timestamp: record.timestamp,
+                offset: record.offset,
+                leader_epoch: header.leader_epoch,
+            })),
+            Err(error) => Some(Err(damaged(&error))),
+        }))
     }
 }

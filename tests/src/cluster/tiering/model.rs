@@ -18,6 +18,8 @@ const STAMP_BYTES: u64 = 20;
 pub(super) struct Policy {
     pub(super) is_compacted: bool,
     pub(super) is_cached: bool,
+    /// Even without a limit, retention removes segments that compaction has emptied.
+    pub(super) expires: bool,
     pub(super) retention_bytes: Option<u64>,
     pub(super) retention_ms: Option<i64>,
 }
@@ -183,11 +185,6 @@ impl Model {
         required.map(|(_, record)| record)
     }
 
-    /// Whether an offset lies in a batch that begins before it.
-    pub(super) fn is_inside_batch(&self, offset: i64) -> bool {
-        self.batches(offset..offset).next().is_some()
-    }
-
     /// The timestamp and the leader epoch of a record.
     pub(super) fn stamp_of(&self, offset: i64) -> Option<(i64, i32)> {
         let (batch, record) = self.records(offset..offset + 1).next()?;
@@ -286,9 +283,8 @@ impl Model {
             bytes += size(batch);
         }
         let oldest_ms = self.policy.retention_ms.map_or(i64::MIN, |ms| wall_ms - ms);
-        let expires = self.policy.retention_ms.is_some() || self.policy.retention_bytes.is_some();
         let first_kept = self.required(start..i64::MAX).find(|it| it.timestamp >= oldest_ms);
-        match expires {
+        match self.policy.expires {
             true => first_kept.map_or(self.end(), |it| it.offset).max(start),
             false => start,
         }

@@ -85,6 +85,7 @@ impl Plan {
         let policy = Policy {
             is_compacted,
             is_cached: workload == Workload::Cached,
+            expires,
             retention_bytes: (expires && random.percent(65)).then(|| random.between(2_000, 14_000)),
             retention_ms: (expires && random.percent(50)).then(|| random.between(1_000, 5_000) as i64),
         };

@@ -71,16 +71,18 @@ impl World {
             return Ok(());
         };
         let in_context = |it: Broken| Broken::new(it.invariant, format!("{partition} of node {id}: {}", it.detail));
+        // The drain of a ring may have moved the high watermark since the last look.
+        let is_known = |model: &Model| partition.reader().high_watermark().offset <= model.end();
         if random.percent(5) {
             let error = node.remote_status(partition).and_then(|it| it.upload_error);
             let may_diverge = tiering.may_diverge || process.mount.needs_restart.load(Relaxed);
             if let Some(error) = error.filter(|it| it.contains("does not match") && !may_diverge) {
                 return Err(in_context(Broken::new(MATCHES, error)));
             }
-            tiering.check_both_tiers(partition).map_err(in_context)?;
+            if tiering.logs.get(&partition.id).is_some_and(|it| is_known(&it.model)) {
+                tiering.check_both_tiers(partition).map_err(in_context)?;
+            }
         }
-        // The drain of a ring may have moved the high watermark since the last look.
-        let is_known = |model: &Model| partition.reader().high_watermark().offset <= model.end();
         let model = tiering.logs.get(&partition.id).map(|it| &it.model);
         let Some(model) = model.filter(|it| is_known(it) && it.has_history_of(partition.reader())) else {
             return Ok(());
@@ -188,19 +190,15 @@ impl Lookup {
     fn begin(replica: &Replica<'_>, random: &mut Random) -> Option<Self> {
         let (node, partition) = (replica.node.clone(), replica.partition.clone());
         let (reader, limit) = (partition.reader(), replica.visible().committed);
-        // The local search knows a new log start offset only once the journal has it.
-        if reader.start_offset() != partition.start_offset() {
-            return None;
-        }
         let offsets = partition.log_start_offset()..limit.offset;
         let near = offsets.start - 10 + random.below((offsets.end - offsets.start).max(0) as u64 + 10) as i64;
         let timestamp = replica.model.stamp_of(near).filter(|_| random.percent(80));
         let timestamp = timestamp.map(|(timestamp, _)| timestamp + random.below(2) as i64);
         let local = match timestamp {
-            Some(timestamp) => reader.offset_for_timestamp(timestamp, limit, MAX_DECOMPRESSED),
-            // The local search finds nothing if the largest timestamp is that of a deleted record in the first batch.
-            None if replica.model.is_inside_batch(reader.start_offset()) => return None,
-            None => reader.max_timestamp(limit, MAX_DECOMPRESSED),
+            Some(timestamp) => {
+                reader.offset_for_timestamp_from(partition.start_offset(), timestamp, limit, MAX_DECOMPRESSED)
+            }
+            None => reader.max_timestamp_from(partition.start_offset(), limit, MAX_DECOMPRESSED),
         };
         let local = local.ok()?;
         let found = async move {

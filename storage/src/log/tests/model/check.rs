@@ -161,4 +161,11 @@ pub(in crate::log::tests) fn times(scenario: &Scenario, random: &mut Random) {
         let expected = records.iter().copied().find(|record| Some(record.1) == newest);
         assert_eq!(some(found), expected, "the newest below {limit:?}");
     }
+    for skipped in 1..records.len().min(4) {
+        let (records, from) = (&records[skipped..], records[skipped].0);
+        if let Ok(found) = reader.max_timestamp_from(from, limit, MAX_DECOMPRESSED) {
+            let expected = records.iter().copied().rev().max_by_key(|record| record.1);
+            assert_eq!(some(found), expected, "the newest from {from} below {limit:?}");
+        }
+    }
 }

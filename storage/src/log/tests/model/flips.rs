@@ -2,7 +2,7 @@
 
 use super::super::super::*;
 use super::super::damage::repair;
-use super::super::scenario::{Batch, files, open};
+use super::super::scenario::{Batch, GROUP, files, open};
 use super::check;
 use super::run::Run;
 
@@ -109,6 +109,17 @@ impl Run {
             "offsets from {} on are given twice: {given} were given",
             plan.end.offset
         );
+        // An emptied log whose journal has no entries continues in the current term, which may be later than its last batch's.
+        let group = self.scenario.journal.group(GROUP).expect("it was repaired");
+        let reader = self.scenario.log.reader();
+        let is_in_current_term = reader.latest_epoch() == Some(group.hard_state.term as i32);
+        if reader.size() == 0
+            && is_in_current_term
+            && let Some(entry) = self.scenario.entries.last_mut()
+        {
+            assert!(entry.term <= group.hard_state.term);
+            entry.term = group.hard_state.term;
+        }
         if plan.is_end_certain {
             self.count("repairs that know the end");
         }
