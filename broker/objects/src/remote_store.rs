@@ -1,15 +1,18 @@
 //! A location as the store of tiered storage.
 
+use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::path::Path;
-use object_store::{Error, ObjectStoreExt};
-use remote::{Listed, Reply, Store, StoreError};
+use object_store::{Error, GetOptions, GetResult, GetResultPayload, ObjectStoreExt};
+use remote::{Listed, OWNER, ObjectId, Reply, Store, StoreError, partition_prefix};
+use storage::journal::GroupId;
 use tokio::runtime::Handle;
 
+use crate::failure::generic;
 use crate::{Location, describe};
 
 /// Implements [`remote::Store`]. Each request runs as a task, so it continues if its reply is dropped.
@@ -26,6 +29,30 @@ impl RemoteStore {
             location: Arc::new(location),
             runtime: Arc::new(runtime),
         }
+    }
+
+    fn read(&self, name: &str, range: Option<Range<u64>>, buffer: Vec<u8>) -> Reply<Vec<u8>> {
+        let (path, needs_mount) = (self.location.below(name), self.needs_mount(name));
+        self.request(|location| async move {
+            let get = || {
+                location
+                    .store
+                    .get_opts(&path, GetOptions::new().with_range(range.clone()))
+            };
+            let object = match get().await {
+                Err(Error::NotFound { .. }) if needs_mount => {
+                    check_visible(&location, &location.below(OWNER)).await?;
+                    get().await?
+                }
+                object => object?,
+            };
+            read_into(object, buffer).await
+        })
+    }
+
+    /// A folder without the owner is taken for a mount point without its filesystem. Its objects are unavailable, not lost.
+    fn needs_mount(&self, name: &str) -> bool {
+        self.location.local.is_some() && name != OWNER
     }
 
     fn request<T: Send + 'static, F>(&self, request: impl FnOnce(Arc<Location>) -> F) -> Reply<T>
@@ -47,17 +74,19 @@ impl RemoteStore {
 impl Store for RemoteStore {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
         let path = self.location.below(name);
+        if self.needs_mount(name) {
+            return self.request(|location| put_in_mounted_folder(location, path, bytes));
+        }
         self.request(|location| async move { location.store.put(&path, bytes.into()).await.map(drop) })
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
-        let path = self.location.below(name);
-        self.request(|location| async move {
-            match range {
-                Some(range) => location.store.get_range(&path, range).await,
-                None => location.store.get(&path).await?.bytes().await,
-            }
-        })
+        let reply = self.read(name, range, Vec::new());
+        Box::pin(reply.map_ok(Bytes::from))
+    }
+
+    fn get_into(&self, name: &str, range: Range<u64>, buffer: Vec<u8>) -> Reply<Vec<u8>> {
+        self.read(name, Some(range), buffer)
     }
 
     fn list(&self, directory: &str) -> Reply<Vec<Listed>> {
@@ -68,6 +97,17 @@ impl Store for RemoteStore {
                 size: object.size,
             });
             listed.try_collect().await
+        })
+    }
+
+    fn list_ids(&self, group: GroupId) -> Reply<Vec<ObjectId>> {
+        let path = self.location.below(&partition_prefix(group));
+        self.request(|location| async move {
+            let (mut listed, mut ids) = (location.store.list(Some(&path)), Vec::new());
+            while let Some(object) = listed.try_next().await? {
+                ids.extend(ObjectId::parse(group, &relative(&location, &object.location)));
+            }
+            Ok(ids)
         })
     }
 
@@ -88,6 +128,43 @@ impl Store for RemoteStore {
             let deleted = location.store.delete_stream(stream::iter(paths).boxed());
             deleted.try_for_each(|_| async { Ok(()) }).await
         })
+    }
+}
+
+async fn read_into(object: GetResult, mut buffer: Vec<u8>) -> Result<Vec<u8>, Error> {
+    let (start, len) = (object.range.start, object.range.end - object.range.start);
+    buffer.try_reserve_exact(len as usize).map_err(generic)?;
+    match object.payload {
+        GetResultPayload::Stream(mut body) => {
+            while let Some(bytes) = body.try_next().await? {
+                buffer.extend_from_slice(&bytes);
+            }
+            Ok(buffer)
+        }
+        GetResultPayload::File(mut file, _) => {
+            let read = tokio::task::spawn_blocking(move || {
+                file.seek(SeekFrom::Start(start))?;
+                file.take(len).read_to_end(&mut buffer).map(|_| buffer)
+            });
+            read.await?.map_err(generic)
+        }
+    }
+}
+
+/// While a folder is unmounted, a write goes to the mount point, and the next mount hides it. That can happen between a round's two
+/// checks of the owner. So an object counts only if it is visible after the owner was seen again.
+async fn put_in_mounted_folder(location: Arc<Location>, path: Path, bytes: Bytes) -> Result<(), Error> {
+    let owner = location.below(OWNER);
+    check_visible(&location, &owner).await?;
+    location.store.put(&path, bytes.into()).await?;
+    check_visible(&location, &owner).await?;
+    check_visible(&location, &path).await
+}
+
+async fn check_visible(location: &Location, path: &Path) -> Result<(), Error> {
+    match location.store.head(path).await {
+        Err(Error::NotFound { path, .. }) => Err(generic(format!("{path} does not exist: is the folder mounted?"))),
+        found => found.map(drop),
     }
 }
 

@@ -13,7 +13,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use storage::journal::GroupId;
 use storage::planted::Defect;
 
@@ -27,7 +27,7 @@ const VERSION: u8 = 1;
 /// The part of an object that its index is, for the cipher.
 pub(crate) const INDEX_PART: u32 = u32::MAX;
 /// S3's limit for one request.
-const DELETED_AT_ONCE: usize = 1_000;
+pub(crate) const DELETED_AT_ONCE: usize = 1_000;
 
 /// A kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,31 +144,45 @@ impl Bucket {
         footer: &Footer,
         places: Range<usize>,
     ) -> Result<Bytes, RemoteError> {
+        let read = self.get_blocks_into((group, id), footer, places, Vec::new());
+        read.await.map(Bytes::from)
+    }
+
+    /// The same into an empty buffer.
+    pub(crate) async fn get_blocks_into(
+        &self,
+        (group, id): (GroupId, ObjectId),
+        footer: &Footer,
+        places: Range<usize>,
+        buffer: Vec<u8>,
+    ) -> Result<Vec<u8>, RemoteError> {
         let (name, blocks) = (id.name(group), &footer.blocks[places.clone()]);
         let Some(first) = blocks.first() else {
-            return Ok(Bytes::new());
+            return Ok(buffer);
         };
         let tags = self.cipher.as_ref().map_or(0, |_| blocks.len() * TAG_LEN);
         let len = footer.len_of(places.clone()) + tags;
+        let reply = self
+            .store
+            .get_into(&name, first.position..first.position + len as u64, buffer);
         let mut bytes = self
-            .get(&name, Some(first.position..first.position + len as u64))
+            .counted(Operation::Get, &name, reply, |bytes| bytes.len() as u64)
             .await?;
         if bytes.len() != len {
             return Err(RemoteError::corrupt(name, "it is truncated"));
         }
         let damaged = |place| RemoteError::corrupt(&name, format!("block {place} fails its checksum"));
         if let Some(cipher) = &self.cipher {
-            let (mut plain, mut from, mut to) = (BytesMut::from(bytes), 0, 0);
+            let (mut from, mut to) = (0, 0);
             for (block, place) in blocks.iter().zip(places.clone()) {
                 let end = from + block.len as usize;
-                if !cipher.open(&name, place as u32, &mut plain[from..end + TAG_LEN]) {
+                if !cipher.open(&name, place as u32, &mut bytes[from..end + TAG_LEN]) {
                     return Err(damaged(place));
                 }
-                plain.copy_within(from..end, to);
+                bytes.copy_within(from..end, to);
                 (from, to) = (end + TAG_LEN, to + block.len as usize);
             }
-            plain.truncate(to);
-            bytes = plain.freeze();
+            bytes.truncate(to);
         }
         let mut rest = &bytes[..];
         for (block, place) in blocks.iter().zip(places) {
@@ -197,6 +211,13 @@ impl Bucket {
     /// See [`Store::list`].
     pub async fn list(&self, directory: &str) -> Result<Vec<Listed>, RemoteError> {
         self.counted(Operation::List, directory, self.store.list(directory), |_| 0)
+            .await
+    }
+
+    /// See [`Store::list_ids`].
+    pub async fn list_ids(&self, group: GroupId) -> Result<Vec<ObjectId>, RemoteError> {
+        let reply = self.store.list_ids(group);
+        self.counted(Operation::List, &partition_prefix(group), reply, |_| 0)
             .await
     }
 

@@ -2,12 +2,11 @@
 //!
 //! Later manifests add only objects of later rounds, so garbage stays garbage, and a deposed leader may finish its deletes.
 
-use std::collections::BTreeSet;
-
 use storage::journal::GroupId;
 use storage::planted::Defect;
 
-use crate::{Bucket, Kind, Manifest, ObjectId, RemoteError, partition_prefix};
+use crate::bucket::DELETED_AT_ONCE;
+use crate::{Bucket, Kind, Manifest, ObjectId, RemoteError};
 
 /// What a round has dropped. It may be deleted once the round's pointer is committed.
 #[derive(Debug, Default)]
@@ -27,24 +26,30 @@ impl Garbage {
 
     /// Lists a partition's objects, and returns those that a committed manifest makes garbage. Objects with foreign names stay.
     pub async fn find(bucket: &Bucket, group: GroupId, committed: &Manifest) -> Result<Self, RemoteError> {
-        let listed = bucket.list(&partition_prefix(group)).await?;
+        let mut ids = bucket.list_ids(group).await?;
         let is_earlier = |id: &ObjectId| match Defect::RemoteSweepOfLaterRounds.is_planted() {
             true => *id != committed.id,
             false => id.round < committed.id.round,
         };
-        let ids = listed.into_iter().filter_map(|it| ObjectId::parse(group, &it.name));
-        let mut unnamed: BTreeSet<_> = ids.filter(is_earlier).collect();
+        ids.retain(is_earlier);
+        ids.sort_unstable();
+        // A name that is listed twice would be marked once, and deleted.
+        ids.dedup();
+        let mut is_named = vec![false; ids.len()];
+        let mut mark = |id: &ObjectId| _ = ids.binary_search(id).map(|place| is_named[place] = true);
         for page in &committed.pages {
             let segments = match bucket.get_page(group, page).await {
                 Err(_) if Defect::RemoteSweepWithoutPage.is_planted() => Vec::new(),
                 segments => segments?,
             };
-            unnamed.remove(&page.id);
-            segments.iter().for_each(|it| _ = unnamed.remove(&it.id));
+            mark(&page.id);
+            segments.iter().for_each(|it| mark(&it.id));
         }
-        committed.tail.iter().for_each(|it| _ = unnamed.remove(&it.id));
+        committed.tail.iter().for_each(|it| mark(&it.id));
+        let mut is_named = is_named.into_iter();
+        ids.retain(|_| is_named.next() == Some(false));
         Ok(Garbage {
-            objects: unnamed.into_iter().collect(),
+            objects: ids,
             needs_sweep: false,
         })
     }
@@ -52,11 +57,13 @@ impl Garbage {
     /// Deletes the known objects. Manifests go last: an old one tells the next leader that deletes were interrupted.
     pub async fn delete(&self, bucket: &Bucket, group: GroupId) -> Result<(), RemoteError> {
         for is_manifest in [false, true] {
-            let ids = self
-                .objects
-                .iter()
-                .filter(|id| (id.kind == Kind::Manifest) == is_manifest);
-            let names: Vec<_> = ids.map(|id| id.name(group)).collect();
+            let mut names = Vec::new();
+            for id in &self.objects {
+                names.extend(((id.kind == Kind::Manifest) == is_manifest).then(|| id.name(group)));
+                if names.len() == DELETED_AT_ONCE {
+                    bucket.delete(&std::mem::take(&mut names)).await?;
+                }
+            }
             bucket.delete(&names).await?;
         }
         Ok(())

@@ -18,6 +18,7 @@
 #![forbid(unsafe_code)]
 
 mod bucket;
+mod buffers;
 mod cipher;
 mod codec;
 mod compaction;

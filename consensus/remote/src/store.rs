@@ -4,6 +4,9 @@ use std::ops::Range;
 use std::pin::Pin;
 
 use bytes::Bytes;
+use storage::journal::GroupId;
+
+use crate::{ObjectId, partition_prefix};
 
 /// A future that any thread can poll.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -19,8 +22,22 @@ pub trait Store: Send + Sync {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()>;
     /// Reads an object, or a range of it. Where the object ends within the range, the reply is shorter.
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes>;
+    /// Appends a range of an object to a buffer.
+    fn get_into(&self, name: &str, range: Range<u64>, mut buffer: Vec<u8>) -> Reply<Vec<u8>> {
+        let reply = self.get(name, Some(range));
+        Box::pin(async move {
+            buffer.extend_from_slice(&reply.await?);
+            Ok(buffer)
+        })
+    }
     /// All objects below a directory, at any depth and in any order, with their full names.
     fn list(&self, directory: &str) -> Reply<Vec<Listed>>;
+    /// A partition's objects, without those that have foreign names. A real store does not hold all the names in memory for this.
+    fn list_ids(&self, group: GroupId) -> Reply<Vec<ObjectId>> {
+        let listed = self.list(&partition_prefix(group));
+        let parse = move |it: &Listed| ObjectId::parse(group, &it.name);
+        Box::pin(async move { Ok(listed.await?.iter().filter_map(parse).collect()) })
+    }
     /// The names of the directories in the root.
     fn list_root(&self) -> Reply<Vec<String>>;
     /// Deletes objects. A missing one is not an error.

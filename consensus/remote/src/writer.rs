@@ -6,12 +6,14 @@ use bytes::Bytes;
 use storage::journal::GroupId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
+use crate::buffers::BufferPool;
 use crate::{Bucket, Kind, Lane, ObjectId, RemoteError, Round, Runtime, Segment, Throttle};
 
 /// The node's bound on segments in memory, and on their upload rate.
 #[derive(Debug)]
 pub struct UploadSlots {
     slots: Arc<Semaphore>,
+    pub(crate) buffers: Arc<BufferPool>,
     /// `remote.log.manager.copy.max.bytes.per.second`.
     pub throttle: Throttle,
 }
@@ -48,8 +50,14 @@ impl UploadSlots {
     pub fn new(count: usize, bytes_per_second: u64) -> Self {
         UploadSlots {
             slots: Arc::new(Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS))),
+            buffers: BufferPool::new(count),
             throttle: Throttle::new(bytes_per_second),
         }
+    }
+
+    /// Frees the memory of earlier uploads if none has ended since the last call.
+    pub fn release_idle(&self) {
+        self.buffers.release_idle();
     }
 }
 

@@ -5,10 +5,11 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::TryStreamExt;
 use object_store::{Error, ObjectStoreExt};
+use remote::{OWNER, Store, StoreError};
 
 use super::mock::{PATIENT, open};
 use super::{get, put};
-use crate::describe;
+use crate::{RemoteStore, describe};
 
 #[tokio::test]
 async fn a_missing_root_is_neither_created_nor_taken_for_an_empty_store() {
@@ -64,4 +65,28 @@ async fn nothing_is_left_behind() {
         location.store.delete(&location.below(name)).await.unwrap();
     }
     assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn tiered_storage_writes_nothing_to_a_bare_mount_point() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, unmounted) = (dir.path().join("mount"), dir.path().join("unmounted"));
+    fs::create_dir(&root).unwrap();
+    let location = open(root.to_str().unwrap(), PATIENT, &[]);
+    let store = RemoteStore::new(location, tokio::runtime::Handle::current);
+    store.put(OWNER, "a cluster".into()).await.unwrap();
+
+    fs::rename(&root, &unmounted).unwrap();
+    fs::create_dir(&root).unwrap();
+    let put = store.put("t/0/data/x", "text".into()).await;
+    assert!(
+        matches!(&put, Err(StoreError::Failed(it)) if it.ends_with("is the folder mounted?")),
+        "{put:?}"
+    );
+    assert_eq!(fs::read_dir(&root).unwrap().count(), 0);
+    assert_eq!(store.get("t/0/data/x", None).await.map(drop), put);
+
+    fs::rename(&unmounted, &root).unwrap();
+    assert_eq!(store.get("t/0/data/x", None).await, Err(StoreError::NotFound));
+    assert_eq!(store.put("t/0/data/x", "text".into()).await, Ok(()));
 }

@@ -1,7 +1,8 @@
 //! The cache of blocks. Its unit is a *chunk*: consecutive blocks of one segment, downloaded with one request.
 //!
 //! Invariant: memory is reserved before a download, and released when the last response that refers to it is dropped. So the bound
-//! covers all three, except that a single chunk may exceed it. Under pressure prefetch shrinks first; then misses wait in turn.
+//! covers all three, except for a single chunk that exceeds it, and one spare buffer. Under pressure prefetch shrinks first; then misses
+//! wait in turn.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -16,9 +17,14 @@ use storage::planted::Defect;
 
 use super::loading::{IDLE_MS, Loading, MAX_LOADING, PINNED_MS};
 use super::{Place, Polled, Source};
+use crate::buffers::{Buffer, BufferPool};
 use crate::{Lane, ObjectId};
 
 pub(super) const MAX_CHUNK_BYTES: usize = 8 << 20;
+/// Chunks of these sizes, as a replay has them, get equal buffers, so that each can take over that of an earlier one.
+const POOLED_BYTES: Range<usize> = 5 << 20..9 << 20;
+/// A replay leaves this part of the cache filled with what it has read, for readers that follow it.
+const EXHAUSTED_SHARE: usize = 4;
 /// A miss downloads at most so much, so that its first record arrives soon.
 const MAX_MISS_BYTES: usize = 1 << 20;
 /// One prefetch takes at most this part of the memory that is not in use.
@@ -33,6 +39,7 @@ pub(super) struct Chunks {
     source: Arc<Source>,
     capacity: usize,
     reserved: Arc<AtomicUsize>,
+    buffers: Arc<BufferPool>,
     /// Held by the miss that gets memory next. Tokio's mutex is fair.
     turn: tokio::sync::Mutex<()>,
     state: Mutex<State>,
@@ -81,7 +88,7 @@ struct Entry {
 struct Reservation {
     reserved: Arc<AtomicUsize>,
     len: usize,
-    bytes: Bytes,
+    buffer: Buffer,
 }
 
 impl Chunks {
@@ -90,6 +97,7 @@ impl Chunks {
             source,
             capacity,
             reserved: Arc::default(),
+            buffers: BufferPool::new(1),
             turn: tokio::sync::Mutex::new(()),
             state: Mutex::default(),
         }
@@ -167,6 +175,7 @@ impl Chunks {
     }
 
     pub(super) fn release_idle(&self) {
+        self.buffers.release_idle();
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
         let is_idle = |key: &Key| state.entries[key].used_ms + IDLE_MS <= now_ms;
         let idle: Vec<_> = state.by_use.values().copied().filter(is_idle).collect();
@@ -181,6 +190,12 @@ impl Chunks {
     /// Evicts entries up to this class, and pinned ones that have waited in vain, until there is room.
     fn reserve(&self, state: &mut State, len: usize, evicts: Use) -> Option<Reservation> {
         let now_ms = self.source.runtime.monotonic_ms();
+        let is_pooled = POOLED_BYTES.contains(&len);
+        let len = if is_pooled { POOLED_BYTES.end } else { len };
+        if is_pooled && state.exhausted_bytes > self.capacity / EXHAUSTED_SHARE {
+            let oldest = *state.by_use.values().next()?;
+            state.remove(oldest);
+        }
         while self.bytes() > 0 && self.bytes() + len > self.capacity {
             let (&(class, _), &key) = state.by_use.first_key_value()?;
             let has_waited = evicts == Use::Expected && state.entries[&key].used_ms + PINNED_MS <= now_ms;
@@ -193,7 +208,11 @@ impl Chunks {
         Some(Reservation {
             reserved: self.reserved.clone(),
             len,
-            bytes: Bytes::new(),
+            buffer: if is_pooled {
+                self.buffers.take(len)
+            } else {
+                Buffer::default()
+            },
         })
     }
 
@@ -223,11 +242,13 @@ impl Chunks {
             };
             let request = source.block_requests.acquire().await;
             source.throttle.take(&*source.runtime, len as u64).await;
-            let read = source
-                .bucket
-                .get_blocks(place.group, place.segment.id, &place.footer, blocks.clone());
+            let buffer = std::mem::take(&mut reservation.buffer.bytes);
+            let read =
+                source
+                    .bucket
+                    .get_blocks_into((place.group, place.segment.id), &place.footer, blocks.clone(), buffer);
             let outcome = read.await.map(|bytes| {
-                reservation.bytes = bytes;
+                reservation.buffer.bytes = bytes;
                 Chunk {
                     blocks: blocks.clone(),
                     bytes: Bytes::from_owner(reservation),
@@ -317,7 +338,7 @@ impl Place {
 
 impl AsRef<[u8]> for Reservation {
     fn as_ref(&self) -> &[u8] {
-        &self.bytes
+        &self.buffer.bytes
     }
 }
 

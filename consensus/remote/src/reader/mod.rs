@@ -218,7 +218,12 @@ impl Reader {
     /// Starts to download what follows a chunk, in chunks of twice its size, and the footer after those.
     fn prefetch(&self, manifest: &Manifest, mut place: Place, current: &Chunk, limit: i64) {
         let bytes = (2 * current.nominal_bytes).min(MAX_CHUNK_BYTES);
-        let count = if bytes == MAX_CHUNK_BYTES { MAX_CHUNKS_AHEAD } else { 2 };
+        let count = match bytes {
+            // One fetch after a seek does not show yet that the reader is sequential.
+            _ if !current.is_prefetched => 1,
+            MAX_CHUNK_BYTES => MAX_CHUNKS_AHEAD,
+            _ => 2,
+        };
         let (group, mut end) = (place.group, current.blocks.end);
         for _ in 0..count {
             let offset = place.footer.blocks[end - 1].end;

@@ -8,6 +8,7 @@ use storage::txn_index::Aborted;
 
 use super::{Block, Footer, Segment};
 use crate::bucket::{INDEX_PART, seal_index};
+use crate::buffers::Buffer;
 use crate::{Cipher, Extent, Kind, ObjectId, Writer};
 
 /// A segment in memory.
@@ -17,7 +18,7 @@ pub struct SegmentBuilder {
     cipher: Option<Arc<dyn Cipher>>,
     max_bytes: usize,
     block_bytes: usize,
-    bytes: Vec<u8>,
+    object: Buffer,
     blocks: Vec<Block>,
     /// The block that batches are added to.
     open: Option<Block>,
@@ -35,7 +36,7 @@ impl SegmentBuilder {
             cipher: writer.bucket.cipher.clone(),
             max_bytes: writer.segment_bytes,
             block_bytes: writer.block_bytes,
-            bytes: Vec::with_capacity(expected + expected / 512 + 1_024),
+            object: writer.slots.buffers.take(expected + expected / 512 + 1_024),
             blocks: Vec::new(),
             open: None,
             extent: Extent::empty_at(start),
@@ -57,12 +58,12 @@ impl SegmentBuilder {
         assert!(header.next_offset() > self.extent.end, "batches come in order");
         let block = self.open.get_or_insert(Block {
             end: 0,
-            position: self.bytes.len() as u64,
+            position: self.object.bytes.len() as u64,
             len: 0,
             max_timestamp: -1,
             crc: 0,
         });
-        self.bytes.extend_from_slice(batch);
+        self.object.bytes.extend_from_slice(batch);
         block.end = header.next_offset();
         block.len += batch.len() as u32;
         // A batch that compaction has emptied keeps the timestamp of what it had.
@@ -98,24 +99,24 @@ impl SegmentBuilder {
         let segment = Segment {
             id: self.id,
             extent,
-            footer_position: self.bytes.len() as u64,
+            footer_position: self.object.bytes.len() as u64,
             footer_len: footer.len() as u32,
         };
-        self.bytes.reserve_exact(footer.len() + 4);
-        self.bytes.extend(footer);
-        self.bytes.put_u32(segment.footer_len);
-        (segment, self.bytes.into())
+        self.object.bytes.reserve_exact(footer.len() + 4);
+        self.object.bytes.extend(footer);
+        self.object.bytes.put_u32(segment.footer_len);
+        (segment, Bytes::from_owner(self.object))
     }
 
     fn close_block(&mut self) {
         let Some(mut block) = self.open.take() else { return };
-        let batches = &mut self.bytes[block.position as usize..];
+        let batches = &mut self.object.bytes[block.position as usize..];
         block.crc = crc32c::crc32c(batches);
         if let Some(cipher) = &self.cipher {
             let part = self.blocks.len() as u32;
             assert!(part != INDEX_PART, "a nonce is used once");
             let tag = cipher.seal(&self.name, part, batches);
-            self.bytes.extend(tag);
+            self.object.bytes.extend(tag);
         }
         self.blocks.push(block);
     }

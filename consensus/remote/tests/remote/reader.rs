@@ -235,5 +235,6 @@ fn a_replay_at_default_sizes_needs_few_requests_and_is_not_bound_by_latency() {
     let (gets_per_gib, mib_per_second) = ((gets - gets_before) * 1_024 / 96, 96_000 / (ended_ms - began_ms));
     assert!(gets_per_gib <= 200, "{gets_per_gib} GETs per GiB");
     assert!(mib_per_second >= 200, "{mib_per_second} MiB/s");
+    assert!(reader.cached_bytes() < 140 << 20, "{} bytes", reader.cached_bytes());
     eprintln!("{gets_per_gib} GETs per GiB, {mib_per_second} MiB/s");
 }
