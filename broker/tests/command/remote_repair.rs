@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tempfile::{TempDir, tempdir};
 
 use crate::nodes::quorum::{Nodes, is_full_size};
+use crate::remote_restore::Transaction;
 use crate::starter::{Said, Weir, log, said, weir};
 use crate::tiered::{
     await_tiered, consume_all, create_tiered, eventually, files_in, lines, open_tiered, produce_lines, tiering_options,
@@ -154,6 +155,26 @@ fn a_repair_loses_only_the_local_segments_that_are_not_uploaded() {
     });
     assert_says(&repair, 0, "offsets 150 to 199 are lost");
     assert_eq!(consume_all(&weir, "events"), lines(0..150) + &lines(200..300));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_discarded_abort_marker_hides_no_later_transaction() {
+    let (weir, store) = tiered(&["--set", "transaction.state.log.num.partitions=1"]);
+    let aborted = Transaction::begin(&weir, "same", &["events"]).await;
+    produce_lines(&weir, "events", 200..250);
+    aborted.end(false).await;
+    await_tiered(&weir, "events");
+    let (weir, repair) = repaired(weir, store.path(), |files| flip(&files[0]));
+    assert_says(&repair, 0, "weir transaction find-hanging");
+    let committed = || consume_all(&weir, "events");
+    assert_eq!(committed(), lines(0..200));
+
+    Transaction::begin(&weir, "same", &["events"]).await.end(true).await;
+    let expected = lines(0..200) + "{\"by\":\"same\"}\n";
+    eventually("the later transaction is read", || committed() == expected);
+    produce_lines(&weir, "events", 250..350);
+    await_tiered(&weir, "events");
+    assert_eq!(committed(), expected + &lines(250..350));
 }
 
 #[test]

@@ -77,10 +77,10 @@ fn registry(weir: &Weir, request: &str, body: &str) -> String {
 }
 
 /// A transaction with one record in each of some topics.
-struct Transaction(Arc<Cluster>, EndTxnRequest);
+pub(crate) struct Transaction(Arc<Cluster>, EndTxnRequest);
 
 impl Transaction {
-    async fn begin(weir: &Weir, id: &'static str, topics: &[&'static str]) -> Self {
+    pub(crate) async fn begin(weir: &Weir, id: &'static str, topics: &[&'static str]) -> Self {
         let options = Options {
             bootstrap: vec![weir.kafka.parse().unwrap()],
             timeout: Duration::from_secs(120),
@@ -125,7 +125,7 @@ impl Transaction {
         Transaction(cluster, end)
     }
 
-    async fn end(self, commits: bool) {
+    pub(crate) async fn end(self, commits: bool) {
         let connection = self.0.any().await.unwrap();
         assert_eq!(
             connection

@@ -12,7 +12,7 @@ pub enum Request {
     Store(Options),
     /// To the leader: repairs the remote log of this topic and partition.
     Partition(String, i32, Options),
-    /// To the leader: the committed pointer of this topic and partition.
+    /// To the leader: the committed pointer of this topic and partition. It fails if the remote log has diverged.
     Pointer(String, i32),
 }
 

@@ -92,6 +92,11 @@ fn repair_all(target: &Target) -> Result<(), String> {
         }
         repaired += 1;
     }
+    if repaired > 0 && partitions.iter().any(|it| it.name.starts_with("__transaction_state-")) {
+        say(
+            "a transaction whose marker was discarded hangs: run `weir transaction find-hanging` before its producer continues",
+        );
+    }
     say(&match repaired {
         0 if had_damaged_ring => "repaired the write-ahead ring".to_string(),
         0 => "no corruption found".to_string(),

@@ -116,7 +116,7 @@ impl Report for Verification {
         );
         page.line(match self.consistent {
             true => Cell::good(format!("no problems in {}", counted(self.partitions.len() as u64, "partition"))),
-            false => Cell::bad("restore these objects from a copy, or run `weir remote repair TOPIC` (with --deep if this check had it)"),
+            false => Cell::bad("restore missing or corrupt objects from a copy, or run `weir remote repair TOPIC` (with --deep if this check had it)"),
         });
     }
 }

@@ -79,7 +79,7 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
         FaultKind::StoreMisconfigured => problem(
             "remote_store_misconfigured",
             detail,
-            "give every node the same weir.remote.store and key; until then those brokers upload and delete nothing",
+            "give every node this cluster's own weir.remote.store and key; until then those brokers upload and delete nothing",
         ),
         FaultKind::StateNotSaved => warning(
             "remote_state_not_saved",
@@ -129,7 +129,8 @@ fn of_lag(report: &RemoteReport) -> Option<Finding> {
     Some(warning(
         "remote_upload_lag",
         format!("{bytes} of {count} partition{plural} have waited for upload for up to {minutes} minutes"),
-        "`weir remote status` lists the topics; check the bandwidth to the store and remote.log.manager.copy.max.bytes.per.second",
+        "`weir remote status` lists the topics; check the bandwidth to the store, remote.log.manager.copy.max.bytes.per.second, and whether \
+         a transaction holds uploads back: `weir transaction list --open`, `weir transaction find-hanging`",
     ))
 }
 

@@ -99,6 +99,7 @@ impl Leader {
         // None of these holds up the others.
         let expired = task.expire().await;
         let has_more = task.next_round().await;
+        task.note_comparison(has_more.as_ref().err());
         let deleted = task.delete_garbage().await;
         if has_more.is_err() {
             task.leader.compaction = None;
@@ -332,6 +333,12 @@ impl<'a> Task<'a> {
         let Some(pointer) = pointer.filter(|_| due > 0 || now_ms >= self.leader.sweep_ms) else {
             return Ok(());
         };
+        // First, so that partitions which queue for a sweep do not keep the others from uploading.
+        let needs_sweep = self.leader.deletes.range(..due).any(|(_, it)| it.needs_sweep);
+        let _only_sweep = match needs_sweep || now_ms >= self.leader.sweep_ms {
+            true => Some(self.tiering.sweep.acquire().await),
+            false => None,
+        };
         let _round = self.tiering.rounds.acquire().await;
         let reader = self.checked_store().await?;
         if due > 0 {
@@ -345,7 +352,6 @@ impl<'a> Task<'a> {
             }
         }
         if now_ms >= self.leader.sweep_ms {
-            let _only_sweep = self.tiering.sweep.acquire().await;
             // Not from the cache: a sweep is also what notices that the manifest is lost.
             let manifest = reader.bucket().get_manifest(group, pointer.manifest).await?;
             let mut garbage = Garbage::find(reader.bucket(), group, &manifest).await?;
@@ -353,7 +359,8 @@ impl<'a> Task<'a> {
             let waiting: std::collections::BTreeSet<_> = waiting.collect();
             garbage.objects.retain(|id| !waiting.contains(id));
             garbage.delete(reader.bucket(), group).await?;
-            self.leader.sweep_ms = now_ms + self.tiering.settings().sweep_interval_ms;
+            // From its end: slow sweeps would otherwise follow each other, and starve the rounds.
+            self.leader.sweep_ms = self.now_ms() + self.tiering.settings().sweep_interval_ms;
         }
         Ok(())
     }

@@ -201,6 +201,7 @@ impl Node {
         tiering.run_leaders(&node, now_ms);
         tiering.run_recoveries(&node, now_ms);
         tiering.forget_read_failures(now_ms);
+        tiering.slots.release_idle();
         if let Some(reader) = tiering.reader.get() {
             reader.release_idle();
         }

@@ -30,7 +30,7 @@ impl Task<'_> {
                 let (found, epoch) = (newest.round.epoch, self.leader.epoch);
                 return self
                     .diverged(format!(
-                        "it was written in leader epoch {found}, and this is epoch {epoch}"
+                        "another leader wrote it in epoch {found}, not before this leader's epoch {epoch}"
                     ))
                     .await;
             }
@@ -60,6 +60,18 @@ impl Task<'_> {
         }
         self.leader.is_reconciled = true;
         Ok(())
+    }
+
+    /// Publishes for `weir remote verify` whether the remote log has diverged, given how the last round ended.
+    pub(super) fn note_comparison(&self, error: Option<&TaskError>) {
+        let comparison = &mut self.leader.progress.lock().comparison;
+        match error {
+            _ if self.leader.is_reconciled => *comparison = Some(Ok(())),
+            Some(error @ TaskError::Diverged(_)) => *comparison = Some(Err(error.to_string())),
+            None | Some(TaskError::Deposed) => {}
+            // A store that fails must not keep the command waiting.
+            Some(_) => _ = comparison.get_or_insert(Ok(())),
+        }
     }
 
     /// DeleteRecords, and disabling, get past a manifest that is lost.

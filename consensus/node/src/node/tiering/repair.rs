@@ -42,6 +42,8 @@ impl Task<'_> {
             if let Some(report) = outcome.as_ref().ok().filter(|it| it.repaired) {
                 log::warn!(partition = %self.partition, problems = ?report.problems, losses = ?report.losses, "repaired the remote log");
                 self.leader.progress.lock().error = None;
+                self.leader.progress.lock().comparison = None;
+                self.note_comparison(None);
                 self.tiering.read_failures.lock().remove(&self.partition.id);
             }
             self.tiering.end_repair(subject, epoch, outcome);
@@ -56,7 +58,7 @@ impl Task<'_> {
             Inspector::new(reader.bucket(), group, options.is_deep),
             Report::default(),
         );
-        let (base, foreign) = self.choose_base(reader, &inspector, &mut report).await?;
+        let (base, foreign) = self.choose_base(reader, &inspector, options, &mut report).await?;
         let found = inspector.inspect(base.map(|it| it.manifest)).await?;
         let faults = found.faults.iter().filter(|_| base.is_some()).map(ToString::to_string);
         report.problems.extend(abridged(faults.collect()));
@@ -139,6 +141,7 @@ impl Task<'_> {
         &self,
         reader: &Reader,
         inspector: &Inspector<'_>,
+        options: Options,
         report: &mut Report,
     ) -> Result<(Option<Pointer>, bool), TaskError> {
         let (group, own, log) = (
@@ -173,9 +176,12 @@ impl Task<'_> {
             let offsets = end
                 .filter(|end| *end > from)
                 .map_or(format!("offsets from {from} on"), |end| named(&(from..end)));
+            let alternative = match options.accepts_loss {
+                true => "",
+                false => "; to keep those instead, use `weir restore --from-remote`",
+            };
             report.losses.push(format!(
-                "the store's records at {offsets}, where this cluster's log differs or ends; to keep those instead, use `weir restore \
-                 --from-remote`"
+                "the store's records at {offsets}, where this cluster's log differs or ends{alternative}"
             ));
         }
         Ok((base, foreign_end.is_some()))

@@ -38,10 +38,15 @@ impl Node {
         let Some((epoch, partition)) = partition.and_then(|it| Some((it.established_epoch()?, it))) else {
             return Reply::NotLeader;
         };
+        let is_tiered = partition.remote_rules().is_enabled || partition.remote_state().is_some();
         let Some(options) = options else {
-            return Reply::Pointer(partition.last_pointer().map(|it| it.encode()));
+            return match tiering.comparison(partition.id, epoch) {
+                None if is_tiered => Reply::Running,
+                Some(Err(difference)) => Reply::Failed(difference),
+                _ => Reply::Pointer(partition.last_pointer().map(|it| it.encode())),
+            };
         };
-        if !partition.remote_rules().is_enabled && partition.remote_state().is_none() {
+        if !is_tiered {
             return Reply::Failed("it is not tiered".to_owned());
         }
         let reply = tiering.poll_repair(Some(partition.id), epoch, options);
@@ -54,6 +59,12 @@ impl Node {
 }
 
 impl Tiering {
+    fn comparison(&self, group: GroupId, epoch: i32) -> Option<Result<(), String>> {
+        let all = self.led.lock();
+        let led = all.get(&group).filter(|it| it.epoch == epoch)?;
+        led.progress.lock().comparison.clone()
+    }
+
     fn request_store_repair(self: &Arc<Self>, node: &Node, options: Options) -> Reply {
         let Some((epoch, node)) = node.hosted.metadata().established_epoch().zip(self.node.upgrade()) else {
             return Reply::NotLeader;

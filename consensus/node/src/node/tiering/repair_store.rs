@@ -4,6 +4,7 @@
 //! recovery makes jump. From then on no setting deletes remote records, until an operator has confirmed the settings.
 
 use remote::RemoteError;
+use storage::journal::GroupId;
 use storage::leader_epochs::{FIRST_RECOVERY_EPOCH, RECOVERY_GAP};
 
 use super::ownership::SECTION;
@@ -97,11 +98,16 @@ impl Tiering {
     /// A store without an owner may also be a wrong one, or a folder that is not mounted.
     async fn why_not_own_store(&self, node: &Node) -> Result<Option<String>, RemoteError> {
         let (names, image) = (self.bucket.list_root().await?, node.image());
-        let is_own = names
-            .iter()
-            .any(|name| name.parse().is_ok_and(|id| image.topic_by_id(id).is_some()));
-        let loss = "the store has none of this cluster's topics, so all remote records would count as lost: first check weir.remote.store, \
-            and that a folder is mounted";
-        Ok((!is_own).then(|| loss.to_owned()))
+        for topic in names.iter().filter_map(|name| image.topic_by_id(name.parse().ok()?)) {
+            // A mount point may have the objects of a round that failed there, but no committed manifest.
+            let committed = node.topics().partition(&topic.name, 0).and_then(|it| it.last_pointer());
+            let listed = self.bucket.list_manifests(GroupId::new(topic.id, 0)).await?;
+            if listed.iter().any(|id| committed.is_none_or(|it| it.manifest == *id)) {
+                return Ok(None);
+            }
+        }
+        let loss = "the store has no manifest of this cluster's topics, so all remote records may count as lost: first check \
+            weir.remote.store, and that a folder is mounted";
+        Ok(Some(loss.to_owned()))
     }
 }

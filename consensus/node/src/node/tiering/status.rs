@@ -58,6 +58,8 @@ pub(super) struct Progress {
     /// The last stable offset, and since when.
     stable: Option<(i64, u64)>,
     pub(super) error: Option<String>,
+    /// Whether the leader has tried to compare the store with its log, and how the two differ.
+    pub(super) comparison: Option<Result<(), String>>,
 }
 
 pub(super) struct ReadFailure {

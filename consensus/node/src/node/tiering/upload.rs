@@ -49,11 +49,11 @@ impl Task<'_> {
             () if Defect::RemoteUploadOfOpenTransaction.is_planted() => marks.committed.offset,
             () => marks.stable.offset,
         };
-        let end = match self.rules.is_enabled && !self.rules.is_copy_disabled {
-            true => self.due_end(&segments, from, stable)?,
-            false => from,
+        let (end, due_end) = match self.rules.is_enabled && !self.rules.is_copy_disabled {
+            true => self.due_ends(&segments, from, stable)?,
+            false => (from, from),
         };
-        self.leader.progress.lock().note_due(from..end, self.now_ms());
+        self.leader.progress.lock().note_due(from..due_end, self.now_ms());
         // Replicas have compacted differently until now. Parts from two of them could keep a value and lack its tombstone.
         let is_indivisible = self.partition.settings().log.compact
             && pointer.is_some_and(|it| !it.has_uploaded)
@@ -66,13 +66,15 @@ impl Task<'_> {
         }))
     }
 
-    /// The end of the closed segments that are due. An idle active segment counts as closed, and is not rolled for that.
-    fn due_end(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<i64, TaskError> {
+    /// The end of the closed segments that are due and stable, and that of all that are due: an open transaction holds back the rest,
+    /// which is lag too. An idle active segment counts as closed, and is not rolled for that.
+    fn due_ends(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<(i64, i64), TaskError> {
         let (reader, now_ms) = (self.partition.reader(), self.wall_ms());
         // Timestamps alone do not tell: a backfill of old records would be uploaded in small pieces.
         let unchanged_ms = self.leader.progress.lock().note_stable(stable, self.now_ms());
         let is_idle = unchanged_ms >= self.tiering.settings().interval_ms / 2;
         let (mut end, mut bytes_after) = (from, segments.iter().map(|it| it.size()).sum::<u64>());
+        let mut stable_end = from;
         for (place, segment) in segments.iter().enumerate() {
             bytes_after = bytes_after.saturating_sub(segment.size());
             let next = segments.get(place + 1).map(|next| next.base_offset());
@@ -81,15 +83,17 @@ impl Task<'_> {
                 continue;
             }
             let newest_ms = segment.newest(reader.files())?.map_or(-1, |(timestamp, _)| timestamp);
-            let is_due = segment_end <= stable
-                && self.rules.is_upload_due(now_ms.saturating_sub(newest_ms), bytes_after)
+            let is_due = self.rules.is_upload_due(now_ms.saturating_sub(newest_ms), bytes_after)
                 && (next.is_some() || (is_idle && segment.base_offset() < stable && self.is_active_overdue(now_ms)?));
             if !is_due {
                 break;
             }
             end = segment_end;
+            if end <= stable {
+                stable_end = end;
+            }
         }
-        Ok(end)
+        Ok((stable_end, end))
     }
 
     fn is_active_overdue(&self, now_ms: i64) -> Result<bool, TaskError> {

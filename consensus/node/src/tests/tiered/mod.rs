@@ -1,6 +1,8 @@
 //! A cluster of one node with a tiered topic, on a simulated disk and store. One thread drives it, so two runs of the same steps
 //! write the same bytes: a shorter run is an old copy of a longer one.
 
+mod journal_wait;
+mod lag;
 mod recovery;
 mod repair;
 

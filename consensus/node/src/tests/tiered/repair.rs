@@ -106,10 +106,13 @@ fn an_old_copy_keeps_its_own_log_only_with_consent() {
     let other = Rig::with(STREAM, &HISTORY[..2]).restart().restart().restart();
     HISTORY[2..].iter().for_each(|entry| other.append(*entry));
     let rig = Rig::with(STREAM, &HISTORY[..2]).restart_with(other.store.clone());
+    let verify = || rig.node.repair_remote(&Request::Pointer("t".to_owned(), 0));
+    assert!(matches!(verify(), Reply::Running | Reply::NotLeader));
     rig.run_for(500);
     rig.append(Entry::Record(20));
     let error = rig.node.remote_status(&rig.partition()).unwrap().upload_error.unwrap();
     assert!(error.contains("does not match"), "{error}");
+    assert_eq!(verify(), Reply::Failed(error));
     let (names, report) = (rig.store.names(""), rig.repair(false));
     assert!(
         report.losses[0].starts_with("the store's records at offsets 2 to 4,"),
@@ -117,6 +120,7 @@ fn an_old_copy_keeps_its_own_log_only_with_consent() {
     );
     assert_eq!((report.repaired, rig.store.names("")), (false, names));
     assert!(rig.repair(true).repaired);
+    assert!(matches!(verify(), Reply::Pointer(Some(_))));
     rig.restart().assert_continues(&[0, 1, 20].map(Entry::Record));
 }
 
@@ -146,6 +150,20 @@ fn an_owner_is_written_to_an_empty_store_only_with_consent() {
         ["offsets 0 to 4: the log will start at offset 5"]
     );
     rig.assert_continues(&HISTORY[5..]);
+}
+
+#[test]
+fn the_objects_of_a_failed_round_do_not_make_a_mount_point_the_store() {
+    let rig = Rig::with(STREAM, &HISTORY);
+    let mut id = rig.partition().remote_pointer().unwrap().manifest;
+    rig.lose("");
+    id.round.counter += 1;
+    for kind in [remote::Kind::Segment, remote::Kind::Manifest] {
+        id.kind = kind;
+        rig.store.set_object(&id.name(GROUP), Some(Bytes::new()));
+    }
+    assert!(!rig.request(&Request::Store(Options::default())).repaired);
+    assert_eq!(rig.store.object("owner"), None);
 }
 
 #[test]
