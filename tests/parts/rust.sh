@@ -40,7 +40,7 @@ part_release() {
 
 part_rust() {
     size PROPTEST_CASES 64 256
-    check cargo_test --quiet --lib --bins --test command --test embedded -- --include-ignored --test-threads=$(($(nproc) + 1))
+    check cargo_test --quiet --lib --bins --test command --test embedded --test remote -- --include-ignored --test-threads=$(($(nproc) + 1))
     check cargo_test --quiet --doc
 }
 
