@@ -66,7 +66,7 @@ def _options(parts: dict[str, str]) -> argparse.Namespace:
         parser.add_argument(f"--{name}", action="store_true", help=description)
     parser.add_argument("--weir", type=Path, default=compat.WEIR, help="the binary (default %(default)s)")
     parser.add_argument("--before", type=Path, metavar="BIN", help="an older binary, for --untiered")
-    parser.add_argument("--dir", type=Path, default=paths.DISK, help="where the data goes; it needs about 8 times --mib (default %(default)s)")
+    parser.add_argument("--dir", type=Path, default=paths.DISK, help="where the data goes; it needs about 12 times --mib (default %(default)s)")
     parser.add_argument("--mib", type=int, default=1024, help="the size of each topic; it must exceed the cache of 256 MiB for the results "
                                                               "to count (default %(default)s)")
     parser.add_argument("--seconds", type=float, default=5, help="of each latency measurement; other durations scale with it (default %(default)s)")

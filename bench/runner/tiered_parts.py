@@ -24,6 +24,7 @@ from . import servers
 from .raw_clients import RECORD_BYTES, Reader, consume, produce
 from .s3_mock import Store
 from .sampler import Sampler, rss_anon
+from .tiered_history import History
 from .tiered_rig import SETTINGS, Kafka, Topic, cpu, pid, reported_requests
 
 MIB, GIB = 1 << 20, 1 << 30
@@ -242,6 +243,18 @@ def move(session: Session) -> Iterator[Row]:
               note=f"s: {_each(ours)} against {_each(plain)}")
 
 
+def history(session: Session) -> Iterator[Row]:
+    """replica move, failover and start with one remote segment per record, against the local tail with almost no history"""
+    with ExitStack() as stack:
+        long, short = History(stack, session.folder / "long", session.size), History(stack, session.folder / "short", 0)
+        moves = _interleaved(session.rounds, long.move, short.move)
+        ours, theirs = _interleaved(3 * session.rounds, long.fail_over, short.fail_over)
+    failovers, reads, starts = zip(zip(*ours), zip(*theirs))
+    for name, (many, few), at_most in (("move", moves, 1.1), ("failover", failovers, 1.1), ("start", starts, 1.1), ("cold read", reads, math.inf)):
+        yield Row(f"{name}: {long.segments:,} segments ÷ {short.segments}", _ratio(many, few), at_most, note=f"s: {_each(many)} against {_each(few)}")
+    yield Row(f"sweep of {long.segments:,} segments: additional RSS, MiB", (long.sweep_bytes - short.sweep_bytes) / MIB)
+
+
 def kafka(session: Session) -> Iterator[Row]:
     """replay from a folder, beside Apache Kafka with LocalTieredStorage"""
     with ExitStack() as stack:
@@ -266,7 +279,8 @@ def kafka(session: Session) -> Iterator[Row]:
         yield Row(f"replay from a folder: {name}, Weir ÷ Kafka", _ratio(weir, other), note=f"{_each(weir)} against {_each(other)}")
 
 
-PARTS: dict[str, Callable[[Session], Iterator[Row]]] = {part.__name__: part for part in (cost, idle, latency, pressure, live, untiered, move, kafka)}
+PARTS: dict[str, Callable[[Session], Iterator[Row]]] = {
+    part.__name__: part for part in (cost, idle, latency, pressure, live, untiered, move, history, kafka)}
 
 
 def _interleaved(rounds: int, *measurements: Callable[[], T]) -> list[list[T]]:

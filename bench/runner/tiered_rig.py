@@ -62,11 +62,19 @@ class Topic:
 
     def offload(self) -> "Topic":
         """Moves all records to the store."""
-        [result] = self.ask("IncrementalAlterConfigs", bodies.alter_config(bodies.TOPIC, self.name, dict(OFFLOAD)))["Responses"]
-        if result["ErrorCode"]:
-            raise Failure(f"cannot enable tiered storage: {result}")
+        self.configure(OFFLOAD)
         self.await_offset(bodies.EARLIEST_LOCAL, self.end)
         return self
+
+    def configure(self, configs: dict[str, str]) -> None:
+        [result] = self.ask("IncrementalAlterConfigs", bodies.alter_config(bodies.TOPIC, self.name, dict(configs)))["Responses"]
+        if result["ErrorCode"]:
+            raise Failure(f"cannot configure {self.name}: {result}")
+
+    def reassign(self, nodes: list[int]) -> None:
+        body = {"TimeoutMs": 30_000, "Topics": [{"Name": self.name, "Partitions": [{"PartitionIndex": 0, "Replicas": nodes}]}]}
+        wait_for(f"the reassignment of {self.name}", lambda: self.ask("AlterPartitionReassignments", body),
+                 lambda answer: not (answer["ErrorCode"] or answer["Responses"][0]["Partitions"][0]["ErrorCode"]))
 
     def await_offset(self, which: int, offset: int) -> None:
         body = bodies.list_offsets(bodies.Topic(self.name, ZERO_UUID), [0], which)
@@ -76,10 +84,7 @@ class Topic:
     def move(self, node: int, broker: brokers.Broker) -> float:
         """Moves the replica to another broker. Returns the seconds until that one leads alone."""
         begin = time.monotonic()
-        answer = self.ask("AlterPartitionReassignments", {"TimeoutMs": 30_000, "Topics": [
-            {"Name": self.name, "Partitions": [{"PartitionIndex": 0, "Replicas": [node]}]}]})
-        if answer["ErrorCode"] or answer["Responses"][0]["Partitions"][0]["ErrorCode"]:
-            raise Failure(f"cannot move {self.name}: {answer}")
+        self.reassign([node])
         self.broker = broker
         wait_for(f"the move of {self.name}", lambda: self.ask("Metadata", {"Topics": [{"Name": self.name}]})["Topics"][0]["Partitions"][0],
                  lambda found: (found["LeaderId"], found["ReplicaNodes"]) == (node, [node]))
