@@ -93,12 +93,9 @@ fn fetch(
     offset: i64,
     rack: &str,
 ) -> (fetch_response::PartitionData, fetch_response::FetchResponse) {
-    fetch_by(
-        &mut cluster.connect(at),
-        cluster.describe(at, TOPIC).topic_id,
-        offset,
-        rack,
-    )
+    // A broker serves a new topic's first partitions before it has opened the others, and lists the topic only after that.
+    let topic = cluster.await_topic(at, TOPIC, "it is listed", |topic| !topic.topic_id.is_nil());
+    fetch_by(&mut cluster.connect(at), topic.topic_id, offset, rack)
 }
 
 fn fetch_by(
