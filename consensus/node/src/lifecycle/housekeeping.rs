@@ -10,6 +10,7 @@ const LOG_TARGET: &str = "broker::node::node";
 impl Node {
     /// Does what is due. To be called every few tens of milliseconds.
     pub fn housekeep(&self) {
+        let _only_pass = self.schedule.running.lock();
         let (now, first) = (self.context.clock.monotonic_ms(), self.context.dirs.first());
         self.context.lease.renew(now, self);
         if self.schedule.marks.is_due(now) {

@@ -56,6 +56,8 @@ pub(crate) struct Schedule {
     pub(crate) leads: Interval,
     pub(crate) idle: Interval,
     pub(crate) retention: Interval,
+    /// Held during a pass of housekeeping. When a broker becomes ready, its startup task may still be in one.
+    pub(crate) running: parking_lot::Mutex<()>,
 }
 
 impl Schedule {
@@ -74,6 +76,7 @@ impl Schedule {
             leads: Interval::every(LEADS_MS),
             idle: Interval::every(IDLE_MS),
             retention: Interval::every(retention_ms),
+            running: parking_lot::Mutex::default(),
         }
     }
 }

@@ -23,6 +23,8 @@ const AT_ONCE: usize = 64;
 #[derive(Default)]
 pub(super) struct Marks {
     waiting: Mutex<Vec<Arc<Partition>>>,
+    /// A writer locks several replicas in the order of their flushes, so two writers could deadlock.
+    writing: Mutex<()>,
 }
 
 impl Marks {
@@ -38,6 +40,7 @@ impl Marks {
 
     /// Notes it.
     pub(super) fn write(&self, context: &NodeContext) {
+        let _only_writer = self.writing.lock();
         let mut partitions = std::mem::take(&mut *self.waiting.lock());
         for partition in &partitions {
             partition.to_mark.store(false, Ordering::Release);
@@ -63,5 +66,37 @@ impl Marks {
     pub(super) fn is_sync_due(context: &NodeContext, now_ms: u64) -> bool {
         let oldest = context.journal.lazy_since();
         oldest.is_some_and(|since| since + SYNC_MS <= now_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use super::*;
+    use crate::fixture::TestNode;
+
+    #[tokio::test]
+    async fn writers_that_meet_partitions_in_opposite_orders_do_not_deadlock() {
+        let mut test = TestNode::start();
+        test.create_topic("t", 3, &[]).await;
+        test.stop_threads();
+        test.node.flusher.write_marks();
+        let [a, b, busy] = [0, 1, 2].map(|index| test.node.topics().partition("t", index).unwrap());
+        let (marks, held, (done, finished)) = (Arc::<Marks>::default(), busy.lock_replica(), mpsc::channel());
+        for order in [vec![a.clone(), busy.clone(), b.clone()], vec![b, a]] {
+            marks.later(order);
+            let (marks, node, done) = (marks.clone(), test.node.clone(), done.clone());
+            std::thread::spawn(move || {
+                marks.write(&node.context);
+                done.send(())
+            });
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        drop(held);
+        for _ in 0..2 {
+            assert_eq!(finished.recv_timeout(Duration::from_secs(30)), Ok(()));
+        }
     }
 }
