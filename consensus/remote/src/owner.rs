@@ -25,23 +25,25 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// As lines of `name=value`.
+    /// As lines of `name=value`. The second has the CRC32C of those after it.
     pub fn encode(&self) -> String {
-        let mut text = format!(
-            "format={FORMAT}\nstore.id={}\ncluster.id={}\n",
-            self.store_id, self.cluster_id
-        );
+        let mut text = format!("store.id={}\ncluster.id={}\n", self.store_id, self.cluster_id);
         text.extend(
             self.sealed_key
                 .iter()
                 .map(|key| format!("key={}\n", STANDARD.encode(key))),
         );
-        text
+        format!("format={FORMAT}\ncrc={}\n{text}", checksum(&text))
     }
 
-    /// The reverse.
+    /// The reverse. The checksum is optional.
     pub fn decode(text: &str) -> Result<Self, RemoteError> {
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        // A corrupt read must not pass for another owner: the controller would overwrite it, and a restore would adopt it.
+        let fields = text.splitn(3, '\n').nth(2).unwrap_or_default();
+        if value("crc").is_some_and(|crc| crc != checksum(fields)) {
+            return Err(RemoteError::corrupt(OWNER, "it fails its checksum"));
+        }
         let decode = || {
             value("format").filter(|format| *format == FORMAT)?;
             Some(Owner {
@@ -83,5 +85,43 @@ impl Owner {
             ),
         };
         Err(RemoteError::Misconfigured(reason))
+    }
+}
+
+fn checksum(fields: &str) -> String {
+    format!("{:08x}", crc32c::crc32c(fields.as_bytes()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn owner() -> Owner {
+        Owner {
+            store_id: Uuid::from_u128(7),
+            cluster_id: "cluster".to_owned(),
+            sealed_key: Some(vec![1, 2, 3]),
+        }
+    }
+
+    #[test]
+    fn no_changed_byte_or_truncation_gives_another_owner() {
+        let intact = owner().encode().into_bytes();
+        let decode = |bytes: &[u8]| Owner::decode(&String::from_utf8_lossy(bytes)).ok();
+        assert_eq!(decode(&intact), Some(owner()));
+        for position in 0..intact.len() {
+            assert_eq!(decode(&intact[..position]), None);
+            let mut bytes = intact.clone();
+            for byte in 0..=u8::MAX {
+                bytes[position] = byte;
+                assert!(decode(&bytes).is_none_or(|it| it == owner()), "{byte} at {position}");
+            }
+        }
+    }
+
+    #[test]
+    fn an_owner_without_a_checksum_is_read() {
+        let text = "format=1\nstore.id=00000000-0000-0000-0000-000000000007\ncluster.id=cluster\nkey=AQID\n";
+        assert_eq!(Owner::decode(text), Ok(owner()));
     }
 }
