@@ -187,6 +187,8 @@ impl RaftLog {
         let reader = self.log.reader();
         match self.first_index {
             1 if reader.committed() > 0 && reader.size() >= self.files_from_bytes => 2,
+            // A sole replica deletes records without a Raft entry, so only an offer carries its log start offset.
+            1 if reader.committed() > 0 && reader.start_offset() > 0 => 2,
             first => first,
         }
     }

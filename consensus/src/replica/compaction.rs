@@ -88,12 +88,19 @@ impl Replica {
                     }
                 }
             }
+            // The Raft entries below `end` are dropped while their records stay, and one of them may be all that says that some are deleted.
+            let start = core.log_start.wanted().min(end);
+            let is_start_new = core.node.store().log.plan_start(start)?;
+            records.extend(is_start_new.then_some(Record::StartOffset { offset: start }));
             records.push(Record::Cleaned(replacement.cleaned()));
             let records: Vec<_> = records.into_iter().map(|record| (core.group, record)).collect();
             if let Err(error) = core.journal.append(&records) {
                 tracing::warn!(target: LOG_TARGET, group = %core.group, %error, "cannot record that a segment was compacted");
                 core.mark_refused();
                 return Ok(Readiness::Later);
+            }
+            if is_start_new {
+                core.raft_log().log.note_start(start);
             }
             Ok(Readiness::Ready)
         })

@@ -1,7 +1,8 @@
 //! Where the log is to begin, as an entry of Raft's own: what was deleted under one leader stays deleted under the next.
 //!
 //! The entry says what is wanted. The owner has each replica's log begin there once that can be noted in the journal, and until
-//! then goes by [`Replica::wanted_start`]. A restart finds it in the entry, which goes only with all batches before it.
+//! then goes by [`Replica::wanted_start`]. A restart finds it in the entry, which retention drops only with all batches before it.
+//! Compaction keeps batches, so it [writes the offset to the journal](Replica::note_replacement) first.
 
 use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType};

@@ -98,7 +98,8 @@ impl Retention {
             }
             let needs_entry = match partition.committed_start().filter(|(_, pointer)| pointer.is_enabled) {
                 Some((start, _)) => start < offset,
-                None => is_local && partition.has_company() && replica.wanted_start() < offset,
+                // Even if this replica has expired them: the others may still have the records.
+                None => partition.has_company() && replica.wanted_start() < offset,
             };
             if is_asked && needs_entry {
                 return Ok(Err(match replica.propose_start(offset) {

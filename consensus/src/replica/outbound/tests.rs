@@ -172,3 +172,29 @@ fn damage_that_was_sent_unread_is_not_taken_and_is_read_the_next_time() {
     assert!(again.size() > UNREAD_FROM && again.unread().is_none() && again.fresh_len().is_none());
     assert!(again.read().is_none());
 }
+
+#[test]
+fn a_new_replica_gets_the_log_start_offset_that_a_sole_replica_has_set() {
+    let (mut leader, mut learner) = (Member::among(1, &[1]), Member::among(2, &[1]));
+    while !leader.replica.is_writable() {
+        leader.replica.tick().unwrap();
+        leader.hear(Vec::new());
+    }
+    let bytes = BatchBuilder::new(Codec::None).push(0, None, Some(b"v"), &[]).build();
+    for _ in 0..3 {
+        let header = BatchHeader::parse(&bytes).unwrap();
+        leader.replica.append(&header, &bytes, 0).unwrap();
+    }
+    leader.hear(Vec::new());
+    leader.replica.with_log(|log| log.advance_start(2)).unwrap();
+    let change = crate::MembershipChange::AddLearner(2);
+    leader.replica.propose_membership(&change).unwrap();
+    let mut answers = Vec::new();
+    for _ in 0..30 {
+        leader.replica.tick().unwrap();
+        answers = learner.hear(leader.hear(answers));
+    }
+    assert_eq!(learner.replica.reader().end_offset(), 0, "it got deleted records");
+    assert_eq!(leader.replica.take_lagging(), [2]);
+    assert_eq!(leader.replica.offer().unwrap().unwrap().start_offset, 2);
+}

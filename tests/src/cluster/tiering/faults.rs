@@ -225,10 +225,8 @@ impl World {
         match node.delete_records(&[(partition.clone(), *offset)]).pop() {
             Some(Ok(start)) => {
                 self.note_fault(&format!("{partition} begins at {start}"), "records deleted");
-                // A replica that has expired more than the others proposes nothing.
-                let is_committed = partition.remote_pointer().is_some();
                 let log = self.tiering().log_of(partition.id, &partition.topic);
-                log.min_start = log.min_start.max(if is_committed { *offset } else { 0 });
+                log.min_start = log.min_start.max(*offset);
             }
             Some(Err(DeleteRecordsError::NotSynced)) => self.tiering().deletion = Some(deletion),
             _ => {}

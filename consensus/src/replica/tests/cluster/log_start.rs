@@ -46,3 +46,22 @@ fn every_replica_learns_where_the_log_is_to_begin() {
     world.run_until(world.now + 1_000);
     assert_eq!(wanted(&mut world, away), offset);
 }
+
+#[test]
+fn a_deletion_survives_compaction_of_its_entry() {
+    let mut world = World::new(9, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
+    world.run_until(500);
+    let leader = world.leader().unwrap();
+    let (follower, offset) = (leader % 3 + 1, world.nodes[leader as usize - 1].high_watermark() - 1);
+    world.act(leader, |node| node.replica().unwrap().propose_start(offset).unwrap());
+    let entry_offset = world.nodes[leader as usize - 1].end();
+    for _ in 0..3 {
+        world.run_until(world.now + 2_000);
+        world.act(follower, |node| _ = node.clean(node.high_watermark()));
+    }
+    let node = &mut world.nodes[follower as usize - 1];
+    assert!(node.first_uncleaned() > entry_offset);
+    node.cut_power();
+    assert!(node.open(&[1, 2, 3], Durability::Synced, 0));
+    assert_eq!(node.replica().unwrap().reader().start_offset(), offset);
+}
