@@ -5,11 +5,13 @@
 
 use std::sync::Arc;
 
+use consensus::AppendError;
 use remote::{Lane, Owner, RemoteError};
 use uuid::Uuid;
 
 use super::purge::Purges;
 use super::{LOG_TARGET, POLL_MS, TaskError, Tiering};
+use crate::MetadataError;
 use crate::base::log;
 use crate::config::says_tiered;
 use crate::metadata::Decision;
@@ -69,7 +71,8 @@ impl Tiering {
         }
         if image.state(SECTION, OWNER).is_none() {
             if controller.untiered_at == Some(image.offset()) || !has_tiered_topic(&image) {
-                controller.untiered_at = Some(image.offset());
+                // A claim that failed is not retried, so its error would stay.
+                (controller.untiered_at, controller.error) = (Some(image.offset()), None);
                 return;
             }
         } else if controller.failures == 0 && controller.purges.is_due(node, now_ms) {
@@ -178,6 +181,7 @@ impl Tiering {
         };
         let end = match node.propose(decide) {
             Ok(proposal) => proposal.end.ok_or(TaskError::Deposed)?,
+            Err(MetadataError::Append(AppendError::NotReady)) => return Err(TaskError::Deposed),
             Err(error) if is_leading() => return Err(RemoteError::Misconfigured(error.to_string()).into()),
             Err(_) => return Err(TaskError::Deposed),
         };
