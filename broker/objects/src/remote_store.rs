@@ -8,12 +8,15 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{Error, GetOptions, GetResult, GetResultPayload, ObjectStoreExt};
-use remote::{Listed, OWNER, ObjectId, Reply, Store, StoreError, partition_prefix};
+use remote::{CpuYield, Listed, OWNER, ObjectId, Reply, Store, StoreError, partition_prefix};
 use storage::journal::GroupId;
 use tokio::runtime::Handle;
 
 use crate::failure::generic;
 use crate::{Location, describe};
+
+/// Downloaded between two yields of the CPU.
+const YIELD_BYTES: usize = 1 << 20;
 
 /// Implements [`remote::Store`]. Each request runs as a task, so it continues if its reply is dropped.
 #[derive(Clone)]
@@ -136,8 +139,10 @@ async fn read_into(object: GetResult, mut buffer: Vec<u8>) -> Result<Vec<u8>, Er
     buffer.try_reserve_exact(len as usize).map_err(generic)?;
     match object.payload {
         GetResultPayload::Stream(mut body) => {
+            let mut cpu = CpuYield::every(YIELD_BYTES);
             while let Some(bytes) = body.try_next().await? {
                 buffer.extend_from_slice(&bytes);
+                cpu.advance(bytes.len());
             }
             Ok(buffer)
         }

@@ -19,11 +19,13 @@ use storage::planted::Defect;
 
 use crate::codec::{Coded, Input};
 use crate::{
-    Cipher, Extent, Footer, Kind, Listed, Manifest, OWNER, ObjectId, Owner, Page, RemoteError, Reply, Segment, Store,
-    StoreError, TAG_LEN, partition_prefix,
+    Cipher, CpuYield, Extent, Footer, Kind, Listed, Manifest, OWNER, ObjectId, Owner, Page, RemoteError, Reply,
+    Segment, Store, StoreError, TAG_LEN, partition_prefix,
 };
 
 const VERSION: u8 = 1;
+/// Decrypted or verified between two yields of the CPU.
+const YIELD_BYTES: usize = 2 << 20;
 /// The part of an object that its index is, for the cipher.
 pub(crate) const INDEX_PART: u32 = u32::MAX;
 /// S3's limit for one request.
@@ -172,6 +174,7 @@ impl Bucket {
             return Err(RemoteError::corrupt(name, "it is truncated"));
         }
         let damaged = |place| RemoteError::corrupt(&name, format!("block {place} fails its checksum"));
+        let mut cpu = CpuYield::every(YIELD_BYTES);
         if let Some(cipher) = &self.cipher {
             let (mut from, mut to) = (0, 0);
             for (block, place) in blocks.iter().zip(places.clone()) {
@@ -180,6 +183,7 @@ impl Bucket {
                     return Err(damaged(place));
                 }
                 bytes.copy_within(from..end, to);
+                cpu.advance(end - from);
                 (from, to) = (end + TAG_LEN, to + block.len as usize);
             }
             bytes.truncate(to);
@@ -191,6 +195,7 @@ impl Bucket {
             if crc32c::crc32c(batches) != block.crc && !Defect::RemoteChecksumIgnored.is_planted() {
                 return Err(damaged(place));
             }
+            cpu.advance(batches.len());
         }
         Ok(bytes)
     }

@@ -22,6 +22,7 @@ mod buffers;
 mod cipher;
 mod codec;
 mod compaction;
+mod cpu_yield;
 #[cfg(feature = "encryption")]
 pub mod encryption;
 mod error;
@@ -45,6 +46,7 @@ mod writer;
 pub use bucket::{Bucket, Operation, Traffic};
 pub use cipher::{Cipher, Keys, TAG_LEN};
 pub use compaction::{Compaction, CompactionOptions};
+pub use cpu_yield::CpuYield;
 pub use error::RemoteError;
 pub use extent::Extent;
 pub use garbage::Garbage;
