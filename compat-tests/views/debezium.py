@@ -134,6 +134,8 @@ def truncate(pipeline: Pipeline) -> str:
     pipeline.database.ask("truncate drafts")
     until("the view stops", lambda: _describe("drafts")["state"] == "stopped", pause=0.2)
     has(_describe("drafts")["reason"], "truncated")
+    # The view counts as stopped once one of its partitions has read the truncate.
+    until("the key's partition stops", lambda: _kv_get("drafts", "1").returncode != 0, pause=0.2)
     has(said("kv", "get", "drafts", "1", status=1), "stopped")
     return "the view stopped"
 

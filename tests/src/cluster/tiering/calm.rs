@@ -36,9 +36,17 @@ impl World {
         self.settle_until(|world| world.has_setting(is_enabled))?;
         // A round makes garbage of what failed rounds have left.
         let before = self.main_pointer();
-        self.settle_until(|world| require(!is_enabled || world.main_pointer() != before, "no round ends"))?;
+        // The setting is checked again, because the controller that had it may have been a deposed one.
+        self.settle_until(|world| {
+            world.has_setting(is_enabled)?;
+            require(!is_enabled || world.main_pointer() != before, "no round ends")
+        })?;
         self.tiering().is_producing = false;
-        self.settle_until(|world| world.has_caught_up(is_enabled))?;
+        self.settle_until(|world| {
+            world
+                .has_setting(is_enabled)
+                .and_then(|()| world.has_caught_up(is_enabled))
+        })?;
         let processes = self.members.iter_mut().flat_map(|it| &mut it.tiering);
         processes.for_each(|it| it.readers.read_all());
         self.settle_until(|world| {
