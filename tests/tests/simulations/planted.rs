@@ -271,7 +271,7 @@ caught! {
     remote_removal_by_base_offset: RemoteRemovalByBaseOffset in 1,
     remote_retention_by_config: RemoteRetentionByConfig in 4,
     remote_size_counted_twice: RemoteSizeCountedTwice in 2,
-    remote_pointer_not_journaled: RemotePointerNotJournaled in 46,
+    remote_pointer_not_journaled: RemotePointerNotJournaled in 54,
     remote_install_without_pointer: RemoteInstallWithoutPointer in 1,
     remote_gap_ignored: RemoteGapIgnored in 4,
     remote_full_follower_not_told: RemoteFullFollowerNotTold in 62,
