@@ -167,6 +167,11 @@ fn a_lost_broker_is_restored_and_its_old_directory_is_locked_out() {
     await_restorable(store, &[], &wanted);
     let (old, owner) = (kill(old), fs::read(store.join("owner")).unwrap());
 
+    let corrupt = String::from_utf8_lossy(&owner).replace("cluster.id=", "cluster.id=x");
+    fs::write(store.join("owner"), corrupt).unwrap();
+    assert_refused(store, &[], "fails its checksum; restore that object from a copy");
+    fs::write(store.join("owner"), &owner).unwrap();
+
     // A restore that was interrupted can be repeated.
     restore(store, &[]);
     let new_owner = fs::read(store.join("owner")).unwrap();

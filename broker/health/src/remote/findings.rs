@@ -79,7 +79,8 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
         FaultKind::StoreMisconfigured => problem(
             "remote_store_misconfigured",
             detail,
-            "give every node this cluster's own weir.remote.store and key; until then those brokers upload and delete nothing",
+            "give every node this cluster's own weir.remote.store and key, or run `weir remote repair` if the store is the right one \
+             and its `owner` object is lost or corrupt; until then those brokers upload and delete nothing",
         ),
         FaultKind::StateNotSaved => warning(
             "remote_state_not_saved",

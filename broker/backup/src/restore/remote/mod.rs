@@ -44,6 +44,9 @@ pub enum RemoteRestoreError {
     /// No cluster has claimed the store.
     #[error("this is not a remote store, because it has no `owner` object: give the old cluster's weir.remote.store")]
     NoOwner,
+    /// The owner cannot be read, and no cluster is left that could repair it.
+    #[error("{0}; restore that object from a copy, or check its values and remove its `crc` line")]
+    CorruptOwner(RemoteError),
     /// The key was not given.
     #[error("the remote store is encrypted: pass its key with --remote-key-file or --remote-key-command")]
     NoKey,
@@ -95,7 +98,10 @@ pub async fn restore_from_remote(
     dry_run: bool,
 ) -> Result<RestoredFromRemote, RemoteRestoreError> {
     check_target(&restore)?;
-    let found = bucket.get_owner().await?.ok_or(RemoteRestoreError::NoOwner)?;
+    let found = match bucket.get_owner().await {
+        Err(error @ RemoteError::Corrupt { .. }) => return Err(RemoteRestoreError::CorruptOwner(error)),
+        found => found?.ok_or(RemoteRestoreError::NoOwner)?,
+    };
     if found.sealed_key.is_some() && keys.is_none() {
         return Err(RemoteRestoreError::NoKey);
     }
