@@ -59,6 +59,12 @@ impl HeaderWalk {
         HeaderWalk { end, ..self }
     }
 
+    /// The same walk from the batch at this position, unless it has passed that.
+    pub(super) fn skip_to(self, position: u64) -> Self {
+        let position = position.max(self.position);
+        HeaderWalk { position, ..self }
+    }
+
     /// Where the next step reads.
     pub(super) fn position(&self) -> u64 {
         self.position

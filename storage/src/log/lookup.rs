@@ -56,7 +56,7 @@ impl Segment {
             let Some(entry) = self.time_entry(files, |times| times.entry_at_or_before(timestamp))? else {
                 break;
             };
-            if self.has_time(self.walk_to(files, entry.offset, self.size())?, files, entry)? {
+            if self.has_time(&mut self.walk_to(files, entry.offset, self.size())?, files, entry)? {
                 return Ok(entry.offset);
             }
             self.remake_index(files, remakes)?;
@@ -74,7 +74,7 @@ impl Segment {
     }
 
     /// Whether the batch that `entry` names is the one that `walk` meets at that offset.
-    pub(super) fn has_time(&self, mut walk: HeaderWalk, files: &LogFiles, entry: TimeEntry) -> Result<bool, LogError> {
+    pub(super) fn has_time(&self, walk: &mut HeaderWalk, files: &LogFiles, entry: TimeEntry) -> Result<bool, LogError> {
         loop {
             let step = walk.step();
             match step.map_err(|error| LogError::io("read", files.path(self.base_offset(), LOG), error))? {

@@ -407,8 +407,10 @@ impl Segment {
         let is_right = match newest {
             Some(newest) => {
                 let from = offset_view.lookup(newest.offset);
-                let walk = HeaderWalk::new(self.file.clone(), u64::from(from), segment_size);
-                self.has_time(walk, files, newest)?
+                let mut walk = HeaderWalk::new(self.file.clone(), u64::from(from), segment_size);
+                // A file that was truncated between two entries ends with a valid one, so the last batches are compared too.
+                let tail = offset_view.last().map_or(0, |last| u64::from(last.position));
+                self.has_time(&mut walk, files, newest)? && !has_newer(walk.skip_to(tail), newest.timestamp)
             }
             None => self.begins_without_time(files, segment_size)?,
         };
@@ -443,8 +445,8 @@ impl Segment {
         };
         if let Some(newest) = index.times.last() {
             let from = index.offsets.lookup(newest.offset);
-            let walk = HeaderWalk::new(self.file.clone(), u64::from(from), end);
-            if !self.has_time(walk, files, newest)? {
+            let mut walk = HeaderWalk::new(self.file.clone(), u64::from(from), end);
+            if !self.has_time(&mut walk, files, newest)? {
                 return Ok(None);
             }
         }
@@ -546,6 +548,16 @@ impl Segment {
         }
         Ok((index, end))
     }
+}
+
+/// Whether a batch has a larger timestamp. Errors end the search: an unreadable tail must not prevent reads before it.
+fn has_newer(mut walk: HeaderWalk, timestamp: i64) -> bool {
+    while let Ok(Step::Batch { header, .. }) = walk.step() {
+        if header.max_timestamp > timestamp {
+            return true;
+        }
+    }
+    false
 }
 
 /// Batches without a time count as none.

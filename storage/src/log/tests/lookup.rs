@@ -4,7 +4,7 @@ use super::super::*;
 use super::model::check;
 use super::random::Random;
 use super::scenario::{Scenario, files};
-use crate::disk::read_file;
+use crate::disk::{Disk, read_file};
 
 /// Two segments of batches of different sizes, all in the indexes, stopped in order.
 fn stopped() -> Scenario {
@@ -80,6 +80,21 @@ fn a_flipped_bit_anywhere_in_an_index_changes_no_answer() {
             let restart = scenario.restart();
             assert_eq!(restart.damage, None, "{base} {suffix} {at:?}");
             all(&scenario, at.0);
+        }
+    }
+}
+
+#[test]
+fn an_index_truncated_to_any_length_changes_no_answer() {
+    let intact = stopped();
+    for segment in intact.log.reader().segments().iter() {
+        for path in [INDEX, TIME_INDEX].map(|suffix| intact.path(segment.base_offset(), suffix)) {
+            for len in 0..read_file(&intact.disk, &path).unwrap().len() as u64 {
+                let mut scenario = stopped();
+                scenario.disk.open(&path).unwrap().set_len(len).unwrap();
+                assert_eq!(scenario.restart().damage, None, "{path:?} at {len}");
+                all(&scenario, len);
+            }
         }
     }
 }
