@@ -410,6 +410,8 @@ pub enum Defect {
     RemoteRecoveryKeepsPointer,
     /// A log that is recovered from the bucket lacks the markers of transactions that were open at its end.
     RemoteRecoveryLeavesTransactions,
+    /// Rebuilding producer state without a snapshot skips a segment that is unreadable or corrupt.
+    ProducerReplaySkipsSegment,
 }
 
 #[cfg(feature = "planted-bugs")]

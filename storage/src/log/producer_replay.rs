@@ -4,16 +4,18 @@
 //! Invariant: a snapshot names each segment with an aborted transaction below it. Without a snapshot all batches are looked at. So
 //! no aborted transaction is forgotten, whatever becomes of a `.txnindex`.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
 use super::files::{LOG, SNAPSHOT};
 use super::header_walk::{HeaderWalk, Step};
 use super::last_stable_offset::Unstable;
-use super::read_committed::place_of;
+use super::read_committed::{READ_AT_ONCE, place_of};
 use super::{Log, Segment};
 use crate::disk::read_exact_at;
-use crate::planted::{Bug, is_planted};
+use crate::planted::{Bug, Defect, is_planted};
 use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, Marker, verify_crc};
 use crate::txn_index::{Aborted, Witness};
@@ -58,28 +60,28 @@ impl Log {
         self.remembered_of_cleaned(end)
     }
 
-    /// What the batches say that the cleaner has kept below `end`: the last one of each producer is among them.
+    /// Rebuilds the state from the compacted and installed segments below `end`, which hold each producer's last batch. Fails if one
+    /// is unreadable or corrupt: skipping it could expose an open or aborted transaction, or accept a retried batch twice.
     fn remembered_of_cleaned(&self, end: i64) -> Result<ReplayedState, LogError> {
         let (mut producers, mut appendix) = (self.config.no_producers(), Appendix::default());
-        // The lowest first offset of a transaction whose marker may be among what cannot be read.
-        let mut in_doubt = None;
         let from = self.first_uncleaned();
-        for segment in self.reader.segments.load().iter().filter(|it| it.base_offset() < from) {
+        for segment in self
+            .reader
+            .segments()
+            .iter()
+            .filter(|it| it.base_offset() < from.min(end))
+        {
             let mut firsts = Vec::new();
-            let walked = self.replay(segment, 0, end, |header, _, marker| {
+            let replayed = self.replay_cleaned(segment, end, |header, marker| {
                 let was_open = producers.record_with(header, marker, header.max_timestamp);
                 if header.attributes.is_control() {
                     firsts.extend(was_open.filter(|&first| Aborted::by(header, marker, first, None).is_some()));
                 }
             });
-            match walked {
-                Err(error) if !error.says_nothing() => {
-                    tracing::warn!(target: LOG_TARGET, %error, "cannot recover all producers of a compacted segment");
-                    in_doubt = producers.open_transactions().chain(in_doubt).min();
-                }
-                walked => walked?,
+            if !Defect::ProducerReplaySkipsSegment.is_planted() {
+                replayed?;
             }
-            let witness = firsts.into_iter().chain(in_doubt).min().map(|lowest_first| Witness {
+            let witness = firsts.into_iter().min().map(|lowest_first| Witness {
                 segment_base: segment.base_offset(),
                 lowest_first,
                 tally: None,
@@ -91,6 +93,41 @@ impl Log {
             appendix,
             from,
         })
+    }
+
+    /// Verifies the batches of a compacted or installed segment below `until`, and visits those that have a producer.
+    fn replay_cleaned(
+        &self,
+        segment: &Arc<Segment>,
+        until: i64,
+        mut visit: impl FnMut(&BatchHeader, Option<Marker>),
+    ) -> Result<(), LogError> {
+        let base = segment.base_offset();
+        let end = segment
+            .cleaned()
+            .expect("it precedes the first uncleaned segment")
+            .end_offset;
+        let mut batches = BatchReader::whole(segment.clone(), end, READ_AT_ONCE);
+        let mut next = base;
+        while end <= until || next < until {
+            match batches.next(&self.reader)? {
+                NextBatch::Batch { header, bytes } => {
+                    next = header.next_offset();
+                    if header.base_offset < until && header.has_producer() {
+                        visit(&header, Marker::read(&header, bytes));
+                    }
+                }
+                NextBatch::End => break,
+                // An earlier batch has a wrong offset or epoch, and it may be any of them.
+                NextBatch::Damaged(damage, at) if at.position >= segment.size() || at.offset >= end => {
+                    return Err(self.reader.met_damage(segment, 0, base, damage.reason));
+                }
+                NextBatch::Damaged(damage, at) => {
+                    return Err(self.reader.met_damage(segment, at.position, at.offset, damage.reason));
+                }
+            }
+        }
+        Ok(())
     }
 
     /// What a snapshot holds, which is not to be remembered: it takes no room. The inner error says what is wrong with it, the

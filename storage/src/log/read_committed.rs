@@ -20,7 +20,7 @@ use crate::txn_index::{self, Aborted, Finder};
 const LOG_TARGET: &str = "storage::log::aborted";
 
 /// Bytes that are read at once where an index is made anew.
-const READ_AT_ONCE: usize = 256 << 10;
+pub(super) const READ_AT_ONCE: usize = 256 << 10;
 
 impl LogReader {
     /// As [`Self::fetch`], or [`Self::fetch_verified`], below a last stable offset; with the aborted transactions that the batches

@@ -35,15 +35,17 @@ impl Recovery<'_> {
             let reason = format!("found {size} bytes, but {} were synced", mark.position);
             return Ok(Some(stopped(marked, size, reason)));
         }
-        let remembered = log.newest_snapshot(mark.next_offset)?;
-        let from = remembered.from.max(log.reader.start_offset());
-        match log.resume(remembered) {
+        let resumed = log.newest_snapshot(mark.next_offset).and_then(|remembered| {
+            let from = remembered.from.max(log.reader.start_offset());
+            log.resume(remembered).map(|()| from)
+        });
+        let from = match resumed {
             Err(LogError::Damaged(damage)) => {
                 let place = place_of(&segments, damage.offset);
                 return Ok(Some(stopped(place, damage.position, damage.reason)));
             }
             resumed => resumed?,
-        }
+        };
         let mut first = place_of(&segments, from);
         if first > 0 && segments[first].base_offset() == from && self.stop != StopKind::Clean {
             // The snapshot may be older than the roll, which added to the indexes of the segment before.

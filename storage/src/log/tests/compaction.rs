@@ -2,6 +2,7 @@
 
 mod batches;
 mod check;
+mod lost_snapshots;
 mod replaced;
 mod transactions;
 mod world;

@@ -427,7 +427,7 @@ impl World {
         keys.len() - distinct.len()
     }
 
-    fn cleaned_bases(&self) -> Vec<i64> {
+    pub(super) fn cleaned_bases(&self) -> Vec<i64> {
         let segments = self.scenario.log.reader().segments();
         let cleaned = segments
             .iter()
@@ -482,6 +482,11 @@ impl World {
     /// Gives up what lies above the damage, and goes on.
     pub(super) fn repair_and_check(&mut self, seed: u64) {
         self.scenario.stop().expect("a healthy disk");
+        self.repair_stopped(seed);
+    }
+
+    /// Repairs a log that is not running, and checks that it opens without corruption.
+    pub(super) fn repair_stopped(&self, seed: u64) {
         self.scenario.disk.kill(false);
         let arc: Arc<dyn Disk> = Arc::new(self.scenario.disk.clone());
         let (journal, _) = Journal::open(arc, &super::super::scenario::data_dir()).expect("a healthy disk");
