@@ -4,6 +4,7 @@ Each step is skipped when its inputs have not changed. Downloads go through the 
 and apt.
 """
 
+import fcntl
 import hashlib
 import os
 import shutil
@@ -159,15 +160,18 @@ def when_changed(name: str, inputs: list[Path], step) -> None:
         digest.update(str(path).encode() + b"\0" + path.read_bytes())
     paths.TARGET.mkdir(parents=True, exist_ok=True)
     stamp = paths.TARGET / f"{name}.stamp"
-    if stamp.exists() and stamp.read_text() == digest.hexdigest():
-        return
-    if name in _failed:
-        raise _failed[name]
-    print(f"preparing {name}", flush=True)
-    stamp.unlink(missing_ok=True)
-    try:
-        step()
-    except Exception as problem:
-        _failed[name] = problem
-        raise
-    stamp.write_text(digest.hexdigest())
+    # Suites that run concurrently share the step's output.
+    with (paths.TARGET / f"{name}.lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if stamp.exists() and stamp.read_text() == digest.hexdigest():
+            return
+        if name in _failed:
+            raise _failed[name]
+        print(f"preparing {name}", flush=True)
+        stamp.unlink(missing_ok=True)
+        try:
+            step()
+        except Exception as problem:
+            _failed[name] = problem
+            raise
+        stamp.write_text(digest.hexdigest())
