@@ -6,6 +6,7 @@ use rustls::pki_types::{ServerName, UnixTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
+use super::issuer::IssuerLimits;
 use super::rejection::Problem;
 use super::{TlsError, name, strength};
 
@@ -31,6 +32,7 @@ pub(super) struct CertificateInfo {
     /// It says so, or is a root of version 1, which cannot.
     pub may_issue: bool,
     pub constrains_names: bool,
+    pub limits: IssuerLimits,
 }
 
 impl CertificateInfo {
@@ -64,6 +66,7 @@ impl CertificateInfo {
             weak_signature: strength::weak_signature(&parsed.signature_algorithm),
             may_issue: parsed.is_ca() || (is_version_1 && parsed.subject().as_raw() == parsed.issuer().as_raw()),
             constrains_names: !matches!(parsed.name_constraints(), Ok(None)),
+            limits: IssuerLimits::of(&parsed),
         })
     }
 

@@ -9,6 +9,7 @@ mod crl;
 mod der;
 mod diagnostics;
 mod error;
+mod issuer;
 mod jks;
 mod name;
 mod path;

@@ -96,11 +96,18 @@ impl Chain {
         let trusted = anchor.map(|it| if is_namesake(it) { leaf } else { &it.x509 });
         let verification = x509::verify(&self.x509, trusted, seconds);
         let verification = verification.ok_or_else(|| self.invalid(0, sys::X509_V_ERR_OUT_OF_MEM))?;
+        let blame = |anchor: &Anchor, problem| Err(Rejection::new(&self.info[0], problem).caused_by(&anchor.info));
         if let Some((code, depth)) = verification.error {
             let at = verification.path.get(depth).or(verification.path.last());
             return Err(self.explain(code, at.copied().unwrap_or(0), anchor));
         }
+        // AWS-LC ignores the path length of a self-issued CA, such as a root. Such a CA does not count against that of others.
+        let mut cas_below = 0;
         for &at in &verification.path {
+            if !self.info[at].limits.allows_cas_below(cas_below) {
+                return Err(self.reject(at, Problem::PathLength));
+            }
+            cas_below += usize::from(at > 0 && !self.x509[at].names_issuer(&self.x509[at]));
             if let Some(weakness) = self.info[at]
                 .weak_key
                 .as_ref()
@@ -112,8 +119,11 @@ impl Chain {
                 return Err(self.reject(at, Problem::Purpose(self.purpose)));
             }
         }
-        match anchor.and_then(|it| Some((&it.info, it.info.weak_key.clone()?))) {
-            Some((info, weakness)) => Err(Rejection::new(&self.info[0], Problem::Weak(weakness)).caused_by(info)),
+        let Some(anchor) = anchor else { return Ok(()) };
+        match &anchor.info.weak_key {
+            Some(weakness) => blame(anchor, Problem::Weak(weakness.clone())),
+            None if !anchor.info.limits.allows_cas_below(cas_below) => blame(anchor, Problem::PathLength),
+            None if !anchor.info.limits.allows(self.purpose) => blame(anchor, Problem::Purpose(self.purpose)),
             None => Ok(()),
         }
     }

@@ -7,16 +7,14 @@
 use std::sync::Arc;
 
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme, crypto,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 
 use super::certificate::CertificateInfo;
 use super::crl::Revoked;
+use super::issuer::IssuerLimits;
 use super::path::Anchors;
 use super::rejection::{Problem, Rejection};
 use super::signature::{self, ALGORITHMS, PSS_KEY_SCHEMES, Verified};
@@ -25,16 +23,15 @@ use super::x509::Purpose;
 /// Who is trusted, and what is asked beside that.
 #[derive(Debug, Clone)]
 pub(super) struct Trust {
-    /// The trusted CAs, for webpki.
-    roots: Arc<RootCertStore>,
+    /// The trusted CAs, for webpki, and the limits of each.
+    roots: Arc<[TrustAnchor<'static>]>,
+    limits: Arc<[IssuerLimits]>,
     /// The same CAs, for AWS-LC.
     anchors: Arc<Anchors>,
     /// The certificates of a store; none for the system's roots.
     listed: Vec<Vec<u8>>,
     /// Whether a CA of the store has name constraints.
     constrains_names: bool,
-    /// `None` where there are no roots.
-    of_clients: Option<Arc<dyn ClientCertVerifier>>,
     /// By these a client chooses its certificate.
     hints: Vec<DistinguishedName>,
     /// Whether a server's certificate has to be for the host that was dialled.
@@ -69,16 +66,19 @@ impl Trust {
     }
 
     fn of_issuers(issuers: Vec<CertificateDer<'static>>) -> Self {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(issuers.iter().map(|it| CertificateDer::from(&it[..])));
-        let (roots, provider) = (Arc::new(roots), Arc::new(crypto::aws_lc_rs::default_provider()));
-        let of_clients = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), provider);
+        let root = |der| {
+            Some((
+                anchor_from_trusted_cert(der).ok()?.to_owned(),
+                IssuerLimits::parse(der)?,
+            ))
+        };
+        let (roots, limits): (Vec<_>, Vec<_>) = issuers.iter().filter_map(root).unzip();
         Trust {
-            roots,
+            roots: roots.into(),
+            limits: limits.into(),
             anchors: Arc::new(Anchors::new(issuers)),
             listed: Vec::new(),
             constrains_names: false,
-            of_clients: of_clients.build().ok(),
             hints: Vec::new(),
             checks_host: true,
             insists: true,
@@ -121,14 +121,31 @@ impl Trust {
         purpose: Purpose,
         now: UnixTime,
     ) -> bool {
-        match purpose {
-            Purpose::Client => {
-                (self.of_clients.as_ref()).is_some_and(|it| it.verify_client_cert(leaf, issuers, now).is_ok())
-            }
-            Purpose::Server => ParsedCertificate::try_from(leaf).is_ok_and(|leaf| {
-                verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, issuers, now, ALGORITHMS.all).is_ok()
-            }),
-        }
+        let usage = match purpose {
+            Purpose::Client => KeyUsage::client_auth(),
+            Purpose::Server => KeyUsage::server_auth(),
+        };
+        let check_limits = |path: &VerifiedPath| {
+            let cas = || path.intermediate_certificates();
+            let mut roots = self.roots.iter().zip(self.limits.iter());
+            let is_allowed = cas().all(|ca| IssuerLimits::parse(&ca.der()).is_some_and(|it| it.allows(purpose)))
+                && roots.any(|(root, limits)| {
+                    root == path.anchor() && limits.allows(purpose) && limits.allows_cas_below(cas().count())
+                });
+            is_allowed.then_some(()).ok_or(webpki::Error::UnknownIssuer)
+        };
+        EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
+            leaf.verify_for_usage(
+                ALGORITHMS.all,
+                &self.roots,
+                issuers,
+                now,
+                usage,
+                None,
+                Some(&check_limits),
+            )
+            .is_ok()
+        })
     }
 
     /// Name constraints do not cover the common name, so it may stand for a host only if no CA has any.

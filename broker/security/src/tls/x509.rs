@@ -136,7 +136,8 @@ pub(super) fn describe(code: c_int) -> String {
     text.to_string_lossy().into_owned()
 }
 
-/// Ignores a trust anchor's validity period, path length and unknown extensions, as Java and webpki do (RFC 5280, section 6.1.1).
+/// Ignores a trust anchor's validity period and unknown extensions, as Java and webpki do (RFC 5280, section 6.1.1).
+/// The caller checks its path length.
 /// AWS-LC reports these errors only after it has found that the last certificate of the chain is trusted.
 unsafe extern "C" fn exempt_anchor(ok: c_int, context: *mut sys::X509_STORE_CTX) -> c_int {
     // SAFETY: AWS-LC passes the context that it is verifying.

@@ -16,7 +16,7 @@ const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 const RSA_PSS_PSS_SHA256: u16 = 0x0809;
 
 /// The chains that Java accepts and Weir deliberately does not.
-const STRICTER: [&str; 11] = [
+const STRICTER: [&str; 14] = [
     // Weak keys and hashes.
     "rsa1024-leaf",
     "p224-leaf",
@@ -25,9 +25,12 @@ const STRICTER: [&str; 11] = [
     "sha1",
     "pss-sha1",
     "below-sha1-ca sha1-ca",
-    // Java ignores a CA's extended key usage, a trust anchor's name constraints, and the expiry of a certificate in the trust store.
+    // Java ignores a CA's extended key usage, a trust anchor's constraints, and the expiry of a certificate in the trust store.
     "below-email-ca email-ca",
+    "below-email-ca",
+    "below-excess-ca excess-ca",
     "other-name",
+    "other-subject",
     "expired-self-signed",
     // Java lets a version 1 leaf issue certificates if it has the name of its CA.
     "below-namesake namesake",
@@ -258,6 +261,41 @@ fn a_certificate_with_any_byte_changed_is_rejected() {
         bytes[at] ^= 1 << (at % 8);
         changed[link] = bytes.into();
         assert!(verify(&changed).is_err(), "byte {at} of certificate {link}");
+    }
+}
+
+#[test]
+fn every_ca_needs_the_key_usage_and_the_path_length_for_what_it_signs() {
+    use rcgen::KeyUsagePurpose::{DigitalSignature, KeyCertSign};
+    use rustls::server::danger::ClientCertVerifier;
+
+    for (path_length, root_usage, user_usage, is_valid) in [
+        (1, KeyCertSign, KeyCertSign, true),
+        (0, KeyCertSign, KeyCertSign, false),
+        (1, DigitalSignature, KeyCertSign, false),
+        (1, KeyCertSign, DigitalSignature, false),
+    ] {
+        let root = Authority::with("root", |it| {
+            it.is_ca = IsCa::Ca(BasicConstraints::Constrained(path_length));
+            it.key_usages = vec![root_usage];
+        });
+        let mut user = params("user", &[]);
+        (user.is_ca, user.key_usages) = (IsCa::Ca(BasicConstraints::Unconstrained), vec![user_usage]);
+        let user = CertifiedIssuer::signed_by(user, KeyPair::generate().unwrap(), &root.0).unwrap();
+        let admin = params("admin", &["localhost"])
+            .signed_by(&KeyPair::generate().unwrap(), &user)
+            .unwrap();
+        let trust = crate::tls::trust::Trust::of_store(vec![root.0.der().to_vec()]).unwrap();
+        let (issuers, now) = (
+            [user.der().clone(), root.0.der().clone()],
+            rustls::pki_types::UnixTime::now(),
+        );
+        let verified = trust.verify_client_cert(admin.der(), &issuers, now);
+        assert_eq!(
+            verified.is_ok(),
+            is_valid,
+            "{path_length} {root_usage:?} {user_usage:?}"
+        );
     }
 }
 
