@@ -205,8 +205,10 @@ impl Schema {
         let budget = &mut WorkBudget::for_bytes(COMPARED_AS_BYTES);
         let reasons = match (&self.inner, &writer.inner) {
             (Inner::Avro(reader), Inner::Avro(writer)) => reader.cannot_read(writer, budget),
-            (Inner::Json(reader), Inner::Json(writer)) => reader.cannot_read(writer, budget),
-            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.cannot_read(writer, budget),
+            (Inner::Json(reader), Inner::Json(writer)) => {
+                reader.cannot_read(writer, || WorkBudget::for_bytes(COMPARED_AS_BYTES))
+            }
+            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.compare(writer, budget).map(|it| it.reasons),
             _ => Ok(vec![format!(
                 "SCHEMA_TYPE_CHANGED: the reader is {}, the writer {}",
                 self.format(),
@@ -214,6 +216,17 @@ impl Schema {
             )]),
         };
         reasons.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the schemas cannot be compared: {error}")])
+    }
+
+    /// Why it may fail on data of a writer that it is compatible with by the rules of Confluent's registry.
+    pub(crate) fn warnings(&self, writer: &Schema) -> Vec<String> {
+        let budget = &mut WorkBudget::for_bytes(COMPARED_AS_BYTES);
+        let warnings = match (&self.inner, &writer.inner) {
+            (Inner::Json(reader), Inner::Json(writer)) => reader.may_reject(writer, budget),
+            (Inner::Protobuf(reader), Inner::Protobuf(writer)) => reader.compare(writer, budget).map(|it| it.warnings),
+            _ => Ok(Vec::new()),
+        };
+        warnings.unwrap_or_else(|error| vec![format!("TOO_COMPLEX: the schemas cannot be compared: {error}")])
     }
 
     pub(crate) fn fingerprints(&self) -> Fingerprints {

@@ -2,6 +2,7 @@
 //!
 //! The check is structural (see [`outline`](super::outline)). It refuses some safe changes, such as from an `enum` to a `type`, and
 //! overlooks some unsafe ones: it does not compare conditions, `propertyNames`, `contains` or `patternProperties` themselves.
+//! So a change is also accepted if [`subset`](super::subset) proves it safe, and gets a warning if that cannot.
 
 mod keywords;
 
@@ -34,7 +35,22 @@ struct Comparison<'c> {
 }
 
 impl Json {
-    pub(crate) fn cannot_read(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
+    pub(crate) fn cannot_read(&self, writer: &Json, budget: impl Fn() -> WorkBudget) -> Result<Vec<String>> {
+        let structural = self.structural_conflicts(writer, &mut budget());
+        if structural.as_ref().is_ok_and(Vec::is_empty) {
+            return structural;
+        }
+        let Ok(mut reasons) = self.may_reject(writer, &mut budget()) else {
+            return structural;
+        };
+        if !reasons.is_empty() {
+            reasons.extend(structural.unwrap_or_default());
+            reasons.dedup_by(|a, b| a.split(':').next() == b.split(':').next());
+        }
+        Ok(reasons)
+    }
+
+    fn structural_conflicts(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
         let mut comparison = Comparison {
             budget,
             assumed: HashSet::new(),
@@ -46,15 +62,7 @@ impl Json {
             id: schema.root,
             part: Part::Whole,
         });
-        match comparison.reads(reader, writer) {
-            Ok(()) => Ok(Vec::new()),
-            Err(ValidationError::Wrong { mut path, reason }) => {
-                path.reverse();
-                let (kind, reason) = reason.split_once(": ").unwrap_or_default();
-                Ok(vec![format!("{kind} at /{}: {reason}", path.join("/"))])
-            }
-            Err(other) => Err(other),
-        }
+        reasons(comparison.reads(reader, writer))
     }
 }
 
@@ -270,11 +278,24 @@ fn holds(outcome: Result<()>) -> Result<bool> {
     }
 }
 
-fn require(condition: bool, kind: &str, what: &str) -> Result<()> {
+/// The outcome of a comparison as messages.
+pub(super) fn reasons(outcome: Result<()>) -> Result<Vec<String>> {
+    match outcome {
+        Ok(()) => Ok(Vec::new()),
+        Err(ValidationError::Wrong { mut path, reason }) => {
+            path.reverse();
+            let (kind, reason) = reason.split_once(": ").unwrap_or_default();
+            Ok(vec![format!("{kind} at /{}: {reason}", path.join("/"))])
+        }
+        Err(other) => Err(other),
+    }
+}
+
+pub(super) fn require(condition: bool, kind: &str, what: &str) -> Result<()> {
     let reason = format_args!("the reader's {what} may reject what the writer allows");
     condition.then_some(()).ok_or_else(|| incompatible(kind, reason))
 }
 
-fn incompatible(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
+pub(super) fn incompatible(kind: &str, reason: impl std::fmt::Display) -> ValidationError {
     mismatch(format!("{kind}: {reason}"))
 }

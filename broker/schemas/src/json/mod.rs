@@ -8,6 +8,7 @@ mod keywords;
 mod outline;
 mod pattern;
 mod resolve;
+mod subset;
 mod validate;
 mod value;
 
@@ -103,6 +104,10 @@ struct Count {
 impl Count {
     fn has(self, count: u64) -> bool {
         count >= self.least && self.most.is_none_or(|most| count <= most)
+    }
+
+    fn includes(self, other: Count) -> bool {
+        other.least >= self.least && other.most.unwrap_or(u64::MAX) <= self.most.unwrap_or(u64::MAX)
     }
 }
 

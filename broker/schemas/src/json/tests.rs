@@ -25,8 +25,67 @@ fn what_a_reader_can_read() {
         (
             json!({"oneOf": [{"type": "null"}, text]}),
             json!({"type": ["string", "null"]}),
-            "COMBINED_TYPE_CHANGED",
+            "",
         ),
+        (
+            text.clone(),
+            json!({"oneOf": [{"type": "null"}, text]}),
+            "TYPE_NARROWED",
+        ),
+        (
+            json!({"anyOf": [text]}),
+            json!({"anyOf": [text, number]}),
+            "SUM_TYPE_NARROWED",
+        ),
+        (json!({"enum": [1, 2]}), json!({"enum": [1.0]}), ""),
+        (json!({"enum": [1]}), json!({"enum": [1, 2]}), "ENUM_ARRAY_NARROWED"),
+        (json!({"maxLength": 5}), json!({"maxLength": 4}), ""),
+        (json!({"maxLength": 3}), json!({"maxLength": 4}), "LENGTH_NARROWED"),
+        (
+            json!({"exclusiveMinimum": 0}),
+            json!({"minimum": 0}),
+            "MINIMUM_INCREASED",
+        ),
+        (json!({"pattern": "a"}), json!({"pattern": "b"}), "PATTERN_CHANGED"),
+        (
+            json!({"items": text}),
+            json!({"items": number}),
+            "TYPE_NARROWED at /items",
+        ),
+        (open(json!({})), open(json!({"a": text})), ""),
+        (
+            open(json!({"a": text})),
+            open(json!({})),
+            "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL at /a",
+        ),
+        (closed(json!({"a": text})), closed(json!({})), ""),
+        (
+            closed(json!({})),
+            closed(json!({"a": text})),
+            "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
+        ),
+        (closed(json!({})), open(json!({})), "ADDITIONAL_PROPERTIES_NARROWED"),
+        (json!({"required": ["a"]}), json!({}), "REQUIRED_ATTRIBUTE_ADDED at /a"),
+        (
+            json!({"required": ["a"], "properties": {"a": {"default": 1}}}),
+            json!({}),
+            "",
+        ),
+        (tree("number"), tree("integer"), ""),
+        (tree("integer"), tree("number"), "TYPE_NARROWED at /v"),
+    ] {
+        let reasons = schema(&reader).cannot_read(&schema(&writer)).join("; ");
+        assert!(
+            reasons.starts_with(why_not) && reasons.is_empty() == why_not.is_empty(),
+            "{reader} {writer}: {reasons}"
+        );
+    }
+}
+
+#[test]
+fn a_change_passes_if_it_is_safe_or_confluent_accepts_it() {
+    let (text, number) = (json!({"type": "string"}), json!({"type": "number"}));
+    for (reader, writer, why_not) in [
         (
             json!({"type": ["string", "null"]}),
             json!({"oneOf": [{"type": "null"}, text]}),
@@ -35,24 +94,30 @@ fn what_a_reader_can_read() {
         (json!({"oneOf": [{"type": "null"}, text]}), text.clone(), ""),
         (text.clone(), json!({"oneOf": [{"type": "null"}, text]}), "TYPE_CHANGED"),
         (
-            json!({"anyOf": [text]}),
-            json!({"anyOf": [text, number]}),
-            "SUM_TYPE_NARROWED",
+            json!({"oneOf": [{"type": "integer"}, number]}),
+            json!({"anyOf": [{"type": "integer"}, number]}),
+            "COMBINED_TYPE_CHANGED",
+        ),
+        (
+            json!({"anyOf": [number, text]}),
+            json!({"anyOf": [text, {"type": "null"}]}),
+            "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+        ),
+        (
+            json!({"required": ["a"], "properties": {"a": text}}),
+            json!({"properties": {"a": text}}),
+            "REQUIRED_ATTRIBUTE_ADDED at /a",
         ),
         (json!({"anyOf": [{}, text]}), json!({"anyOf": [text, number]}), ""),
         (
             json!({"anyOf": [number, true]}),
             json!({"anyOf": [text, {"type": "null"}]}),
-            "COMBINED_TYPE_SUBSCHEMAS_CHANGED",
+            "",
         ),
-        (text.clone(), json!({"enum": ["a"]}), "TYPE_CHANGED"),
+        (text.clone(), json!({"enum": ["a"]}), ""),
         (text.clone(), json!({"type": "string", "enum": ["a"]}), ""),
         (text.clone(), json!({"maxLength": 3}), ""),
-        (
-            json!({"type": "string", "minLength": 0}),
-            text.clone(),
-            "LENGTH_NARROWED",
-        ),
+        (json!({"type": "string", "minLength": 0}), text.clone(), ""),
         (
             json!({"type": "number", "connect.type": "bytes"}),
             json!({"type": "string", "connect.type": "bytes"}),
@@ -78,51 +143,10 @@ fn what_a_reader_can_read() {
             json!({"not": {"type": "integer"}}),
             "NOT_TYPE_EXTENDED",
         ),
-        (json!({"enum": [1, 2]}), json!({"enum": [1.0]}), ""),
-        (json!({"enum": [1]}), json!({"enum": [1, 2]}), "ENUM_ARRAY_NARROWED"),
-        (json!({"maxLength": 5}), json!({"maxLength": 4}), ""),
-        (json!({"maxLength": 3}), json!({"maxLength": 4}), "LENGTH_NARROWED"),
-        (
-            json!({"exclusiveMinimum": 0}),
-            json!({"minimum": 0}),
-            "MINIMUM_INCREASED",
-        ),
-        (json!({"pattern": "a"}), json!({"pattern": "b"}), "PATTERN_CHANGED"),
-        (
-            json!({"items": text}),
-            json!({"items": number}),
-            "TYPE_CHANGED at /items",
-        ),
-        (open(json!({})), open(json!({"a": text})), ""),
-        (
-            open(json!({"a": text})),
-            open(json!({})),
-            "PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL at /a",
-        ),
-        (closed(json!({"a": text})), closed(json!({})), ""),
-        (
-            closed(json!({})),
-            closed(json!({"a": text})),
-            "PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL",
-        ),
-        (closed(json!({})), open(json!({})), "ADDITIONAL_PROPERTIES_NARROWED"),
-        (json!({"required": ["a"]}), open(json!({})), ""),
-        (
-            json!({"required": ["a"], "properties": {"a": text}}),
-            open(json!({"a": text})),
-            "REQUIRED_ATTRIBUTE_ADDED at /a",
-        ),
-        (
-            json!({"required": ["a"], "properties": {"a": {"default": 1}}}),
-            open(json!({"a": text})),
-            "",
-        ),
-        (tree("number"), tree("integer"), ""),
-        (tree("integer"), tree("number"), "TYPE_NARROWED at /v"),
     ] {
         let reasons = schema(&reader).cannot_read(&schema(&writer)).join("; ");
         assert!(
-            reasons.starts_with(why_not) && reasons.is_empty() == why_not.is_empty(),
+            reasons.contains(why_not) && reasons.is_empty() == why_not.is_empty(),
             "{reader} {writer}: {reasons}"
         );
     }
@@ -217,8 +241,42 @@ fn hostile_schemas_and_values_end_soon() {
         any.check("[".repeat(50_000).as_bytes(), &mut WorkBudget::little(1 << 20))
             .is_err()
     );
+    let endless = schema(&json!({"allOf": [{"$ref": "#"}]}));
+    assert!(endless.warnings(&endless)[0].starts_with("TOO_COMPLEX"));
     let endless = schema(&json!({"$ref": "#"}));
     assert!(endless.cannot_read(&endless)[0].starts_with("TOO_COMPLEX"));
+}
+
+#[test]
+fn a_reader_may_not_leave_more_unevaluated_than_the_writer() {
+    let closed = |mut json: Value| {
+        json["unevaluatedItems"] = json!(false);
+        json["unevaluatedProperties"] = json!(false);
+        schema(&json)
+    };
+    let has_a = json!({"properties": {"a": true}});
+    let branch = json!({"anyOf": [true, {"required": ["b"], "properties": {"a": true}}]});
+    let pairs = [
+        (json!({"allOf": [true]}), json!({"contains": true}), json!([null])),
+        (branch.clone(), json!({"allOf": [has_a]}), json!({"a": 1})),
+        (
+            json!({"dependentSchemas": {"b": has_a}}),
+            json!({"dependentSchemas": {"a": has_a, "b": has_a}}),
+            json!({"a": 1}),
+        ),
+        (
+            json!({"allOf": [true]}),
+            json!({"allOf": [{"allOf": [true], "unevaluatedItems": true}]}),
+            json!([null]),
+        ),
+    ];
+    for (reader, writer, value) in pairs {
+        let (reader, writer) = (closed(reader), closed(writer));
+        assert!(check(&writer, &value).is_ok() && check(&reader, &value).is_err());
+        assert_ne!(reader.warnings(&writer), Vec::<String>::new(), "{writer:?}");
+    }
+    let (reader, writer) = (closed(json!({"allOf": [has_a]})), closed(branch));
+    assert_eq!(reader.cannot_read(&writer), Vec::<String>::new());
 }
 
 #[test]
@@ -246,7 +304,8 @@ fn values() -> impl Strategy<Value = Value> {
     })
 }
 
-fn schemas() -> impl Strategy<Value = Value> {
+/// With `oneOf` only where nothing is compared.
+fn schemas(alternative: &'static str) -> impl Strategy<Value = Value> {
     let plain = json!([
         ["type", "integer"], ["type", ["number", "null"]], ["type", "string"], ["type", "object"], ["type", "array"],
         ["minimum", 2], ["exclusiveMaximum", 2.5], ["multipleOf", 2], ["minLength", 1], ["pattern", "^a"], ["enum", [0, "ab", []]],
@@ -271,7 +330,7 @@ fn schemas() -> impl Strategy<Value = Value> {
             "unevaluatedItems",
             "allOf",
             "anyOf",
-            "oneOf",
+            alternative,
             "prefixItems",
             "properties",
             "patternProperties",
@@ -291,7 +350,7 @@ fn schemas() -> impl Strategy<Value = Value> {
 
 proptest! {
     #[test]
-    fn values_are_judged_as_by_another_library(json in schemas(), values in prop::collection::vec(values(), 20)) {
+    fn values_are_judged_as_by_another_library(json in schemas("oneOf"), values in prop::collection::vec(values(), 20)) {
         let (ours, theirs) = (schema(&json), jsonschema::draft202012::new(&json).unwrap());
         for value in values {
             prop_assert_eq!(check(&ours, &value).is_ok(), theirs.is_valid(&value), "{} by {}", value, json);
@@ -299,7 +358,28 @@ proptest! {
     }
 
     #[test]
-    fn a_schema_is_compatible_with_itself(json in schemas()) {
+    fn a_schema_is_compatible_with_itself(json in schemas("oneOf")) {
         prop_assert_eq!(schema(&json).cannot_read(&schema(&json)), Vec::<String>::new(), "{}", json);
+    }
+
+    /// The reader is the writer with some keywords replaced, so that many pairs are compatible.
+    #[test]
+    fn a_reader_without_warnings_accepts_all_that_is_written(
+        json in schemas("anyOf"),
+        others in schemas("anyOf"),
+        values in prop::collection::vec(values(), 20),
+    ) {
+        let mut changed = json.as_object().cloned().unwrap_or_default();
+        changed.extend(others.as_object().cloned().unwrap_or_default());
+        let (one, other) = (schema(&json), schema(&changed.into()));
+        prop_assert_eq!(one.cannot_read(&schema(&json)), Vec::<String>::new(), "{}", json);
+        for (reader, writer) in [(&one, &other), (&other, &one)] {
+            if reader.warnings(writer).is_empty() {
+                prop_assert!(reader.cannot_read(writer).is_empty());
+                for value in values.iter().filter(|value| check(writer, value).is_ok()) {
+                    prop_assert!(check(reader, value).is_ok(), "{:?} does not take {} of {:?}", reader, value, writer);
+                }
+            }
+        }
     }
 }

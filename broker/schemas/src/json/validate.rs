@@ -32,7 +32,7 @@ impl Json {
 
 impl Checker<'_> {
     /// Whether it fits; what was seen counts only then.
-    fn fits(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<bool> {
+    pub(super) fn fits(&mut self, id: Id, value: &Value, seen: &mut Evaluated, depth: usize) -> Result<bool> {
         self.budget.spend_on(seen.len())?;
         let mut own = seen.to_vec();
         match self.check(id, value, &mut own, depth) {
@@ -212,7 +212,7 @@ impl Checker<'_> {
     }
 
     /// All that a property of this name has to be.
-    fn schemas_of(&mut self, object: &Object, name: &str) -> Result<Vec<Id>> {
+    pub(super) fn schemas_of(&mut self, object: &Object, name: &str) -> Result<Vec<Id>> {
         let mut ids = Vec::from_iter(object.properties.get(name).copied());
         for (pattern, id) in &object.by_pattern {
             if self.schema.patterns[*pattern].matches(name, self.budget)? {

@@ -61,6 +61,10 @@ impl Types {
         Types(self.0 | other.0)
     }
 
+    pub(super) fn and(self, other: Self) -> Self {
+        Types(self.0 & other.0)
+    }
+
     pub(super) fn without(self, other: Self) -> Self {
         Types(self.0 & !other.0)
     }

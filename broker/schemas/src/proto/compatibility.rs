@@ -1,12 +1,12 @@
 //! Checks that a reader's file can read all messages of a writer's, with the verdicts of Confluent's registry.
 //!
 //! Fields match by number, and messages by their name within the package. As in that registry, groups are not compared, and a label
-//! matters only if both files write one.
+//! matters only if both files write one. Unlike there, safe changes of a label are accepted, and unsafe ones that pass get a warning.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use prost_reflect::prost::encoding::WireType;
-use prost_reflect::{Cardinality, FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax};
+use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor, OneofDescriptor, Syntax};
 
 use super::Proto;
 use super::print::name_of;
@@ -18,21 +18,23 @@ use crate::validation_error::Result;
 const FIELD_STEPS: u64 = 16;
 
 #[derive(Default)]
-struct Comparison {
+pub(crate) struct Comparison {
     /// The reader's and the writer's messages that are still to be compared.
     waiting: Vec<(MessageDescriptor, MessageDescriptor)>,
-    reasons: Vec<String>,
+    pub(crate) reasons: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Proto {
-    pub(crate) fn cannot_read(&self, writer: &Proto, budget: &mut WorkBudget) -> Result<Vec<String>> {
+    pub(crate) fn compare(&self, writer: &Proto, budget: &mut WorkBudget) -> Result<Comparison> {
+        let (mut comparison, mut seen) = (Comparison::default(), HashSet::new());
         let (package, written) = (self.0.package_name(), writer.0.package_name());
         if package != written {
-            return Ok(vec![format!(
+            comparison.reasons.push(format!(
                 "PACKAGE_CHANGED: the reader's package is '{package}', the writer's is '{written}'"
-            )]);
+            ));
+            return Ok(comparison);
         }
-        let (mut comparison, mut seen) = (Comparison::default(), HashSet::new());
         comparison.pair(self.0.messages(), writer.0.messages());
         while let Some((read, written)) = comparison.waiting.pop() {
             if !seen.insert([&read, &written].map(|it| it.full_name().to_owned())) {
@@ -47,7 +49,7 @@ impl Proto {
                 |it: &MessageDescriptor| !it.is_map_entry() && !groups.contains(&format!(".{}", it.full_name()));
             comparison.pair(read.child_messages(), written.child_messages().filter(is_declared));
         }
-        Ok(comparison.reasons)
+        Ok(comparison)
     }
 }
 
@@ -73,8 +75,10 @@ impl Comparison {
                 self.note("REQUIRED_FIELD_ADDED", field.full_name(), "the writer lacks it");
             }
         }
-        // A oneof may be removed only as a whole: both its name and all of its fields.
-        let kept = written.fields().filter(|it| field_of(read, it.number()).is_some());
+        // A oneof that still exists, even under another name, must keep its fields.
+        let kept = written
+            .fields()
+            .filter(|it| field_of(read, it.number()).is_some_and(|it| oneof_of(&it).is_some()));
         let oneofs = kept.filter_map(|it| oneof_of(&it)).chain(read.oneofs());
         let oneofs: HashSet<_> = oneofs.map(|oneof| oneof.name().to_owned()).collect();
         for field in written.fields().filter(|it| !it.is_group()) {
@@ -112,6 +116,20 @@ impl Comparison {
 
     fn field(&mut self, wanted: &FieldDescriptor, field: &FieldDescriptor) {
         let (reads, writes) = (wanted.kind(), field.kind());
+        let is_number = writes.wire_type() != WireType::LengthDelimited;
+        // A list of numbers may be packed, and is not a number then.
+        let loses_list = is_number && field.is_list() && !wanted.is_list();
+        let may_be_missing = wanted.is_required() && !field.is_required();
+        if (loses_list || may_be_missing) && self.warnings.len() < MAX_REASONS {
+            let (kind, reason) = match loses_list {
+                true => (
+                    "FIELD_NUMERIC_LABEL_CHANGED",
+                    "a repeated number cannot be read as a single number",
+                ),
+                false => ("REQUIRED_FIELD_ADDED", "the writer may omit it"),
+            };
+            self.warnings.push(format!("{kind} at {}: {reason}", field.full_name()));
+        }
         let change = match (&reads, &writes) {
             (Kind::Message(read), Kind::Message(written)) if wanted.is_map() && field.is_map() => {
                 return self.message(read, written);
@@ -123,12 +141,8 @@ impl Comparison {
             (Kind::Message(_), Kind::Message(_)) => "FIELD_NAMED_TYPE_CHANGED",
             (Kind::Message(_), _) | (_, Kind::Message(_)) => "FIELD_KIND_CHANGED",
             _ if family(&reads) != family(&writes) => "FIELD_SCALAR_KIND_CHANGED",
-            _ if writes.wire_type() != WireType::LengthDelimited
-                && label(wanted)
-                    .zip(label(field))
-                    .is_some_and(|(reads, writes)| reads != writes) =>
-            {
-                let reason = "a number cannot change between optional, required and repeated";
+            _ if is_number && (loses_list || may_be_missing) && has_label(wanted) && has_label(field) => {
+                let reason = "a number cannot become required, or stop being repeated";
                 return self.note("FIELD_NUMERIC_LABEL_CHANGED", field.full_name(), reason);
             }
             _ => return,
@@ -151,11 +165,11 @@ fn local_name(message: &MessageDescriptor) -> &str {
     message.full_name()[message.package_name().len()..].trim_start_matches('.')
 }
 
-/// The label that the file writes before a field, if any.
-fn label(field: &FieldDescriptor) -> Option<Cardinality> {
+/// Whether the file writes a label before a field.
+fn has_label(field: &FieldDescriptor) -> bool {
     let is_old = field.parent_file().syntax() == Syntax::Proto2 && field.containing_oneof().is_none();
     let is_written = is_old || field.is_list() || field.field_descriptor_proto().proto3_optional();
-    (is_written && !field.parent_message().is_map_entry()).then(|| field.cardinality())
+    is_written && !field.parent_message().is_map_entry()
 }
 
 fn oneof_of(field: &FieldDescriptor) -> Option<OneofDescriptor> {

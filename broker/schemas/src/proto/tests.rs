@@ -84,6 +84,21 @@ fn message(fields: &str) -> Schema {
 }
 
 #[test]
+fn unsafe_label_changes_that_pass_get_a_warning() {
+    for (reader, writer, kind) in [
+        ("int32 a = 1;", "repeated int32 a = 1;", "FIELD_NUMERIC_LABEL_CHANGED"),
+        (
+            "required string a = 1;",
+            "optional string a = 1;",
+            "REQUIRED_FIELD_ADDED",
+        ),
+    ] {
+        assert!(message(reader).warnings(&message(writer))[0].starts_with(kind));
+        assert_eq!(message(writer).warnings(&message(reader)), [""; 0]);
+    }
+}
+
+#[test]
 fn what_a_reader_can_read() {
     for (reader, writer, why_not) in [
         ("int32 a = 1; string b = 2;", "int32 a = 1;", ""),
@@ -98,9 +113,15 @@ fn what_a_reader_can_read() {
             "FIELD_NUMERIC_LABEL_CHANGED",
         ),
         (
-            "optional int32 a = 1;",
             "required int32 a = 1;",
+            "optional int32 a = 1;",
             "FIELD_NUMERIC_LABEL_CHANGED",
+        ),
+        ("optional int32 a = 1;", "required int32 a = 1;", ""),
+        (
+            "repeated int32 a = 1; optional bool b = 2;",
+            "optional int32 a = 1;",
+            "",
         ),
         ("required string a = 1;", "optional string a = 1;", ""),
         (
@@ -108,11 +129,7 @@ fn what_a_reader_can_read() {
             "oneof o { int32 a = 1; int32 b = 2; }",
             "ONEOF_FIELD_REMOVED at M.b",
         ),
-        (
-            "int32 a = 1;",
-            "oneof o { int32 a = 1; int32 b = 2; }",
-            "ONEOF_FIELD_REMOVED at M.b",
-        ),
+        ("int32 a = 1;", "oneof o { int32 a = 1; int32 b = 2; }", ""),
         (
             "oneof p { int32 a = 1; int32 b = 2; }",
             "oneof o { int32 a = 1; int32 b = 2; }",

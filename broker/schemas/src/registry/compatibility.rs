@@ -1,6 +1,6 @@
 //! Compatibility levels: which earlier versions a new one has to read, or to be read by.
 
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::register::Submission;
@@ -19,6 +19,15 @@ pub(super) enum Level {
     ForwardTransitive,
     Full,
     FullTransitive,
+}
+
+/// A response with the field `warnings`, if there are any.
+#[derive(Serialize)]
+pub(super) struct WithWarnings<T> {
+    #[serde(flatten)]
+    pub(super) answer: T,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
 }
 
 impl Level {
@@ -41,10 +50,11 @@ impl Level {
 }
 
 impl Context<'_> {
-    pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<()> {
-        match self.conflicts(subject, schema, self.state.versions(subject, false).rev()) {
-            reasons if reasons.is_empty() => Ok(()),
-            reasons => Err(Code::Incompatible.because(format!(
+    /// Returns the warnings about a schema that is compatible.
+    pub(super) fn check_compatible(&self, subject: &str, schema: &Schema) -> Result<Vec<String>> {
+        match self.compare(subject, schema, self.state.versions(subject, false).rev()) {
+            Ok(warnings) => Ok(warnings),
+            Err(reasons) => Err(Code::Incompatible.because(format!(
                 "Schema being registered is incompatible with an earlier schema for subject \"{subject}\", details: [{}]",
                 reasons.join("; ")
             ))),
@@ -70,44 +80,51 @@ impl Context<'_> {
             // Registering an existing version again succeeds.
             submitted.find(self, self.state.versions(subject, false)).ok_or(flaw)?;
         }
-        let messages = self.conflicts(subject, &submitted.schema, earlier);
-        match self.request.says("verbose") {
-            true => told(json!({"is_compatible": messages.is_empty(), "messages": messages})),
-            false => told(json!({"is_compatible": messages.is_empty()})),
+        let outcome = self.compare(subject, &submitted.schema, earlier);
+        let mut answer = json!({"is_compatible": outcome.is_ok()});
+        // Clients take any message for an incompatibility, so warnings have their own field.
+        if self.request.says("verbose") {
+            answer["messages"] = json!(outcome.clone().err().unwrap_or_default());
         }
+        let warnings = outcome.unwrap_or_default();
+        told(WithWarnings { answer, warnings })
     }
 
-    /// With the first of these versions that there are any with.
-    fn conflicts<'v>(
+    /// The conflicts with the first of these versions that has any; without conflicts, the first warnings.
+    fn compare<'v>(
         &self,
         subject: &str,
         new: &Schema,
         earlier: impl Iterator<Item = (i32, &'v Version)>,
-    ) -> Vec<String> {
+    ) -> Result<Vec<String>, Vec<String>> {
         let level = self
             .config(subject, "compatibilityLevel")
             .and_then(|it| Level::deserialize(it).ok());
         let level = level.unwrap_or_default();
-        let with = |(number, version)| {
-            let old = match self.parsed.of(self.state, version) {
-                Ok(old) => old,
-                Err(invalid) => return vec![format!("version {number} cannot be parsed: {invalid}")],
+        let mut warnings = Vec::new();
+        for (number, version) in earlier.take(level.reach()) {
+            let old = self.parsed.of(self.state, version);
+            let old = old.map_err(|invalid| vec![format!("version {number} cannot be parsed: {invalid}")])?;
+            let check = |verb: &str, find: fn(&Schema, &Schema) -> Vec<String>| {
+                let mut reasons = Vec::new();
+                if level.reads_earlier() {
+                    let each = find(new, &old).into_iter();
+                    reasons.extend(each.map(|reason| format!("the new schema {verb} version {number}: {reason}")));
+                }
+                if level.is_read_by_earlier() {
+                    let each = find(&old, new).into_iter();
+                    reasons.extend(each.map(|reason| format!("version {number} {verb} the new schema: {reason}")));
+                }
+                reasons
             };
-            let mut reasons = Vec::new();
-            if level.reads_earlier() {
-                let each = new.cannot_read(&old).into_iter();
-                reasons.extend(each.map(|reason| format!("the new schema cannot read version {number}: {reason}")));
+            let conflicts = check("cannot read", Schema::cannot_read);
+            if !conflicts.is_empty() {
+                return Err(conflicts);
             }
-            if level.is_read_by_earlier() {
-                let each = old.cannot_read(new).into_iter();
-                reasons.extend(each.map(|reason| format!("version {number} cannot read the new schema: {reason}")));
+            if warnings.is_empty() {
+                warnings = check("may reject data of", Schema::warnings);
             }
-            reasons
-        };
-        earlier
-            .take(level.reach())
-            .map(with)
-            .find(|reasons| !reasons.is_empty())
-            .unwrap_or_default()
+        }
+        Ok(warnings)
     }
 }

@@ -4,6 +4,7 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::cache::parse;
+use super::compatibility::WithWarnings;
 use super::record::{Definition, Reference, Registered};
 use super::settings::Mode;
 use super::state::Version;
@@ -165,6 +166,7 @@ impl Context<'_> {
         let next = last.map_or(0, |(number, _)| number).checked_add(1);
         let next = next.ok_or_else(|| Code::NotPermitted.because("The subject has no version numbers left"));
         let version = submitted.version.map_or(next.clone(), Ok)?;
+        let mut warnings = Vec::new();
         let (id, definition) = match (imports, submitted.id) {
             (true, Some(id)) => (id, self.imported(subject, version, id, &submitted)?),
             (true, None) => {
@@ -172,7 +174,7 @@ impl Context<'_> {
             }
             (false, None) if next == Ok(version) => {
                 submitted.check_flaws(self, subject)?;
-                self.check_compatible(subject, &submitted.schema)?;
+                warnings = self.check_compatible(subject, &submitted.schema)?;
                 if let Some((_, latest)) = self.state.versions(subject, false).next_back() {
                     let (own, before) = (&mut submitted.definition, &latest.stored.definition);
                     own.metadata = own.metadata.take().or_else(|| before.metadata.clone());
@@ -197,7 +199,13 @@ impl Context<'_> {
         let answered = self.in_format(&definition, || {
             parse(self.state, &definition).map(|(schema, _)| schema.into())
         })?;
-        changed("RegisterSchema", Some(subject), records, registered(&answered))
+        let answer = registered(&answered);
+        changed(
+            "RegisterSchema",
+            Some(subject),
+            records,
+            WithWarnings { answer, warnings },
+        )
     }
 
     /// The id that the schema has already, with its text there; or a new one.

@@ -230,3 +230,31 @@ fn values_need_a_version_of_their_subject() {
     let shown = Values::new(&registry.state, &registry.parsed, 0).json_of(&good);
     assert_eq!(shown.as_deref(), Ok(r#"{"a":1}"#));
 }
+
+#[test]
+fn an_unsafe_change_that_confluent_accepts_gets_a_warning() {
+    let body = |schema: serde_json::Value| json!({"schemaType": "JSON", "schema": schema.to_string()});
+    let mut registry = Registry::default();
+    registry.register("s", body(json!({"type": "object"}))).unwrap();
+    let stricter = body(json!({"type": "object", "required": ["a"]}));
+    let tested = registry
+        .ask("POST /compatibility/subjects/s/versions?verbose=true", stricter.clone())
+        .unwrap();
+    assert_eq!(
+        (&tested["is_compatible"], &tested["messages"]),
+        (&json!(true), &json!([]))
+    );
+    let registered = registry.ask("POST /subjects/s/versions", stricter).unwrap();
+    assert_eq!(
+        (&registered["id"], &registered["warnings"]),
+        (&json!(2), &tested["warnings"])
+    );
+    assert!(
+        tested["warnings"][0]
+            .as_str()
+            .unwrap()
+            .contains("REQUIRED_ATTRIBUTE_ADDED at /a")
+    );
+    let relaxed = registry.ask("POST /subjects/s/versions", body(json!({}))).unwrap();
+    assert_eq!(relaxed.get("warnings"), None);
+}

@@ -1,0 +1,238 @@
+//! Proves that a reader's schema accepts every value that a writer's accepts, however the two are written.
+//!
+//! Like other registries, it assumes that a reader fills in a required property that has a default. It also assumes that the
+//! branches of a reader's `oneOf` exclude each other, unless two of them accept all of the same values of the writer.
+
+mod keywords;
+mod unevaluated;
+
+use std::collections::HashSet;
+
+use super::compatibility::{incompatible, reasons, require};
+use super::validate::Checker;
+use super::{ANY, Id, Json, Node, Types};
+use crate::validation_error::{Result, clipped, deeper};
+use crate::{ValidationError, WorkBudget};
+
+/// What it costs to check and remember a claim.
+const CLAIM_STEPS: u64 = 16;
+
+/// A node of one of the two schemas.
+#[derive(Clone, Copy)]
+struct NodeRef<'c> {
+    schema: &'c Json,
+    id: Id,
+}
+
+/// The part of a reader's node that must accept the writer's values.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Part {
+    /// Its own keywords.
+    Own,
+    AnyOf,
+    OneOf,
+}
+
+/// That a part of the reader's node accepts the writer's values of some types.
+type Claim = (Part, *const Node, *const Node, Types);
+
+struct Comparison<'c> {
+    budget: &'c mut WorkBudget,
+    /// Claims that are proved, or assumed during their own proof so that recursion ends. The list has their order.
+    assumed: HashSet<Claim>,
+    order: Vec<Claim>,
+    depth: usize,
+}
+
+impl Json {
+    /// Why this schema may reject a value of the writer. Empty if it is proved not to.
+    pub(crate) fn may_reject(&self, writer: &Json, budget: &mut WorkBudget) -> Result<Vec<String>> {
+        let mut comparison = Comparison {
+            budget,
+            assumed: HashSet::new(),
+            order: Vec::new(),
+            depth: 0,
+        };
+        let [reader, writer] = [self, writer].map(|schema| NodeRef {
+            schema,
+            id: schema.root,
+        });
+        reasons(comparison.accepts(reader, writer))
+    }
+}
+
+impl<'c> NodeRef<'c> {
+    fn node(self) -> &'c Node {
+        &self.schema.nodes[self.id]
+    }
+
+    fn to(self, id: Id) -> Self {
+        NodeRef { id, ..self }
+    }
+
+    fn pattern(self, place: usize) -> &'c str {
+        &self.schema.patterns[place].text
+    }
+}
+
+impl Comparison<'_> {
+    fn accepts(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        self.accepts_types(reader, writer, Types::default())
+    }
+
+    /// The same for the writer's values that have these types.
+    fn accepts_types(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+        self.budget.spend(CLAIM_STEPS)?;
+        let node = reader.node();
+        if reader.id == ANY {
+            return Ok(());
+        }
+        self.below(|this| {
+            this.claim(Part::Own, reader, writer, types)?;
+            for (part, branches) in [(Part::AnyOf, &node.any_of), (Part::OneOf, &node.one_of)] {
+                if !branches.is_empty() {
+                    this.claim(part, reader, writer, types)?;
+                }
+            }
+            node.all_of
+                .iter()
+                .try_for_each(|id| this.accepts_types(reader.to(*id), writer, types))
+        })
+    }
+
+    fn claim(&mut self, part: Part, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+        self.budget.spend(CLAIM_STEPS)?;
+        let types = types.and(writer.node().types);
+        let claim = (
+            part,
+            std::ptr::from_ref(reader.node()),
+            std::ptr::from_ref(writer.node()),
+            types,
+        );
+        if types == Types::NONE || !self.assumed.insert(claim) {
+            return Ok(());
+        }
+        let before = self.order.len();
+        self.order.push(claim);
+        let proof = self.prove(part, reader, writer, types);
+        if proof.is_err() {
+            // Later proofs may have relied on this claim.
+            self.order
+                .drain(before..)
+                .for_each(|claim| _ = self.assumed.remove(&claim));
+        }
+        proof
+    }
+
+    /// The writer's values satisfy each of its parts, so a proof for one part is enough.
+    fn prove(&mut self, part: Part, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+        let node = writer.node();
+        let mut proof = match (part, &node.values) {
+            (_, Some(values)) => return self.accepts_values(part, reader, writer, values.iter(), types),
+            (Part::Own, _) => self.own(reader, writer, types),
+            (Part::AnyOf, _) => self.branches(part, &reader.node().any_of, reader, writer, types),
+            (Part::OneOf, _) => self.branches(part, &reader.node().one_of, reader, writer, types),
+        };
+        let parts = node.all_of.chunks(1).chain([&*node.any_of, &*node.one_of]);
+        for branches in parts.filter(|branches| !branches.is_empty()) {
+            if holds(&proof)? {
+                break;
+            }
+            let each = |this: &mut Self| {
+                branches
+                    .iter()
+                    .try_for_each(|id| this.claim(part, reader, writer.to(*id), types))
+            };
+            proof = self.below(each);
+        }
+        proof
+    }
+
+    fn branches(
+        &mut self,
+        part: Part,
+        branches: &[Id],
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        types: Types,
+    ) -> Result<()> {
+        for one in types.each() {
+            let mut proof = Err(incompatible(
+                "SUM_TYPE_NARROWED",
+                format!("no branch of the reader accepts {one}"),
+            ));
+            for branch in branches.iter().map(|id| reader.to(*id)) {
+                self.budget.spend(1)?;
+                if !branch.node().types.meets(one) {
+                    continue;
+                }
+                if !holds(&proof)? {
+                    proof = self.accepts_types(branch, writer, one);
+                } else if part == Part::OneOf {
+                    let overlaps = holds(&self.accepts_types(branch, writer, one))?;
+                    require(!overlaps, "COMBINED_TYPE_CHANGED", "oneOf with overlapping branches")?;
+                }
+            }
+            proof?;
+        }
+        Ok(())
+    }
+
+    /// Validates each value of a writer's `enum` or `const`.
+    fn accepts_values<'v>(
+        &mut self,
+        part: Part,
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        values: impl Iterator<Item = &'v String>,
+        types: Types,
+    ) -> Result<()> {
+        // The writer may be one branch of a schema whose other keywords rule out some of these values.
+        let alternatives = match part {
+            Part::Own => std::slice::from_ref(&reader.id),
+            Part::AnyOf => &reader.node().any_of,
+            Part::OneOf => &reader.node().one_of,
+        };
+        for text in values {
+            self.budget.spend(text.len() as u64)?;
+            let value = serde_json::from_str(text).map_err(|_| ValidationError::TooDeep)?;
+            let depth = self.depth;
+            let mut fits = |at: NodeRef<'_>| self.checker(at).fits(at.id, &value, &mut [], depth);
+            if !types.meets(Types::of(&value)) || !fits(writer)? {
+                continue;
+            }
+            let mut matches = 0;
+            for id in alternatives {
+                matches += usize::from(fits(reader.to(*id))?);
+            }
+            if matches == 0 || (matches > 1 && part == Part::OneOf) {
+                let reason = format!("the reader does not accept {}", clipped(text));
+                return Err(incompatible("ENUM_ARRAY_NARROWED", reason));
+            }
+        }
+        Ok(())
+    }
+
+    fn checker<'s>(&'s mut self, at: NodeRef<'s>) -> Checker<'s> {
+        Checker {
+            schema: at.schema,
+            budget: self.budget,
+        }
+    }
+
+    fn below(&mut self, prove: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        self.depth = deeper(self.depth)?;
+        let proof = prove(self);
+        self.depth -= 1;
+        proof
+    }
+}
+
+/// Whether a proof succeeded. Running out of budget or depth stays an error.
+fn holds(proof: &Result<()>) -> Result<bool> {
+    match proof {
+        Ok(()) => Ok(true),
+        Err(ValidationError::Wrong { .. }) => Ok(false),
+        Err(other) => Err(other.clone()),
+    }
+}

@@ -1,0 +1,214 @@
+//! Compares the keywords of one reader node with those of one writer node.
+
+use std::cmp::Ordering;
+
+use super::{Comparison, NodeRef, holds, incompatible, require};
+use crate::ValidationError;
+use crate::json::value::{is_multiple, order};
+use crate::json::{ANY, Bound, Count, Id, NEVER, Node, Types};
+use crate::validation_error::Result;
+
+impl Comparison<'_> {
+    pub(super) fn own(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, types: Types) -> Result<()> {
+        let (reads, writes) = (reader.node(), writer.node());
+        let rejected = types.without(reads.types);
+        if rejected != Types::NONE {
+            return Err(incompatible(
+                "TYPE_NARROWED",
+                format!("the reader does not accept {rejected}"),
+            ));
+        }
+        require(reads.values.is_none(), "ENUM_ARRAY_NARROWED", "enum or const")?;
+        if types.meets(Types::NUMBER) {
+            numbers(reads, writes, types)?;
+        }
+        if types.meets(Types::STRING) {
+            counts(reads.length, writes.length, "Length")?;
+            let written = writes.pattern.map(|place| writer.pattern(place));
+            let is_same = reads.pattern.is_none_or(|place| Some(reader.pattern(place)) == written);
+            require(is_same, "PATTERN_CHANGED", "pattern")?;
+        }
+        if types.meets(Types::ARRAY) {
+            self.list(reader, writer)?;
+        }
+        if types.meets(Types::OBJECT) {
+            self.object(reader, writer)?;
+            self.properties(reader, writer)?;
+        }
+        if let Some(ruled_out) = reads.not {
+            let proof = self.accepts_types(writer.to(writes.not.unwrap_or(NEVER)), reader.to(ruled_out), types);
+            require(holds(&proof)?, "NOT_TYPE_EXTENDED", "not")?;
+        }
+        if let Some([test, then, otherwise]) = reads.condition {
+            let [asked, written, else_written] = writes.condition.unwrap_or([ANY; 3]).map(|id| writer.to(id));
+            let test = reader.to(test);
+            let is_same = holds(&self.accepts(test, asked))? && holds(&self.accepts(asked, test))?;
+            require(is_same, "CONDITION_CHANGED", "if")?;
+            self.accepts(reader.to(then), written)?;
+            self.accepts(reader.to(otherwise), else_written)?;
+        }
+        self.unevaluated(reader, writer, types)
+    }
+
+    fn list(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().list, &writer.node().list);
+        counts(reads.count, writes.count, "Items")?;
+        let stays_unique = writes.is_unique || !reads.is_unique;
+        require(stays_unique, "UNIQUE_ITEMS_ADDED", "uniqueItems")?;
+        // The position after the listed ones stands for all further items.
+        for place in 0..=reads.first.len().max(writes.first.len()) {
+            let [wanted, written] =
+                [reads, writes].map(|list| list.first.get(place).copied().or(list.rest).unwrap_or(ANY));
+            if writes.count.most.is_none_or(|most| (place as u64) < most) {
+                self.accepts(reader.to(wanted), writer.to(written))
+                    .map_err(|it| it.inside("items"))?;
+            }
+        }
+        let Some((wanted, count)) = reads.contains else {
+            return Ok(());
+        };
+        let written = writes.contains.filter(|(_, written)| count.includes(*written));
+        require(written.is_some(), "CONTAINS_NARROWED", "contains")?;
+        let (wanted, written) = (reader.to(wanted), writer.to(written.unwrap_or_default().0));
+        self.accepts(wanted, written)?;
+        count.most.map_or(Ok(()), |_| self.accepts(written, wanted))
+    }
+
+    fn object(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().object, &writer.node().object);
+        counts(reads.count, writes.count, "Properties")?;
+        self.budget
+            .spend((reads.required.len() + writes.required.len()) as u64)?;
+        let has_default = |name: &&String| {
+            reads
+                .properties
+                .get(*name)
+                .is_some_and(|id| reader.to(*id).node().has_default)
+        };
+        if let Some(name) = reads
+            .required
+            .difference(&writes.required)
+            .find(|name| !has_default(name))
+        {
+            let reason = "the reader requires it and has no default, but the writer may omit it";
+            return Err(incompatible("REQUIRED_ATTRIBUTE_ADDED", reason).inside(name));
+        }
+        let [wanted, written] = [reads, writes].map(|object| object.names.unwrap_or(ANY));
+        let names = self.accepts_types(reader.to(wanted), writer.to(written), Types::STRING);
+        names.map_err(|it| it.inside("propertyNames"))?;
+        for (name, wanted) in &reads.dependent {
+            self.budget.spend(writes.dependent.len() as u64)?;
+            let written = writes.dependent.iter().filter(|(of, _)| of == name).map(|(_, id)| *id);
+            let proof = self.accepts_any(reader.to(*wanted), writer, written.collect(), Types::OBJECT);
+            proof.map_err(|it| it.inside(name).inside("dependencies"))?;
+        }
+        Ok(())
+    }
+
+    fn properties(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>) -> Result<()> {
+        let (reads, writes) = (&reader.node().object, &writer.node().object);
+        if reads.properties.is_empty() && reads.by_pattern.is_empty() && reads.rest.is_none() {
+            return Ok(());
+        }
+        let only_written = writes
+            .properties
+            .keys()
+            .filter(|name| !reads.properties.contains_key(*name));
+        for name in reads.properties.keys().chain(only_written) {
+            self.budget.spend_on(name.len())?;
+            let written = self.checker(writer).schemas_of(writes, name)?;
+            let is_open = written.iter().all(|id| *id == ANY);
+            for wanted in self.checker(reader).schemas_of(reads, name)? {
+                let proof = self.accepts_any(reader.to(wanted), writer, written.clone(), Types::default());
+                holds(&proof)?;
+                proof.map_err(|error| explained(wanted, is_open).unwrap_or(error).inside(name))?;
+            }
+        }
+        // Properties that neither side lists.
+        let rest = writes.rest.unwrap_or(ANY);
+        let patterns = |at: NodeRef<'_>| {
+            let by_pattern = at.node().object.by_pattern.iter();
+            Vec::from_iter(by_pattern.map(|it| (at.pattern(it.0).to_owned(), it.1)))
+        };
+        let (wanted, written) = (patterns(reader), patterns(writer));
+        self.budget.spend(((wanted.len() + 1) * (written.len() + 1)) as u64)?;
+        for (pattern, id) in &wanted {
+            let proof = match written.iter().find(|(same, _)| same == pattern) {
+                Some((_, same)) => self.accepts(reader.to(*id), writer.to(*same)),
+                None => self.accepts_all(reader.to(*id), writer, written.iter().map(|it| it.1).chain([rest])),
+            };
+            proof.map_err(|it| it.inside(pattern))?;
+        }
+        let others = written
+            .iter()
+            .filter(|(pattern, _)| !wanted.iter().any(|(same, _)| same == pattern));
+        let proof = self.accepts_all(
+            reader.to(reads.rest.unwrap_or(ANY)),
+            writer,
+            others.map(|it| it.1).chain([rest]),
+        );
+        require(holds(&proof)?, "ADDITIONAL_PROPERTIES_NARROWED", "additionalProperties")
+    }
+
+    /// The writer's value satisfies all of `ids`, so a proof for one is enough.
+    fn accepts_any(&mut self, reader: NodeRef<'_>, writer: NodeRef<'_>, mut ids: Vec<Id>, types: Types) -> Result<()> {
+        let mut proof = self.accepts_types(reader, writer.to(ids.pop().unwrap_or(ANY)), types);
+        while let Some(id) = ids.pop()
+            && !holds(&proof)?
+        {
+            proof = self.accepts_types(reader, writer.to(id), types);
+        }
+        proof
+    }
+
+    fn accepts_all(
+        &mut self,
+        reader: NodeRef<'_>,
+        writer: NodeRef<'_>,
+        mut ids: impl Iterator<Item = Id>,
+    ) -> Result<()> {
+        ids.try_for_each(|id| self.accepts(reader, writer.to(id)))
+    }
+}
+
+/// Specific reasons for the two most common mistakes.
+fn explained(wanted: Id, is_open: bool) -> Option<ValidationError> {
+    if wanted == NEVER {
+        let reason = "the writer may have this property, but the reader does not allow it";
+        return Some(incompatible("PROPERTY_REMOVED_FROM_CLOSED_CONTENT_MODEL", reason));
+    }
+    let reason =
+        "the writer allows any value under this name: properties can be added only if additionalProperties was false";
+    is_open.then(|| incompatible("PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL", reason))
+}
+
+/// Compares the keywords `min{name}` and `max{name}`.
+fn counts(reads: Count, writes: Count, name: &str) -> Result<()> {
+    if reads.includes(writes) {
+        return Ok(());
+    }
+    let kind = format!("{}_NARROWED", name.to_uppercase());
+    require(false, &kind, &format!("min{name} or max{name}"))
+}
+
+fn numbers(reads: &Node, writes: &Node, types: Types) -> Result<()> {
+    let has_minimum = includes(&reads.minimum, &writes.minimum, Ordering::Greater);
+    require(has_minimum, "MINIMUM_INCREASED", "minimum")?;
+    let has_maximum = includes(&reads.maximum, &writes.maximum, Ordering::Less);
+    require(has_maximum, "MAXIMUM_DECREASED", "maximum")?;
+    let whole = (types.and(Types::NUMBER) == Types::INTEGER).then(|| 1.into());
+    let mut steps = writes.multiple_of.iter().chain(&whole);
+    let divides = |of| steps.any(|step| is_multiple(step, of));
+    let is_divisor = reads.multiple_of.as_ref().is_none_or(divides);
+    require(is_divisor, "MULTIPLE_OF_CHANGED", "multipleOf")
+}
+
+fn includes(wanted: &Option<Bound>, written: &Option<Bound>, inwards: Ordering) -> bool {
+    let Some(wanted) = wanted else { return true };
+    written
+        .as_ref()
+        .is_some_and(|written| match order(&written.at, &wanted.at) {
+            Ordering::Equal => written.is_exclusive || !wanted.is_exclusive,
+            side => side == inwards,
+        })
+}
