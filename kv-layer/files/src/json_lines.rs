@@ -7,7 +7,7 @@ use model::Values;
 use crate::columns::{self, EXPIRES, KEY, KEY_BASE64, REST, VALUE, VALUE_BASE64};
 use crate::error::SOURCE;
 use crate::json::{self, Object, push_text};
-use crate::split::{self, Objects, RecordLimit};
+use crate::split::{self, Objects};
 use crate::text_file::TextFile;
 use crate::{At, Error, Result, Rows};
 
@@ -84,12 +84,8 @@ fn push_fields(line: &mut Object, rest: &mut Object, object: &[u8]) -> Option<()
 }
 
 /// Shows what should be the objects of a file, however they are laid out.
-pub(crate) fn read(
-    file: &TextFile<'_>,
-    limit: RecordLimit,
-    mut take: impl FnMut(At, &[u8]) -> Result<()>,
-) -> Result<()> {
-    let mut objects = Objects::new(SOURCE).with_limit(limit);
+pub(crate) fn read(file: &TextFile<'_>, mut take: impl FnMut(At, &[u8]) -> Result<()>) -> Result<()> {
+    let mut objects = Objects::new(SOURCE);
     split::each_of(file.text()?, |chunk| {
         let whole = objects.push(chunk).map_err(Error::File)?;
         whole

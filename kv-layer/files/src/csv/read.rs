@@ -9,7 +9,7 @@ use super::header::{Column, Header, is_blank};
 use crate::columns::{KEY, KEY_BASE64, OFFSET, VALUE, VALUE_BASE64, is_own};
 use crate::error::SOURCE;
 use crate::json::{Object, push_text};
-use crate::split::{self, RecordLimit, Rows};
+use crate::split::{self, Rows};
 use crate::text_file::TextFile;
 use crate::{At, Error, FieldTypes, FileImport, Result};
 
@@ -20,7 +20,6 @@ pub(crate) struct CsvReader<'f> {
     head: Header,
     kinds: Vec<Kind>,
     decimal: Option<Decimal>,
-    limit: RecordLimit,
 }
 
 impl<'f> CsvReader<'f> {
@@ -31,7 +30,7 @@ impl<'f> CsvReader<'f> {
         in_table: &FieldTypes,
         notes: &mut Vec<String>,
     ) -> Result<Option<Self>> {
-        let (limit, decimal) = (import.options.limit(None)?, import.decimal);
+        let decimal = import.decimal;
         let Some(head) = Header::read(file, import)? else {
             return Ok(None);
         };
@@ -56,7 +55,7 @@ impl<'f> CsvReader<'f> {
             .iter()
             .for_each(|cell| note_encoding(At::Line(head.line), cell));
         let mut sums = None;
-        each_row(file, &head, limit, |at, cells| {
+        each_row(file, &head, |at, cells| {
             sums = Some(at).filter(|_| !head.is_export && is_of_sums(cells));
             for (cell, profile) in cells.iter().zip(&mut profile) {
                 note_encoding(at, cell);
@@ -80,7 +79,6 @@ impl<'f> CsvReader<'f> {
             head,
             kinds,
             decimal,
-            limit,
         }))
     }
 
@@ -94,7 +92,7 @@ impl<'f> CsvReader<'f> {
         let (head, mut object) = (&self.head, Object::default());
         // In the export of a topic, `_value` is empty for every JSON object.
         let has_byte_values = head.is_export && head.columns.iter().all(|column| column.name != OFFSET);
-        each_row(self.file, head, self.limit, |at, cells| {
+        each_row(self.file, head, |at, cells| {
             object.clear();
             for ((cell, column), kind) in cells.iter().zip(&head.columns).zip(&self.kinds) {
                 let is_trimmed = head.is_padded || *kind != Kind::Text;
@@ -156,13 +154,8 @@ fn is_of_sums(cells: &[Bytes]) -> bool {
 }
 
 /// Shows the rows below the names, each with a cell for every column.
-fn each_row(
-    file: &TextFile<'_>,
-    head: &Header,
-    limit: RecordLimit,
-    mut take: impl FnMut(At, &[Bytes]) -> Result<()>,
-) -> Result<()> {
-    let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
+fn each_row(file: &TextFile<'_>, head: &Header, mut take: impl FnMut(At, &[Bytes]) -> Result<()>) -> Result<()> {
+    let rows = Rows::new(head.separator, SOURCE);
     let (mut rows, mut whole) = (rows.with_unchecked_lines(head.line), Vec::new());
     // Separators behind the last name stand for no cells that a row must have.
     let (needed, count) = (head.used_cells(), head.columns.len());

@@ -69,7 +69,7 @@ pub(super) fn read_rows(
     fields: &[(String, Vec<u8>)],
 ) -> Result<()> {
     (importer.read.origin, importer.read.missing) = (file.origin()?, file.missing()?);
-    let limit = importer.reading.limit(importer.read.origin.as_ref())?;
+    let limit = importer.reading.page_limit(importer.read.origin.as_ref())?;
     let mut extended = Object::default();
     let notes = file.read(limit, |at, object| {
         if fields.is_empty() {

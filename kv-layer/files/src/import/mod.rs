@@ -46,8 +46,8 @@ pub struct ImportOptions {
 }
 
 impl ImportOptions {
-    /// The maximum size of a record in the file.
-    pub(crate) fn limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
+    /// The limit that the size of a Parquet page follows.
+    pub(crate) fn page_limit(&self, origin: Option<&Origin>) -> Result<RecordLimit> {
         let layout = Layout::of(&settings::of_table(self, origin, false), 1)?;
         Ok(RecordLimit::for_topic(layout.most_bytes))
     }
@@ -166,7 +166,7 @@ impl FileImport {
         importer.read.notes.extend(text.warning.clone());
         if format == Format::JsonLines {
             importer.in_table = in_table;
-            json_lines::read(&text, self.options.limit(None)?, |at, object| importer.take(at, object))?;
+            json_lines::read(&text, |at, object| importer.take(at, object))?;
         } else if let Some(csv) = CsvReader::survey(&text, self, &in_table, &mut importer.read.notes)? {
             importer.keys = csv.keys().to_vec();
             csv.read(|at, object| importer.take(at, object))?;

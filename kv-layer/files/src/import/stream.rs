@@ -35,17 +35,17 @@ impl FileImport {
         };
         // Both handles share one position, which reading the prefix has moved.
         (&copy).seek(io::SeekFrom::End(0))?;
-        let (mut all, limit) = (prefix.as_slice().chain(rest), self.options.limit(None)?);
+        let mut all = prefix.as_slice().chain(rest);
         match (text, head) {
             (Some(text), Some(head)) => {
-                let rows = Rows::new(head.separator, SOURCE).with_limit(limit);
+                let rows = Rows::new(head.separator, SOURCE);
                 let mut rows = rows.with_unchecked_lines(u64::MAX);
                 split::each_of(text.decode(all), |chunk| {
                     rows.push(chunk, &mut Vec::new()).map_err(Error::File)
                 })?;
             }
             (Some(text), None) if format == Format::JsonLines => {
-                let mut objects = Objects::new(SOURCE).with_limit(limit);
+                let mut objects = Objects::new(SOURCE);
                 split::each_of(text.decode(all), |chunk| {
                     objects.push(chunk).map(drop).map_err(Error::File)
                 })?;

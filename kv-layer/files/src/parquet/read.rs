@@ -66,10 +66,10 @@ impl Reader {
     /// Shows each row as an object, and returns notes for the user.
     pub(crate) fn read(
         &self,
-        limit: RecordLimit,
+        page_limit: RecordLimit,
         mut take: impl FnMut(At, &[u8]) -> Result<()>,
     ) -> Result<Vec<String>> {
-        self.1.set(limit);
+        self.1.set(page_limit);
         let schema = self.0.metadata().file_metadata().schema();
         let root = Node::root(schema, &self.said(SPELLING)?.unwrap_or_default())?;
         let (mut row, mut object, mut with_nan) = (0, Vec::new(), BTreeSet::new());
@@ -89,7 +89,7 @@ impl Reader {
             for _ in 0..group.metadata().num_rows() {
                 row += 1;
                 object.clear();
-                root.write(&mut leaves, limit, &mut object)
+                root.write(&mut leaves, RecordLimit::default(), &mut object)
                     .map_err(|problem| At::Row(row).wrong(self.1.exceeded().unwrap_or(problem)))?;
                 take(At::Row(row), &object)?;
             }

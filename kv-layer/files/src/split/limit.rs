@@ -33,7 +33,7 @@ impl RecordLimit {
 }
 
 impl Default for RecordLimit {
-    /// The limit if the topic's settings are unknown.
+    /// The limit for files and standard input, whose whitespace and unused fields take no space in the topic.
     fn default() -> Self {
         RecordLimit(MAX_BYTES)
     }

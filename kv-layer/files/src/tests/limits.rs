@@ -5,27 +5,25 @@ use std::io::{self, Read, Seek};
 use super::{lines, reading, settings};
 use crate::{Destination, ImportOptions, copy_stream};
 
-const LIMIT: usize = 16 << 20;
+const LIMIT: usize = 128 << 20;
 /// The beginning of a file whose last record goes on for ever, and what the error starts with.
 const ENDLESS: [(&str, &str); 4] = [
     (
         "id,a\n1,x\n2,\"",
-        "the row at line 3 of the file exceeds the limit of 16777216 bytes",
+        "the row at line 3 of the file exceeds the limit of 134217728 bytes",
     ),
     (
         "{\"id\":1}\n{\"id\":\"",
-        "the object at line 2 of the file exceeds the limit of 16777216 bytes",
+        "the object at line 2 of the file exceeds the limit of 134217728 bytes",
     ),
     ("id,", "line 1: the line exceeds the limit of 524288 bytes"),
     ("", "line 1: the line exceeds the limit of 524288 bytes"),
 ];
 
 #[test]
-fn an_oversized_record_in_a_file_is_refused() {
-    for (beginning, expected) in ENDLESS {
-        let problem = lines(beginning.to_owned() + &"x".repeat(LIMIT + 1), &reading(&["id"])).unwrap_err();
-        assert!(problem.starts_with(expected), "{problem}");
-    }
+fn the_text_of_a_record_may_be_much_larger_than_its_row() {
+    let text = format!("{{\"id\":\"a\",{}\"n\":1}}", " ".repeat(17 << 20));
+    assert_eq!(lines(text, &reading(&["id"])).unwrap().0, [r#"a {"id":"a","n":1}"#]);
 }
 
 #[test]
@@ -54,13 +52,13 @@ fn a_long_stream_is_copied_unchanged() {
 }
 
 #[test]
-fn the_limit_follows_max_message_bytes() {
+fn a_row_may_be_as_large_as_max_message_bytes() {
     let reading = ImportOptions {
         destination: Destination::New(settings(&[("max.message.bytes", "20000000")])),
         ..reading(&["id"])
     };
-    let rows = lines(format!("id,a\n1,{}\n", "x".repeat(LIMIT + 1)), &reading)
+    let rows = lines(format!("id,a\n1,{}\n", "x".repeat(17 << 20)), &reading)
         .unwrap()
         .0;
-    assert!(rows[0].len() > LIMIT);
+    assert!(rows[0].len() > 17 << 20);
 }
