@@ -202,9 +202,18 @@ impl Expiries {
         answer
     }
 
-    /// The time by which rows end, in milliseconds since 1970.
+    /// The time by which rows end, in milliseconds since 1970. It is 0 until the cluster agrees on a time, so that none ends.
     pub(crate) fn now_ms(&self, clock: &dyn Clock) -> i64 {
-        self.time.lock().now(clock.wall_ms(), clock.monotonic_ms())
+        self.agreed_ms(clock).unwrap_or(0)
+    }
+
+    /// The time from which a new TTL counts.
+    pub(crate) fn write_time_ms(&self, clock: &dyn Clock) -> i64 {
+        self.agreed_ms(clock).unwrap_or_else(|| clock.wall_ms())
+    }
+
+    fn agreed_ms(&self, clock: &dyn Clock) -> Option<i64> {
+        Some(self.time.lock().now(clock.agreed_wall_ms()?, clock.monotonic_ms()))
     }
 }
 

@@ -30,9 +30,14 @@ const TURNS: usize = 1_000;
 
 /// Time that passes when the test says so.
 #[derive(Default)]
-pub(crate) struct TestClock(AtomicI64);
+pub(crate) struct TestClock(AtomicI64, AtomicI64);
 
 impl TestClock {
+    /// Sets the wall clock so far ahead of the right time.
+    pub(crate) fn set_skew(&self, ms: i64) {
+        self.1.store(ms, Ordering::Relaxed);
+    }
+
     pub(crate) fn pass(&self, ms: i64) {
         self.0.fetch_add(ms, Ordering::Relaxed);
     }
@@ -40,7 +45,7 @@ impl TestClock {
 
 impl Clock for TestClock {
     fn wall_ms(&self) -> i64 {
-        1_700_000_000_000 + self.0.load(Ordering::Relaxed)
+        1_700_000_000_000 + self.0.load(Ordering::Relaxed) + self.1.load(Ordering::Relaxed)
     }
 
     fn monotonic_ms(&self) -> u64 {

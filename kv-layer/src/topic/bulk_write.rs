@@ -43,7 +43,7 @@ impl Topic {
                 answers[place] = Err(row.only_if.refusal(&row.key, current));
                 continue;
             };
-            let mut write = Write::new(key, row.value.clone(), only_if).ending(row.end.ms(table.now_ms()));
+            let mut write = Write::new(key, row.value.clone(), only_if).ending(row.end.ms(table.write_time_ms()));
             let mut fits = self.check(&row.key, row.value.as_deref());
             if fits.is_ok() {
                 fits = table.encode(&mut write).await;

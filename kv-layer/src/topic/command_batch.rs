@@ -408,7 +408,12 @@ impl CommandBatch {
     /// within it. If a row that it rests on expires, the turn is taken again.
     pub fn now_ms(&self) -> i64 {
         let tables = self.tables.as_ref().and_then(|tables| tables.open().next());
-        let read = || tables.map_or_else(|| self.of_node.node.clock().wall_ms(), |(_, table)| table.now_ms());
+        let read = || {
+            tables.map_or_else(
+                || self.of_node.node.clock().wall_ms(),
+                |(_, table)| table.write_time_ms(),
+            )
+        };
         *self.now_ms.get_or_init(read)
     }
 

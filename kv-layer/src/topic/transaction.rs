@@ -77,7 +77,10 @@ impl Topic {
             let (partition, table, key) = part_of(&write.key, write.only_if, false)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
             part.ids.extend(self.ids().get(place));
-            let (only_if, ends_ms) = (asked_of(write.only_if, partition), write.end.ms(part.table.now_ms()));
+            let (only_if, ends_ms) = (
+                asked_of(write.only_if, partition),
+                write.end.ms(part.table.write_time_ms()),
+            );
             part.writes.push(Write::new(key, write.value, only_if).ending(ends_ms));
         }
         Ok(parts)

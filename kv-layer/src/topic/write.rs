@@ -66,7 +66,7 @@ impl Topic {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
         };
-        let mut write = Write::new(Bytes::copy_from_slice(&at), value, asked).ending(end.ms(table.now_ms()));
+        let mut write = Write::new(Bytes::copy_from_slice(&at), value, asked).ending(end.ms(table.write_time_ms()));
         table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
         let decided = table.decide_with_id(write, self.ids()).await?;
@@ -140,7 +140,7 @@ impl Topic {
                 table.confirm_leadership(write_epoch).await?;
                 return changed.map(|_| None);
             };
-            let ends_ms = end.ms(table.now_ms());
+            let ends_ms = end.ms(table.write_time_ms());
             let read_at = newest.as_ref().map(|row| row.revision.offset);
             let only_if = read_at.map_or(OnlyIf::Absent, OnlyIf::At);
             let mut write = Write::new(at.clone(), Some(value.clone()), only_if).ending(ends_ms);

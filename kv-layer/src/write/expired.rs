@@ -1,6 +1,6 @@
 //! Deleting expired rows.
 //!
-//! The clocks of replicas differ, so in a replicated table the tombstone is the expiry. The leader writes it by its own clock before
+//! The clocks of replicas differ, so in a replicated table the tombstone is the expiry. The leader writes it by the cluster time before
 //! any client is told that the row is gone. From then on the row is gone on all replicas, whichever leads later.
 
 use std::collections::BTreeMap;
@@ -17,6 +17,11 @@ const ENDED_AT_ONCE: usize = 1_000;
 const MAX_ENDED: usize = 10_000;
 
 impl Table {
+    /// The time from which a new TTL counts. [`Table::now_ms`] is only for deciding what has expired.
+    pub(crate) fn write_time_ms(&self) -> i64 {
+        self.ends.write_time_ms(&**self.node.clock())
+    }
+
     /// Deletes some rows that have ended, and answers their keys in the order of the log. It waits for nothing: what cannot be done
     /// now is for the next time.
     pub fn end_rows(&self) -> Vec<Bytes> {

@@ -40,8 +40,8 @@ impl Table {
         let epoch = self.partition.leader_epoch().ok_or_else(|| self.not_led())?;
         let mut kept = self.ledgers.of(once).lock();
         kept.take_if(|kept| kept.epoch != epoch);
-        let now_ms = self.now_ms();
-        let from_ms = now_ms - if once.sequence > 0 { SEQUENCES_MS } else { KEPT_MS };
+        let now_ms = self.write_time_ms();
+        let from_ms = self.now_ms() - if once.sequence > 0 { SEQUENCES_MS } else { KEPT_MS };
         let kept = kept.get_or_insert_with(|| EpochLedger {
             epoch,
             ledger: Ledger::new(now_ms, from_ms),
@@ -70,7 +70,7 @@ impl Table {
             kept.next = Some(kept.end);
             return Ok(());
         };
-        let (cleaned, now_ms) = (self.cleaned_until(), self.now_ms());
+        let (cleaned, now_ms) = (self.cleaned_until(), self.write_time_ms());
         for_each_batch(&bytes, |_, header, batch| {
             if header.base_offset < cleaned {
                 // The cleaner may have removed an earlier record for one of these.
@@ -131,7 +131,7 @@ impl Table {
     /// A write with an id was appended. Only under the gate.
     pub(crate) fn note_write_id(&self, once: &WriteId, key: &[u8], value: Option<&[u8]>, offset: i64) {
         if let Some(kept) = self.ledgers.of(once).lock().as_mut() {
-            kept.ledger.note(once, key, value, offset, self.now_ms());
+            kept.ledger.note(once, key, value, offset, self.write_time_ms());
         }
     }
 
@@ -176,7 +176,7 @@ impl Table {
         if let Some(hold) = self.holds.of_any(writes.iter().map(|(key, _)| self.keydir.hash(key))) {
             return Err(Blocked::Lock(hold));
         }
-        let now_ms = self.now_ms();
+        let now_ms = self.write_time_ms();
         let look = |ledger: &mut Ledger| {
             ledger.give_up_before(first, now_ms);
             let found = writes.iter().map(|(key, once)| ledger.earlier(once, key));

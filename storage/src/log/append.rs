@@ -245,6 +245,12 @@ impl Log {
         }
     }
 
+    /// The clock jumped forward by so much, and is at `now_ms`. Records without timestamps do not age by that.
+    #[doc(hidden)]
+    pub fn segments_follow_clock(&mut self, jumped_ms: i64, now_ms: i64) {
+        self.active.created_ms = self.active.created_ms.saturating_add(jumped_ms).min(now_ms);
+    }
+
     /// Seals the active segment and begins a new one at the log's end. Does nothing where the active one is empty.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), LogError> {
         self.check_sound()?;

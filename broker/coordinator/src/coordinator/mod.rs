@@ -96,6 +96,14 @@ impl Shared {
         }
     }
 
+    /// The time for a step in which things may expire.
+    fn now_for_expiry(&self, shard: &mut impl crate::machine::Machine) -> Now {
+        let (agreed_ms, now) = (self.clock.agreed_wall_ms(), self.now());
+        shard.set_time_agreed(agreed_ms.is_some());
+        let wall_ms = agreed_ms.unwrap_or(now.wall_ms);
+        Now { wall_ms, ..now }
+    }
+
     /// Sees to it that the timers are looked at by then.
     fn wake_at(&self, deadline_ms: u64) {
         if self.alarm_ms.fetch_min(deadline_ms, Ordering::AcqRel) > deadline_ms {

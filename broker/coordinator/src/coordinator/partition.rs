@@ -209,6 +209,7 @@ impl<M: Machine> Coordinator<M> {
                 return;
             }
             let mut shard = loading.shard;
+            let now = self.kind.shared.now_for_expiry(&mut shard);
             shard.load_finished(now);
             state.phase = Phase::Serving(Box::new(shard));
             self.was_loaded.store(true, Ordering::Release);
@@ -310,6 +311,7 @@ impl<M: Machine> Coordinator<M> {
                 .next_deadline()
                 .is_some_and(|deadline| deadline <= now.monotonic_ms)
         {
+            let now = self.kind.shared.now_for_expiry(&mut **shard);
             shard.tick(now);
             self.act(state);
         }

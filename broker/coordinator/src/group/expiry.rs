@@ -44,6 +44,9 @@ pub(crate) fn expire(shard: &mut Shard) {
     shard.follow_clock(now);
     shard.forget_missing_topics();
     let runtime = &mut shard.runtime;
+    if !runtime.is_time_agreed {
+        return;
+    }
     let mut tombstones = Vec::new();
     let mut touched = Vec::new();
     let mut unused = Vec::new();

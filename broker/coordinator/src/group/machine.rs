@@ -85,6 +85,10 @@ impl Machine for Shard {
         Shard::restore(self, checkpoint)
     }
 
+    fn set_time_agreed(&mut self, is_agreed: bool) {
+        self.runtime.is_time_agreed = is_agreed;
+    }
+
     fn take_new_times(&mut self, now: Now) -> bool {
         Shard::take_new_times(self, now)
     }

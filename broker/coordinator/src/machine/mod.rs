@@ -161,6 +161,11 @@ pub trait Machine: Send + 'static {
     /// The checkpoint is damaged or not one. The machine is as new then.
     fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError>;
 
+    /// Tells it before each tick, and before a load finishes, whether the cluster agrees on the time. If not, nothing may expire by
+    /// the wall clock.
+    #[doc(hidden)]
+    fn set_time_agreed(&mut self, _is_agreed: bool) {}
+
     /// Whether its times have changed since the last call, so that only a new checkpoint keeps them. Never, unless it
     /// follows jumps of the wall clock.
     fn take_new_times(&mut self, _now: Now) -> bool {

@@ -75,8 +75,11 @@ impl Entry {
     }
 
     /// What is stored was loaded: the time that has passed since it was written counts. From here on no clock that is set does.
-    pub(super) fn resume(&mut self, config: &TransactionConfig, now: Now) {
+    pub(super) fn resume(&mut self, config: &TransactionConfig, now: Now, is_time_agreed: bool) {
         self.begin_state(config, now, |since_ms, whole_ms, least_ms| {
+            if !is_time_agreed {
+                return whole_ms;
+            }
             let passed_ms = u64::try_from(now.wall_ms.saturating_sub(since_ms)).unwrap_or(0);
             whole_ms.saturating_sub(passed_ms).max(least_ms.min(whole_ms))
         });

@@ -85,8 +85,14 @@ impl Machine for Shard {
     /// What is decided gets its markers, and what is open its time-out.
     fn load_finished(&mut self, now: Now) {
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
-            self.change(&id, now, |entry, runtime| entry.resume(&runtime.config, now));
+            self.change(&id, now, |entry, runtime| {
+                entry.resume(&runtime.config, now, runtime.is_time_agreed)
+            });
         }
+    }
+
+    fn set_time_agreed(&mut self, is_agreed: bool) {
+        self.runtime.is_time_agreed = is_agreed;
     }
 
     fn unload(&mut self, _: Now) {

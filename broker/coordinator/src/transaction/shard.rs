@@ -75,6 +75,7 @@ pub struct Shard {
 pub(super) struct Runtime {
     pub(super) config: TransactionConfig,
     pub(super) now: Now,
+    pub(super) is_time_agreed: bool,
     /// The appends under way, and the id that waits for each, if one does.
     pub(super) appends: BTreeMap<AppendId, Option<Arc<str>>>,
     last_append: u64,
@@ -93,6 +94,7 @@ impl Shard {
             runtime: Runtime {
                 config,
                 now: Now::default(),
+                is_time_agreed: true,
                 appends: BTreeMap::new(),
                 last_append: 0,
                 effects: VecDeque::new(),

@@ -137,6 +137,15 @@ fn a_loaded_transaction_keeps_its_time_but_for_a_grace() {
 }
 
 #[test]
+fn a_transaction_loaded_without_an_agreed_time_gets_its_whole_timeout() {
+    let (mut rig, _) = with_open_transaction(true);
+    rig.now.wall_ms += 10 * TIMEOUT_MS as i64;
+    rig.shard.set_time_agreed(false);
+    rig.shard.load_finished(rig.now);
+    assert_eq!(rig.shard.next_deadline(), Some(rig.now.monotonic_ms + TIMEOUT_MS));
+}
+
+#[test]
 fn the_last_epoch_ends_in_a_new_producer_id() {
     let last = Producer {
         id: 7,

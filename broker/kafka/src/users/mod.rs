@@ -30,7 +30,8 @@ pub fn credentials(node: &Arc<Node>, config: &BrokerConfig) -> Arc<dyn Credentia
 pub fn remove_expired_tokens(node: &Node) {
     if node.is_controller()
         && !node.image().delegation_tokens().is_empty()
-        && let Err(error) = node.propose(|image| decide::remove_expired_tokens(image, node.clock().wall_ms()))
+        && let Some(now_ms) = node.clock().agreed_wall_ms()
+        && let Err(error) = node.propose(|image| decide::remove_expired_tokens(image, now_ms))
     {
         tracing::warn!(target: LOG_TARGET, %error, "cannot remove expired delegation tokens; will retry");
     }

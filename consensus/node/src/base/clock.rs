@@ -1,5 +1,7 @@
 //! Time, as an argument: the broker's comes from the system, the simulation's from its schedule.
 
+pub(crate) mod agreement;
+pub(crate) mod cluster;
 pub(crate) mod jump_detection;
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -9,10 +11,14 @@ pub(crate) const TICK_MS: u64 = 100;
 
 /// Where the node gets its time from.
 pub trait Clock: Send + Sync + 'static {
-    /// Wall clock, in milliseconds since the epoch: for records and retention.
+    /// Wall clock, in milliseconds since the epoch: for timestamps and deadlines.
     fn wall_ms(&self) -> i64;
     /// A clock that never goes back, in milliseconds: for timers.
     fn monotonic_ms(&self) -> u64;
+    /// The wall clock for anything that deletes by time. `None` on a cluster node until a majority agrees on the time.
+    fn agreed_wall_ms(&self) -> Option<i64> {
+        Some(self.wall_ms())
+    }
 }
 
 /// The system's clocks.

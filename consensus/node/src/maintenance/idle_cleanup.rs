@@ -36,11 +36,14 @@ impl Idle {
         (wall, self.clock.lock().jumped(wall, monotonic))
     }
 
-    /// No producer grows old by a jump of the clock; answers by which time that is so.
+    /// No producer, and no record without a timestamp, grows old by a jump of the clock; answers by which time that is so.
     pub(crate) fn producers_follow_clock(&self) -> i64 {
         let (wall, jumped_ms) = self.jumped_ms();
         if jumped_ms > 0 {
-            let follow = |log: &mut Log| log.producers_follow_clock(jumped_ms, wall);
+            let follow = |log: &mut Log| {
+                log.producers_follow_clock(jumped_ms, wall);
+                log.segments_follow_clock(jumped_ms, wall);
+            };
             for partition in self.hosted.topics.load_full().partitions() {
                 let _ = partition.with_replica(|replica| replica.with_log(follow));
             }
@@ -50,12 +53,15 @@ impl Idle {
 
     /// Lets go of all that is idle in a directory.
     pub(crate) fn release(&self, dir: &crate::store::dirs::LogDir) {
+        let is_agreed = self.context.clock.agreed_wall_ms().is_some();
         let wall = self.producers_follow_clock();
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
             partition.reader().release_idle_indexes();
             partition.prune_waiters();
             partition.age();
-            let _ = partition.with_replica(|replica| replica.with_log(|log| log.expire_producers(wall)));
+            if is_agreed {
+                let _ = partition.with_replica(|replica| replica.with_log(|log| log.expire_producers(wall)));
+            }
         }
     }
 }

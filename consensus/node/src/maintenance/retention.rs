@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
 use storage::log::{LocalRetention, LogConfig};
 
+use super::Idle;
 use super::segment_changes::Segments;
 use crate::base::log;
 use crate::config::RemoteRules;
@@ -29,6 +30,7 @@ pub(crate) struct Retention {
     pub(super) flusher: Arc<Flusher>,
     removals: Arc<Removals>,
     segments: Arc<Segments>,
+    idle: Arc<Idle>,
     /// Decisions whose settings are not confirmed yet.
     unconfirmed: Mutex<BTreeMap<GroupId, Expiry>>,
     /// Partitions with expired segments, and the base offset of the first that stays.
@@ -49,6 +51,7 @@ impl Retention {
         flusher: Arc<Flusher>,
         removals: Arc<Removals>,
         segments: Arc<Segments>,
+        idle: Arc<Idle>,
     ) -> Self {
         Retention {
             context: flusher.context().clone(),
@@ -56,9 +59,15 @@ impl Retention {
             flusher,
             removals,
             segments,
+            idle,
             unconfirmed: Mutex::default(),
             to_trim: Mutex::default(),
         }
+    }
+
+    /// See [`Segments::expiry_ms`].
+    pub(crate) fn expiry_ms(&self) -> Option<i64> {
+        self.segments.expiry_ms()
     }
 
     /// The segments below `base` are to go. What was decided before for the partition is part of that.
@@ -78,7 +87,9 @@ impl Retention {
 
     /// Decides which segments have expired in a directory. They go once the log is synced into the segment that stays.
     pub(crate) fn run(&self, dir: &LogDir) {
-        let now = self.segments.settled_wall_ms();
+        let now = self.expiry_ms();
+        // The logs were opened before the cluster time was known.
+        self.idle.producers_follow_clock();
         self.take_confirmed();
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
             self.decide(partition, now, |local| local);
@@ -103,7 +114,7 @@ impl Retention {
                 .skip(1)
                 .map(|it| it.size() as i64)
                 .sum();
-            self.decide(partition, self.segments.settled_wall_ms(), |local| LocalRetention {
+            self.decide(partition, self.expiry_ms(), |local| LocalRetention {
                 bytes: bytes_after_first,
                 ..local
             });
@@ -111,11 +122,23 @@ impl Retention {
         has_tiered
     }
 
-    fn decide(&self, partition: &Arc<Partition>, now_ms: i64, limits: impl FnOnce(LocalRetention) -> LocalRetention) {
+    fn decide(
+        &self,
+        partition: &Arc<Partition>,
+        now_ms: Option<i64>,
+        limits: impl FnOnce(LocalRetention) -> LocalRetention,
+    ) {
         // Settings and the pointer change under the replica's lock.
         let decided = partition.with_replica(|replica| {
             let rules = partition.remote_rules();
-            let base = replica.expired_locally_before(now_ms, partition.local_retention(&rules).map(limits))?;
+            let local = partition.local_retention(&rules).map(limits);
+            let now_ms = now_ms.unwrap_or_else(|| match local {
+                // Only copies of uploaded segments go.
+                Some(_) => self.context.clock.wall_ms(),
+                // Nothing is old at this time, so only `retention.bytes` applies.
+                None => 0,
+            });
+            let base = replica.expired_locally_before(now_ms, local)?;
             Ok(base.map(|base| (base, (partition.settings().log.clone(), rules))))
         });
         if let Some((base, config)) = decided.flatten() {

@@ -33,15 +33,19 @@ impl Segments {
         self.changing[dir.place].lock()
     }
 
-    /// The time by which records expire and are compacted: see [`SettledClock`].
+    /// The time by which records expire and are compacted: see [`SettledClock`]. `None` until the cluster agrees on a time.
+    pub(crate) fn expiry_ms(&self) -> Option<i64> {
+        let (wall, monotonic) = (self.context.clock.agreed_wall_ms()?, self.context.clock.monotonic_ms());
+        Some(self.records_clock.lock().wall_ms(wall, monotonic, self.settles_in_ms))
+    }
+
+    /// The same for decisions that lose no record, which need no agreement.
     pub(crate) fn settled_wall_ms(&self) -> i64 {
-        let (wall, monotonic) = (self.context.clock.wall_ms(), self.context.clock.monotonic_ms());
-        self.records_clock.lock().wall_ms(wall, monotonic, self.settles_in_ms)
+        self.expiry_ms().unwrap_or_else(|| self.context.clock.wall_ms())
     }
 
     /// From now on a jump of the clock is noticed.
     pub(crate) fn watch_clock(&self) {
-        let (wall, monotonic) = (self.context.clock.wall_ms(), self.context.clock.monotonic_ms());
-        let _ = self.records_clock.lock().wall_ms(wall, monotonic, 0);
+        self.expiry_ms();
     }
 }

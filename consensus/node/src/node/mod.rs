@@ -21,6 +21,7 @@ use tokio::sync::watch;
 use uuid::Uuid;
 
 use crate::base::clock::Clock;
+use crate::base::clock::cluster::ClusterClock;
 use crate::data_dir::Meta;
 use crate::maintenance::{Cleaner, DeleteRecordsError, DiskSpaces, Idle, Retention, Schedule, Scrubber};
 use crate::metadata::Decision;
@@ -57,10 +58,12 @@ pub struct Node {
     pub(crate) retention: Retention,
     pub(crate) cleaner: Cleaner,
     pub(crate) scrubber: Scrubber,
-    pub(crate) idle: Idle,
+    pub(crate) idle: Arc<Idle>,
     pub(crate) schedule: Schedule,
     pub(crate) peers: Arc<Peers>,
     pub(crate) sessions: Sessions,
+    /// In a cluster, this is the context's clock.
+    pub(crate) cluster_clock: Arc<ClusterClock>,
     /// See [`Node::is_metadata_stale`].
     pub(crate) is_stale: AtomicBool,
     pub(crate) full_report_due: FullReportDue,
@@ -89,7 +92,7 @@ impl Node {
         &self.meta
     }
 
-    /// The node's clock.
+    /// The node's clock. In a cluster its wall clock is the cluster time.
     pub fn clock(&self) -> &Arc<dyn Clock> {
         &self.context.clock
     }

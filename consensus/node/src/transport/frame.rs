@@ -14,7 +14,9 @@ use storage::journal::GroupId;
 use storage::log::Slice;
 use uuid::Uuid;
 
+use super::clock_report::{self, CLOCK_REPORT};
 use super::heartbeats::COALESCED;
+use crate::base::clock::agreement::Report;
 
 /// The most bytes of a frame: a message names at most 1 MiB of batches, but for one that is larger.
 pub const MAX_FRAME: usize = 160 << 20;
@@ -132,6 +134,8 @@ pub(crate) enum OutboundFrame {
     Heartbeats(PeerMessage),
     /// See [`super::remote_states`].
     RemoteStates(PeerMessage),
+    /// See [`clock_report`].
+    Clock(Report),
     Leads(Vec<LeaderReport>),
     Alive(i64),
     Settled(GroupId, i32),
@@ -166,6 +170,10 @@ impl OutboundFrame {
                 put_group(&mut head, super::remote_states::REMOTE_STATES);
                 message.encode(&mut head);
             }
+            OutboundFrame::Clock(report) => {
+                put_group(&mut head, CLOCK_REPORT);
+                clock_report::encode(report).encode(&mut head);
+            }
             OutboundFrame::Leads(led) => led.iter().for_each(|led| put_led(&mut head, led)),
             OutboundFrame::Stranded(all) => all.iter().for_each(|stranded| stranded.put(&mut head)),
             OutboundFrame::Full => {}
@@ -198,7 +206,10 @@ impl OutboundFrame {
 
     fn kind(&self) -> u8 {
         match self {
-            OutboundFrame::Raft(..) | OutboundFrame::Heartbeats(_) | OutboundFrame::RemoteStates(_) => RAFT,
+            OutboundFrame::Raft(..)
+            | OutboundFrame::Heartbeats(_)
+            | OutboundFrame::RemoteStates(_)
+            | OutboundFrame::Clock(_) => RAFT,
             OutboundFrame::Leads(_) => LEADS,
             OutboundFrame::Alive(_) => ALIVE,
             OutboundFrame::Settled(..) => SETTLED,

@@ -3,6 +3,7 @@
 //! A standalone node has no peers and pays nothing for this.
 
 mod backlog;
+pub(crate) mod clock_report;
 mod dispatch;
 mod frame;
 pub(crate) mod heartbeats;

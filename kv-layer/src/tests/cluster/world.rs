@@ -2,6 +2,7 @@
 
 mod expired;
 mod unique;
+mod wrong_clock;
 
 use std::cell::Cell;
 use std::collections::BTreeMap;

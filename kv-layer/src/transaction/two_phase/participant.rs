@@ -199,7 +199,7 @@ fn part_of(share: &PartRequest, table: Arc<Table>) -> Result<TxnPart> {
     part.ids.clone_from(&share.ids);
     for written in &share.writes {
         let (key, value) = (written.key.0.clone(), written.value.clone().map(|value| value.0));
-        let write = Write::new(key, value, written.only_if).ending(written.end.ms(table.now_ms()));
+        let write = Write::new(key, value, written.only_if).ending(written.end.ms(table.write_time_ms()));
         table.check_size(&write)?;
         part.writes.push(write);
     }

@@ -213,6 +213,17 @@ fn a_simple_groups_offsets_expire_by_their_commit_and_the_group_with_them() {
 }
 
 #[test]
+fn offsets_expire_only_by_an_agreed_time() {
+    let mut harness = Harness::new();
+    harness.commit_offset("", -1, "old", 1);
+    for (is_agreed, offset) in [(false, 1), (true, -1)] {
+        crate::machine::Machine::set_time_agreed(&mut harness.shard, is_agreed);
+        harness.pass(8 * DAY_MS);
+        assert_eq!(harness.offset_of("old"), offset);
+    }
+}
+
+#[test]
 fn a_groups_offsets_expire_by_when_it_became_empty() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();

@@ -17,6 +17,7 @@ use storage::journal::{Journal, JournalError, RecoveredJournal};
 use storage::log::{LogError, StopKind};
 
 use crate::base::clock::Clock;
+use crate::base::clock::cluster::ClusterClock;
 use crate::base::metadata_lease::MetadataLease;
 use crate::base::{METADATA_TOPIC, log};
 use crate::config::{PartitionSettings, TopicSettings};
@@ -194,18 +195,22 @@ impl OpenNode {
         let stop = stop_kind(&recovered, &boot_id);
         let path = dirs.first().path.clone();
         leftovers::read_all(&dirs, &rings, stop).map_err(|source| StartError::Io { path, source })?;
+        let cluster_clock = Arc::new(ClusterClock::new(self.clock.clone()));
         let context = Arc::new(NodeContext {
             meta_lock: Default::default(),
             dirs,
             disk: self.disk.clone(),
             data_dir: self.data_dir.clone(),
-            clock: self.clock.clone(),
+            clock: match meta.place {
+                Some(_) => cluster_clock.clone(),
+                None => self.clock.clone(),
+            },
             is_new: recovered.is_new,
             journal: Arc::new(journal),
             lease: MetadataLease::new(meta.place.is_none()),
             repeats: Mutex::default(),
         });
-        let node = Arc::new(self.assemble(context, meta, stop)?);
+        let node = Arc::new(self.assemble(context, cluster_clock, meta, stop)?);
         node.context.dirs.online().for_each(|dir| node.space.at(dir).measure());
         node.moves.recall(&node.context.dirs, &recovered);
         // Among several it follows, or is elected, once it hears the others; until then its own disk says what it has.
@@ -217,7 +222,13 @@ impl OpenNode {
     }
 
     /// The parts, with the metadata's own partition open and no other.
-    fn assemble(self, context: Arc<NodeContext>, meta: Meta, stop: StopKind) -> Result<Node, StartError> {
+    fn assemble(
+        self,
+        context: Arc<NodeContext>,
+        cluster_clock: Arc<ClusterClock>,
+        meta: Meta,
+        stop: StopKind,
+    ) -> Result<Node, StartError> {
         let shared = OpenMetadata::default();
         let (metadata, _) = shared
             .opening(&context, &meta, self.metadata_settings.clone(), stop)
@@ -240,6 +251,7 @@ impl OpenNode {
         let retention_ms = self.retention_interval_ms.max(0) as u64;
         let segments = Arc::new(Segments::new(context.clone(), retention_ms));
         let space = Arc::new(DiskSpaces::new(&context, self.reserve_bytes));
+        let idle = Arc::new(Idle::new(context.clone(), hosted.clone()));
         let reconciler = Reconciler {
             context: context.clone(),
             hosted: hosted.clone(),
@@ -266,6 +278,7 @@ impl OpenNode {
             errands,
             peers,
             sessions: Sessions::default(),
+            cluster_clock,
             is_stale: Default::default(),
             full_report_due: FullReportDue::default(),
             installs: Installs::default(),
@@ -278,7 +291,13 @@ impl OpenNode {
             metadata_upkeep: Default::default(),
             meta,
             reconciler: Arc::new(reconciler),
-            retention: Retention::new(hosted.clone(), flusher.clone(), removals.clone(), segments.clone()),
+            retention: Retention::new(
+                hosted.clone(),
+                flusher.clone(),
+                removals.clone(),
+                segments.clone(),
+                idle.clone(),
+            ),
             cleaner: Cleaner::new(
                 hosted.clone(),
                 flusher.clone(),
@@ -287,7 +306,7 @@ impl OpenNode {
                 space.clone(),
             ),
             scrubber: Scrubber::new(context.clone(), hosted.clone(), segments),
-            idle: Idle::new(context.clone(), hosted.clone()),
+            idle,
             schedule: Schedule::new(retention_ms),
             context,
             hosted,
@@ -376,6 +395,9 @@ impl Node {
         topics.begin_boot(is_verified, boot_id, last_boot_id)?;
         self.flusher.lanes().for_each(Flusher::write_marks);
         self.context.journal.sync()?;
+        if self.meta.place.is_some() {
+            self.update_cluster_time();
+        }
         self.idle.watch_clock();
         self.cleaner.watch_clock();
         self.schedule.retention.begin(clock.monotonic_ms());

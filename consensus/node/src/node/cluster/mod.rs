@@ -16,6 +16,7 @@ mod snapshot_install;
 mod stale_metadata;
 mod status;
 mod stop_impact;
+mod time;
 pub(crate) mod two_voters;
 mod voters;
 

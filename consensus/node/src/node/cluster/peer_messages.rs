@@ -11,6 +11,7 @@ use crate::base::METADATA_TOPIC_ID;
 use crate::metadata::quorum::Quorum;
 use crate::node::Node;
 use crate::store::partition::Partition;
+use crate::transport::clock_report::{self, CLOCK_REPORT};
 use crate::transport::heartbeats::{self, COALESCED, Heartbeats};
 use crate::transport::remote_states::REMOTE_STATES;
 use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING};
@@ -34,7 +35,7 @@ impl Node {
     pub fn connect_peer(&self, node_id: i32) -> Arc<Outbox> {
         let outbox = self.peers.connect(node_id);
         // Before what it leads: the lead of a node that is not heard counts for nothing.
-        outbox.push(OutboundFrame::Alive(*self.metadata.applied().borrow()));
+        self.push_alive(&outbox);
         self.full_report_due.0.store(true, Ordering::Release);
         outbox
     }
@@ -90,6 +91,11 @@ impl Node {
         match frame {
             Frame::Raft(COALESCED, message) => self.receive_heartbeats(from, &message),
             Frame::Raft(REMOTE_STATES, message) => self.receive_remote_states(&message),
+            Frame::Raft(CLOCK_REPORT, message) => {
+                if let Some(report) = clock_report::decode(&message) {
+                    self.cluster_clock.receive(from, report);
+                }
+            }
             Frame::Raft(group, mut message) => {
                 // Who speaks for another node is not heard.
                 if node_of(message.message.from) != Some(from) {
@@ -186,10 +192,16 @@ impl Node {
         }
     }
 
-    /// Tells the others that this node lives, and how far it has applied the metadata: to be called each second.
+    /// Tells the others that this node lives, its time, and how far it has applied the metadata: to be called each second.
     pub(crate) fn tell_alive(&self) {
-        let applied = *self.metadata.applied().borrow();
-        self.peers.each(|_, outbox| outbox.push(OutboundFrame::Alive(applied)));
+        self.update_cluster_time();
+        self.peers.each(|_, outbox| self.push_alive(outbox));
+    }
+
+    fn push_alive(&self, outbox: &Outbox) {
+        // First, or this node would be taken for a release that reports no time.
+        outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
+        outbox.push(OutboundFrame::Alive(*self.metadata.applied().borrow()));
     }
 }
 

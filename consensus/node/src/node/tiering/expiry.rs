@@ -30,7 +30,11 @@ impl Task<'_> {
             oldest_ms: match config.retention_ms {
                 _ if self.leader.expired.is_some_and(is_too_soon) => i64::MIN,
                 ms if ms < 0 => i64::MIN,
-                ms => self.wall_ms().saturating_sub(ms),
+                ms => self
+                    .node
+                    .retention
+                    .expiry_ms()
+                    .map_or(i64::MIN, |it| it.saturating_sub(ms)),
             },
             max_bytes: u64::try_from(config.retention_bytes).unwrap_or(u64::MAX),
         };

@@ -50,13 +50,13 @@ async fn expect_committed(client: Client) -> Result<()> {
 }
 
 impl World {
-    fn finish<F: Future<Output = Result<()>> + 'static>(&mut self, id: i32, act: fn(Client) -> F) {
+    pub(super) fn finish<F: Future<Output = Result<()>> + 'static>(&mut self, id: i32, act: fn(Client) -> F) {
         let is_done = self.begin(id, act);
         self.until("the client is answered", |_| is_done.get().is_some());
         assert_eq!(is_done.get(), Some(true), "at node {id}");
     }
 
-    fn wait_ms(&mut self, ms: u64) {
+    pub(super) fn wait_ms(&mut self, ms: u64) {
         (0..ms / STEP_MS).for_each(|_| self.go_on());
     }
 }

@@ -1,0 +1,115 @@
+//! Derives the cluster time from the system clocks that the nodes report.
+//!
+//! Invariant: once agreed, the time runs on the monotonic clock, and moves in either direction only as far as a majority's clocks
+//! have. So a minority changes nothing, even while other nodes are down.
+//!
+//! Wall clock times are kept as offsets from this node's monotonic clock.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a report counts. Nodes send one each second.
+const REPORT_VALID_MS: u64 = 3_000;
+/// A delayed report looks like a slow clock, so the time moves back only if the reports have demanded it for this long.
+const SET_BACK_AFTER_MS: u64 = 5_000;
+/// Without an earlier agreement, a majority whose clocks are this close agrees on the slowest.
+const MAX_SPREAD_MS: i64 = 60_000;
+/// After startup, how long a node waits for all others before it accepts a time that too few have reported.
+const STARTUP_WAIT_MS: u64 = 10_000;
+
+/// What a node reports.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Report {
+    pub(crate) system_ms: i64,
+    /// The cluster time, if it goes back to a majority.
+    pub(crate) agreed_ms: Option<i64>,
+}
+
+impl Report {
+    pub(super) fn shifted(self, by_ms: i64) -> Self {
+        Report {
+            system_ms: self.system_ms.saturating_add(by_ms),
+            agreed_ms: self.agreed_ms.map(|it| it.saturating_add(by_ms)),
+        }
+    }
+}
+
+/// The other nodes.
+#[derive(Debug, Default, Clone)]
+pub(crate) struct Members {
+    /// Those that count towards a majority even while they are silent: the metadata voters and the unfenced brokers.
+    pub(crate) active: BTreeSet<i32>,
+    /// Those that are heard. Earlier releases report no time.
+    pub(crate) heard: BTreeSet<i32>,
+    /// Whether any node is not heard, even a fenced one.
+    pub(crate) has_silent: bool,
+}
+
+/// The time that a node is to use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Time {
+    Agreed(i64),
+    /// The latest of the known clocks, so that nothing stamped with it expires early.
+    Unconfirmed(i64),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Agreement {
+    pub(super) members: Members,
+    /// With the time of arrival.
+    pub(super) reports: BTreeMap<i32, (Report, u64)>,
+    pub(super) agreed: Option<i64>,
+    /// Since when a majority has been behind the agreed time, and the latest time that it has allowed since.
+    behind: Option<(u64, i64)>,
+    started_ms: Option<u64>,
+    pub(super) has_waited: bool,
+}
+
+impl Agreement {
+    /// `own` is this node's system clock.
+    pub(super) fn update(&mut self, own: i64, now_ms: u64) -> Time {
+        self.has_waited = now_ms >= *self.started_ms.get_or_insert(now_ms) + STARTUP_WAIT_MS;
+        let fresh = self.reports.iter().filter(|(_, it)| now_ms < it.1 + REPORT_VALID_MS);
+        let fresh: BTreeMap<_, _> = fresh.map(|(id, it)| (*id, it.0)).collect();
+        let mut clocks: Vec<_> = fresh.values().map(|it| it.system_ms).chain([own]).collect();
+        clocks.sort_unstable();
+        let earlier_releases = self.members.heard.iter().filter(|id| !self.reports.contains_key(id));
+        let heard: BTreeSet<_> = earlier_releases.chain(fresh.keys()).copied().collect();
+        let nodes = heard.union(&self.members.active).count() + 1;
+        let majority = nodes / 2 + 1;
+        self.agreed = match nodes == 1 && !self.members.has_silent {
+            true => None,
+            false => self
+                .agreed
+                .or_else(|| fresh.values().filter_map(|it| it.agreed_ms).min()),
+        };
+        match clocks.len() >= majority.max(2) {
+            true => self.follow(clocks[clocks.len() - majority], clocks[majority - 1], now_ms),
+            false => self.behind = None,
+        }
+        if let Some(agreed) = self.agreed {
+            return Time::Agreed(agreed);
+        }
+        // The majority may be this node alone, or include earlier releases. Its time holds only while no report contradicts it.
+        let (earliest, latest) = (clocks[0], clocks[clocks.len() - 1]);
+        let has_waited = !self.members.has_silent || self.has_waited;
+        match has_waited && heard.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {
+            true => Time::Agreed(earliest),
+            false => Time::Unconfirmed(latest),
+        }
+    }
+
+    /// A majority has reached `earliest`, and a majority has not passed `latest`.
+    fn follow(&mut self, earliest: i64, latest: i64, now_ms: u64) {
+        let (since_ms, allowed) = self.behind.take().unwrap_or((now_ms, latest));
+        let allowed = allowed.max(latest);
+        match self.agreed {
+            None => self.agreed = (latest.saturating_sub(earliest) <= MAX_SPREAD_MS).then_some(earliest),
+            Some(agreed) if agreed <= latest => self.agreed = Some(agreed.max(earliest)),
+            Some(_) if now_ms >= since_ms + SET_BACK_AFTER_MS => self.agreed = Some(allowed),
+            Some(_) => self.behind = Some((since_ms, allowed)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

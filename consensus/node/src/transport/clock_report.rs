@@ -1,0 +1,40 @@
+//! A node's clocks, sent before each [`Frame::Alive`](super::Frame::Alive).
+//!
+//! The frame is a Raft message for [`CLOCK_REPORT`] from no member. Earlier releases drop that, so it needs no level of
+//! `weir.version`. Its context is
+//!
+//! ```text
+//! system time i64 | cluster time i64, if one is agreed        milliseconds since 1970, big-endian
+//! ```
+
+use bytes::Buf;
+use consensus::{Heartbeat, PeerMessage};
+use storage::journal::GroupId;
+use uuid::Uuid;
+
+use crate::base::clock::agreement::Report;
+
+/// No topic has this id, and no partition this index.
+pub(crate) const CLOCK_REPORT: GroupId = GroupId::new(Uuid::nil(), -3);
+
+pub(super) fn encode(report: Report) -> PeerMessage {
+    let empty = Heartbeat {
+        from: 0,
+        to: 0,
+        term: 0,
+        commit: 0,
+        is_response: false,
+    };
+    let mut peer = empty.into_message();
+    let times = std::iter::once(report.system_ms).chain(report.agreed_ms);
+    peer.message.context = times.flat_map(i64::to_be_bytes).collect();
+    peer
+}
+
+pub(crate) fn decode(peer: &PeerMessage) -> Option<Report> {
+    let mut times = &peer.message.context[..];
+    Some(Report {
+        system_ms: times.try_get_i64().ok()?,
+        agreed_ms: times.try_get_i64().ok(),
+    })
+}
