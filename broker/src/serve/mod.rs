@@ -66,8 +66,10 @@ const STOP_LIMIT: Duration = Duration::from_millis(9_500);
 const HANDED_OVER_WITHIN: Duration = Duration::from_secs(2);
 /// The same limit, if groups of two voters must also demote this node's replicas.
 const DEMOTED_WITHIN: Duration = Duration::from_secs(4);
-/// How much of a stop's time requests in flight may take. The rest is for the logs.
+/// Requests in flight may run until this long after the signal. The rest is for the logs.
 const REQUESTS_LIMIT: Duration = Duration::from_secs(6);
+/// The same for checkpoints, which only speed up the next start.
+const CHECKPOINTS_LIMIT: Duration = Duration::from_secs(7);
 
 /// Runs the broker until it is told to stop.
 pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
@@ -293,6 +295,8 @@ async fn serve(
     tracing::info!(signal, "stopping");
     notify.stopping();
     process::end_within(STOP_LIMIT);
+    node.flusher().limit_checkpoints(CHECKPOINTS_LIMIT);
+    let signalled = Instant::now();
     tokio::spawn(async move {
         stop.wait_for_haste(signal).await;
         tracing::warn!("stopping immediately");
@@ -310,7 +314,8 @@ async fn serve(
     // to look for another coordinator finds its connection closed, and comes back when the broker does.
     let stopping = coordinators.clone();
     let groups = tokio::task::spawn_blocking(move || stopping.stop());
-    let (cut, _) = tokio::join!(server.stop(REQUESTS_LIMIT), groups);
+    let left = REQUESTS_LIMIT.saturating_sub(signalled.elapsed().min(DEMOTED_WITHIN));
+    let (cut, _) = tokio::join!(server.stop(left), groups);
     if cut > 0 {
         tracing::warn!(connections = cut, "shutdown timed out with requests still in flight");
     }

@@ -17,11 +17,6 @@ use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::{HostedPartitions, Partition};
 
-/// Partitions that are checkpointed in one pass, at most.
-const CHECKPOINTS_AT_ONCE: usize = 1_000;
-/// Files that a checkpoint writes: the log, its indexes, the producers' snapshot and the epochs.
-const CHECKPOINT_FILES: usize = 5;
-
 /// Makes durable what the partitions write.
 pub struct Flusher {
     pub(super) context: Arc<NodeContext>,
@@ -34,6 +29,8 @@ pub struct Flusher {
     /// Set where the flusher has threads of its own.
     pub(super) syncing: OnceLock<ParallelPool<PendingFlush>>,
     pub(super) whole_sync: Arc<FilesystemSync>,
+    /// See [`Flusher::limit_checkpoints`].
+    pub(super) checkpoint_deadline_ms: OnceLock<u64>,
     cached: Cached,
     marks: Marks,
     set_aside: SetAside,
@@ -57,6 +54,7 @@ impl Flusher {
             counters,
             syncing: OnceLock::new(),
             whole_sync: Arc::default(),
+            checkpoint_deadline_ms: OnceLock::new(),
             cached: Cached::new(max_cached_bytes),
             marks: Marks::default(),
             set_aside: SetAside::default(),
@@ -205,24 +203,8 @@ impl Flusher {
         passes.count() > 0
     }
 
-    /// Writes out what all partitions derive from their logs, so that the next start reads nothing.
-    pub(crate) fn checkpoint(&self, partitions: &[Arc<Partition>]) {
-        // What is written stays open until it is synced: not all of thousands at once.
-        self.further.iter().for_each(|lane| lane.checkpoint(partitions));
-        let is_own = |it: &&Arc<Partition>| it.dir().place == self.dir.place;
-        let partitions: Vec<_> = partitions.iter().filter(is_own).collect();
-        let at_once = (self.dir.disk.max_dirty_files() / CHECKPOINT_FILES).clamp(1, CHECKPOINTS_AT_ONCE);
-        for some in partitions.chunks(at_once) {
-            some.iter()
-                .for_each(|partition| self.queue.push(partition, Urgency::Now));
-            if let Some(batch) = self.queue.take() {
-                self.flush(batch, true);
-            }
-        }
-    }
-
     /// Whether there was anything to sync.
-    fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
+    pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
         let pass = FlushPass::begin(partitions, self, checkpoint);
         let has_work = pass.has_work();
         self.finish(pass);

@@ -1,5 +1,6 @@
 //! What was written becomes durable: who asks for a flush, when a pass begins, and what it syncs.
 
+mod checkpoint;
 mod dir_flushers;
 mod flusher;
 mod parallel;

@@ -313,6 +313,25 @@ fn an_early_writeback_frees_nothing() {
 }
 
 #[test]
+fn a_shutdown_without_time_for_checkpoints_is_clean() {
+    for (seconds, has_checkpoint) in [(0, false), (5, true)] {
+        let scene = Scene::new();
+        scene.produce(0, 100);
+        scene
+            .node
+            .flusher()
+            .limit_checkpoints(std::time::Duration::from_secs(seconds));
+        scene.node.stop();
+        let snapshot = SEGMENT.with_file_name("00000000000000000001.snapshot");
+        assert_eq!(storage::disk::read_file(&scene.disk, &snapshot).is_ok(), has_checkpoint);
+        let scene = scene.after_power_cut();
+        assert_eq!(scene.node.reconciler.stop, storage::log::StopKind::Clean);
+        scene.produce(0, 100);
+        assert_eq!(scene.ends(), [2, 0]);
+    }
+}
+
+#[test]
 fn older_releases_are_kept_out_until_an_orderly_stop() {
     let scenario = || {
         let scene = Scene::new();
