@@ -107,6 +107,12 @@ impl ProducerStates {
         if (guard.leader_epoch != leader_epoch || may_have_ended) && !is_planted(Bug::GuardOutlivesMarker) {
             return Err(SequenceError::StaleGuard { producer_id });
         }
+        // The coordinator has ended the earlier transaction, so its marker was lost, as in an unclean recovery. This transaction's
+        // commit would make its records visible. After this error the producer aborts, which ends both.
+        if self.open_since(producer_id).is_some() {
+            let reason = "a transaction of an earlier epoch has no marker in this partition";
+            return Err(SequenceError::TransactionState { producer_id, reason });
+        }
         if guard.bumps_epochs && known.is_none() && header.base_sequence != 0 && !is_coordinators(header) {
             return Err(SequenceError::OutOfOrderSequence {
                 producer_id,

@@ -224,3 +224,12 @@ fn a_marker_takes_no_room_that_is_not_there_and_voids_a_word_all_the_same() {
     leader.states.set_max(1);
     assert!(is_stale(leader.append(&records(0, 0), word)));
 }
+
+#[test]
+fn a_transaction_does_not_take_over_one_whose_marker_was_lost() {
+    let mut leader = Leader::new(10);
+    leader.begin(0, 0).unwrap();
+    assert!(is_misfit(leader.begin(1, 0)));
+    leader.append(&marker(2, 0), Admitted::InLaterEpoch).unwrap();
+    assert_eq!(leader.begin(2, 0), Ok(SequenceCheck::New));
+}
