@@ -1,40 +1,47 @@
-//! Reading record batches from a log, and iterating over their keys.
+//! Reading record batches from a log, and iterating over their keys. Every batch that is read here is verified.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 use model::Result;
 use storage::compression::Codec;
-use storage::disk::{DiskFile, read_exact_at};
-use storage::log::{LogPosition, LogReader};
+use storage::disk::read_exact_at;
+use storage::log::{LogPosition, LogReader, Segment, Slice};
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, RecordHeader, Records};
+use storage::txn_index::AbortedSet;
 
 use super::expiry::EXPIRES;
-use super::{FileLocation, Location, unavailable};
+use super::{FileLocation, Location, checksum, unavailable};
 
 /// Bytes of the log that are read at once, unless one batch has more.
 pub(crate) const READ_BYTES: u64 = 1 << 20;
 
-/// Whole batches of a file from `position` on, one at least.
-pub(crate) fn read_batches(file: &dyn DiskFile, position: u64, end: u64) -> std::io::Result<Bytes> {
-    let mut len = (end - position).min(READ_BYTES) as usize;
-    loop {
-        let mut bytes = vec![0; len];
-        read_exact_at(file, &mut bytes, position)?;
-        let mut whole = 0;
-        while let Ok(header) = BatchHeader::parse(&bytes[whole..])
-            && whole + header.size() <= len
-        {
-            whole += header.size();
-        }
-        if whole > 0 {
-            bytes.truncate(whole);
-            return Ok(bytes.into());
-        }
-        let first = BatchHeader::parse(&bytes).map_err(|error| std::io::Error::other(error.to_string()))?;
-        if first.size() as u64 > end - position {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        len = first.size();
+/// The first batches of a byte range of a segment, at least one. `offset` comes next at the start of the range.
+pub(crate) fn read_batches(reader: &LogReader, segment: &Segment, range: Range<u64>, offset: i64) -> Result<Bytes> {
+    let read = |len: u64| {
+        let mut bytes = vec![0; len.min(range.end - range.start) as usize];
+        read_exact_at(&**segment.file(), &mut bytes, range.start)
+            .map(|()| bytes)
+            .map_err(unavailable)
+    };
+    let (mut bytes, mut whole) = (read(READ_BYTES)?, 0);
+    while let Ok(header) = BatchHeader::parse(&bytes[whole..])
+        && whole + header.size() <= bytes.len()
+    {
+        whole += header.size();
     }
+    if whole > 0 {
+        bytes.truncate(whole);
+    } else if let Ok(first) = BatchHeader::parse(&bytes) {
+        bytes = read(first.size() as u64)?;
+    }
+    reader
+        .verify_batches(segment, range.start, offset, &bytes)
+        .map_err(unavailable)?;
+    reader
+        .verify_stamps(segment, range.start..range.start + bytes.len() as u64)
+        .map_err(unavailable)?;
+    Ok(bytes.into())
 }
 
 /// Does something with each of the batches that follow each other in `bytes`.
@@ -113,6 +120,7 @@ pub(crate) fn each_key(
                 file,
                 position: u32::try_from(position + (HEADER_LEN + record.start) as u64).ok()?,
                 len: record.end - record.start,
+                checksum: checksum(&records[record.start..record.end]) as u32,
             })
         };
         let place = Location {
@@ -130,7 +138,35 @@ pub(crate) fn each_key(
 
 /// Reads whole batches from offset `from` on: [`READ_BYTES`] of them, or one larger batch. `None` if there is none below `limit`.
 pub(crate) fn read_log(reader: &LogReader, from: i64, limit: LogPosition) -> Result<Option<Bytes>> {
-    let slice = reader.read(from, limit, READ_BYTES).map_err(unavailable)?;
-    let bytes = slice.map(|slice| slice.read()).transpose().map_err(unavailable)?;
-    Ok(bytes.map(Bytes::from))
+    Ok(read_up_to(reader, from, limit, READ_BYTES)?.map(|(_, bytes)| bytes))
+}
+
+/// The same for `max_bytes`, with the location of the batches.
+pub(crate) fn read_up_to(
+    reader: &LogReader,
+    from: i64,
+    limit: LogPosition,
+    max_bytes: u64,
+) -> Result<Option<(Slice, Bytes)>> {
+    let read = reader
+        .read_verified(from, limit, max_bytes, false)
+        .map_err(unavailable)?;
+    Ok(read.map(|(fetched, bytes)| (fetched.slice, bytes)))
+}
+
+/// The same below a last stable offset, with the aborted transactions.
+pub(crate) fn read_stable(
+    reader: &LogReader,
+    from: i64,
+    limit: LogPosition,
+    max_bytes: u64,
+) -> Result<Option<(Slice, Bytes, AbortedSet)>> {
+    let read = reader
+        .read_verified(from, limit, max_bytes, true)
+        .map_err(unavailable)?;
+    if read.is_none() {
+        // Compaction has left nothing up to there, unless corruption begins there.
+        reader.check_damage(limit.offset - 1).map_err(unavailable)?;
+    }
+    Ok(read.map(|(fetched, bytes)| (fetched.slice, bytes, AbortedSet::new(fetched.aborted))))
 }

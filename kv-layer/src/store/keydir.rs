@@ -96,6 +96,8 @@ pub(crate) struct FileLocation {
     pub(crate) position: u32,
     /// About how many: at least as many as the record has, unless that is very long.
     pub(crate) len: usize,
+    /// Of the record, computed when its batch was verified.
+    pub(crate) checksum: u32,
 }
 
 impl FileLocation {
@@ -105,17 +107,19 @@ impl FileLocation {
     }
 }
 
-/// A place with the rest of the key's hash, in 24 bytes.
+/// A place with the rest of the key's hash, in 28 bytes.
 ///
 /// ```text
 /// 64 low bits of the hash
 /// 16 high bits of the hash │ 48 offset
 /// 16 file │ 32 position │ 14 units of length, 0 where only the log can find it │ 1 it is a stray's │ 1 it is taken
+/// 32 checksum of the record
 /// ```
 ///
 /// A stray's slot has no length, and its [`SkipReason`] in place of the position.
 #[derive(Debug, Clone, Copy)]
-struct Slot([u64; 3]);
+#[repr(C, packed(4))]
+struct Slot([u64; 3], u32);
 
 /// The bit of a slot that is taken.
 const TAKEN: u64 = 1;
@@ -123,7 +127,7 @@ const TAKEN: u64 = 1;
 const STRAY: u64 = 2;
 
 impl Slot {
-    const FREE: Slot = Slot([0; 3]);
+    const FREE: Slot = Slot([0; 3], 0);
 
     fn is_taken(&self) -> bool {
         self.0[2] & TAKEN != 0
@@ -157,11 +161,14 @@ impl Slot {
             let units = bytes.len.div_ceil(UNIT).clamp(1, MAX_UNITS) as u64;
             u64::from(bytes.file) << 48 | u64::from(bytes.position) << 16 | units << 2
         });
-        Slot([
-            hash.low,
-            u64::from(hash.high) << 48 | place.offset as u64,
-            bytes | TAKEN,
-        ])
+        Slot(
+            [
+                hash.low,
+                u64::from(hash.high) << 48 | place.offset as u64,
+                bytes | TAKEN,
+            ],
+            place.bytes.map_or(0, |bytes| bytes.checksum),
+        )
     }
 
     fn is_of(&self, hash: KeyHash) -> bool {
@@ -180,6 +187,7 @@ impl Slot {
                 file: (self.0[2] >> 48) as u16,
                 position: (self.0[2] >> 16) as u32,
                 len: units * UNIT,
+                checksum: self.1,
             }),
         }
     }
@@ -402,6 +410,7 @@ mod tests {
                 file: (offset % 7) as u16,
                 position: offset as u32 * 100,
                 len: UNIT * (1 + offset as usize % 5),
+                checksum: offset as u32,
             }),
         }
     }
@@ -416,11 +425,12 @@ mod tests {
                 file: u16::MAX,
                 position: u32::MAX,
                 len: MAX_UNITS * UNIT,
+                checksum: u32::MAX,
             }),
         };
         keydir.put(hash, largest);
         assert_eq!(keydir.find(hash), Some(largest));
-        assert_eq!(std::mem::size_of::<Slot>(), 24);
+        assert_eq!(std::mem::size_of::<Slot>(), 28);
     }
 
     #[test]

@@ -31,7 +31,9 @@ use model::Error;
 pub(crate) use append_cache::AppendCache;
 pub(crate) use batch_cache::{BatchCache, CacheOwner, DecompressedBatch, decompress_records};
 pub use batches::says_end;
-pub(crate) use batches::{READ_BYTES, Value, each_key, end_of, expiry_of, for_each_batch, read_batches, read_log};
+pub(crate) use batches::{
+    READ_BYTES, Value, each_key, end_of, expiry_of, for_each_batch, read_batches, read_log, read_stable, read_up_to,
+};
 pub(crate) use blob::Blob;
 pub(crate) use expiry::{EXPIRED, EXPIRES, Expiries};
 pub(crate) use hash_secret::load_secret;

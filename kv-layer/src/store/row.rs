@@ -7,9 +7,9 @@ use model::{Error, KvRow, Revision};
 use storage::disk::{DiskFile, read_exact_at};
 use storage::record_batch::LoneRecord;
 
-use super::FileLocation;
 use super::batches::end_of;
 use super::expiry::EXPIRES;
+use super::{FileLocation, checksum};
 
 /// A row.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,8 @@ impl Row {
 /// fields share.
 const SHORT: usize = 4 << 10;
 
-/// The row at a place, if it is that of the key that is meant; `None` where there is no such record.
+/// The row at a place, if it is that of the key that is meant; `None` if the record has moved or is corrupt: reading its batch
+/// tells which.
 pub(crate) fn read_row(
     file: &dyn DiskFile,
     place: FileLocation,
@@ -53,14 +54,16 @@ pub(crate) fn read_row(
     thread_local! {
         static LAST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
+    let copy_verified =
+        |bytes: &mut Vec<u8>| copy(file, place, bytes).filter(|()| checksum(bytes) as u32 == place.checksum);
     if place.len <= SHORT {
         return LAST.with_borrow_mut(|bytes| {
-            copy(file, place, bytes)?;
+            copy_verified(bytes)?;
             row(bytes, offset, is_meant, Bytes::copy_from_slice)
         });
     }
     let mut bytes = Vec::new();
-    copy(file, place, &mut bytes)?;
+    copy_verified(&mut bytes)?;
     let bytes = Bytes::from(bytes);
     row(&bytes, offset, is_meant, |field| bytes.slice_ref(field))
 }
@@ -86,10 +89,14 @@ fn row(record: &[u8], offset: i64, is_meant: impl Fn(&[u8]) -> bool, keep: impl 
 fn copy(file: &dyn DiskFile, place: FileLocation, bytes: &mut Vec<u8>) -> Option<()> {
     let position = u64::from(place.position);
     let mut front = [0; LoneRecord::MIN_LEN];
+    // The length of a long record is not verified yet, so it is not trusted with an allocation.
+    let is_possible = |size: usize| {
+        size <= place.len || place.may_be_longer() && file.len().is_ok_and(|len| position + size as u64 <= len)
+    };
     file.prefetch(position, place.len);
     if file.copy_resident(&mut front, position)
         && let Some(size) = LoneRecord::size(&front)
-        && (size <= place.len || place.may_be_longer())
+        && is_possible(size)
     {
         bytes.resize(size, 0);
         if file.copy_resident(bytes, position) {
@@ -108,7 +115,7 @@ fn copy(file: &dyn DiskFile, place: FileLocation, bytes: &mut Vec<u8>) -> Option
     }
     let size = LoneRecord::size(&bytes[..read])?;
     if size > read {
-        if !place.may_be_longer() {
+        if !is_possible(size) {
             return None;
         }
         bytes.resize(size, 0);

@@ -11,11 +11,10 @@ use model::Result;
 use storage::log::Segment;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::BatchHeader;
-use storage::txn_index::AbortedSet;
 
 use super::Table;
 use crate::store::{
-    KeyHash, READ_BYTES, RecordKind, Value, each_key, for_each_batch, read_batches, read_log, unavailable,
+    KeyHash, READ_BYTES, RecordKind, Value, each_key, for_each_batch, read_batches, read_log, read_stable,
 };
 
 const LOG_TARGET: &str = "tables::apply";
@@ -33,7 +32,7 @@ impl Table {
                 self.apply_next()?;
             }
         }
-        Ok(())
+        self.check_intact()
     }
 
     /// Applies the next piece of the log. Only under the lock `applying`.
@@ -51,18 +50,10 @@ impl Table {
             self.has_applied(header.next_offset());
             return Ok(());
         }
-        let Some(fetched) = self
-            .reader
-            .fetch_stable(from, limit, READ_BYTES, false)
-            .map_err(unavailable)?
-        else {
-            // The cleaner has left nothing up to there, unless damage begins there.
-            self.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
+        let Some((slice, bytes, aborted)) = read_stable(&self.reader, from, limit, READ_BYTES)? else {
             self.has_applied(limit.offset);
             return Ok(());
         };
-        let (slice, aborted) = (fetched.slice, AbortedSet::new(fetched.aborted));
-        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
         let file = self.files.number_of(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
             if aborted.of(header).is_none() || is_planted(Bug::AbortedRowApplied) {
@@ -207,7 +198,7 @@ impl Table {
             return Ok(false);
         };
         let position = cleaned.followed;
-        let bytes = read_batches(&**file, position, end).map_err(unavailable)?;
+        let bytes = read_batches(&self.reader, &cleaned.new, position..end, cleaned.new.base_offset())?;
         for_each_batch(&bytes, |at, header, batch| {
             let place = Some((number, position + at as u64));
             each_key(header, batch, place, self.max_decompressed, |key, place, value| {

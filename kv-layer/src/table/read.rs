@@ -7,10 +7,10 @@ use model::{Error, Result};
 use storage::compression::Codec;
 use storage::log::Slice;
 use storage::planted::{Bug, is_planted};
-use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, Records, verify_crc};
+use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, Records};
 
 use super::Table;
-use crate::store::{DecompressedBatch, KeyHash, Row, copy_row, read_row, unavailable};
+use crate::store::{DecompressedBatch, KeyHash, Row, copy_row, read_row, read_up_to, unavailable};
 
 /// How often a row is looked up again whose record went elsewhere meanwhile.
 const TRIES: usize = 16;
@@ -75,20 +75,18 @@ impl Table {
         Err(self.changes_too_fast())
     }
 
-    /// The batch that has this offset or, after compaction, a later one. Its CRC is verified.
+    /// The batch that has this offset or, after compaction, a later one. It is verified.
     fn batch_at(&self, offset: i64) -> Result<Option<(Slice, BatchHeader, Bytes)>> {
         let limit = self.reader.high_watermark();
-        let read = self.reader.read(offset, limit, 1).map_err(unavailable)?;
-        let Some(slice) = read else { return Ok(None) };
-        let batch = Bytes::from(slice.read().map_err(unavailable)?);
-        match BatchHeader::parse(&batch).and_then(|header| verify_crc(&batch, &header).map(|()| header)) {
-            Ok(header) => Ok(Some((slice, header, batch))),
-            Err(error) => {
-                // This reports the damage, so that the segment is verified and the replica repaired.
-                self.reader.fetch_verified(offset, limit, 1).map_err(unavailable)?;
-                Err(unavailable(format!("{} at offset {offset}: {error}", self.partition)))
-            }
-        }
+        let Some((slice, batch)) = read_up_to(&self.reader, offset, limit, 1)? else {
+            return self.check_intact().map(|()| None);
+        };
+        Ok(Some((slice, BatchHeader::parse(&batch).map_err(unavailable)?, batch)))
+    }
+
+    /// Fails if the log is quarantined. It then ends at the corruption, and the rows after that must not count as absent.
+    pub(crate) fn check_intact(&self) -> Result<()> {
+        self.reader.check_damage(i64::MAX).map_err(unavailable)
     }
 
     /// The cached batch that has this offset.
@@ -177,7 +175,7 @@ impl Table {
         let end = self.reader.committed();
         let applied = self.applied();
         if applied >= end || is_planted(Bug::TableWithoutWindow) {
-            return Ok(());
+            return self.check_intact();
         }
         let is_there = || {
             let pending = self.pending.lock();

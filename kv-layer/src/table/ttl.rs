@@ -12,7 +12,7 @@ use storage::record_batch::{BatchHeader, Record, Records};
 
 use super::Table;
 use crate::store::TTL;
-use crate::store::{KeyHash, READ_BYTES, RecordKind, Row, expiry_of, for_each_batch, unavailable};
+use crate::store::{KeyHash, RecordKind, Row, expiry_of, for_each_batch, read_log, unavailable};
 
 const LOG_TARGET: &str = "tables::ttl";
 
@@ -74,9 +74,9 @@ impl Table {
             return Ok(false);
         };
         let (from, limit) = (rest.start.max(self.reader.start_offset()), self.reader.high_watermark());
-        match self.reader.read(from, limit, READ_BYTES).map_err(unavailable)? {
+        match read_log(&self.reader, from, limit)? {
             None => rest.start = rest.end,
-            Some(slice) => for_each_batch(&slice.read().map_err(unavailable)?.into(), |_, header, batch| {
+            Some(bytes) => for_each_batch(&bytes, |_, header, batch| {
                 rest.start = header.next_offset();
                 self.each_time(header, batch, |record, written_ms| {
                     let hash = self.keydir.hash(record.key.as_deref().unwrap_or_default());

@@ -9,6 +9,7 @@ mod across;
 mod batching;
 mod by_schema;
 mod cluster;
+mod corruption;
 mod diary;
 mod history;
 mod kafka;

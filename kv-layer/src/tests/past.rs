@@ -50,7 +50,7 @@ fn key(number: u8) -> Bytes {
     format!("key {number:02}").into()
 }
 
-fn set_lag(life: &Life, lag_ms: i64) {
+pub(super) fn set_lag(life: &Life, lag_ms: i64) {
     let tables = Tables::new(life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
     let change = crate::Definition::Alter(vec![("min.compaction.lag.ms".to_owned(), lag_ms.to_string())]);
     wait(&life.node, tables.change(TOPIC, &change)).unwrap();

@@ -12,7 +12,9 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::Records;
 
 use crate::runtime::yield_now;
-use crate::store::{Blocked, PendingRecord, Predicate, PredicateReads, for_each_batch, key_text, unavailable};
+use crate::store::{
+    Blocked, PendingRecord, Predicate, PredicateReads, for_each_batch, key_text, read_up_to, unavailable,
+};
 use crate::table::Table;
 
 /// So long it is tried to get to the end of what others write.
@@ -128,10 +130,10 @@ impl Table {
         }
         let limit = self.reader.high_watermark();
         let most_bytes = searches.most_bytes().min(1 << 20) as u64;
-        let Some(slice) = self.reader.read(from, limit, most_bytes).map_err(unavailable)? else {
+        let Some((_, bytes)) = read_up_to(&self.reader, from, limit, most_bytes)? else {
             return Ok(false);
         };
-        let (bytes, mut next) = (Bytes::from(slice.read().map_err(unavailable)?), from);
+        let mut next = from;
         for_each_batch(&bytes, |_, header, batch| {
             next = header.next_offset();
             // What is not in the table yet is looked at when it is.

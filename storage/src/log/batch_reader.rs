@@ -93,7 +93,7 @@ impl BatchReader {
             return match self.place.end(&self.segment, self.end_offset) {
                 None => Ok(NextBatch::End),
                 Some(_) if self.begins_anew() => self.next(reader),
-                Some(reason) => Ok(self.damaged(reader, reason)),
+                Some(reason) => Ok(self.damaged(reader, None, reason)),
             };
         }
         let position = self.position;
@@ -174,12 +174,13 @@ impl BatchReader {
             let error = std::io::Error::other(format!("repeated reads return different data: {reason}"));
             return Err(LogError::io("read", path(), error));
         }
-        Ok(self.damaged(reader, reason))
+        Ok(self.damaged(reader, again.ok(), reason))
     }
 
-    fn damaged(&self, reader: &LogReader, reason: String) -> NextBatch<'static> {
+    fn damaged(&self, reader: &LogReader, misfit: Option<BatchHeader>, reason: String) -> NextBatch<'static> {
         let path = reader.files().path(self.segment.base_offset(), LOG);
         let end = self.segment.place(self.place.offset, self.position);
+        let end = misfit.map_or(end, |header| self.place.good_end(&header, end));
         let damage = Corruption::new(&path, end.position, end.offset, reason);
         NextBatch::Damaged(damage, end)
     }
@@ -196,6 +197,8 @@ pub(super) struct BatchCursor {
     is_known: bool,
     /// The walk began in the middle: the stamps say nothing.
     is_part: bool,
+    /// The offset before the last batch and that batch's size, if there was a gap between them.
+    after_gap: Option<(i64, u64)>,
 }
 
 impl BatchCursor {
@@ -206,6 +209,7 @@ impl BatchCursor {
             stamps: 0,
             is_known: true,
             is_part: false,
+            after_gap: None,
         }
     }
 
@@ -216,6 +220,7 @@ impl BatchCursor {
             stamps: 0,
             is_known: true,
             is_part: true,
+            after_gap: None,
         }
     }
 
@@ -267,6 +272,8 @@ impl BatchCursor {
     /// Passes a batch, of which `bytes` has the beginning.
     pub(super) fn pass(&mut self, header: &BatchHeader, bytes: &[u8]) {
         self.stamps = crc32c::crc32c_append(self.stamps, &bytes[..PREFIX_LEN]);
+        self.after_gap =
+            (self.is_known && header.base_offset > self.offset).then_some((self.offset, header.size() as u64));
         self.offset = header.next_offset();
         self.is_known = true;
     }
@@ -275,6 +282,17 @@ impl BatchCursor {
     pub(super) fn pass_header(&mut self, header: &BatchHeader) {
         let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
         self.pass(header, &stamp);
+    }
+
+    /// Where the good batches end if `header`, at `at`, does not fit. If it overlaps a batch that follows a gap, that one's offset may be
+    /// the wrong one.
+    pub(super) fn good_end(&self, header: &BatchHeader, at: LogPosition) -> LogPosition {
+        let previous = self.after_gap.filter(|_| header.base_offset < self.offset);
+        previous.map_or(at, |(offset, size)| LogPosition {
+            offset,
+            position: at.position - size,
+            ..at
+        })
     }
 
     /// What is wrong with a segment that ends here, if anything is.

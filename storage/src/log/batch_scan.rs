@@ -38,12 +38,13 @@ impl LogReader {
             let end = segments.get(place + 1).map_or(i64::MAX, |it| it.base_offset());
             let chunk = READ_BYTES.min(segment.size() as usize);
             let mut batches = BatchReader::from(self, segment.clone(), next, end, chunk)?;
+            let begin = batches.position();
             while next < offsets.end {
                 match batches.next(self)? {
                     NextBatch::Batch { header, .. } if header.last_offset() < next => {}
                     NextBatch::Batch { header, bytes } => {
                         if header.base_offset >= offsets.end || visit(&header, bytes).is_break() {
-                            return Ok(());
+                            return self.verify_stamps(segment, begin..batches.position());
                         }
                         next = header.next_offset();
                     }
@@ -53,6 +54,7 @@ impl LogReader {
                     }
                 }
             }
+            self.verify_stamps(segment, begin..batches.position())?;
         }
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Iterates over the batch headers of a segment.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::disk::{DiskFile, read_exact_at};
@@ -8,6 +9,8 @@ use crate::record_batch::{BatchHeader, HEADER_LEN};
 
 /// Bytes read at once: several headers of small batches, one page.
 const CHUNK: usize = 4096;
+/// The same if all headers of a range are needed.
+const LARGE_CHUNK: usize = 64 << 10;
 
 /// A cursor over the batches of `file` from `position` to `end`.
 pub struct HeaderWalk {
@@ -18,6 +21,9 @@ pub struct HeaderWalk {
     chunk_start: u64,
     /// Behind a batch longer than a chunk only the header is read: the next would not be in the chunk either.
     is_sparse: bool,
+    /// The range is not cached. Skipping would defeat read-ahead.
+    is_cold: bool,
+    chunk_len: usize,
 }
 
 /// One step of a walk.
@@ -51,6 +57,19 @@ impl HeaderWalk {
             chunk: Vec::new(),
             chunk_start: 0,
             is_sparse: false,
+            is_cold: false,
+            chunk_len: CHUNK,
+        }
+    }
+
+    /// A walk for a caller that reads all headers of a range.
+    pub(super) fn whole(file: Arc<dyn DiskFile>, bytes: Range<u64>) -> Self {
+        let is_long = bytes.end > bytes.start + LARGE_CHUNK as u64;
+        HeaderWalk {
+            is_sparse: true,
+            is_cold: is_long && !file.is_resident(bytes.start.midpoint(bytes.end), 1).unwrap_or(false),
+            chunk_len: LARGE_CHUNK,
+            ..HeaderWalk::new(file, bytes.start, bytes.end)
         }
     }
 
@@ -105,7 +124,7 @@ impl HeaderWalk {
             return Ok(Step::Bad { position, reason });
         }
         self.position += header.size() as u64;
-        self.is_sparse = header.size() >= CHUNK;
+        self.is_sparse = header.size() >= CHUNK && !self.is_cold;
         Ok(Step::Batch { position, header })
     }
 
@@ -113,7 +132,7 @@ impl HeaderWalk {
         let inside =
             position >= self.chunk_start && position + HEADER_LEN as u64 <= self.chunk_start + self.chunk.len() as u64;
         if !inside {
-            let wanted = if self.is_sparse { HEADER_LEN } else { CHUNK };
+            let wanted = if self.is_sparse { HEADER_LEN } else { self.chunk_len };
             let len = (self.end - position).min(wanted as u64) as usize;
             self.chunk.resize(len, 0);
             self.chunk_start = position;

@@ -31,6 +31,7 @@ mod last_stable_offset;
 mod lookup;
 mod new_file;
 mod producer_replay;
+mod read_checks;
 mod read_committed;
 mod read_positions;
 mod reader;

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
-use super::files::{LOG, TXN_INDEX};
-use super::header_walk::{HeaderWalk, Step};
+use super::files::TXN_INDEX;
+use super::read_checks::Checks;
 use super::reader::{Fetched, LogPosition, LogReader};
 use super::segment::Segment;
 use super::segment_txn_index::UnloadedAborts;
@@ -33,11 +33,12 @@ impl LogReader {
         verifies: bool,
     ) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments.load();
-        let Some(mut fetched) = self.fetch_among(&segments, from, stable, max_bytes)? else {
+        let checks = if verifies { Checks::Start } else { Checks::Stamps };
+        let Some(mut fetched) = self.fetch_among(&segments, from, stable, max_bytes, checks)? else {
             return Ok(None);
         };
         if verifies {
-            self.verify_slice(&segments, &fetched.slice, from)?;
+            fetched.next_offset = Some(self.verify_slice(&segments, &fetched.slice, from)?);
         }
         if self.has_aborts() {
             let until = self.offset_behind(&segments, &fetched)?.min(stable.offset);
@@ -155,13 +156,17 @@ impl LogReader {
         let slice = &fetched.slice;
         let place = segments.iter().rposition(|it| Arc::ptr_eq(it.file(), &slice.file));
         let place = place.expect("it was found in one of them");
-        let end = slice.position + fetched.available;
-        let step = HeaderWalk::new(slice.file.clone(), slice.position + slice.len, end).step();
-        let path = || self.files.path(segments[place].base_offset(), LOG);
-        Ok(match step.map_err(|error| LogError::io("read", path(), error))? {
-            Step::Batch { header, .. } => header.base_offset,
-            _ => segments.get(place + 1).map_or(i64::MAX, |next| next.base_offset()),
-        })
+        // The header after the slice is not verified, and too low an offset would hide aborted transactions.
+        let mut next = i64::MAX;
+        self.visit_headers(
+            &segments[place],
+            slice.position..slice.position + slice.len,
+            |_, header| {
+                next = header.next_offset();
+                Ok(())
+            },
+        )?;
+        Ok(next)
     }
 }
 

@@ -18,6 +18,7 @@ use super::error::{Corruption, LogError};
 use super::files::{LOG, LogFiles};
 use super::header_walk::{HeaderWalk, Step};
 use super::io_failures::IoFailures;
+use super::read_checks::Checks;
 use super::segment::Segment;
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::{EpochStart, SyncedMark};
@@ -100,6 +101,9 @@ const WALKED_AT_ONCE: u64 = 8 << 10;
 /// Bytes that are read at once to be verified.
 const VERIFIED_AT_ONCE: u64 = 256 << 10;
 
+/// Bytes after a cached one that are assumed to be cached too.
+const READ_AHEAD: u64 = 64 << 10;
+
 /// What a fetch finds.
 #[derive(Debug, Clone)]
 pub struct Fetched {
@@ -113,6 +117,8 @@ pub struct Fetched {
     pub aborted: Vec<Aborted>,
     /// The offset behind the batches, where that was seen on the way.
     pub(super) next_offset: Option<i64>,
+    /// Where the first batch begins.
+    pub(super) start: LogPosition,
 }
 
 impl Slice {
@@ -216,6 +222,10 @@ impl LogReader {
         self.damage.load_full()
     }
 
+    pub(super) fn damage_in(&self, segment: &Segment) -> Option<Arc<Corruption>> {
+        self.damage().filter(|it| it.file == file_name(&self.files, segment))
+    }
+
     /// What a reader took for damage. Others read on until it is verified ([`super::Scrub::of_segment`]): it may have raced with
     /// a cut, and what is cached may differ from what is on the disk.
     pub fn suspected(&self) -> Option<Arc<Suspected>> {
@@ -284,6 +294,12 @@ impl LogReader {
 
     /// Whether [`Self::read`] may have to wait for the disk: then it is not for a thread that serves others.
     pub fn may_wait(&self, from: i64) -> bool {
+        self.may_wait_for(from, 0)
+    }
+
+    /// The same for [`Self::fetch_checked`], which reads the headers of `max_bytes`.
+    #[doc(hidden)]
+    pub fn may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
         if from >= self.high_watermark().offset {
             return false;
         }
@@ -293,8 +309,15 @@ impl LogReader {
         let Some(position) = segment.position_in_memory(from).filter(|_| !segment.is_unverified()) else {
             return true;
         };
-        let there = segment.size().saturating_sub(position).min(HEADER_LEN as u64) as usize;
-        there > 0 && !segment.file().is_resident(position, there).unwrap_or(false)
+        let there = segment.size().saturating_sub(position);
+        let is_cold = |at: u64, len: u64| len > 0 && !segment.file().is_resident(at, len as usize).unwrap_or(false);
+        // The last pages may be being written, and then seem not to be cached.
+        let ahead = there.min(max_bytes).saturating_sub(READ_AHEAD);
+        // A read at the end of a compacted segment continues in the next.
+        let is_unchecked = |it: &Arc<Segment>| it.cleaned().is_some() && it.stamp_marks.get().is_none();
+        segments[place..].iter().take(2).any(is_unchecked)
+            || is_cold(position, there.min(HEADER_LEN as u64))
+            || is_cold(position + ahead, ahead.min(1))
     }
 
     /// Whole batches from the one that holds `from` on: at most `max_bytes`, but always the first batch whole, and
@@ -308,42 +331,44 @@ impl LogReader {
     /// the rest comes behind it.
     pub fn read_for_replica(&self, offset: i64) -> Result<Option<Slice>, LogError> {
         self.check_available()?;
-        let fetched = self.fetch_in(&self.segments.load(), offset, self.end(), 1)?;
+        let fetched = self.fetch_in(&self.segments.load(), offset, self.end(), 1, Checks::Nothing)?;
         Ok(fetched.map(|fetched| fetched.slice))
     }
 
     /// As [`Self::read`], with what more there is.
     pub fn fetch(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
-        self.fetch_among(&self.segments.load(), from, limit, max_bytes)
+        self.fetch_among(&self.segments.load(), from, limit, max_bytes, Checks::Nothing)
     }
 
     /// As [`Self::fetch`], but each batch is read and verified first: see [`Self::suspected`].
     pub fn fetch_verified(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments();
-        let fetched = self.fetch_among(&segments, from, limit, max_bytes)?;
+        let fetched = self.fetch_among(&segments, from, limit, max_bytes, Checks::Start)?;
         if let Some(fetched) = &fetched {
             self.verify_slice(&segments, &fetched.slice, from)?;
         }
         Ok(fetched)
     }
 
-    pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<(), LogError> {
+    /// Returns the offset after the batches.
+    pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<i64, LogError> {
         let Slice { file, position, len } = slice;
         let place = segments.iter().rposition(|it| Arc::ptr_eq(it.file(), file));
         let place = place.expect("it was found in one of them");
         let end_offset = segments.get(place + 1).map_or(i64::MAX, |next| next.base_offset());
         let (segment, chunk) = (&segments[place], VERIFIED_AT_ONCE.min(*len) as usize);
         let mut batches = BatchReader::at(segment.clone(), *position, end_offset, chunk);
+        let mut next = end_offset;
         while batches.position() < position + len {
             match batches.next(self)? {
-                NextBatch::Batch { .. } => {}
+                NextBatch::Batch { header, .. } => next = header.next_offset(),
                 NextBatch::End => break,
                 NextBatch::Damaged(Corruption { reason, .. }, at) => {
                     return Err(self.met_damage(segment, at.position, at.offset.max(from), reason));
                 }
             }
         }
-        Ok(())
+        Ok(next)
     }
 
     /// The segments are taken first: those of before a removal can still be read, and the start moves before they go.
@@ -353,6 +378,7 @@ impl LogReader {
         from: i64,
         limit: LogPosition,
         max_bytes: u64,
+        checks: Checks,
     ) -> Result<Option<Fetched>, LogError> {
         self.check_available()?;
         let start = self.start_offset();
@@ -366,7 +392,7 @@ impl LogReader {
                 end: limit.offset.max(self.end_offset()),
             });
         }
-        self.fetch_in(segments, from, limit, max_bytes)
+        self.fetch_in(segments, from, limit, max_bytes, checks)
     }
 
     fn fetch_in(
@@ -375,11 +401,11 @@ impl LogReader {
         from: i64,
         limit: LogPosition,
         max_bytes: u64,
+        checks: Checks,
     ) -> Result<Option<Fetched>, LogError> {
         if from >= limit.offset {
             return Ok(None);
         }
-        let damage = self.damage();
         let first = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
         for segment in &segments[first..] {
             if segment.base_offset() > limit.segment_base {
@@ -390,7 +416,7 @@ impl LogReader {
             }
             let mut end = self.segment_end(segment, limit)?;
             let mut is_damaged = false;
-            if let Some(damage) = damage.as_deref().filter(|d| d.file == file_name(&self.files, segment)) {
+            if let Some(damage) = self.damage_in(segment) {
                 end = end.min(damage.position);
                 is_damaged = true;
             }
@@ -398,12 +424,16 @@ impl LogReader {
             let (position, header) = match self.find(segment, from, &mut walk)? {
                 Some(found) => found,
                 None if is_damaged => break,
-                None => continue,
+                None if checks == Checks::Nothing => continue,
+                None => {
+                    self.verify_gap(segment, end, from..limit.offset)?;
+                    continue;
+                }
             };
             let first_end = position + header.size() as u64;
             let reach = position.saturating_add(max_bytes);
             let is_limit = end == limit.position && segment.base_offset() == limit.segment_base;
-            let (to, next) = if reach >= end {
+            let (to, mut next) = if reach >= end {
                 (end, is_limit.then_some(limit.offset))
             } else if reach > first_end {
                 self.last_boundary(segment, walk, header.next_offset(), reach)?
@@ -411,6 +441,13 @@ impl LogReader {
                 (first_end, Some(header.next_offset()))
             };
             debug_assert!(to <= end, "a reader that may see up to byte {end} would see up to {to}");
+            if checks != Checks::Nothing {
+                self.verify_gap(segment, position, from..header.base_offset)?;
+                self.verify_stamps(segment, position..to)?;
+            }
+            if checks == Checks::Stamps && segment.cleaned().is_none() {
+                next = Some(self.verify_sequence(segment, &header, position..to)?);
+            }
             // A header that the disk has changed may say anything.
             if let Some(next) = next
                 && next <= self.high_watermark().offset
@@ -428,6 +465,7 @@ impl LogReader {
                 is_older: segment.base_offset() < limit.segment_base,
                 aborted: Vec::new(),
                 next_offset: next,
+                start: segment.place(header.base_offset, position),
             }));
         }
         Ok(None)
@@ -492,10 +530,14 @@ impl LogReader {
         offset: i64,
         walk: &mut HeaderWalk,
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
-        let has_gaps = segment.cleaned().is_some() || offset < segment.base_offset();
+        let has_gaps = segment.cleaned().is_some();
+        let offset = offset.max(segment.base_offset());
         // A reader that stopped there was told that this is the next offset.
         let is_next = segment.bookmarks.position_of(offset) == Some(walk.position());
         let mut expected = is_next.then_some(offset);
+        if walk.position() == 0 && !has_gaps {
+            expected = Some(segment.base_offset());
+        }
         loop {
             match walk.step().map_err(|error| self.read_error(segment, error))? {
                 Step::Batch { position, header } => {
@@ -588,7 +630,7 @@ impl LogReader {
         })
     }
 
-    fn read_error(&self, segment: &Segment, error: std::io::Error) -> LogError {
+    pub(super) fn read_error(&self, segment: &Segment, error: std::io::Error) -> LogError {
         let error = LogError::io("read", self.files.path(segment.base_offset(), LOG), error);
         self.note_headers(segment.file(), segment.size(), &error);
         error
@@ -599,8 +641,7 @@ impl LogReader {
         let segments = self.segments();
         let after = segments.partition_point(|segment| segment.base_offset() <= offset);
         if let Some(segment) = after.checked_sub(1).map(|place| &segments[place]) {
-            // All of the segment is verified.
-            self.met_damage(segment, segment.size().saturating_sub(1), offset, reason.to_owned());
+            self.corrupt_segment(segment, offset, reason.to_owned());
         }
     }
 

@@ -77,6 +77,7 @@ impl Scrub {
                 // What is bad is read again: it is the disk that is judged, not one read of it.
                 let header = read().and_then(|header| if header.is_ok() { Ok(header) } else { read() });
                 let header = header.map_err(|error| LogError::io("read", path(), error))?;
+                let good_end = header.as_ref().map_or(self.next, |it| place.good_end(it, self.next));
                 let checked = match header {
                     Err(Fault::Torn(reason) | Fault::Misplaced(reason)) => Err(reason),
                     Ok(header) => place.fits(segment, reader, &header, end_offset).map(|()| header),
@@ -88,7 +89,7 @@ impl Scrub {
                         self.next.position += header.size() as u64;
                         bytes += header.size() as u64;
                     }
-                    Err(reason) => return Ok(Scrubbed::Damaged(damage(&path(), self.next, reason), self.next)),
+                    Err(reason) => return Ok(Scrubbed::Damaged(damage(&path(), good_end, reason), good_end)),
                 }
             }
             if segment.base_offset() == limit.segment_base && segment.cleaned().is_none() {

@@ -5,8 +5,8 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::ArcSwapOption;
 use parking_lot::{Mutex, RwLock};
@@ -15,6 +15,7 @@ use super::error::LogError;
 use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::header_walk::{HeaderWalk, Step};
 use super::index_file::IndexFile;
+use super::read_checks::StampMark;
 use super::read_positions::Bookmarks;
 use super::reader::LogPosition;
 use super::segment_txn_index::Aborts;
@@ -52,8 +53,10 @@ pub struct Segment {
     cleaned: Option<CleanedSegment>,
     /// It was adopted without being read, and is not known to have been verified since.
     pub(super) unverified: AtomicBool,
-    /// Held while such a segment is verified.
+    /// Held while such a segment is verified, or `stamp_marks` is computed.
     pub(super) verifying: Mutex<()>,
+    /// Set by the first read of a compacted segment.
+    pub(super) stamp_marks: OnceLock<Box<[StampMark]>>,
     /// When local retention first saw it closed, on the wall clock.
     pub(super) closed_ms: AtomicI64,
     pub(super) bookmarks: Bookmarks,
@@ -182,6 +185,7 @@ impl Segment {
             cleaned,
             unverified: AtomicBool::new(cleaned.is_some_and(|it| it.stamps == CleanedSegment::UNKNOWN_STAMPS)),
             verifying: Mutex::new(()),
+            stamp_marks: OnceLock::new(),
             closed_ms: AtomicI64::new(i64::MAX),
             bookmarks: Bookmarks::default(),
             aborts: Aborts::default(),
@@ -543,7 +547,9 @@ impl Segment {
         let mut end = (0, self.base_offset);
         let mut walk = HeaderWalk::new(self.file.clone(), 0, size);
         while let Step::Batch { position, header } = walk.step()? {
-            index.note(&header, position, interval);
+            // Readers trust the offset of an indexed batch, so one that is out of sequence gets no entry.
+            let is_misplaced = self.cleaned.is_none() && header.base_offset != end.1;
+            index.note(&header, position, if is_misplaced { u64::MAX } else { interval });
             end = (position + header.size() as u64, header.next_offset());
         }
         Ok((index, end))

@@ -3,14 +3,12 @@
 //! An entry is a slot that has one of these tags in place of the file number:
 //! - [`ROW`]: the record is a row;
 //! - [`GONE`]: a tombstone;
-//! - [`STRAYS`]: a skipped record. Earlier releases wrote its location where the reason is now, and left the bit [`super::STRAY`]
-//!   clear;
+//! - [`STRAYS`]: a skipped record;
 //! - [`ENDS`]: a row with an expiry time. The next entry starts with that time, in milliseconds since 1970;
 //! - [`WRITTEN`]: a row that expires by `kv.ttl.ms`. The next entry starts with its write time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use model::{MIN_EXPIRY_MS, SkipReason};
 use parking_lot::RwLockWriteGuard;
 
 use super::shard::Slots;
@@ -18,7 +16,7 @@ use super::{KeyHash, Keydir, Location, RecordKind, Slot, TAKEN};
 use crate::store::Expiries;
 
 /// Bytes of an entry.
-pub(crate) const LISTED_LEN: usize = 24;
+pub(crate) const LISTED_LEN: usize = 28;
 
 const ROW: u16 = 0;
 const GONE: u16 = 1;
@@ -39,11 +37,14 @@ impl KeyListEntry {
             RecordKind::Row(Some(_)) => ENDS,
             RecordKind::Written(_) => WRITTEN,
         };
-        let Slot([low, offset, bytes]) = match says {
+        let Slot([low, offset, bytes], checksum) = match says {
             RecordKind::Stray(reason) => Slot::stray(hash, place.offset, reason),
             _ => Slot::new(hash, place),
         };
-        let mut put = |words: [u64; 3]| words.iter().for_each(|word| out.extend(word.to_le_bytes()));
+        let mut put = |words: [u64; 3]| {
+            words.iter().for_each(|word| out.extend(word.to_le_bytes()));
+            out.extend(checksum.to_le_bytes());
+        };
         put([low, offset, bytes & !(0xffff << 48) | u64::from(kind) << 48]);
         if let RecordKind::Row(Some(time_ms)) | RecordKind::Written(time_ms) = says {
             put([time_ms as u64, 0, 0]);
@@ -79,15 +80,17 @@ impl ShardLoader<'_> {
     pub(crate) fn enter(&mut self, listed: &[u8], file: u16, start: i64, ends: &Expiries) {
         let words =
             |entry: &[u8]| [0, 8, 16].map(|at| u64::from_le_bytes(entry[at..at + 8].try_into().expect("eight")));
-        let mut entries = listed.chunks_exact(LISTED_LEN).map(words);
-        while let Some([low, offset, bytes]) = entries.next() {
+        let mut entries = listed.chunks_exact(LISTED_LEN);
+        while let Some(entry) = entries.next() {
+            let [low, offset, bytes] = words(entry);
+            let checksum = u32::from_le_bytes(*entry.last_chunk().expect("four"));
             let kind = (bytes >> 48) as u16;
-            let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | TAKEN]);
+            let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | TAKEN], checksum);
             if slot.place().bytes.is_some() {
                 slot.0[2] |= u64::from(file) << 48;
             }
             let time_ms = match kind {
-                ENDS | WRITTEN => entries.next().map(|[time_ms, ..]| time_ms as i64),
+                ENDS | WRITTEN => entries.next().map(|entry| words(entry)[0] as i64),
                 _ => None,
             };
             if slot.offset() < start {
@@ -96,16 +99,11 @@ impl ShardLoader<'_> {
             let hash = slot.hash(self.number);
             match kind {
                 GONE => self.shard.remove(hash),
-                STRAYS => {
-                    let reason = slot.skip_reason().unwrap_or(SkipReason::Unknown);
-                    self.shard.put(hash, Slot::stray(hash, slot.offset(), reason))
-                }
                 _ => self.shard.put(hash, slot),
             };
             match (kind, time_ms) {
                 (WRITTEN, Some(written_ms)) => ends.note_written(hash, slot.offset(), written_ms),
-                // Earlier releases listed any number in an `expires` header.
-                (_, ends_ms) => ends.note(hash, slot.offset(), ends_ms.filter(|ms| *ms >= MIN_EXPIRY_MS)),
+                (_, ends_ms) => ends.note(hash, slot.offset(), ends_ms),
             }
         }
     }

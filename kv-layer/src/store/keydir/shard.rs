@@ -8,12 +8,14 @@ use super::{KeyHash, Slot};
 
 /// It grows when it has more than 7 rows in 8 slots.
 const FULL: (usize, usize) = (7, 8);
+/// The ratio of one size to the one before. It keeps a key within [`super::ROW_BYTES`].
+const GROWTH: (usize, usize) = (5, 3);
 /// The fewest slots.
 const FEWEST: usize = 8;
 /// With more slots than these it shrinks when three quarters are free.
 const SMALL: usize = if cfg!(test) { 8 } else { 1 << 10 };
 
-/// Slots, a power of two of them, or none.
+/// The slots of one shard.
 #[derive(Default)]
 pub(super) struct Slots {
     slots: Vec<Slot>,
@@ -60,7 +62,7 @@ impl Slots {
 
     /// Looks to where a key is looked for first, so that the processor has it soon. What it answers says nothing.
     pub(super) fn touch(&self, hash: KeyHash) -> u64 {
-        let slot = self.slots.get(hash.low as usize & self.slots.len().wrapping_sub(1));
+        let slot = self.slots.get(self.home(hash.low));
         slot.map_or(0, |slot| slot.0[0])
     }
 
@@ -91,17 +93,17 @@ impl Slots {
         if let Some(reason) = self.slots[free].skip_reason() {
             self.strays[reason as usize] -= 1;
         }
-        let last = self.slots.len() - 1;
+        let len = self.slots.len();
         let mut next = free;
         loop {
-            next = (next + 1) & last;
+            next = self.after(next);
             let slot = self.slots[next];
             if !slot.is_taken() {
                 break;
             }
             // It may move up to where its hash points, and not before.
-            let from_home = next.wrapping_sub(slot.0[0] as usize) & last;
-            if from_home >= next.wrapping_sub(free) & last {
+            let distance = |from: usize| if from <= next { next - from } else { next + len - from };
+            if distance(self.home(slot.0[0])) >= distance(free) {
                 self.slots[free] = slot;
                 free = next;
             }
@@ -117,28 +119,41 @@ impl Slots {
     /// Has as many slots as so many rows need, or those that it has.
     pub(super) fn resize(&mut self, rows: usize) {
         let rows = rows.max(self.len);
-        let slots = (rows * FULL.1).div_ceil(FULL.0).next_power_of_two().max(FEWEST);
+        let mut slots = FEWEST;
+        while rows * FULL.1 > slots * FULL.0 {
+            slots = slots * GROWTH.0 / GROWTH.1;
+        }
         if slots == self.slots.len() {
             return;
         }
-        let last = slots - 1;
         let old = std::mem::replace(&mut self.slots, vec![Slot::FREE; slots]);
         for slot in old.into_iter().filter(Slot::is_taken) {
-            let mut place = slot.0[0] as usize & last;
+            let mut place = self.home(slot.0[0]);
             while self.slots[place].is_taken() {
-                place = (place + 1) & last;
+                place = self.after(place);
             }
             self.slots[place] = slot;
         }
     }
 
+    /// The first place to probe: the hash's low half, scaled to the number of slots.
+    #[inline]
+    fn home(&self, hash: u64) -> usize {
+        ((u64::from(hash as u32) * self.slots.len() as u64) >> 32) as usize
+    }
+
+    #[inline]
+    fn after(&self, place: usize) -> usize {
+        if place + 1 == self.slots.len() { 0 } else { place + 1 }
+    }
+
     /// The place of a key's slot, or the free one where it would be.
     #[inline]
     fn place(&self, hash: KeyHash) -> Result<usize, usize> {
-        let Some(last) = self.slots.len().checked_sub(1) else {
+        if self.slots.is_empty() {
             return Err(0);
-        };
-        let mut place = hash.low as usize & last;
+        }
+        let mut place = self.home(hash.low);
         loop {
             let slot = &self.slots[place];
             if !slot.is_taken() {
@@ -147,7 +162,7 @@ impl Slots {
             if slot.is_of(hash) {
                 return Ok(place);
             }
-            place = (place + 1) & last;
+            place = self.after(place);
         }
     }
 }
@@ -164,9 +179,21 @@ mod tests {
     /// Keys whose hashes point to few places, some to the last one.
     fn hash(key: u8) -> KeyHash {
         KeyHash {
-            low: u64::from(key % 5).wrapping_sub(2),
+            low: u64::from(key % 5).wrapping_sub(2) << 27,
             high: u16::from(key),
             shard: 0,
+        }
+    }
+
+    #[test]
+    fn a_growing_shard_stays_within_its_accounted_memory() {
+        let mut slots = Slots::default();
+        for rows in FEWEST..20_000 {
+            slots.resize(rows);
+            assert!(
+                size_of_val(&slots.slots[..]) <= rows * super::super::ROW_BYTES,
+                "{rows}"
+            );
         }
     }
 

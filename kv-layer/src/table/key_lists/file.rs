@@ -7,7 +7,7 @@
 //!          footer │ the format's name
 //! ```
 //!
-//! An entry has 24 bytes ([`crate::store::KeyListEntry`]); numbers are little-endian. Invariant: a list counts only if the segment
+//! An entry has 28 bytes ([`crate::store::KeyListEntry`]); numbers are little-endian. Invariant: a list counts only if the segment
 //! is what it was made of, and each part of it only if its checksum is right.
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use storage::txn_index::Aborted;
 use crate::store::{LISTED_LEN, LastBatch, SECRET_LEN, SHARDS, checksum};
 use crate::table::Table;
 
-const NAME: &[u8; 8] = b"weirkey2";
+const NAME: &[u8; 8] = b"weirkey3";
 const FOOTER_LEN: usize = IDENTITY_LEN + COVERED_LEN + 4 + 8 + NAME.len();
 const IDENTITY_LEN: usize = SECRET_LEN + 8;
 const COVERED_LEN: usize = 64;

@@ -68,7 +68,12 @@ impl KeyListWriter {
         if position >= self.end {
             return Ok(false);
         }
-        let bytes = read_batches(&**self.segment.file(), position, self.end).map_err(unavailable)?;
+        let bytes = read_batches(
+            &table.reader,
+            &self.segment,
+            position..self.end,
+            self.covered.next_offset,
+        )?;
         for_each_batch(&bytes, |at, header: &BatchHeader, batch| {
             let at = position + at as u64;
             self.covered.last = LastBatch::new(at, header);

@@ -11,10 +11,9 @@ use bytes::Bytes;
 use model::{Error, Result, encode};
 use parking_lot::{Mutex, RwLock};
 use storage::disk::DiskFile;
-use storage::txn_index::AbortedSet;
 
 use crate::store::{
-    FileLocation, Location, Memory, READ_BYTES, RecordKind, Reservation, each_key, for_each_batch, unavailable,
+    FileLocation, Location, Memory, READ_BYTES, RecordKind, Reservation, each_key, for_each_batch, read_stable,
 };
 use crate::table::Table;
 
@@ -34,6 +33,7 @@ pub(super) struct Version {
     /// When its row ends; the least number where it has none.
     ends_ms: i64,
     position: u32,
+    checksum: u32,
     file: u16,
     /// 0 where only the log can find it.
     units: u16,
@@ -51,6 +51,7 @@ impl Version {
                 RecordKind::Gone | RecordKind::Stray(_) => i64::MIN,
             },
             position: bytes.map_or(0, |bytes| bytes.position),
+            checksum: bytes.map_or(0, |bytes| bytes.checksum),
             file: bytes.map_or(0, |bytes| bytes.file),
             units: units.unwrap_or(0),
         }
@@ -100,15 +101,10 @@ impl History {
         self.check_memory(table)?;
         let mut keys = self.keys.write();
         let (from, limit) = (keys.next.max(table.reader.start_offset()), table.stable());
-        let fetched = table.reader.fetch_stable(from, limit, READ_BYTES, false);
-        let Some(fetched) = fetched.map_err(unavailable)? else {
-            // The cleaner has left nothing up to there, unless damage begins there.
-            table.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
+        let Some((slice, bytes, aborted)) = read_stable(&table.reader, from, limit, READ_BYTES)? else {
             keys.next = limit.offset.max(until);
             return Ok(true);
         };
-        let (slice, aborted) = (fetched.slice, AbortedSet::new(fetched.aborted));
-        let bytes = Bytes::from(slice.read().map_err(unavailable)?);
         let file = self.number(&slice.file);
         for_each_batch(&bytes, |at, header, batch| {
             if aborted.of(header).is_none() {
@@ -161,6 +157,7 @@ impl History {
             file: version.file,
             position: version.position,
             len: usize::from(version.units) * UNIT,
+            checksum: version.checksum,
         };
         let file = self.files.lock().get(usize::from(version.file)).cloned();
         file.filter(|_| version.units > 0).map(|file| (file, place))

@@ -19,7 +19,7 @@ use storage::record_batch::BatchHeader;
 
 use super::Table;
 use crate::runtime::yield_now;
-use crate::store::{Memory, Row, unavailable};
+use crate::store::{Memory, Row, read_up_to, unavailable};
 use history::History;
 
 /// So far a time may lie ahead of this node's clock, in milliseconds: who means the present may have another.
@@ -89,6 +89,10 @@ impl Table {
                 offset.unwrap_or(end)
             }
         };
+        if until > self.reader.start_offset() {
+            // The search passed this batch because of a timestamp that only its CRC vouches for.
+            read_up_to(&self.reader, until - 1, self.stable(), 1)?;
+        }
         Ok(TableAsOf {
             table: self.clone(),
             until,
@@ -110,9 +114,9 @@ impl Table {
             return Err(AsOf::refusal(reason));
         }
         let until = revision.offset + 1;
-        let lasted_ms = match self.reader.read(until, stable, 1).map_err(unavailable)? {
-            Some(next) => {
-                let next = BatchHeader::parse(&next.read().map_err(unavailable)?).map_err(unavailable)?;
+        let lasted_ms = match read_up_to(&self.reader, until, stable, 1)? {
+            Some((_, next)) => {
+                let next = BatchHeader::parse(&next).map_err(unavailable)?;
                 next.max_timestamp.saturating_sub(1)
             }
             None => self.node.clock().wall_ms(),

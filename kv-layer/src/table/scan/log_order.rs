@@ -63,6 +63,7 @@ impl LogOrderReader {
             #[cfg(test)]
             crate::planted::interleave();
             let (committed, current) = (table.reader.high_watermark(), table.reader.segments());
+            table.check_intact()?;
             // Compaction replaces segments from the oldest on, so those after an unchanged one are unchanged.
             let is_last = |segment: &Arc<Segment>| segments.last().is_some_and(|last| Arc::ptr_eq(last, segment));
             let Some(last) = current.iter().rposition(is_last) else {
@@ -116,7 +117,7 @@ impl LogOrderReader {
 
     fn read_block(&mut self, table: &Table, with_expired: bool) -> Result<RowBlock> {
         if self.buffer.len() < HEADER_LEN {
-            self.fill(HEADER_LEN)?;
+            self.fill(table, HEADER_LEN)?;
         }
         let first = self.header(table, 0)?;
         if self.buffer.len() < first.size() {
@@ -126,8 +127,8 @@ impl LogOrderReader {
                     (self.next_offset, self.buffer) = (first.next_offset(), Bytes::new());
                     return Ok(RowBlock::default());
                 }
-                true => self.fill(first.size() + HEADER_LEN)?,
-                false => self.fill(READ_BYTES)?,
+                true => self.fill(table, first.size() + HEADER_LEN)?,
+                false => self.fill(table, READ_BYTES)?,
             }
         }
 
@@ -139,7 +140,7 @@ impl LogOrderReader {
                 break;
             };
             let has_rows = self.wanted < header.next_offset();
-            let is_compressed = header.attributes.codec().map_err(unavailable)? != Codec::None;
+            let is_compressed = header.attributes.codec() != Ok(Codec::None);
             if has_rows && is_compressed && block.len() > 0 {
                 break;
             }
@@ -214,7 +215,10 @@ impl LogOrderReader {
         let segment = &self.segments[0].segment;
         let is_complete = |offset: i64| segment.cleaned().is_none() && offset >= segment.base_offset();
         while self.wanted < end {
-            if is_complete(self.wanted) {
+            // A corrupt header can hide a record from the scan, but not from a verified read.
+            if is_complete(self.wanted)
+                || self.wanted >= table.reader.start_offset() && table.row_at(self.wanted)?.is_some()
+            {
                 return Err(self.corrupt(table, format!("offset {} is missing", self.wanted)));
             }
             self.wanted = self.later.next().unwrap_or(i64::MAX);
@@ -227,18 +231,25 @@ impl LogOrderReader {
         let header = BatchHeader::parse(&self.buffer[at..]).map_err(|error| self.corrupt(table, error))?;
         let pinned = &self.segments[0];
         let fits = self.position + (at + header.size()) as u64 <= pinned.size;
-        if !fits || header.base_offset < self.next_offset || header.next_offset() > pinned.end_offset {
+        let expected = self.next_offset.max(pinned.segment.base_offset());
+        let has_gap = header.base_offset > expected && pinned.segment.cleaned().is_none();
+        if !fits || has_gap || header.base_offset < expected || header.next_offset() > pinned.end_offset {
             return Err(self.corrupt(table, "a batch has an invalid offset or length"));
         }
         Ok(header)
     }
 
     /// Reads `len` bytes from `position`, or the rest of the segment.
-    fn fill(&mut self, len: usize) -> Result<()> {
+    fn fill(&mut self, table: &Table, len: usize) -> Result<()> {
         let len = (self.segments[0].size - self.position).min(len as u64) as usize;
         let mut bytes = self.unused_buffer();
         bytes.resize(len.max(bytes.len()), 0);
         read_exact_at(&**self.segments[0].segment.file(), &mut bytes[..len], self.position).map_err(unavailable)?;
+        let range = self.position..self.position + len as u64;
+        table
+            .reader
+            .verify_stamps(&self.segments[0].segment, range)
+            .map_err(unavailable)?;
         let bytes = bytes.freeze();
         self.buffer = bytes.slice(..len);
         self.recent.push_back(bytes);
@@ -260,10 +271,10 @@ impl LogOrderReader {
     #[cold]
     fn corrupt(&self, table: &Table, reason: impl std::fmt::Display) -> Error {
         let offset = self.next_offset.max(self.segments[0].segment.base_offset());
-        match table.reader.fetch_verified(offset, table.reader.high_watermark(), 1) {
-            Err(error) => unavailable(error),
-            Ok(_) => unavailable(format!("{} at offset {offset}: {reason}", table.partition)),
-        }
+        table
+            .reader
+            .doubt(self.segments[0].segment.base_offset(), &reason.to_string());
+        unavailable(format!("{} is corrupt at offset {offset}: {reason}", table.partition))
     }
 }
 

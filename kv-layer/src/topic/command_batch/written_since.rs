@@ -9,7 +9,7 @@ use bytes::Bytes;
 use model::Result;
 
 use crate::catalog::Needed;
-use crate::store::{READ_BYTES, each_key, for_each_batch, unavailable};
+use crate::store::{each_key, for_each_batch, read_log};
 use crate::table::Table;
 use crate::topic::Topic;
 
@@ -65,11 +65,9 @@ impl Table {
         }
         let (mut is_written, mut read) = (false, 0);
         while next < limit.offset && !is_written {
-            let slice = self.reader.read(next, limit, READ_BYTES).map_err(unavailable)?;
-            let Some(slice) = slice.filter(|_| read < MAX_BYTES) else {
+            let Some(bytes) = read_log(&self.reader, next, limit)?.filter(|_| read < MAX_BYTES) else {
                 return Ok(true);
             };
-            let bytes = Bytes::from(slice.read().map_err(unavailable)?);
             read += bytes.len();
             for_each_batch(&bytes, |_, header, batch| {
                 // Compaction leaves gaps between batches and within them.

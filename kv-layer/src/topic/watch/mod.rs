@@ -13,10 +13,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use model::{Change, From, KvRow, Result, Revision, WatchPlace};
 use storage::record_batch::{BatchHeader, Record, Records};
-use storage::txn_index::AbortedSet;
 use tokio::sync::Notify;
 
-use crate::store::{EXPIRED, expiry_of, unavailable};
+use crate::store::{EXPIRED, expiry_of, read_stable, unavailable};
 use crate::table::Table;
 
 pub use gathered::GatheredPlace;
@@ -298,20 +297,13 @@ impl WatchedPartition {
     fn read(&mut self, prefix: &[u8]) -> Result<Vec<Change>> {
         let (table, limit) = (&self.table, self.table.stable());
         let from = self.next.max(table.reader.start_offset());
-        let Some(fetched) = table
-            .reader
-            .fetch_stable(from, limit, READ_BYTES, false)
-            .map_err(unavailable)?
-        else {
-            table.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
+        let Some((_, bytes, aborted)) = read_stable(&table.reader, from, limit, READ_BYTES)? else {
             self.next = limit.offset;
             return Ok(Vec::new());
         };
         if from < self.current_until {
             table.apply_to(self.current_until)?;
         }
-        let bytes = Bytes::from(fetched.slice.read().map_err(unavailable)?);
-        let aborted = AbortedSet::new(fetched.aborted);
         let (mut changes, mut at) = (Vec::new(), 0);
         while at < bytes.len() {
             let header = BatchHeader::parse(&bytes[at..]).map_err(unavailable)?;

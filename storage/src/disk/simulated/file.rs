@@ -74,7 +74,10 @@ impl DiskFile for SimulatedFile {
                 return Ok(false);
             }
             let present = state.names.content(self.node)?.read(position);
-            assert!(present.len() >= len, "more is copied than {} has", self.path.display());
+            // A corrupt record length can point past the end.
+            if present.len() < len {
+                return Ok(false);
+            }
             buf.copy_from_slice(&present[..len]);
             Ok(true)
         });

@@ -53,6 +53,7 @@ impl LogReader {
             let scan_from = scan_from.max(start);
             let end = self.segment_end(segment, limit)?;
             let mut walk = self.noting(segment, segment.walk_to(&self.files, scan_from, end))?;
+            let begin = walk.position();
             loop {
                 match walk.step().map_err(|error| self.read_error(segment, error))? {
                     Step::Batch { position, header } => {
@@ -63,6 +64,7 @@ impl LogReader {
                         let is_older =
                             |it: &Result<TimestampedOffset, _>| it.as_ref().is_ok_and(|it| it.timestamp < timestamp);
                         if let Some(found) = records.find(|it| !is_older(it)).transpose()? {
+                            self.verify_offsets(segment, begin..walk.position())?;
                             return Ok(Some(found));
                         }
                     }
@@ -165,6 +167,7 @@ impl LogReader {
             self.note_batch(segment.file(), position, slice.len, &error);
             error
         })?;
+        self.verify_batches(segment, position, header.base_offset, &bytes)?;
         let damaged = move |error: &dyn std::fmt::Display| {
             self.found_damage(
                 segment,

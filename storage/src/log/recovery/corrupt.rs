@@ -212,8 +212,9 @@ impl Log {
     /// Ends the log, for readers, at its damage (`end`, after the last good batch); it takes no writes.
     pub fn quarantine(&mut self, damage: Corruption, end: LogPosition) {
         self.poison(damage.to_string());
+        // First, so that no reader takes the lowered end for the real one.
+        self.reader.set_damage(damage);
         *self.reader.end.write() = end;
         self.publish(end);
-        self.reader.set_damage(damage);
     }
 }

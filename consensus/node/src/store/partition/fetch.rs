@@ -1,5 +1,5 @@
 //! Batches for consumers, which go from the files to the socket unseen. Among several nodes, where another replica has good ones, all
-//! but those that were written a moment ago are verified first.
+//! but those that were written a moment ago are verified first. Offsets and epochs, which the CRC does not cover, are always verified.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -30,7 +30,7 @@ impl Partition {
     pub fn fetch(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         match self.is_verified(from) {
             true => self.reader.fetch_verified(from, limit, max_bytes),
-            false => self.reader.fetch(from, limit, max_bytes),
+            false => self.reader.fetch_checked(from, limit, max_bytes),
         }
     }
 
@@ -49,7 +49,13 @@ impl Partition {
 
     /// Whether [`Partition::fetch`] may have to wait for the disk: then it is not for a thread that serves others.
     pub fn fetch_may_wait(&self, from: i64) -> bool {
-        self.is_verified(from) || self.reader.may_wait(from)
+        self.fetch_may_wait_for(from, 0)
+    }
+
+    /// The same for a fetch of up to `max_bytes`.
+    #[doc(hidden)]
+    pub fn fetch_may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
+        self.is_verified(from) || self.reader.may_wait_for(from, max_bytes)
     }
 
     fn is_verified(&self, offset: i64) -> bool {

@@ -1,0 +1,254 @@
+//! Verifies what a read has found. A mismatch fails the read and becomes [suspected](LogReader::suspected), which starts the repair.
+//!
+//! A batch's CRC does not cover its *stamp*: base offset, length and leader epoch. In an uncompacted segment offsets are contiguous, so
+//! each batch vouches for the next. A compacted segment has gaps, and the journal has one checksum of all its stamps. The first read
+//! verifies that, and keeps intermediate values so that later reads need only the headers near them.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::batch_reader::BatchCursor;
+use super::error::LogError;
+use super::header_walk::{HeaderWalk, Step};
+use super::reader::{Fetched, LogPosition, LogReader, Slice};
+use super::segment::Segment;
+use crate::record_batch::{BatchHeader, prefix, verify_crc};
+
+/// Two [`StampMark`]s are at least this many batches and bytes apart.
+const MARK_BATCHES: usize = if cfg!(test) { 2 } else { 16 };
+const MARK_BYTES: u64 = if cfg!(test) { 1 } else { 16 << 10 };
+
+/// A batch boundary in a compacted segment, and the checksum of the stamps before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct StampMark {
+    position: u64,
+    checksum: u32,
+}
+
+impl StampMark {
+    fn pass(&mut self, header: &BatchHeader) {
+        let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
+        self.checksum = crc32c::crc32c_append(self.checksum, &stamp);
+        self.position += header.size() as u64;
+    }
+}
+
+/// How much of the fetched batches is verified.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Checks {
+    Nothing,
+    /// That the first batch is the right one. The caller verifies the rest.
+    Start,
+    /// Everything but the CRCs.
+    Stamps,
+}
+
+impl LogReader {
+    /// As [`Self::fetch`], but verifies what the receiver cannot: the offsets and epochs, and that no batch was skipped.
+    #[doc(hidden)]
+    pub fn fetch_checked(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
+        self.fetch_among(&self.segments.load(), from, limit, max_bytes, Checks::Stamps)
+    }
+
+    /// As [`Self::fetch`], with a verified copy of the batches. `with_aborted` requires a stable `limit`.
+    #[doc(hidden)]
+    pub fn read_verified(
+        &self,
+        from: i64,
+        limit: LogPosition,
+        max_bytes: u64,
+        with_aborted: bool,
+    ) -> Result<Option<(Fetched, Bytes)>, LogError> {
+        let segments = self.segments();
+        let Some(mut fetched) = self.fetch_among(&segments, from, limit, max_bytes, Checks::Start)? else {
+            return Ok(None);
+        };
+        let segment = &segments[super::read_committed::place_of(&segments, fetched.start.segment_base)];
+        let bytes = fetched.slice.read().map_err(|error| self.read_error(segment, error))?;
+        let next = self.verify_batches(segment, fetched.start.position, fetched.start.offset, &bytes)?;
+        if with_aborted {
+            fetched.aborted = self.aborted_among(&segments, from, next.min(limit.offset))?;
+        }
+        Ok(Some((fetched, bytes.into())))
+    }
+
+    /// Verifies batches that were copied from `position`, where `offset` comes next. Returns the offset after them. A compacted segment
+    /// also needs [`Self::verify_stamps`].
+    #[doc(hidden)]
+    pub fn verify_batches(&self, segment: &Segment, position: u64, offset: i64, bytes: &[u8]) -> Result<i64, LogError> {
+        let (mut cursor, mut at) = (BatchCursor::at(offset), 0);
+        while at < bytes.len() {
+            let corrupt = |reason| self.met_damage(segment, position + at as u64, cursor.offset, reason);
+            let header = BatchHeader::parse(&bytes[at..]).map_err(|error| corrupt(error.to_string()))?;
+            verify_crc(&bytes[at..], &header).map_err(|error| corrupt(error.to_string()))?;
+            cursor.fits(segment, self, &header, i64::MAX).map_err(corrupt)?;
+            (cursor.offset, at) = (header.next_offset(), at + header.size());
+        }
+        Ok(cursor.offset)
+    }
+
+    /// If the segment is compacted, verifies the stamps of the batches that overlap a byte range.
+    #[doc(hidden)]
+    pub fn verify_stamps(&self, segment: &Segment, bytes: Range<u64>) -> Result<(), LogError> {
+        self.visit_stamps(segment, bytes, |_, _| Ok(()))
+    }
+
+    /// Verifies the stamps of an uncompacted segment from the batch `first` on. Returns the offset after them.
+    pub(super) fn verify_sequence(
+        &self,
+        segment: &Segment,
+        first: &BatchHeader,
+        bytes: Range<u64>,
+    ) -> Result<i64, LogError> {
+        self.verify_header(segment, bytes.start, first.base_offset, first)?;
+        let mut next = first.next_offset();
+        self.visit_headers(
+            segment,
+            bytes.start + first.size() as u64..bytes.end,
+            |position, header| {
+                self.verify_header(
+                    segment,
+                    position,
+                    std::mem::replace(&mut next, header.next_offset()),
+                    header,
+                )
+            },
+        )?;
+        Ok(next)
+    }
+
+    /// Verifies the stamps in a byte range of any segment. The range begins at byte 0 or at an indexed batch.
+    pub(super) fn verify_offsets(&self, segment: &Segment, bytes: Range<u64>) -> Result<(), LogError> {
+        if segment.cleaned().is_some() {
+            return self.verify_stamps(segment, bytes);
+        }
+        let mut next = (bytes.start == 0).then_some(segment.base_offset());
+        self.visit_headers(segment, bytes, |position, header| {
+            let offset = next.replace(header.next_offset()).unwrap_or(header.base_offset);
+            self.verify_header(segment, position, offset, header)
+        })
+    }
+
+    fn verify_header(
+        &self,
+        segment: &Segment,
+        position: u64,
+        offset: i64,
+        header: &BatchHeader,
+    ) -> Result<(), LogError> {
+        let fits = BatchCursor::at(offset).fits(segment, self, header, i64::MAX);
+        fits.map_err(|reason| self.met_damage(segment, position, offset, reason))
+    }
+
+    /// Verifies that a segment lacks `offsets`, which would be at byte `position`. A corrupt header can make a batch look like a gap.
+    pub(super) fn verify_gap(&self, segment: &Segment, position: u64, offsets: Range<i64>) -> Result<(), LogError> {
+        let first = offsets.start.max(segment.base_offset());
+        if first >= offsets.end {
+            return Ok(());
+        }
+        self.check_damage(first)?;
+        let missing = || self.corrupt_segment(segment, first, format!("offset {first} is missing"));
+        if segment.cleaned().is_none() {
+            return Err(missing());
+        }
+        self.visit_stamps(segment, position.saturating_sub(1)..position + 1, |at, header| {
+            let len = header.size() as u64;
+            if header.base_offset < offsets.end && header.next_offset() > first {
+                return Err(missing());
+            }
+            // Only its CRC vouches for the last offset of the batch before the gap.
+            if at + len == position {
+                let file = segment.file().clone();
+                let batch = Slice {
+                    file,
+                    position: at,
+                    len,
+                }
+                .read();
+                let batch = batch.map_err(|error| self.read_error(segment, error))?;
+                self.verify_batches(segment, at, header.base_offset, &batch)?;
+            }
+            Ok(())
+        })
+    }
+
+    /// As [`Self::verify_stamps`]. Visits those batches and some around them.
+    fn visit_stamps(
+        &self,
+        segment: &Segment,
+        bytes: Range<u64>,
+        mut visit: impl FnMut(u64, &BatchHeader) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        // After a quarantine the checksum may not match, and the batches before the corruption stay readable.
+        if segment.cleaned().is_none() || self.damage_in(segment).is_some() {
+            return Ok(());
+        }
+        let marks = self.stamp_marks(segment)?;
+        let mut mark = marks[marks.partition_point(|mark| mark.position <= bytes.start) - 1];
+        let end = marks[marks
+            .partition_point(|mark| mark.position < bytes.end)
+            .min(marks.len() - 1)];
+        self.visit_headers(segment, mark.position..end.position, |position, header| {
+            mark.pass(header);
+            visit(position, header)
+        })?;
+        match mark == end {
+            true => Ok(()),
+            false => Err(self.wrong_stamps(segment)),
+        }
+    }
+
+    /// The marks of a compacted segment, including its start and end. The first call reads all its headers.
+    fn stamp_marks<'s>(&self, segment: &'s Segment) -> Result<&'s [StampMark], LogError> {
+        let _one_at_a_time = segment.stamp_marks.get().is_none().then(|| segment.verifying.lock());
+        if let Some(marks) = segment.stamp_marks.get() {
+            return Ok(marks);
+        }
+        let mut mark = StampMark::default();
+        let (mut marks, mut batches) = (vec![mark], 0);
+        self.visit_headers(segment, 0..segment.size(), |position, header| {
+            if batches >= MARK_BATCHES && position >= marks[marks.len() - 1].position + MARK_BYTES {
+                marks.push(mark);
+                batches = 0;
+            }
+            mark.pass(header);
+            batches += 1;
+            Ok(())
+        })?;
+        if !segment.cleaned().is_some_and(|it| it.accepts_stamps(mark.checksum)) {
+            return Err(self.wrong_stamps(segment));
+        }
+        marks.push(mark);
+        Ok(segment.stamp_marks.get_or_init(|| marks.into()))
+    }
+
+    pub(super) fn visit_headers(
+        &self,
+        segment: &Segment,
+        bytes: Range<u64>,
+        mut visit: impl FnMut(u64, &BatchHeader) -> Result<(), LogError>,
+    ) -> Result<(), LogError> {
+        let (mut walk, mut offset) = (HeaderWalk::whole(segment.file().clone(), bytes), segment.base_offset());
+        loop {
+            match walk.step().map_err(|error| self.read_error(segment, error))? {
+                Step::Batch { position, header } => {
+                    visit(position, &header)?;
+                    offset = header.next_offset();
+                }
+                Step::End => return Ok(()),
+                Step::Bad { position, reason } => return Err(self.met_damage(segment, position, offset, reason)),
+            }
+        }
+    }
+
+    fn wrong_stamps(&self, segment: &Segment) -> LogError {
+        let reason = "its offsets or epochs differ from those that the cleaner wrote";
+        self.corrupt_segment(segment, segment.base_offset(), reason.to_owned())
+    }
+
+    /// Reports corruption at an unknown position, so that the whole segment is verified.
+    pub(super) fn corrupt_segment(&self, segment: &Segment, offset: i64, reason: String) -> LogError {
+        self.met_damage(segment, segment.size().saturating_sub(1), offset, reason)
+    }
+}
