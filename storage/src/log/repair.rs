@@ -11,6 +11,7 @@
 //! [`plan`] only reads. [`RepairPlan::apply`] changes the files; then the caller appends [`RepairPlan::records`] to the
 //! journal in one write, and syncs it.
 
+mod filler;
 mod records;
 mod unused_offset;
 
@@ -30,7 +31,6 @@ use crate::disk::{read_exact_at, read_file, write_all_at};
 use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::Defect;
-use crate::record_batch::without_records;
 use crate::ring::RingBatches;
 use records::{LastEntry, records, records_anew};
 
@@ -59,8 +59,11 @@ pub struct RepairPlan {
     remove: Vec<i64>,
     /// The segment of the cleaner's that loses its end, which is damaged.
     cut: Option<CleanedSegment>,
-    /// The last batch: it has the lost offsets and no records. Empty where the log needs none.
-    pub(super) filler: Bytes,
+    /// The last batches, which have the lost offsets.
+    pub(super) filler: Vec<Bytes>,
+    /// The producers whose transactions are aborted, because they are open at `from`.
+    #[doc(hidden)]
+    pub aborted: Vec<i64>,
 }
 
 /// Reads the whole log and says what a repair does; `None` where nothing is damaged. `found` is damage that a start
@@ -85,6 +88,9 @@ pub fn plan_with(
     }
     let limit = found.map_or(i64::MAX, |damage| damage.offset);
     let (end, reason) = first_damage(files, &segments, group, limit)?;
+    // What is left of an interrupted repair can look intact, and still lack its markers.
+    let is_interrupted = unused_offset::noted(files)?.is_some_and(|it| it.next_offset > end.offset);
+    let reason = reason.or_else(|| is_interrupted.then(|| "an earlier repair was interrupted".to_owned()));
     let Some(mut reason) = reason else {
         return Ok(lost_beginning(&segments, group, end));
     };
@@ -92,6 +98,7 @@ pub fn plan_with(
     if !Defect::RingOffsetsReusedByRepair.is_planted() {
         given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
     }
+    let open = filler::open_transactions(files, &segments, end)?;
     let (from, cut) = cut_cleaned(files, group, end)?;
     if let Some(damage) = found.filter(|damage| damage.offset <= from.offset) {
         reason.clone_from(&damage.reason);
@@ -117,10 +124,10 @@ pub fn plan_with(
         false => LastEntry::ever_known(group),
     };
     let (end, filler) = match is_all_lost {
-        true => (LogPosition::segment_start(given.next_offset), Bytes::new()),
-        false => fill(from, given.next_offset, last.term),
+        true => (LogPosition::segment_start(given.next_offset), Vec::new()),
+        false => filler::fill(from, given.next_offset, last.term, &open),
     };
-    let end_index = last.index + u64::from(!filler.is_empty());
+    let end_index = last.index + filler.len() as u64;
     let records = match goes_on {
         true => records(group, last, end, end_index),
         false => records_anew(group, from, cut, last, end, end_index),
@@ -137,23 +144,8 @@ pub fn plan_with(
         remove,
         cut,
         filler,
+        aborted: open.iter().map(|it| it.producer_id).collect(),
     }))
-}
-
-/// The batch that has the offsets from `from` up to `until`, and where the log ends behind it. A segment has 2³¹ offsets at
-/// most: of more that are lost the rest is given again.
-fn fill(from: LogPosition, until: i64, term: u64) -> (LogPosition, Bytes) {
-    let until = until.min(from.segment_base + i64::from(i32::MAX));
-    if until <= from.offset {
-        return (from, Bytes::new());
-    }
-    let filler = without_records(from.offset, until, term as i32);
-    let end = LogPosition {
-        offset: until,
-        position: from.position + filler.len() as u64,
-        ..from
-    };
-    (end, filler)
 }
 
 impl RepairPlan {
@@ -199,13 +191,14 @@ impl RepairPlan {
         self.cut_epochs(files)?;
         files.sync_names()?;
         let path = files.path(self.end.segment_base, LOG);
-        let position = self.end.position - self.filler.len() as u64;
+        let filler = self.filler.concat();
+        let position = self.end.position - filler.len() as u64;
         let file = match position {
             0 => create_or_empty(&*files.disk, &path).map_err(io("create", &path))?,
             _ => files.disk.open(&path).map_err(io("open", &path))?,
         };
         file.set_len(position).map_err(io("truncate", &path))?;
-        write_all_at(&*file, &[&self.filler], position).map_err(io("write", &path))?;
+        write_all_at(&*file, &[&filler], position).map_err(io("write", &path))?;
         file.sync_data().map_err(io("sync", &path))?;
         files.sync_names()?;
         for note in [DAMAGE, REPAIR] {
@@ -277,7 +270,8 @@ fn lost_beginning(segments: &[(i64, u64)], group: &GroupState, end: LogPosition)
         keep: kept.iter().map(|&(base, _)| base).collect(),
         remove: Vec::new(),
         cut: None,
-        filler: Bytes::new(),
+        filler: Vec::new(),
+        aborted: Vec::new(),
     };
     if group.cleaned.contains_key(&first) {
         return Some(plan(vec![Record::AnchorsDropped { below: first }]));
@@ -343,7 +337,7 @@ fn first_damage(
                 gap_until: cleaned.map(|cleaned| cleaned.end_offset),
             };
             if let Err(reason) = check(&bytes, &header, expected, epoch) {
-                return Ok((end, Some(reason)));
+                return Ok((stamps.good_end(&header, end), Some(reason)));
             }
             let term = term_at(group, header.base_offset).filter(|&term| i64::from(header.leader_epoch) != term as i64);
             if let Some(term) = term {

@@ -24,7 +24,7 @@ pub(super) fn note(files: &LogFiles, next_offset: i64, is_certain: bool) -> Resu
     written.map_err(|error| LogError::io("write", path, error))
 }
 
-fn noted(files: &LogFiles) -> Result<Option<UnusedOffset>, LogError> {
+pub(super) fn noted(files: &LogFiles) -> Result<Option<UnusedOffset>, LogError> {
     let Some(content) = files.read_derived(&files.dir.join(REPAIR))? else {
         return Ok(None);
     };

@@ -30,7 +30,7 @@ pub(super) fn repair(scenario: &mut Scenario, damage: Option<&Corruption>) -> re
     let opened = carry_out(scenario, &plan);
     let last_index = opened.recovered.last_index;
     let cut = Record::Cut {
-        from_index: last_index + 1 - u64::from(!plan.filler.is_empty()),
+        from_index: last_index + 1 - plan.filler.len() as u64,
     };
     let is_anew = plan.records.contains(&Record::GroupRemoved);
     assert!(plan.lost_before.is_some() || is_anew || plan.records.contains(&cut));
@@ -70,19 +70,20 @@ fn carry_out(scenario: &Scenario, plan: &repair::RepairPlan) -> Opened {
 
 /// The same in the vector: what is lost is one batch without records, or lies before the log's beginning.
 fn give_up(scenario: &mut Scenario, plan: &repair::RepairPlan, last_index: u64) {
-    let has_filler = !plan.filler.is_empty();
-    scenario.entries.truncate(last_index as usize - usize::from(has_filler));
-    if has_filler {
-        let header = BatchHeader::parse(&plan.filler).unwrap();
+    scenario.entries.truncate(last_index as usize - plan.filler.len());
+    let mut end = plan.from;
+    for bytes in &plan.filler {
+        let (header, start) = (BatchHeader::parse(bytes).unwrap(), end);
+        (end.offset, end.position) = (header.next_offset(), start.position + bytes.len() as u64);
         scenario.entries.push(Entry {
             term: header.leader_epoch as u64,
-            end: plan.end,
+            end,
             is_certain: true,
             batch: Some(Batch {
                 header,
-                start: plan.from,
-                bytes: plan.filler.clone(),
-                timestamps: Vec::new(),
+                start,
+                bytes: bytes.clone(),
+                timestamps: vec![header.max_timestamp; header.record_count as usize],
             }),
         });
     }

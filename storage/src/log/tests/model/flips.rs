@@ -100,8 +100,8 @@ impl Run {
         if self.scenario.log.reader().start_offset() < plan.end.offset {
             assert_eq!(
                 last,
-                index - u64::from(plan.filler.is_empty() && !plan.is_end_certain),
-                "everything below the damage stays, and one batch stands for the rest"
+                index - 1 + (plan.filler.len() as u64).max(plan.is_end_certain.into()),
+                "everything below the damage stays, and the filler stands for the rest"
             );
         }
         assert!(

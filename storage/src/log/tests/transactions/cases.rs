@@ -92,6 +92,26 @@ fn a_verification_finds_a_wrong_index() {
 }
 
 #[test]
+fn a_repair_aborts_the_transactions_whose_markers_it_discards() {
+    for (corrupt, aborted) in [(1, &[A][..]), (2, &[A, B]), (3, &[A, B]), (4, &[B]), (5, &[])] {
+        let mut scenario = stopped();
+        let start = scenario.batches().nth(corrupt).unwrap().start;
+        let path = scenario.path(start.segment_base, LOG);
+        scenario.disk.flip_bit(&path, start.position + 65, 0).unwrap();
+        scenario.disk.drop_cache();
+        let plan = super::super::damage::repair(&mut scenario, None);
+        scenario.begin_epoch().unwrap();
+        records(&mut scenario, A);
+        end(&mut scenario, A, true);
+        scenario.flush().unwrap();
+        scenario.commit(scenario.last());
+        let committed = if aborted.is_empty() { vec![1, 6] } else { vec![6] };
+        assert_eq!(consume(scenario.log.reader(), 0, 1), Ok(committed), "batch {corrupt}");
+        assert_eq!(plan.aborted, aborted);
+    }
+}
+
+#[test]
 fn a_damaged_marker_commits_nothing() {
     let mut scenario = stopped();
     let abort = scenario.batches().nth(3).unwrap().clone();
