@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use bytes::Bytes;
 use foldhash::fast::RandomState;
 use twox_hash::XxHash3_128;
 
@@ -13,7 +12,7 @@ use crate::{CHECKPOINT_KEY, Checkpoint, FormatError};
 /// The header that has a row's stamp, a group's tally, or the checkpoint.
 pub const STATE_HEADER: &str = "weir.view";
 
-/// The stamps are split into this many maps, so that growing one takes little time and memory.
+/// Stamps and tallies are split into this many maps, so that growing one takes little time and memory.
 const SHARDS: usize = 64;
 
 /// A record of a view's log.
@@ -35,9 +34,11 @@ pub struct State {
     seed: u64,
     /// By the hash of the key. Deleted keys have one too, so that an older record cannot recreate the row.
     stamps: Vec<HashMap<u128, Slot, RandomState>>,
-    tallies: HashMap<Bytes, Tally>,
+    /// By the hash of the key. They stay encoded, which is smaller.
+    tallies: Vec<HashMap<u128, Box<[u8]>, RandomState>>,
     /// The keys of `tallies` by the end of their window.
-    windows: BTreeSet<(i64, Bytes)>,
+    windows: BTreeSet<(i64, Box<[u8]>)>,
+    /// The allocations of the boxes in `tallies` and `windows`.
     heap_bytes: usize,
     checkpoint: Option<Checkpoint>,
     has_rows_after_checkpoint: bool,
@@ -59,7 +60,7 @@ impl State {
             is_aggregate,
             seed,
             stamps: vec![HashMap::default(); SHARDS],
-            tallies: HashMap::new(),
+            tallies: vec![HashMap::default(); SHARDS],
             windows: BTreeSet::new(),
             heap_bytes: 0,
             checkpoint: None,
@@ -86,12 +87,11 @@ impl State {
                 deleted_s: deleted_s.filter(|_| record.value.is_none()).unwrap_or(u32::MAX),
             };
             let hash = self.hash(record.key);
-            self.stamps[hash as usize % SHARDS].insert(hash, slot);
+            self.stamps[shard(hash)].insert(hash, slot);
         } else if record.value.is_some() {
-            self.put_tally(record.key, serde_json::from_slice(header()?)?);
-        } else if let Some((key, tally)) = self.tallies.remove_entry(record.key) {
-            self.heap_bytes -= key.len() + tally.heap_bytes();
-            self.windows.remove(&(tally.window_end_ms.unwrap_or_default(), key));
+            self.put_tally(record.key, header()?)?;
+        } else {
+            self.remove_tally(record.key);
         }
         Ok(())
     }
@@ -115,46 +115,85 @@ impl State {
 
     /// The approximate memory in use.
     pub fn bytes(&self) -> usize {
-        self.stamps.iter().map(HashMap::capacity).sum::<usize>() * (size_of::<(u128, Slot)>() + 1)
-            + self.tallies.capacity() * (size_of::<(Bytes, Tally)>() + 1)
-            + self.windows.len() * 2 * size_of::<(i64, Bytes)>()
+        self.stamps.iter().map(map_bytes).sum::<usize>()
+            + self.tallies.iter().map(map_bytes).sum::<usize>()
+            // Ascending inserts leave the nodes half full.
+            + self.windows.len() * 2 * size_of::<(i64, Box<[u8]>)>()
             + self.heap_bytes
     }
 
     pub(crate) fn stamp(&self, key: &[u8]) -> Option<Stamp> {
         let hash = self.hash(key);
-        let slot = self.stamps[hash as usize % SHARDS].get(&hash)?;
+        let slot = self.stamps[shard(hash)].get(&hash)?;
         Some(Stamp {
             timestamp: slot.timestamp,
             partition: slot.partition,
         })
     }
 
-    pub(crate) fn tally(&self, key: &[u8]) -> Option<&Tally> {
-        self.tallies.get(key)
+    pub(crate) fn tally(&self, key: &[u8]) -> Option<Tally> {
+        let hash = self.hash(key);
+        self.tallies[shard(hash)].get(&hash).map(|encoded| decode(encoded))
     }
 
     /// The keys of the windows that end at or before the horizon.
-    pub(crate) fn expired(&self, horizon_ms: i64) -> impl Iterator<Item = &Bytes> {
+    pub(crate) fn expired(&self, horizon_ms: i64) -> impl Iterator<Item = &[u8]> {
         let expired = self.windows.iter().take_while(move |(end_ms, _)| *end_ms <= horizon_ms);
-        expired.map(|(_, key)| key)
+        expired.map(|(_, key)| &**key)
     }
 
-    fn put_tally(&mut self, key: &[u8], tally: Tally) {
-        if let Some(known) = self.tallies.get_mut(key) {
-            self.heap_bytes = self.heap_bytes - known.heap_bytes() + tally.heap_bytes();
-            *known = tally;
-            return;
+    fn put_tally(&mut self, key: &[u8], encoded: &[u8]) -> Result<(), FormatError> {
+        let (tally, hash): (Tally, _) = (serde_json::from_slice(encoded)?, self.hash(key));
+        self.heap_bytes += allocated(encoded);
+        if let Some(old) = self.tallies[shard(hash)].insert(hash, encoded.into()) {
+            self.heap_bytes -= allocated(&old);
+        } else if let Some(end_ms) = tally.window_end_ms {
+            self.windows.insert((end_ms, key.into()));
+            self.heap_bytes += allocated(key);
         }
-        // A copy, because the record's key keeps its whole batch in memory.
-        let key = Bytes::copy_from_slice(key);
-        self.heap_bytes += key.len() + tally.heap_bytes();
-        self.windows
-            .extend(tally.window_end_ms.map(|end_ms| (end_ms, key.clone())));
-        self.tallies.insert(key, tally);
+        Ok(())
+    }
+
+    fn remove_tally(&mut self, key: &[u8]) {
+        let hash = self.hash(key);
+        let tallies = &mut self.tallies[shard(hash)];
+        let Some(old) = tallies.remove(&hash) else { return };
+        tallies.shrink_to(tallies.len() * 2);
+        self.heap_bytes -= allocated(&old);
+        if decode(&old)
+            .window_end_ms
+            .is_some_and(|end_ms| self.windows.remove(&(end_ms, key.into())))
+        {
+            self.heap_bytes -= allocated(key);
+        }
     }
 
     fn hash(&self, key: &[u8]) -> u128 {
         XxHash3_128::oneshot_with_seed(self.seed, key)
     }
+}
+
+fn decode(tally: &[u8]) -> Tally {
+    serde_json::from_slice(tally).expect("it was decoded before it was stored")
+}
+
+/// The first shard gets twice the keys of the last. Equal shards would all double within one batch, far beyond the memory limit.
+fn shard(hash: u128) -> usize {
+    let uniform = f64::from(hash as u32) / (f64::from(u32::MAX) + 1.0);
+    (uniform * (2.0 + uniform) / 3.0 * SHARDS as f64) as usize
+}
+
+/// A map has a power of two of buckets, more than its capacity, each with a control byte.
+fn map_bytes<V>(map: &HashMap<u128, V, RandomState>) -> usize {
+    match map.capacity() {
+        0 => 0,
+        capacity => (capacity + 1).next_power_of_two() * (size_of::<(u128, V)>() + 1),
+    }
+}
+
+/// The allocator has four size classes per power of two, at least 16 bytes apart.
+fn allocated(bytes: &[u8]) -> usize {
+    bytes
+        .len()
+        .next_multiple_of((bytes.len().next_power_of_two() / 8).max(16))
 }

@@ -151,10 +151,6 @@ impl Tally {
         }
         row + "}"
     }
-
-    pub(crate) fn heap_bytes(&self) -> usize {
-        self.measures.len() * size_of::<Accumulator>()
-    }
 }
 
 impl Accumulator {

@@ -146,7 +146,7 @@ impl<'a> Output<'a> {
         }
         let known = self.context.state.tally(change.key);
         self.grows |= known.is_none();
-        let mut tally = known.cloned().unwrap_or_default();
+        let mut tally = known.unwrap_or_default();
         tally.add(&event, measures);
         let group = str::from_utf8(event.group).map_err(undecodable)?;
         self.put(change.key, Row::Group(tally, group));

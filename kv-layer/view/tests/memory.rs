@@ -1,0 +1,80 @@
+//! Compares the memory that a view's state reports with what it allocates.
+
+use std::alloc::{GlobalAlloc, Layout, System};
+use std::cell::Cell;
+
+use weir_view::{State, ViewRecord};
+
+const KEYS: usize = 20_000;
+
+struct Counting;
+
+thread_local!(static HEAP: Cell<isize> = const { Cell::new(0) });
+
+#[global_allocator]
+static ALLOCATOR: Counting = Counting;
+
+// SAFETY: both methods pass their arguments to the system's allocator, and the counter does not allocate.
+unsafe impl GlobalAlloc for Counting {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        HEAP.set(HEAP.get() + layout.size() as isize);
+        // SAFETY: the caller's contract is the same.
+        unsafe { System.alloc(layout) }
+    }
+
+    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
+        HEAP.set(HEAP.get() - layout.size() as isize);
+        // SAFETY: the caller's contract is the same.
+        unsafe { System.dealloc(pointer, layout) }
+    }
+}
+
+/// Adds rows with this header, and deletes them again.
+fn check(is_aggregate: bool, header: &[u8]) {
+    let mut state = State::new(is_aggregate, 7);
+    let (empty, mut previous) = (HEAP.get(), usize::MAX);
+    let apply = |state: &mut State, number: usize, value| {
+        let key = format!("customer-{number:06}/2026-05-01T09:30:00Z");
+        let (key, header) = (key.as_bytes(), Some(header));
+        state.apply(ViewRecord { key, value, header }, 0).unwrap();
+    };
+    for number in 1..=KEYS {
+        apply(&mut state, number, Some(&b"{}"[..]));
+        if number >= KEYS / 2 && number.is_multiple_of(1_000) {
+            let (real, reported) = ((HEAP.get() - empty) as usize, state.bytes());
+            assert!(
+                (98..=125).contains(&(reported * 100 / real)),
+                "{number} keys: {reported} bytes reported, {real} allocated"
+            );
+            // The limit is checked between batches, so the memory must not jump.
+            assert!(
+                real * 100 / previous <= 120,
+                "{number} keys: from {previous} to {real} bytes"
+            );
+            previous = real;
+        }
+    }
+    (1..=KEYS).for_each(|number| apply(&mut state, number, None));
+    state.forget_tombstones(i64::MAX);
+    assert_eq!(state.bytes(), 0);
+    assert!(HEAP.get() - empty < 1_000);
+}
+
+#[test]
+fn latest_values() {
+    check(false, &[0; 12]);
+}
+
+#[test]
+fn sums() {
+    check(true, br#"{"count":1,"measures":[{"n":1,"integers":450}]}"#);
+}
+
+#[test]
+fn windows_with_several_measures() {
+    let measures = [r#"{"n":1,"floats":[4.5,0.0]}"#; 5].join(",");
+    check(
+        true,
+        format!(r#"{{"window_end_ms":60000,"count":1,"measures":[{measures}]}}"#).as_bytes(),
+    );
+}
