@@ -197,6 +197,11 @@ impl Table {
                 .await?;
             let state = rule.state.borrow().clone();
             if state.do_writes_wait() {
+                // A decoding error names another row, and the writer may lack Read.
+                let state = match self.layout.by_schema {
+                    true => "building; see `weir kv stats`".to_owned(),
+                    false => state.to_string(),
+                };
                 return Err(Error::Unavailable(format!("unique index {}: {state}", rule.name)));
             }
             let has_too_many = |write: &&Write| write.value.as_ref().is_some_and(|value| rule.has_too_many(value));
