@@ -7,6 +7,7 @@ use parking_lot::{Mutex, MutexGuard};
 use uuid::Uuid;
 use weir_view::MappedBatch;
 
+const MIN_BYTES: usize = 2 << 20;
 const MAX_BYTES: usize = 64 << 20;
 const READ_LOCKS: usize = 64;
 
@@ -15,6 +16,7 @@ pub(super) type Key = (Uuid, i32, i64, u32);
 
 /// Evicts the oldest entries first.
 pub(super) struct BatchCache {
+    capacity: usize,
     entries: Mutex<Entries>,
     read_locks: [Mutex<()>; READ_LOCKS],
 }
@@ -26,16 +28,16 @@ struct Entries {
     bytes: usize,
 }
 
-impl Default for BatchCache {
-    fn default() -> Self {
+impl BatchCache {
+    /// `table_bytes` is the limit of the tables' memory.
+    pub(super) fn new(table_bytes: usize) -> Self {
         BatchCache {
+            capacity: (table_bytes / 16).clamp(MIN_BYTES, MAX_BYTES),
             entries: Mutex::default(),
             read_locks: std::array::from_fn(|_| Mutex::default()),
         }
     }
-}
 
-impl BatchCache {
     /// All partitions of a view wake for the same records. With this lock one maps them, and the others find them cached.
     pub(super) fn lock_source(&self, view: Uuid, partition: i32) -> MutexGuard<'_, ()> {
         self.read_locks[(view.as_u128() as usize).wrapping_add(partition as usize) % READ_LOCKS].lock()
@@ -50,7 +52,7 @@ impl BatchCache {
         entries.batches.insert(key, batch);
         entries.sizes.push_back((key, bytes));
         entries.bytes += bytes;
-        while entries.bytes > MAX_BYTES
+        while entries.bytes > self.capacity
             && let Some((oldest, bytes)) = entries.sizes.pop_front()
         {
             entries.batches.remove(&oldest);

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use node::config::topic::TopicKind;
 use node::metadata::image::{ResourceType, Topic};
 use storage::compression::Codec;
+use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 use storage::record_batch::BatchBuilder;
 use tables::Table;
 use tokio::task::{JoinSet, block_in_place};
@@ -39,10 +40,8 @@ struct Metadata {
 struct Pulls {
     running: JoinSet<Pulled>,
     in_flight: BTreeSet<i32>,
-    /// Partitions whose last pull failed: when, and why.
-    failures: BTreeMap<i32, (Instant, String)>,
-    /// Rotates the partitions of a request, because a large response serves only the first ones.
-    turn: usize,
+    /// When the last pull of a partition failed.
+    failures: BTreeMap<i32, Instant>,
 }
 
 struct Pulled {
@@ -60,6 +59,9 @@ impl Task {
         };
         let checkpoint = self.state.checkpoint().map_err(|it| it.to_string())?;
         let mut writer = Writer::new(checkpoint, metadata.source.partitions.len(), views.now_ms());
+        if epoch >= FIRST_RECOVERY_EPOCH {
+            writer.require_whole_source();
+        }
         let mut pulls = Pulls::default();
         while replica.partition.established_epoch() == Some(epoch) && table.serves() && self.is_open() {
             if views.node.image().offset() != metadata.offset {
@@ -68,6 +70,10 @@ impl Task {
                 };
                 metadata = newer;
             }
+            replica
+                .stall
+                .lock()
+                .track(metadata.source.partitions.len(), Instant::now());
             let batch = block_in_place(|| self.fold(&mut writer, table, &metadata));
             let batch = batch.map_err(|it| it.to_string())?;
             pulls.start(&views, &replica, &metadata.source, &writer);
@@ -77,13 +83,14 @@ impl Task {
                     .map_err(|it| it.to_string())?;
             }
             self.catch_up().await?;
-            let is_stopped = !writer.has_input() && writer.wanted().next().is_none();
-            let problem = pulls.failures.first_key_value().filter(|_| !is_stopped);
-            let problem = problem.map(|(it, (_, why))| format!("cannot read {}-{it}: {why}", metadata.source.name));
+            if writer.has_input() {
+                replica.stall.lock().record_busy(Instant::now());
+            } else if writer.wanted().next().is_none() {
+                replica.reset_stall();
+            }
             // Readers wait only for checkpoints.
             replica.report.send_if_modified(|report| {
                 report.lag_offsets = writer.lag_offsets();
-                report.source_problem.set(problem);
                 false
             });
             if !writer.has_input() {
@@ -142,15 +149,14 @@ impl Metadata {
 
 impl Pulls {
     fn start(&mut self, views: &Arc<Views>, replica: &Replica, source: &Topic, writer: &Writer) {
-        let has_just_failed = |partition: &i32| self.failures.get(partition).is_some_and(|(at, _)| at.elapsed() < TICK);
+        let has_just_failed = |partition: &i32| self.failures.get(partition).is_some_and(|at| at.elapsed() < TICK);
         let wanted = writer
             .wanted()
             .filter(|(it, _)| !self.in_flight.contains(it) && !has_just_failed(it));
         let wanted: BTreeMap<_, _> = wanted.collect();
-        self.turn = self.turn.wrapping_add(1);
         for (leader, mut partitions) in views.by_leader(source, &Vec::from_iter(wanted.keys().copied())) {
-            let first = self.turn % partitions.len();
-            partitions.rotate_left(first);
+            // A large response serves only the first partitions.
+            partitions.sort_by_cached_key(|it| replica.stall.lock().last_progress(*it));
             let query = Query::Pull {
                 view_partition: replica.partition.id.partition,
                 positions: partitions.iter().map(|it| (*it, wanted[it])).collect(),
@@ -181,9 +187,20 @@ impl Pulls {
             for (partition, share) in shares {
                 self.in_flight.remove(&partition);
                 self.failures.remove(&partition);
+                let now = Instant::now();
                 match share {
-                    Ok(share) => writer.receive(share, asked_ms),
-                    Err(reason) => _ = self.failures.insert(partition, (Instant::now(), reason)),
+                    Ok(share) => {
+                        if share.loss.is_none() && share.from.next >= share.last_stable {
+                            replica.stall.lock().record_progress(partition, now);
+                        }
+                        writer.receive(share, asked_ms);
+                    }
+                    Err(reason) => {
+                        let source = &replica.view.mapper.definition().source;
+                        let reason = format!("cannot read {source}-{partition}: {reason}");
+                        replica.stall.lock().record_failure(reason, now);
+                        self.failures.insert(partition, now);
+                    }
                 }
             }
             next = self.running.try_join_next();

@@ -10,6 +10,7 @@ mod readers;
 mod replica;
 mod rpc;
 mod source;
+mod stall;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -79,7 +80,7 @@ impl Views {
             tables: tables.clone(),
             definitions: Mutex::default(),
             replicas: Mutex::default(),
-            cache: BatchCache::default(),
+            cache: BatchCache::new(tables.memory().bound()),
             mappers: Semaphore::new((cores / 2).max(2)),
             runtime: Handle::current(),
         });
@@ -100,7 +101,10 @@ impl Views {
         applied.mark_changed();
         loop {
             tokio::select! {
-                _ = &mut ended => return tasks.shutdown().await,
+                _ = &mut ended => {
+                    tasks.shutdown().await;
+                    return self.replicas.lock().clear();
+                }
                 Ok(()) = applied.changed() => {
                     let image = self.node.image();
                     names = image.topics().map(|it| it.name.clone()).filter(|it| is_view(&image, it)).collect();

@@ -1,16 +1,16 @@
 //! Freshness of reads, and the state of views. Both work on a broker that has no replica of the view.
 //!
-//! A read is released by a *committed* checkpoint, seen on any replica. The read itself is linearizable, so it sees that checkpoint's rows.
+//! A read is released by a *committed* checkpoint, seen on the leader. The read itself is linearizable, so it sees that checkpoint's rows.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use model::{Error, Result};
-use tables::{Freshness, Task, ViewProblem, ViewService};
+use tables::{Freshness, Task, ViewProblem, ViewService, redact_view_reason};
 use tokio::time::{sleep, timeout};
-use weir_view::{Description, PartitionStatus};
+use weir_view::{Description, PartitionStatus, ViewState};
 
 use super::replica::Replica;
 use super::rpc::{Goal, MAX_WAIT, Query, to_json};
@@ -41,12 +41,15 @@ impl ViewService for Views {
                 return if freshness.stale {
                     Ok(())
                 } else {
-                    self.check_running(&view, partitions).await
+                    self.check_running(&view, partitions, &freshness).await
                 };
             }
             let reached = async {
                 let goal = self.goal(&view, &freshness).await?;
-                self.reach(&view, partitions, Some(&goal), &mut String::new()).await
+                let is_readable =
+                    |_, it: &PartitionStatus| goal.is_met(it) && (it.stopped.is_none() || !goal.needs_built);
+                self.reach(&view, partitions, Some(&goal), is_readable, &mut String::new())
+                    .await
             };
             timeout(freshness.timeout, reached).await.unwrap_or(Err(Error::Timeout))
         })
@@ -69,7 +72,7 @@ impl ViewService for Views {
             Some(ViewProblem {
                 view: replica.view.name.to_string(),
                 is_stopped: status.stopped.is_some(),
-                reason: status.stopped.or(status.paused)?,
+                reason: redact_view_reason(&status.stopped.or(status.paused)?).to_owned(),
             })
         };
         self.led().into_iter().filter_map(problem).collect()
@@ -99,24 +102,43 @@ impl Views {
         let mut reports = replica.report.subscribe();
         let settled = async {
             loop {
-                let is_loaded = reports.borrow_and_update().is_loaded;
-                let status = replica.status(self);
-                if is_loaded && goal.is_none_or(|goal| goal.is_met(&status) || status.stopped.is_some()) {
+                reports.mark_unchanged();
+                let is_settled = |it: PartitionStatus| goal.is_none_or(|goal| goal.is_met(&it) || it.stopped.is_some());
+                if self.known_status(&replica).is_some_and(is_settled) {
                     return;
                 }
                 let _waiting = Waiting::new(&replica);
-                let _ = reports.changed().await;
+                // An idle source is confirmed without a new checkpoint.
+                let _ = timeout(RETRY_AFTER, reports.changed()).await;
             }
         };
         let _ = timeout(MAX_WAIT, settled).await;
-        let is_loaded = replica.report.borrow().is_loaded;
-        Some(replica.status(self))
-            .filter(|status| is_loaded || status.paused.is_some())
-            .ok_or_else(|| "its leader is loading it".to_owned())
+        self.known_status(&replica)
+            .ok_or_else(|| "its leader is starting it".to_owned())
     }
 
-    /// Fails if a partition is building or stopped.
-    async fn check_running(self: &Arc<Self>, view: &View, mut partitions: Vec<i32>) -> Result<()> {
+    /// Only a leader that has read from the source knows that the view is not paused, and that its checkpoint does not have offsets
+    /// which a restored source has lost.
+    fn known_status(&self, replica: &Replica) -> Option<PartitionStatus> {
+        let is_loaded = replica.report.borrow().is_loaded;
+        let has_started = replica.stall.lock().has_started(Instant::now());
+        let status = replica.status(self);
+        let is_known = match status.state() {
+            _ if replica.partition.leader_epoch().is_none() => false,
+            ViewState::Running => has_started,
+            ViewState::Building => is_loaded,
+            _ => true,
+        };
+        is_known.then_some(status)
+    }
+
+    /// Fails if a partition is not running.
+    async fn check_running(
+        self: &Arc<Self>,
+        view: &View,
+        mut partitions: Vec<i32>,
+        freshness: &Freshness,
+    ) -> Result<()> {
         let now_ms = self.node.clock().monotonic_ms();
         let until_ms = |partition: &i32| &view.readable_until_ms[*partition as usize];
         partitions.retain(|it| until_ms(it).load(Ordering::Relaxed) <= now_ms);
@@ -124,38 +146,42 @@ impl Views {
             return Ok(());
         }
         let mut problem = "its leaders do not respond".to_owned();
-        let checked = timeout(LEADER_WAIT, self.reach(view, partitions.clone(), None, &mut problem)).await;
-        checked
-            .map_err(|_| Error::Unavailable(format!("the state of view '{}' is unknown: {problem}", view.name)))??;
-        for partition in &partitions {
-            until_ms(partition).store(now_ms + READABLE_MS, Ordering::Relaxed);
-        }
-        Ok(())
+        let is_readable = |partition, status: &PartitionStatus| match status.state() {
+            ViewState::Running => {
+                until_ms(&partition).store(now_ms + READABLE_MS, Ordering::Relaxed);
+                true
+            }
+            ViewState::Building => freshness.allows_building,
+            ViewState::Paused => freshness.allows_paused && status.is_built(),
+            ViewState::Stopped | ViewState::Unavailable => false,
+        };
+        let checked = timeout(
+            LEADER_WAIT,
+            self.reach(view, partitions, None, is_readable, &mut problem),
+        )
+        .await;
+        checked.map_err(|_| Error::Unavailable(format!("the state of view '{}' is unknown: {problem}", view.name)))?
     }
 
-    /// Waits until all partitions have met the goal. Without one, they must be running already. `problem` gets the last failure.
+    /// Waits until all partitions are readable. Without a goal, they must be so already. `problem` gets the last failure.
     async fn reach(
         self: &Arc<Self>,
         view: &View,
         mut partitions: Vec<i32>,
         goal: Option<&Goal>,
+        is_readable: impl Fn(i32, &PartitionStatus) -> bool,
         problem: &mut String,
     ) -> Result<()> {
-        let is_readable = |status: &PartitionStatus| match goal {
-            Some(goal) => goal.is_met(status) && (status.stopped.is_none() || !goal.needs_built),
-            None => status.is_built() && status.stopped.is_none(),
-        };
         partitions.retain(|it| {
-            !self
-                .replica(view, *it)
-                .is_some_and(|local| is_readable(&local.status(self)))
+            let local = self.replica(view, *it).and_then(|local| self.known_status(&local));
+            !local.is_some_and(|status| is_readable(*it, &status))
         });
         while !partitions.is_empty() {
             let statuses = self.statuses(view, &partitions, goal).await;
             let has_failed = statuses.iter().any(Result::is_err);
             for (partition, status) in std::mem::take(&mut partitions).into_iter().zip(statuses) {
                 match status {
-                    Ok(status) if is_readable(&status) => continue,
+                    Ok(status) if is_readable(partition, &status) => continue,
                     Ok(status) if status.stopped.is_some() || goal.is_none() => return Err(unreadable(view, &status)),
                     Ok(_) => {}
                     Err(reason) => *problem = reason,
@@ -236,10 +262,14 @@ impl Goal {
 fn unreadable(view: &View, status: &PartitionStatus) -> Error {
     let name = &view.name;
     Error::Unavailable(match (&status.stopped, &status.paused) {
-        (Some(reason), _) => format!(
-            "view '{name}' is stopped: {reason}. Over HTTP, add `stale` to read it anyway; see `weir view describe {name}`"
+        (None, Some(reason)) if !status.is_built() => {
+            format!("view '{name}' is not built yet, and is paused: {reason}")
+        }
+        (Some(reason), _) | (None, Some(reason)) => format!(
+            "view '{name}' is {}: {}. Over HTTP, add `stale` to read it anyway; see `weir view describe {name}`",
+            status.state().name(),
+            redact_view_reason(reason)
         ),
-        (None, Some(reason)) => format!("view '{name}' is not built yet, and is paused: {reason}"),
         (None, None) => {
             format!(
                 "view '{name}' is still building: run `weir view wait {name}`; over HTTP, add `fresh` to wait, or `stale` to read what it has so far"

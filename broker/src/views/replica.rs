@@ -1,10 +1,13 @@
 //! One local replica of a view partition. It keeps its table loaded and its [`State`] current, so that it can lead at once.
 
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use node::Partition;
+use parking_lot::Mutex;
 use storage::record_batch::{BatchHeader, KeyedRecords};
 use tables::{Table, ViewMemory};
 use tokio::sync::{Notify, watch};
@@ -14,14 +17,15 @@ use uuid::Uuid;
 use weir_view::{Checkpoint, PartitionStatus, STATE_HEADER, State, ViewRecord};
 
 use super::source::checked_records;
+use super::stall::StallDetector;
 use super::{View, Views};
 
 /// How often a follower applies its log and checks whether it leads.
 const FOLLOW_EVERY: Duration = Duration::from_millis(100);
 /// The pause after a repeated failure.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// A problem is reported after this time, so that elections are not.
-const REPORT_AFTER: Duration = Duration::from_secs(3);
+/// The pause before a discarded state is loaded again.
+const RELOAD_AFTER: Duration = Duration::from_secs(60);
 /// The minimum time between two passes that free the stamps of old tombstones.
 const FORGET_EVERY_MS: i64 = 600_000;
 const READ_BYTES: u64 = 1 << 20;
@@ -31,6 +35,7 @@ pub(super) struct Replica {
     pub(super) view: Arc<View>,
     pub(super) partition: Arc<Partition>,
     pub(super) report: watch::Sender<Report>,
+    pub(super) stall: Mutex<StallDetector>,
     /// Readers that wait for progress.
     pub(super) waiting: AtomicUsize,
     /// Notified when one begins to wait.
@@ -44,15 +49,7 @@ pub(super) struct Report {
     /// Whether this replica has read its log. Until then, a missing checkpoint means nothing.
     pub(super) is_loaded: bool,
     pub(super) lag_offsets: i64,
-    /// Why the replica cannot load or append.
-    own_problem: Problem,
-    /// Why the leader cannot read its source.
-    pub(super) source_problem: Problem,
 }
-
-/// A failure that persists, and when it began.
-#[derive(Default)]
-pub(super) struct Problem(Option<(Instant, String)>);
 
 /// The part of a replica that only its task uses.
 pub(super) struct Task {
@@ -65,6 +62,8 @@ pub(super) struct Task {
     checked_ms: i64,
     forgotten_ms: i64,
     memory: ViewMemory,
+    /// Whether the state is too large or, after a panic, unreliable.
+    must_reload: bool,
 }
 
 impl Replica {
@@ -73,12 +72,14 @@ impl Replica {
             view,
             partition,
             report: watch::Sender::default(),
+            stall: Mutex::new(StallDetector::new(Instant::now())),
             waiting: AtomicUsize::new(0),
             awaited: Notify::new(),
         }
     }
 
     pub(super) fn status(&self, views: &Views) -> PartitionStatus {
+        let paused = self.stall.lock().reason(Instant::now());
         let (image, report) = (views.node.image(), self.report.borrow());
         let resume = self.view.resume(&image);
         let stopped = report.checkpoint.as_ref().and_then(|it| it.stop_reason(resume));
@@ -86,52 +87,61 @@ impl Replica {
             broker: views.node.meta().node_id,
             checkpoint: report.checkpoint.clone(),
             stopped: self.view.source(&image).err().or(stopped.map(str::to_owned)),
-            paused: report.own_problem.reported().or(report.source_problem.reported()),
+            paused,
         }
     }
-}
 
-impl Problem {
-    pub(super) fn set(&mut self, reason: Option<String>) {
-        let since = self.0.take().map_or_else(Instant::now, |(since, _)| since);
-        self.0 = reason.map(|reason| (since, reason));
-    }
-
-    fn reported(&self) -> Option<String> {
-        let lasting = self.0.as_ref().filter(|(since, _)| since.elapsed() >= REPORT_AFTER);
-        lasting.map(|(_, reason)| reason.clone())
+    /// Called while no progress is expected: the replica follows, or the view is stopped.
+    pub(super) fn reset_stall(&self) {
+        *self.stall.lock() = StallDetector::new(Instant::now());
     }
 }
 
 /// Runs until the node closes the partition.
 pub(super) async fn run(views: Arc<Views>, replica: Arc<Replica>) {
-    let is_aggregate = replica.view.mapper.definition().is_aggregate();
-    let mut task = Task {
-        state: State::new(is_aggregate, Uuid::new_v4().as_u64_pair().1),
-        applied: 0,
-        checked_ms: 0,
-        forgotten_ms: 0,
-        memory: views.tables.view_memory(),
-        views,
-        replica: replica.clone(),
-    };
     replica.partition.hold_tombstone_clock(0);
-    let mut table = None;
+    let mut task = Task::new(&views, &replica);
+    let (mut table, mut failed_at) = (None, None::<Instant>);
     while task.is_open() {
-        let problem = task.step(&mut table).await.err();
-        let is_repeated = problem.is_some() && replica.report.borrow().own_problem.0.is_some();
-        if let Some(problem) = &problem {
+        let result = AssertUnwindSafe(task.step(&mut table)).catch_unwind().await;
+        task.must_reload |= result.is_err();
+        let mut pause = FOLLOW_EVERY;
+        if let Err(problem) = result.unwrap_or_else(|_| Err("internal error: see the broker's log".to_owned())) {
             tracing::debug!(partition = %replica.partition, problem, "the view cannot continue; will retry");
+            replica.stall.lock().record_failure(problem, Instant::now());
+            if failed_at
+                .replace(Instant::now())
+                .is_some_and(|at| at.elapsed() < 10 * RETRY_AFTER)
+            {
+                pause = RETRY_AFTER;
+            }
         }
-        replica.report.send_modify(|report| {
-            report.own_problem.set(problem);
-            report.source_problem.set(None);
-        });
-        sleep(if is_repeated { RETRY_AFTER } else { FOLLOW_EVERY }).await;
+        if task.must_reload {
+            (task, table, pause) = (Task::new(&views, &replica), None, RELOAD_AFTER);
+        }
+        let until = Instant::now() + pause;
+        while task.is_open() && Instant::now() < until {
+            sleep(FOLLOW_EVERY).await;
+        }
     }
+    views.replicas.lock().remove(&replica.partition.id);
 }
 
 impl Task {
+    fn new(views: &Arc<Views>, replica: &Arc<Replica>) -> Self {
+        let is_aggregate = replica.view.mapper.definition().is_aggregate();
+        Task {
+            views: views.clone(),
+            replica: replica.clone(),
+            state: State::new(is_aggregate, Uuid::new_v4().as_u64_pair().1),
+            applied: 0,
+            checked_ms: 0,
+            forgotten_ms: 0,
+            memory: views.tables.view_memory(),
+            must_reload: false,
+        }
+    }
+
     pub(super) fn is_open(&self) -> bool {
         let (partition, topics) = (&self.replica.partition, self.views.node.topics());
         let current = topics.partition_by_id(partition.id.topic_id, partition.id.partition);
@@ -146,12 +156,13 @@ impl Task {
             Some(loaded) => table.insert(loaded),
             None => {
                 let loaded = self.views.tables.load_partition(&partition).await;
-                let loaded = table.insert(loaded.map_err(|it| it.to_string())?);
-                self.replica.report.send_modify(|report| report.own_problem.set(None));
-                loaded
+                table.insert(loaded.map_err(|it| it.to_string())?)
             }
         };
         let Some(epoch) = partition.established_epoch() else {
+            if partition.leader_epoch().is_none() {
+                self.replica.reset_stall();
+            }
             return Ok(());
         };
         // An earlier attempt in this epoch may have left a batch that is not committed yet.
@@ -167,6 +178,7 @@ impl Task {
         while self.applied < limit.offset {
             block_in_place(|| self.apply_next(limit)).map_err(|it| format!("cannot read the view's log: {it}"))?;
             self.memory.set(self.state.bytes());
+            self.check_fits()?;
             yield_now().await;
         }
         let absent_ms = std::mem::replace(&mut self.checked_ms, now_ms);
@@ -179,8 +191,12 @@ impl Task {
             return Ok(());
         }
         replica.report.send_modify(|report| {
+            let (mut stall, now) = (replica.stall.lock(), Instant::now());
+            let old = report.checkpoint.iter().flat_map(|it| &it.positions);
+            let new = checkpoint.iter().flat_map(|it| &it.positions);
+            let advanced = (0..).zip(old.zip(new)).filter(|(_, (old, new))| old != new);
+            advanced.for_each(|(partition, _)| stall.record_progress(partition, now));
             (report.checkpoint, report.is_loaded) = (checkpoint.cloned(), true);
-            report.own_problem.set(None);
         });
         let clock_ms = checkpoint.map_or(0, |it| it.tombstone_clock_ms(absent_ms));
         replica.partition.hold_tombstone_clock(clock_ms);
@@ -191,6 +207,19 @@ impl Task {
             self.memory.set(self.state.bytes());
         }
         Ok(())
+    }
+
+    /// Ends the load of a state that was written under a higher memory limit, which would keep all tables from growing.
+    fn check_fits(&mut self) -> Result<(), String> {
+        let limit = self.views.tables.memory().bound();
+        self.must_reload =
+            !self.replica.report.borrow().is_loaded && self.state.bytes() > limit.saturating_add(limit / 8);
+        match self.must_reload {
+            true => Err(format!(
+                "the view's state does not fit in weir.tables.memory.bytes={limit}"
+            )),
+            false => Ok(()),
+        }
     }
 
     fn apply_next(&mut self, limit: storage::log::LogPosition) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
@@ -223,12 +252,5 @@ impl Task {
             self.applied = header.next_offset();
         }
         Ok(())
-    }
-}
-
-/// Also after a panic, so that the supervisor starts another task.
-impl Drop for Task {
-    fn drop(&mut self) {
-        self.views.replicas.lock().remove(&self.replica.partition.id);
     }
 }

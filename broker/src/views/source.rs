@@ -5,12 +5,13 @@ use std::sync::Arc;
 use std::task::{Poll, Wake, Waker};
 
 use bytes::Bytes;
+use node::metadata::image::ResourceType;
 use node::tiering::TieredRead;
 use node::{Isolation, Node, Partition, Visible};
 use storage::compression::{Codec, decompress};
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords, verify_crc};
 use storage::txn_index::AbortedSet;
-use tables::{SchemaError, Schemas};
+use tables::{SchemaError, Schemas, VIEW_OWNER_SETTINGS};
 use tokio::sync::Notify;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -50,6 +51,10 @@ impl Views {
         for (index, from) in positions {
             sources.push(self.source_at(view, *index, *from).await);
         }
+        // After the offsets are sampled, so that no record that follows a revocation is read.
+        if let Err(reason) = self.authorize_owner(view) {
+            return vec![Err(reason); positions.len()];
+        }
         let _mapper = self.mappers.acquire().await;
         let mut budget = PULL_BYTES;
         let read = |(source, (index, from)): (Result<_, String>, &(i32, Position))| {
@@ -68,6 +73,28 @@ impl Views {
         let partition = self.led_source(view, index)?;
         confirm(&partition).await?;
         Ok(Visible::of(partition.reader()).stable.offset)
+    }
+
+    /// Checks the owner as if it were a consumer. A view that an earlier release created has none, and always reads.
+    fn authorize_owner(&self, view: &View) -> Result<(), String> {
+        let (access, image) = (&self.context.access, self.node.image());
+        let topic = image.topic_by_id(view.id).ok_or("the view was deleted")?;
+        let settings = image.overrides(ResourceType::Topic, &topic.name);
+        let [owner, host] = VIEW_OWNER_SETTINGS.map(|name| settings.get(name).map(String::as_str));
+        let Some(owner) = owner.filter(|_| access.is_on()) else {
+            return Ok(());
+        };
+        if self.node.is_metadata_stale() {
+            return Err("its leader cannot reach the controller, and may have outdated ACLs".to_owned());
+        }
+        let (name, source) = (&view.name, &view.mapper.definition().source);
+        match access.may_read_as(owner, host.unwrap_or_default(), source) {
+            true => Ok(()),
+            false => Err(format!(
+                "the view's owner {owner} is not allowed to read '{source}': grant Read, or take the view over with \
+                 `weir config set weir.view.owner=User:OWN_NAME --topic {name}`"
+            )),
+        }
     }
 
     fn led_source(&self, view: &View, index: i32) -> Result<Arc<Partition>, String> {
@@ -187,7 +214,7 @@ impl Views {
         let has_gaps = !is_hidden && header.record_count <= header.last_offset_delta && !header.is_skipping();
         let mut mapped = MappedBatch::new(header.base_offset..header.next_offset(), epoch, has_gaps);
         if is_hidden {
-            verify_crc(batch, header).map_err(corrupt)?;
+            verify(partition, header, batch).map_err(corrupt)?;
             return Ok(Arc::new(mapped));
         }
         let records = checked_records(partition, header, batch).map_err(corrupt)?;
@@ -227,7 +254,9 @@ impl Views {
             registry.ok_or_else(|| DecodeError::Unavailable("the schema registry is starting".to_owned()))?;
         registry.row(value).map_err(|error| match error {
             SchemaError::Away(reason) => DecodeError::Unavailable(reason),
-            SchemaError::NoSchema(reason) | SchemaError::Unfit(reason) => DecodeError::Invalid(reason),
+            // The registry's reasons can quote the record.
+            SchemaError::NoSchema(_) => DecodeError::Invalid("the record's schema is not registered".to_owned()),
+            SchemaError::Unfit(_) => DecodeError::Invalid("the record does not match a registered schema".to_owned()),
         })
     }
 }
@@ -238,12 +267,21 @@ pub(super) fn checked_records<'b>(
     header: &BatchHeader,
     batch: &'b [u8],
 ) -> Result<Cow<'b, [u8]>, BatchError> {
-    verify_crc(batch, header)?;
+    verify(partition, header, batch)?;
     let records = &batch[HEADER_LEN..];
     Ok(match header.attributes.codec()? {
         // A batch that compaction has emptied may not even have an empty stream.
         codec if codec == Codec::None || header.record_count == 0 => records.into(),
         codec => decompress(codec, records, partition.settings().rules.max_decompressed_bytes)?.into(),
+    })
+}
+
+/// Checks a batch's CRC. A mismatch in the local log starts the replica's repair.
+fn verify(partition: &Partition, header: &BatchHeader, batch: &[u8]) -> Result<(), BatchError> {
+    verify_crc(batch, header).inspect_err(|error| {
+        if header.base_offset >= partition.first_local_read() {
+            partition.reader().doubt(header.base_offset, &error.to_string());
+        }
     })
 }
 

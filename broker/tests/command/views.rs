@@ -1,5 +1,6 @@
 //! Materialized views on one broker.
 
+mod access;
 mod cluster;
 mod copies;
 
@@ -45,8 +46,13 @@ fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
 
 /// The reason, once the view is stopped.
 fn stopped(weir: &Weir, view: &str) -> String {
+    reason_of(weir, view, "stopped")
+}
+
+/// The reason, once the view is in this state.
+fn reason_of(weir: &Weir, view: &str, state: &str) -> String {
     eventually(|| match weir.json(&["view", "describe", view]) {
-        view if view["state"] == "stopped" => Ok(view["reason"].as_str().unwrap().to_owned()),
+        view if view["state"] == state => Ok(view["reason"].as_str().unwrap().to_owned()),
         view => Err(view.to_string()),
     })
 }
@@ -93,11 +99,12 @@ fn totals(count: u64) -> Value {
     Value::Object((0..7).map(row).collect())
 }
 
-fn restart(mut weir: Weir) -> Weir {
-    let data = std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap());
-    // This kills it.
-    drop(weir);
-    Weir::open(data, &[])
+fn kill(mut weir: Weir) -> tempfile::TempDir {
+    std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap())
+}
+
+fn restart(weir: Weir) -> Weir {
+    Weir::open(kill(weir), &[])
 }
 
 #[test]
@@ -449,4 +456,17 @@ fn values_with_a_registered_schema_become_json() {
     run(&weir, "view create v --from t --format schema");
     assert_eq!(rows(&weir, "v"), json!({"ana": {"age": 42}}));
     assert_eq!(wait(&weir, "v")["skipped"], 1);
+}
+
+#[test]
+fn a_state_that_no_longer_fits_is_released() {
+    let weir = Weir::start();
+    run(&weir, "topic create sales");
+    feed(&weir, "produce sales -K =", &sales(0..12_000));
+    run(&weir, "view create v --from sales --group-by cents --sum cents");
+    wait(&weir, "v");
+    let weir = Weir::open(kill(weir), &["--set", "weir.tables.memory.bytes=200000"]);
+    assert!(reason_of(&weir, "v", "paused").contains("weir.tables.memory.bytes"));
+    run(&weir, "kv create other -p 1");
+    run(&weir, "kv put other k {}");
 }

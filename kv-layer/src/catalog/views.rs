@@ -20,8 +20,14 @@ pub struct Freshness {
     pub min_offsets: Vec<(i32, i64)>,
     /// The view must include everything that is committed in the source now.
     pub fresh: bool,
-    /// The view may be building or stopped.
+    /// The view may be building, paused or stopped.
     pub stale: bool,
+    /// The view may be building, because a watch gets the remaining rows later.
+    #[doc(hidden)]
+    pub allows_building: bool,
+    /// The view may be paused, because the read is of its history.
+    #[doc(hidden)]
+    pub allows_paused: bool,
     /// The longest wait.
     pub timeout: Duration,
 }

@@ -69,6 +69,7 @@ pub use unique::digests::UniqueValues;
 pub(crate) use unique::intent::{Clearance, Intent, Priority, ValuePosition, ValueQuery, ValueStatus};
 pub(crate) use unique::{Constraint, Constraints, UniqueKeys, Violation};
 pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
+pub use view::{VIEW_OWNER_SETTINGS, redact_view_reason};
 pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, fitting};
 
 /// What the disk or the log answers, as the caller of a table sees it.

@@ -5,6 +5,9 @@ use node::metadata::image::{Image, Overrides, ResourceType};
 
 /// The topic setting that holds a view's definition.
 pub const VIEW_SETTING: &str = "weir.view";
+/// The topic settings that hold the principal and the address of a view's owner.
+#[doc(hidden)]
+pub const VIEW_OWNER_SETTINGS: [&str; 2] = ["weir.view.owner", "weir.view.owner.host"];
 /// The key of the tombstone that ends each batch of a view.
 pub const VIEW_CHECKPOINT_KEY: &[u8] = b"__weir_checkpoint";
 
@@ -20,7 +23,16 @@ pub fn view_is_read_only(topic: &str) -> String {
     )
 }
 
-/// Refuses to set, change or remove the definition of an existing topic, and changes that would break a view.
+/// Why a view has stopped, for a user who may not read its source. Earlier releases quote the invalid record.
+#[doc(hidden)]
+pub fn redact_view_reason(reason: &str) -> &str {
+    const INVALID: &str = ": invalid record";
+    reason
+        .find(INVALID)
+        .map_or(reason, |start| &reason[..start + INVALID.len()])
+}
+
+/// Refuses to set, change or remove the definition or owner of an existing topic, and changes that would break a view.
 pub fn check_view_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
     const FIXED: [&str; 6] = [
         "kv.enable",
@@ -35,6 +47,12 @@ pub fn check_view_change(current: &Overrides, new: &Overrides) -> Result<(), Ref
     if differs(VIEW_SETTING) {
         return refuse(
             "weir.view can only be set when a topic is created, and cannot be changed or removed: create another view",
+        );
+    }
+    if VIEW_OWNER_SETTINGS.into_iter().any(differs) {
+        return refuse(
+            "cannot change the owner of a view this way: a user with Read on its source can take it over with \
+             `weir config set weir.view.owner=User:OWN_NAME --topic VIEW`",
         );
     }
     if !new.contains_key(VIEW_SETTING) {

@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::definition::{Measure, column, fields};
 use crate::planted::PlantedBug;
 use crate::tally::Event;
-use crate::unwrap::{self, Unwrap};
+use crate::unwrap::{self, Unwrap, UnwrapError};
 use crate::{CHECKPOINT_KEY, Change, ChangeKind, Definition, DefinitionError, Envelope, Format, MappedBatch};
 
 /// The longest reason for skipping a record. Checkpoints carry a few.
@@ -75,8 +75,22 @@ type Effect<'r> = (ChangeKind, Field<'r>, Field<'r>);
 
 const EMPTY: Field<'static> = Cow::Borrowed(&[]);
 
-fn invalid(reason: impl ToString) -> DecodeError {
-    DecodeError::Invalid(reason.to_string())
+/// The reason must not quote the record: it is stored in the view's log, whose readers need no permission on the source.
+fn invalid(reason: impl Into<String>) -> DecodeError {
+    DecodeError::Invalid(reason.into())
+}
+
+fn invalid_json<E>(_: E) -> DecodeError {
+    invalid("the value is not a valid JSON object")
+}
+
+fn invalid_envelope(error: UnwrapError) -> DecodeError {
+    match error {
+        UnwrapError::Mismatch { expected, .. } => {
+            invalid(format!("a field does not match its schema: expected {expected}"))
+        }
+        other => invalid(other.to_string()),
+    }
 }
 
 impl Mapper {
@@ -179,7 +193,12 @@ impl Mapper {
             (Some(value), Format::Json) => value.into(),
             (Some(value), Format::Schema) => Vec::from(decode(value)?).into(),
         };
-        let row = match self.envelope().map(|it| it.value(&json)).transpose().map_err(invalid)? {
+        let row = match self
+            .envelope()
+            .map(|it| it.value(&json))
+            .transpose()
+            .map_err(invalid_envelope)?
+        {
             None => json,
             Some(unwrap::Event::Row { json, has_unavailable }) if has_unavailable && self.keeps_key() => {
                 return keyed(ChangeKind::PutPartial, json.into());
@@ -190,14 +209,14 @@ impl Mapper {
             Some(unwrap::Event::Ignore) => return Ok(None),
         };
         if self.definition.is_aggregate() {
-            let passes = self.filter.is_none() || self.passes(&row).map_err(invalid)?;
+            let passes = self.filter.is_none() || self.passes(&row).map_err(invalid_json)?;
             return passes.then(|| self.event(record, &row)).transpose();
         }
         let key = match self.keeps_key() {
             true => self.record_key(record, decode),
             false => self.field_key(&row),
         };
-        match (self.passes(&row).map_err(invalid)?, key) {
+        match (self.passes(&row).map_err(invalid_json)?, key) {
             (true, key) => Ok(Some((ChangeKind::Put, key?, row))),
             (false, _) if PlantedBug::FilterSkips.is_planted() => Ok(None),
             // A record that is filtered out need not have a key.
@@ -213,11 +232,15 @@ impl Mapper {
         };
         let is_framed = self.definition.format == Format::Schema && key.first() == Some(&0);
         let decoded = is_framed.then(|| decode(key)).transpose()?;
-        self.stored(&envelope.key(decoded.as_deref().unwrap_or(key)).map_err(invalid)?)
+        self.stored(
+            &envelope
+                .key(decoded.as_deref().unwrap_or(key))
+                .map_err(invalid_envelope)?,
+        )
     }
 
     fn field_key(&self, row: &[u8]) -> Result<Field<'static>, DecodeError> {
-        let found = self.picker.pick(row).map_err(invalid)?;
+        let found = self.picker.pick(row).map_err(invalid_json)?;
         let part = |(field, found): (&FieldPath, &Found<'_>)| match scalar(row, field, found)? {
             Value::Null => Err(invalid(format!("the key field {field} is missing or null"))),
             value => Ok(key_text(&value).into()),
@@ -227,20 +250,30 @@ impl Mapper {
     }
 
     fn stored(&self, key: &[u8]) -> Result<Field<'static>, DecodeError> {
-        self.checked(self.keys.stored(key).map_err(invalid)?.into_owned().into())
+        self.checked(
+            self.keys
+                .stored(key)
+                .map_err(|_| self.invalid_key())?
+                .into_owned()
+                .into(),
+        )
     }
 
     fn checked<'r>(&self, key: Field<'r>) -> Result<Field<'r>, DecodeError> {
-        self.keys.check(&key).map_err(invalid)?;
+        self.keys.check(&key).map_err(|_| self.invalid_key())?;
         match *key == *CHECKPOINT_KEY {
             true => Err(invalid("the key __weir_checkpoint is reserved")),
             false => Ok(key),
         }
     }
 
+    fn invalid_key(&self) -> DecodeError {
+        invalid(format!("the key is not valid for kv.key={}", self.keys))
+    }
+
     /// The change that adds a record to its group.
     fn event(&self, record: &SourceRecord<'_>, row: &[u8]) -> Result<Effect<'static>, DecodeError> {
-        let found = self.picker.pick(row).map_err(invalid)?;
+        let found = self.picker.pick(row).map_err(invalid_json)?;
         let (groups, rest) = found.split_at(self.key_fields.len());
         let (amounts, time) = rest.split_at(self.measures.len());
         let window = self.window(record, time.first())?;
@@ -267,13 +300,17 @@ impl Mapper {
                 parts.push(Cow::Borrowed(&**text));
             } else {
                 let scalar = scalar(row, field, found)?;
-                serde_json::to_writer(&mut value, &scalar).map_err(invalid)?;
+                serde_json::to_writer(&mut value, &scalar).map_err(invalid_json)?;
                 parts.push(key_text(&scalar).into());
             }
         }
         if let Some((start_ms, end_ms)) = window {
-            let text = |ms| Timestamp::from_millisecond(ms).map(|it| it.to_string());
-            let (start, end) = (text(start_ms).map_err(invalid)?, text(end_ms).map_err(invalid)?);
+            let text = |ms| {
+                Timestamp::from_millisecond(ms)
+                    .map(|it| it.to_string())
+                    .map_err(|_| invalid("the event time is out of range"))
+            };
+            let (start, end) = (text(start_ms)?, text(end_ms)?);
             for (column, text) in [("window_start", &start), ("window_end", &end)] {
                 name(column, &mut value);
                 json::push_text(text, &mut value);
@@ -319,7 +356,7 @@ fn scalar(row: &[u8], field: &FieldPath, found: &Found<'_>) -> Result<Value, Dec
         Found::Bool(bool) => Ok((*bool).into()),
         Found::Number(number) => match inexact_text(row, field) {
             Some(digits) => Ok(String::from_utf8_lossy(digits).into()),
-            None => serde_json::from_str(&number.to_string()).map_err(invalid),
+            None => serde_json::from_str(&number.to_string()).map_err(invalid_json),
         },
         Found::Text(text) => Ok(text.as_ref().into()),
         Found::List(_) | Found::Other => Err(invalid(format!("the field {field} is a list or an object"))),

@@ -148,7 +148,12 @@ async fn not_found(cluster: &Cluster, name: &str) -> ToolError {
 
 impl TableCopy {
     /// Reads a table as it is now. Its rows are kept in this folder.
-    pub(super) async fn of(log: &Log, folder: &Path) -> Result<Self, ToolError> {
+    pub(super) async fn of(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
+        if log.is_view {
+            // Fails unless the view is running, which its log does not show.
+            let count = format!("{}?count", http_client::table(&log.topic.name));
+            HttpClient::new(cluster)?.ask(HttpRequest::get(count)).await?;
+        }
         let begun_ms = now_ms();
         let mut spool = Spool::new(folder, begun_ms)?;
         let reached = log
@@ -169,13 +174,8 @@ impl TableCopy {
 
     /// The same with values that have schemas as JSON. Those are read one after the other, and are of a table of JSON then.
     pub(super) async fn of_rows(log: &Log, cluster: &ClusterArgs, folder: &Path) -> Result<Self, ToolError> {
-        if log.is_view {
-            // Fails if the view is building or stopped, which its log does not show.
-            let count = format!("{}?count", http_client::table(&log.topic.name));
-            HttpClient::new(cluster)?.ask(HttpRequest::get(count)).await?;
-        }
         if !has_schemas(&log.settings) {
-            return TableCopy::of(log, folder).await;
+            return TableCopy::of(log, cluster, folder).await;
         }
         let mut origin = Origin {
             table: log.topic.name.clone(),

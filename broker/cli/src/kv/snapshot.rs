@@ -114,7 +114,7 @@ async fn write(
         make_folder(path).map_err(|problem| cannot("create the directory", &place, problem))?;
     }
     let room = place.local.clone().filter(|_| std::env::var_os("TMPDIR").is_none());
-    let taken = TableCopy::of(&log, &room.unwrap_or_else(std::env::temp_dir)).await?;
+    let taken = TableCopy::of(&log, cluster, &room.unwrap_or_else(std::env::temp_dir)).await?;
     let snapshot = Snapshot {
         taken_ms: taken.origin.taken_ms,
         table: table.to_owned(),

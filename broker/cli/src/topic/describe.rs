@@ -15,6 +15,7 @@ use crate::error::ToolError;
 use crate::output::{Cell, OutputArgs, Page, Report, Table, human_bytes, id_list};
 use crate::partitions::{offsets_at_hand, tell_silent};
 use crate::remote::report;
+use crate::view::{Described, views_of};
 use client::Cluster;
 use client::admin::{Disks, OffsetSpec, Resource, ResourceKind, TieBreakerState, TopicPartition};
 
@@ -38,6 +39,9 @@ struct TopicDetails {
     /// Settings that somebody has set on the topic.
     configs: BTreeMap<String, Option<String>>,
     partitions: Vec<Partition>,
+    /// The materialized views that read it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    views: Vec<Described>,
 }
 
 #[derive(Debug, Serialize)]
@@ -127,6 +131,9 @@ impl Report for Vec<TopicDetails> {
                     (None, Some(_)) => Cell::good("ok"),
                 })
                 .draw(page);
+            if !topic.views.is_empty() {
+                topic.views.draw(page);
+            }
         }
     }
 }
@@ -146,7 +153,7 @@ pub(super) async fn run(args: &DescribeArgs) -> Result<(), ToolError> {
     let remote = report::if_tiered(&cluster, &args.cluster, &names, &args.output).await;
     let mut all = Vec::with_capacity(args.names.len());
     for name in &args.names {
-        all.push(describe(&cluster, name, &disks, &tie_breakers, &remote, &args.output).await?);
+        all.push(describe(&cluster, name, &disks, &tie_breakers, &remote, args).await?);
     }
     args.output.show(&all)
 }
@@ -157,10 +164,21 @@ async fn describe(
     disks: &Disks,
     tie_breakers: &BTreeMap<TopicPartition, TieBreakerState>,
     remote: &RemoteReport,
-    output: &OutputArgs,
+    args: &DescribeArgs,
 ) -> Result<TopicDetails, ToolError> {
     let topic = existing_topic(cluster, name).await?;
     let configs = cluster.configs(&Resource::topic(name), false).await?;
+    let (output, mut views) = (&args.output, Vec::new());
+    // Only Weir has this setting. Kafka must not get an HTTP request.
+    if configs.iter().any(|it| it.name == "kv.enable") {
+        match views_of(&args.cluster, name, &topic_id::encode(topic.id)).await {
+            Ok(found) => views = found,
+            Err(error) => output.tell(&format!(
+                "weir: cannot list the views of {name} over HTTP: {}",
+                error.reason()
+            )),
+        }
+    }
     let with_leader = topic.partitions.iter().filter(|partition| partition.leader.is_some());
     let partitions: Vec<_> = with_leader.map(|it| (name.to_owned(), it.index)).collect();
     let earliest = offsets_at_hand(cluster, &partitions, OffsetSpec::Earliest, output).await?;
@@ -200,5 +218,6 @@ async fn describe(
             .map(|entry| (entry.name, entry.value))
             .collect(),
         partitions: partitions.collect(),
+        views,
     })
 }

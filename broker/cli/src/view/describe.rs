@@ -1,8 +1,8 @@
 //! `weir view describe` and `weir view list`.
 
 use clap::Args;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use weir_view::{Description, ViewState};
 
 use crate::cluster_args::ClusterArgs;
@@ -29,9 +29,25 @@ pub(super) struct ListArgs {
     output: OutputArgs,
 }
 
+/// A view as `GET /views/NAME` returns it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Described {
+    #[serde(flatten)]
+    view: Description,
+    owner: Option<String>,
+}
+
+impl std::ops::Deref for Described {
+    type Target = Description;
+
+    fn deref(&self) -> &Description {
+        &self.view
+    }
+}
+
 #[derive(Deserialize)]
 struct Listed {
-    views: Vec<Description>,
+    views: Vec<Described>,
 }
 
 pub(super) async fn describe(args: &DescribeArgs) -> Result<(), ToolError> {
@@ -43,9 +59,16 @@ pub(super) async fn list(args: &ListArgs) -> Result<(), ToolError> {
     args.output.show(&listed.views)
 }
 
+/// The views of the topic with this name and id, as far as the user may describe them.
+pub(crate) async fn views_of(cluster: &ClusterArgs, topic: &str, id: &str) -> Result<Vec<Described>, ToolError> {
+    let Listed { mut views } = get(cluster, format!("/views?source={}", escaped(topic))).await?;
+    views.retain(|it| it.definition.source_id == id);
+    Ok(views)
+}
+
 impl DescribeArgs {
     /// `query` is empty or begins with `?`.
-    pub(super) async fn fetch(&self, query: &str) -> Result<Description, ToolError> {
+    pub(super) async fn fetch(&self, query: &str) -> Result<Described, ToolError> {
         get(&self.cluster, format!("/views/{}{query}", escaped(&self.name))).await
     }
 }
@@ -63,11 +86,12 @@ fn state(state: ViewState) -> Cell {
     }
 }
 
-impl Report for Description {
+impl Report for Described {
     fn draw(&self, page: &mut Page) {
         let facts = [
             Some(("View", Cell::strong(&self.name))),
             Some(("Source", Cell::plain(&self.source))),
+            Some(("Owner", Cell::some(self.owner.as_ref()))),
             Some(("Definition", Cell::plain(self.definition.to_json()))),
             Some(("State", state(self.state))),
             self.reason.as_ref().map(|reason| ("Reason", Cell::bad(reason))),
@@ -95,7 +119,7 @@ impl Report for Description {
     }
 }
 
-impl Report for Vec<Description> {
+impl Report for Vec<Described> {
     fn draw(&self, page: &mut Page) {
         Table::of(self)
             .column("view", |it| Cell::strong(&it.name))
@@ -103,6 +127,7 @@ impl Report for Vec<Description> {
             .column("state", |it| state(it.state))
             .column(">lag", |it| Cell::some(it.lag_offsets))
             .column(">skipped", |it| Cell::problems(it.skipped))
+            .column("owner", |it| Cell::some(it.owner.as_ref()))
             .draw(page);
     }
 }

@@ -8,6 +8,8 @@ use clap::{Args, Subcommand};
 
 use crate::error::ToolError;
 
+pub(crate) use describe::{Described, views_of};
+
 /// Arguments of `weir view`.
 #[derive(Debug, Args)]
 pub struct ViewArgs {

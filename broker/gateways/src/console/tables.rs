@@ -72,7 +72,7 @@ fn query(table: Table, params: &Params) -> model::Result<Request> {
 /// The views that the caller may describe.
 pub(super) async fn views(request: &ConsoleRequest) -> Result<Value, ConsoleError> {
     match &request.console.service {
-        Some(service) => Ok(service.list_views(&request.caller).await?),
+        Some(service) => Ok(service.list_views(&request.caller, None).await?),
         None => Ok(json!({ "views": [] })),
     }
 }

@@ -239,7 +239,7 @@ impl Session {
             (Path::Views(name), &Method::GET | &Method::HEAD) => {
                 let json = match name {
                     Some(name) => service.describe_view(&caller, &name, head.uri.query()).await?,
-                    None => service.list_views(&caller).await?,
+                    None => service.list_views(&caller, head.uri.query()).await?,
                 };
                 return Ok(response::json(format!("{json}\n").into()));
             }

@@ -1,4 +1,4 @@
-//! Reads of materialized views. One that is building or stopped returns an error, not missing or outdated keys.
+//! Reads of materialized views. One that is not running returns an error, not missing or outdated keys.
 
 use model::Result;
 use tables::{Freshness, is_view};

@@ -1,12 +1,14 @@
 //! Reads of materialized views: their state, and the parameters `min_offset`, `fresh`, `stale` and `timeout_ms`.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::{Error, Reading, Revision};
+use node::metadata::image::ResourceType;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
-use table_api::{ApiError, Operation, Output, Request};
-use tables::{Freshness, is_view};
+use table_api::{ApiError, Operation, Output, Request, Transaction};
+use tables::{Freshness, VIEW_OWNER_SETTINGS, VIEW_SETTING, is_view, redact_view_reason};
 use weir_network::authentication::Caller;
 
 use super::forward::FORWARDED;
@@ -17,12 +19,13 @@ use crate::authorizer::Permission;
 pub(crate) const VIEW_PARAMS: [&str; 4] = ["min_offset", "fresh", "stale", "timeout_ms"];
 
 impl TableService {
-    /// Holds back a read of a view until it is fresh enough, and fails one of a view that is building or stopped.
+    /// Holds back a read of a view until it is fresh enough, and fails one of a view that is not running.
     ///
     /// Call it once, on the broker that has the client's request. That broker needs no replica of the view.
     pub(super) async fn check_view(&self, context: RequestContext<'_>, request: &Request) -> Result<()> {
-        let Request::Table(table, operation) = request else {
-            return Ok(());
+        let (table, operation) = match request {
+            Request::Table(table, operation) => (table, operation),
+            Request::Commit(transaction) => return self.check_views_read_by(transaction).await,
         };
         let freshness = freshness(context.original.and_then(|(head, _)| head.uri.query()))?;
         // A topic that this broker does not know may be a view that was just created.
@@ -36,10 +39,11 @@ impl TableService {
             Operation::GetRow(key) => Some(vec![key.clone()]),
             Operation::Get { keys, .. } => Some(keys.clone()),
             Operation::Search(search) if search.output != Output::Stats => None,
+            Operation::Watch(watch) if matches!(watch.from, model::From::Current) => None,
             _ => return Ok(()),
         };
         if !self.knows_view(&table.name).await? {
-            if freshness.is_none() {
+            if freshness.is_none() || matches!(operation, Operation::Watch(_)) {
                 return Ok(());
             }
             let message = format!(
@@ -48,7 +52,9 @@ impl TableService {
             );
             return Err(Error::invalid(message).into());
         }
-        let freshness = freshness.unwrap_or_default();
+        let mut freshness = freshness.unwrap_or_default();
+        freshness.allows_building = matches!(operation, Operation::Watch(_));
+        freshness.allows_paused = matches!(table.reading, Reading::AsOf(_));
         if table.reading != Reading::Newest && (freshness.fresh || !freshness.min_offsets.is_empty()) {
             return Err(Error::invalid("min_offset and fresh cannot be combined with follower or as_of").into());
         }
@@ -56,6 +62,22 @@ impl TableService {
             .views()?
             .await_readable(table.name.clone(), keys, freshness)
             .await?)
+    }
+
+    /// The rows of a view that is not running stay unchanged, so a transaction's conditions on them would always hold.
+    async fn check_views_read_by(&self, transaction: &Transaction) -> Result<()> {
+        let mut names = BTreeSet::new();
+        let read = transaction.reads.iter().map(|it| &it.topic);
+        names.extend(
+            read.chain(transaction.predicates().map(|it| &it.topic))
+                .filter(|it| is_view(&self.authorizer.node.image(), it)),
+        );
+        for name in names {
+            self.views()?
+                .await_readable(name.clone(), None, Freshness::default())
+                .await?;
+        }
+        Ok(())
     }
 
     /// Describes a view, after waiting for the freshness that the URL's `query` asks for.
@@ -71,15 +93,20 @@ impl TableService {
         }
         let json = self.views()?.describe(name.to_owned()).await?;
         let mut view: Value = serde_json::from_slice(&json).map_err(|it| ApiError::unavailable(it.to_string()))?;
-        if self.authorizer.of_table(caller, Permission::Read, name, false).is_err() {
-            // Their reasons can quote records.
+        let (image, [owner, _]) = (self.authorizer.node.image(), VIEW_OWNER_SETTINGS);
+        view["owner"] = image.overrides(ResourceType::Topic, name).get(owner).cloned().into();
+        let may_read = |topic: &str| self.authorizer.of_table(caller, Permission::Read, topic, false).is_ok();
+        if !may_read(name) {
             view["recent_skips"] = Value::Array(Vec::new());
+        }
+        if !view["source"].as_str().is_some_and(may_read) {
+            redact(&mut view);
         }
         Ok(view)
     }
 
-    /// Describes the views that the caller may see, as `{"views":[...]}`.
-    pub(crate) async fn list_views(&self, caller: &Caller) -> Result<Value> {
+    /// Describes the views that the caller may see, as `{"views":[...]}`. `source=TOPIC` in the URL's `query` selects those of one topic.
+    pub(crate) async fn list_views(&self, caller: &Caller, query: Option<&str>) -> Result<Value> {
         self.check_acls_current(caller)?;
         // Without a controller, this broker's metadata has to do.
         let _ = self.tables.know_newest().await;
@@ -91,6 +118,17 @@ impl TableService {
         };
         let names = image.topics().map(|it| &*it.name).filter(|name| is_view(&image, name));
         let mut names: Vec<_> = names.filter(is_visible).collect();
+        if let Some(source) = query
+            .unwrap_or_default()
+            .split('&')
+            .find_map(|it| it.strip_prefix("source="))
+        {
+            let source = percent_decode_str(source).decode_utf8_lossy();
+            names.retain(|name| {
+                let definition = &image.overrides(ResourceType::Topic, name)[VIEW_SETTING];
+                serde_json::from_str::<Value>(definition).is_ok_and(|it| it["source"] == *source)
+            });
+        }
         names.sort_unstable();
         let described: Vec<_> = names
             .into_iter()
@@ -113,6 +151,20 @@ impl TableService {
         self.tables
             .views()
             .ok_or_else(|| ApiError::unavailable("this broker is not running views"))
+    }
+}
+
+/// Removes what a description says about the contents of source records.
+fn redact(view: &mut Value) {
+    let redact_reason = |it: &mut Value| it["reason"] = it["reason"].as_str().map(redact_view_reason).into();
+    redact_reason(view);
+    view["partitions"]
+        .as_array_mut()
+        .into_iter()
+        .flatten()
+        .for_each(redact_reason);
+    for skip in view["recent_skips"].as_array_mut().into_iter().flatten() {
+        skip["reason"] = "invalid record".into();
     }
 }
 

@@ -16,7 +16,7 @@ use weir_network::connection::{Outcome, Request};
 use super::guard::Authorizer;
 use super::metadata_change::{late, propose, timeout_of};
 use super::throttle::mutations::paid;
-use super::{Context, answer};
+use super::{Context, answer, view_owner};
 use crate::controller::decide::{ApiError, create_topics, failed_topic};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -29,6 +29,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let authorizer = context.authorizer(&request);
     let refused = authorizer.take_refused(&mut body.topics, authorize);
+    body.topics
+        .iter_mut()
+        .for_each(|topic| view_owner::assign(&request, topic));
     let change = propose(context, &request, |decide| {
         let decision = create_topics(decide, &body, &mut Uuid::new_v4);
         paid(context, &request, decide.image, decision)
@@ -48,7 +51,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-/// The broker reads a view's source with its own rights, so the creator needs Read on it. The controller refuses a malformed definition.
+/// A view's creator needs Read on its source. The controller refuses a malformed definition.
 fn authorize(authorizer: Authorizer<'_>, topic: &CreatableTopic) -> Result<(), ResponseError> {
     authorizer.topic(&topic.name)?;
     let definitions = topic.configs.iter().filter(|it| it.name.as_str() == weir_view::SETTING);

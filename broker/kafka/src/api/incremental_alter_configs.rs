@@ -22,8 +22,9 @@ use weir_network::connection::{Outcome, Request};
 use super::guard::words;
 use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, log, propose};
 use super::response_budget::check_names;
+use super::view_owner::alter_with_takeovers;
 use super::{Context, answer};
-use crate::controller::decide::{ApiError, incremental_alter_configs, occurrences, resource_response};
+use crate::controller::decide::{ApiError, occurrences, resource_response};
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::{Change, LoggerError};
 
@@ -90,7 +91,9 @@ fn alter(
     order: ResourceOrder,
     answered: Vec<AlterConfigsResourceResponse>,
 ) -> impl Future<Output = Outcome> + Send + use<> {
-    let change = propose(context, &request, |decide| incremental_alter_configs(decide, &body));
+    let change = propose(context, &request, |decide| {
+        alter_with_takeovers(context, &request, decide, body)
+    });
     let context = context.clone();
     async move {
         let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;

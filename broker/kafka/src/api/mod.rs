@@ -89,6 +89,7 @@ mod unregister_broker;
 mod unregister_controller;
 mod update_features;
 mod users;
+mod view_owner;
 
 #[cfg(test)]
 mod coordinator_tests;

@@ -106,6 +106,22 @@ impl Access {
         })
     }
 
+    /// Whether a stored principal and address may read a topic. Invalid ones may not. The caller checks for stale metadata.
+    #[doc(hidden)]
+    pub fn may_read_as(&self, principal: &str, host: &str, topic: &str) -> bool {
+        let Some(in_force) = &self.in_force else {
+            return true;
+        };
+        let (Some(principal), Ok(address)) = (&security::Principal::parse(principal), host.parse()) else {
+            return false;
+        };
+        let (in_force, caller) = (self.newest(in_force), Caller { principal, address });
+        in_force
+            .authorizer
+            .decide(caller, Operation::Read, ResourceType::Topic, topic)
+            .allows()
+    }
+
     /// Whether it may do this with any resource of that type.
     pub fn may_some(&self, connection: &ConnectionInfo, operation: Operation, resource: ResourceType) -> bool {
         self.ask(connection, |authorizer, caller| {

@@ -7,10 +7,11 @@ use serde_json::json;
 use super::{feed, get, rows, run, sales, totals, wait};
 use crate::starter::Weir;
 
-fn cluster() -> Vec<Weir> {
+/// Each test has its own `subnet`.
+pub(super) fn cluster(subnet: u8, options: &'static [&'static str]) -> Vec<Weir> {
     let process = 1 + std::process::id() % 250;
     let nodes: Vec<_> = (1..=3)
-        .map(|node| format!("{node}@127.{process}.142.{node}:9391"))
+        .map(|node| format!("{node}@127.{process}.{subnet}.{node}:9391"))
         .collect();
     let start = |node: usize| {
         let (nodes, data) = (nodes.join(","), tempfile::tempdir().unwrap());
@@ -18,7 +19,9 @@ fn cluster() -> Vec<Weir> {
             let secret = data.path().join("secret");
             std::fs::write(&secret, "the secret of a test cluster").unwrap();
             let mut command = crate::starter::serve(&data.path().join("data"));
-            command.args(["--node-id", &node.to_string(), "--cluster", &nodes]);
+            command
+                .args(["--node-id", &node.to_string(), "--cluster", &nodes])
+                .args(options);
             command.arg("--cluster-secret-file").arg(secret).stderr(Stdio::null());
             Weir::spawn(command, data)
         })
@@ -29,7 +32,7 @@ fn cluster() -> Vec<Weir> {
 
 #[test]
 fn sums_stay_exact_when_a_leader_is_killed() {
-    let mut brokers = cluster();
+    let mut brokers = cluster(142, &[]);
     let first = &brokers[0];
     super::eventually(
         || match first.say(&["topic", "create", "sales", "-p", "6", "-r", "3", "--if-not-exists"]) {

@@ -83,6 +83,14 @@ impl Writer {
         }
     }
 
+    /// For a log that was restored or recovered, and may have lost rows that the source can no longer supply. Source partitions without
+    /// a position are read from offset 0, so that the view stops instead of being rebuilt from only the remaining records.
+    #[doc(hidden)]
+    pub fn require_whole_source(&mut self) {
+        let unread = self.draft.positions.iter_mut().filter(|it| **it == Position::EARLIEST);
+        unread.for_each(|position| *position = Position::at(0));
+    }
+
     /// Whether there are shares left to fold.
     pub fn has_input(&self) -> bool {
         !self.input.is_empty()

@@ -166,6 +166,13 @@ fn replace_resource(
         .iter()
         .filter(|(name, _)| kind == ResourceType::Topic && link::definition::is_mark(name));
     overrides.extend(marks.map(|(name, value)| (name.clone(), value.clone())));
+    // A view keeps its owner if the request omits it.
+    for (name, value) in tables::VIEW_OWNER_SETTINGS
+        .iter()
+        .filter_map(|it| current.get_key_value(*it))
+    {
+        overrides.entry(name.clone()).or_insert_with(|| value.clone());
+    }
     let properties: BTreeSet<&str> = current.keys().chain(overrides.keys()).map(String::as_str).collect();
     let properties = properties.into_iter();
     Ok(configure(&context.plain(), room, kind, name, &overrides, properties)?)
