@@ -51,11 +51,7 @@ part_rust() {
 part_simulations() {
     size WEIR_CLUSTER_SEEDS 40 200
     size WEIR_TRANSACTIONS_SEEDS 10 30
-    size WEIR_RINGS_SEEDS 20 100
-    size WEIR_TIE_BREAKERS_SEEDS 6 100
-    size WEIR_SNAPSHOTS_SEEDS 10 100
-    size WEIR_REBALANCING_SEEDS 3 60
-    size WEIR_TIERING_SEEDS 32 320
+    size WEIR_COMBINED_SEEDS 128 800
     cargo_test --test simulations
 }
 
@@ -126,9 +122,9 @@ simulate_seeds() {
 
 # The crashes wait much of the time. The simulation runs beside them at the lowest priority, and takes the CPU that they leave.
 part_durability() {
-    local simulation status=0 first_with_rings=4000000000 jobs=()
+    local simulation status=0 first_combined=10000000000 jobs=()
     cargo_test --quiet --no-run --test crash
-    simulate_seeds "$first_with_rings" "${WEIR_CLUSTER_SEEDS:-20000}" &
+    simulate_seeds "$first_combined" "${WEIR_CLUSTER_SEEDS:-20000}" &
     simulation=$!
     start_crashes WEIR_POWER_CUTS 2000 power_cuts::a_power_cut_leaves_what_was_acknowledged
     start_crashes WEIR_CLUSTER_POWER_CUTS 200 cluster_power_cuts::a_power_cut_of_all_brokers_leaves_what_was_acknowledged

@@ -1,6 +1,6 @@
 //! The first seeds of the cluster simulation's main workloads. `./test simulations` runs more, and the planted bugs.
 
-use weir_tests::cluster::{FIRST_TIERED, FIRST_WITH_GROUPS, FIRST_WITH_RINGS, FIRST_WITH_TRANSACTIONS, Options, run};
+use weir_tests::cluster::{FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_TRANSACTIONS, Options, run};
 
 const SEEDS: u64 = 2;
 
@@ -14,7 +14,7 @@ fn simulate(first: u64) {
 
 #[test]
 fn replication_keeps_the_invariants() {
-    simulate(FIRST_WITH_RINGS);
+    simulate(0);
 }
 
 #[test]
@@ -28,6 +28,6 @@ fn groups_keep_the_invariants() {
 }
 
 #[test]
-fn tiered_topics_keep_the_invariants() {
-    simulate(FIRST_TIERED);
+fn combined_features_keep_the_invariants() {
+    simulate(FIRST_COMBINED);
 }

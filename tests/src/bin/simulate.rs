@@ -22,7 +22,7 @@ struct Args {
     /// How many seeds to run
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: u64,
-    /// The first of them; those from 4000000000 on have write-ahead rings
+    /// The first of them; those from 10000000000 on combine all features
     #[arg(long, value_name = "N", default_value_t = 0)]
     from: u64,
     /// Run this seed alone

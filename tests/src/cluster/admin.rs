@@ -174,7 +174,7 @@ impl World {
         {
             _ = controller.propose(|image| Decision {
                 records: match image.topic_count() {
-                    0 if self.tiering.is_some() => self.new_tiered_topic(),
+                    0 if self.tiering.is_some() => self.new_tiered_topic(image),
                     0 => self.new_topics(image),
                     _ => Vec::new(),
                 },

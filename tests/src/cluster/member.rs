@@ -60,7 +60,7 @@ pub(super) struct Member {
     /// Passes of the flusher that wait for the disk: when each began, and whether the disk has done its part.
     passes: VecDeque<(FlushPass, u64, bool)>,
     has_ring: bool,
-    pub(super) has_second_dir: bool,
+    has_second_dir: bool,
     /// The same of the ring's drain, which has a thread of its own.
     drain: Option<(FlushPass, u64, bool)>,
     /// Counts its processes.
@@ -100,7 +100,7 @@ impl Member {
             tiering: None,
             is_tiered: options.tiered.is_some(),
             has_ring: options.has_rings,
-            has_second_dir: false,
+            has_second_dir: options.has_second_dir,
             drain: None,
             life: 0,
             paused_until: 0,

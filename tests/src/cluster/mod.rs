@@ -8,13 +8,14 @@
 //! once; no producer id is given twice. When the faults are over, all take batches again, and become equal.
 //!
 //! [`transactions`] and [`groups`] have runs of their own, with the same faults. In those of [`plots`] the faults follow a plan.
-//! The runs of [`tiering`] have their own clients and checks.
+//! The [`combined`] runs mix all features, and most of them have the clients and checks of [`tiering`].
 
 mod admin;
 mod answers;
 mod broker;
 mod calm;
 mod check;
+mod combined;
 mod damage;
 mod faults;
 mod fragile;
@@ -66,9 +67,11 @@ pub struct Options {
     pub has_quorum: bool,
     /// Whether the metadata is snapshotted and trimmed all the time.
     pub has_snapshots: bool,
+    /// Whether nodes have a second log directory. Its id is random, so the trace hash of such a run varies.
+    pub has_second_dir: bool,
     /// Whether the cluster is at level 2, nodes stop as a broker does, and a rolling restart follows the faults.
     pub restarts: bool,
-    /// The kind of topic, if the run is about tiered storage.
+    /// The kind of topic, if the run has a model of its records and a remote store.
     pub tiered: Option<Workload>,
     /// Who uses the cluster.
     pub clients: Clients,
@@ -97,40 +100,20 @@ pub const FIRST_WITH_TRANSACTIONS: u64 = 1_000_000_000;
 pub const FIRST_WITH_PLOT: u64 = 2_000_000_000;
 /// Those from this one on are runs with the members of groups.
 pub const FIRST_WITH_GROUPS: u64 = 3_000_000_000;
-/// Those from this one on have write-ahead rings. Of each seven, one has transactions and one has groups.
-pub const FIRST_WITH_RINGS: u64 = 4_000_000_000;
-/// The billion seeds from this one on are like those with rings, and have replication factor 2 with tie-breakers.
-pub const FIRST_WITH_TIE_BREAKERS: u64 = 5_000_000_000;
-/// The billion seeds from this one on are like those with rings, and have a configured quorum: five voters of six nodes, or three of five.
-pub const FIRST_WITH_QUORUM: u64 = 6_000_000_000;
-/// The billion seeds from this one on are like those with rings, and have frequent metadata snapshots.
-pub const FIRST_WITH_SNAPSHOTS: u64 = 7_000_000_000;
-/// The billion seeds from this one on are like those with rings, and have five nodes that are rebalanced continuously.
-pub const FIRST_WITH_REBALANCING: u64 = 8_000_000_000;
 /// The billion seeds from this one on have two replicas of each partition, and orderly restarts.
 pub const FIRST_WITH_RESTARTS: u64 = 9_000_000_000;
-/// The billion seeds from this one on have tie-breakers and snapshots together, with a configured quorum or rebalancing in turn.
+/// The seeds from this one on combine random subsets of all features, operator actions and faults.
 pub const FIRST_COMBINED: u64 = 10_000_000_000;
-/// Those from this one on have tiered topics.
-pub const FIRST_TIERED: u64 = 11_000_000_000;
 /// So many runs with groups are run where nobody says how many.
 pub const SEEDS_WITH_GROUPS: u64 = 10;
 
 impl Options {
     /// What is run of a seed where nobody says: three nodes, four between which replicas move, or five that all have everything.
     pub fn of(seed: u64) -> Self {
-        if seed >= FIRST_TIERED {
-            return tiering::options(seed);
+        if seed >= FIRST_COMBINED {
+            return combined::options(seed);
         }
-        if let Some(turn) = seed.checked_sub(FIRST_COMBINED) {
-            let first = [FIRST_WITH_QUORUM, FIRST_WITH_REBALANCING][turn as usize % 2];
-            return Options {
-                has_tie_breakers: true,
-                has_snapshots: true,
-                ..Options::of(first + turn / 2)
-            };
-        }
-        if (FIRST_WITH_RESTARTS..FIRST_WITH_RESTARTS + 1_000_000_000).contains(&seed) {
+        if seed >= FIRST_WITH_RESTARTS {
             return restarts::options(seed);
         }
         if let Some(turn) = seed.checked_sub(FIRST_WITH_PLOT).filter(|_| seed < FIRST_WITH_GROUPS) {
@@ -140,40 +123,13 @@ impl Options {
                 ..Options::default()
             };
         }
-        if let Some(turn) = seed
-            .checked_sub(FIRST_WITH_REBALANCING)
-            .filter(|turn| *turn < 1_000_000_000)
-        {
-            return Options {
-                nodes: 5,
-                replicas: 3,
-                rebalances: true,
-                faulty_ms: 12_000,
-                ..Options::of(FIRST_WITH_RINGS + turn)
-            };
-        }
-        if let Some(turn) = seed.checked_sub(FIRST_WITH_QUORUM).filter(|turn| *turn < 1_000_000_000) {
-            return Options {
-                nodes: if turn % 3 == 2 { 5 } else { 6 },
-                has_quorum: true,
-                ..Options::of(FIRST_WITH_RINGS + turn)
-            };
-        }
         let moves = !seed.is_multiple_of(2);
         let replicas = if seed % 10 == 8 { 5 } else { 3 };
         Options {
             nodes: if moves { 4 } else { replicas as i32 },
             replicas,
             moves,
-            has_rings: seed >= FIRST_WITH_RINGS,
-            has_tie_breakers: (FIRST_WITH_TIE_BREAKERS..FIRST_WITH_TIE_BREAKERS + 1_000_000_000).contains(&seed),
-            has_snapshots: (FIRST_WITH_SNAPSHOTS..FIRST_WITH_SNAPSHOTS + 1_000_000_000).contains(&seed),
             clients: match seed {
-                FIRST_WITH_RINGS.. => match seed % 7 {
-                    0 => Clients::Transactions,
-                    1 => Clients::Groups,
-                    _ => Clients::Plain,
-                },
                 ..FIRST_WITH_TRANSACTIONS => Clients::Plain,
                 FIRST_WITH_GROUPS.. => Clients::Groups,
                 _ => Clients::Transactions,
@@ -207,6 +163,7 @@ impl Default for Options {
             rebalances: false,
             has_quorum: false,
             has_snapshots: false,
+            has_second_dir: false,
             tiered: None,
             clients: Clients::Plain,
             plot: None,

@@ -43,8 +43,6 @@ pub(super) struct Rebalancing {
     /// The topics are created on the nodes up to this one.
     founders: i32,
     has_racks: bool,
-    /// Whether nodes start with a second log directory. Its id is random, so the trace hash of such a run varies.
-    has_log_dirs: bool,
     /// When each registration, by broker and epoch, was first seen fenced.
     fenced_since: BTreeMap<(i32, i64), u64>,
     /// The last job that was seen, and when one was last seen running.
@@ -65,7 +63,6 @@ impl Rebalancing {
         Rebalancing {
             absent_until: late.collect(),
             has_racks: random.percent(35),
-            has_log_dirs: seed % 3 == 1,
             random,
             settings,
             founders,
@@ -106,8 +103,6 @@ impl World {
     /// A pass of rebalancing on every node.
     pub(super) fn rebalance(&mut self) -> Result<(), Broken> {
         self.at(self.now + PASS_MS, Event::Rebalance);
-        let has_log_dirs = self.state_of_rebalancing().has_log_dirs;
-        self.members.iter_mut().for_each(|it| it.has_second_dir = has_log_dirs);
         if let Some(controller) = self.controller() {
             self.prepare_rebalancing(&controller);
             if self.is_faulty {

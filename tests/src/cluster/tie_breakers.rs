@@ -28,7 +28,7 @@ fn group_of(image: &Image, topic: &str, index: i32) -> Option<GroupId> {
 
 impl World {
     fn is_strict(&self, topic: &str) -> bool {
-        topic == STRICT && !self.options.moves && self.options.clients == Clients::Plain
+        topic == STRICT && self.tiering.is_none() && !self.options.moves && self.options.clients == Clients::Plain
     }
 
     /// Raises `weir.version` if the run needs it. Returns whether topics can be created.
@@ -42,7 +42,7 @@ impl World {
 
     /// Three nodes are in two racks in half of the runs, so that tie-breakers share one.
     pub(super) fn rack_of(&self, id: i32) -> Option<String> {
-        let has_racks = self.options.has_tie_breakers && self.options.nodes == 3 && self.seed.is_multiple_of(4);
+        let has_racks = self.options.has_tie_breakers && self.options.nodes == 3 && (self.seed / 4).is_multiple_of(2);
         has_racks.then(|| format!("rack-{}", id % 2))
     }
 

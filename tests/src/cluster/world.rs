@@ -135,7 +135,7 @@ impl World {
             .then(|| random.between(1, options.nodes as u64) as i32);
         // Two voters do not survive a disk that loses data.
         let weak = weak.filter(|_| !options.restarts || options.replicas > 2);
-        let weak = weak.filter(|_| options.tiered.is_none());
+        let weak = weak.filter(|_| options.nodes > 1 && options.tiered != Some(Workload::Cached));
         let fragile = if random.percent(65) || options.tiered == Some(Workload::Cached) {
             Fragile::Cached
         } else {
@@ -159,7 +159,9 @@ impl World {
                 .then(|| Rebalancing::new(seed, options.nodes, options.replicas as i32)),
             voters: options.has_quorum.then(|| Voters::new(options.nodes, seed)),
             snapshots: options.has_snapshots.then(|| Snapshots::new(seed, options.nodes)),
-            tiering: options.tiered.map(|workload| Tiering::new(seed, workload)),
+            tiering: options
+                .tiered
+                .map(|workload| Tiering::new(seed, workload, options.nodes)),
             history: History::default(),
             promises: Promises::default(),
             restarts: Restarts::default(),
@@ -192,6 +194,12 @@ impl World {
         }
         world.at(1, Event::Connect);
         world.at(1, Event::Administer);
+        if options.rebalances {
+            world.at(1, Event::Rebalance);
+        }
+        if options.has_snapshots {
+            world.at(1, Event::Snapshots);
+        }
         if options.tiered.is_some() {
             return world;
         }
@@ -212,12 +220,6 @@ impl World {
         }
         if options.moves {
             world.at(2_000, Event::Reassign);
-        }
-        if options.rebalances {
-            world.at(1, Event::Rebalance);
-        }
-        if options.has_snapshots {
-            world.at(1, Event::Snapshots);
         }
         if options.plot.is_none() {
             let first_fault = world.random.between(500, 3_000);
@@ -269,6 +271,8 @@ impl World {
 
     /// Faults for a while, then calm.
     pub(super) fn live(&mut self) -> Result<(), Broken> {
+        let options = self.options;
+        self.say(|| format!("{options:?}"));
         if self.tiering.is_some() {
             return self.live_tiered();
         }

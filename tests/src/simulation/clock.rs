@@ -12,8 +12,8 @@ const START_MS: i64 = 1_700_000_000_000;
 pub(crate) struct SimulatedClock {
     wall_ms: AtomicI64,
     monotonic_ms: AtomicU64,
-    /// How far the wall clock is behind, by all the times that it was set back.
-    behind_ms: AtomicU64,
+    /// How far the wall clock is behind; negative if it is ahead.
+    behind_ms: AtomicI64,
 }
 
 impl SimulatedClock {
@@ -21,7 +21,7 @@ impl SimulatedClock {
         SimulatedClock {
             wall_ms: AtomicI64::new(START_MS),
             monotonic_ms: AtomicU64::new(1_000),
-            behind_ms: AtomicU64::new(0),
+            behind_ms: AtomicI64::new(0),
         }
     }
 
@@ -34,18 +34,23 @@ impl SimulatedClock {
     /// Somebody sets the wall clock back.
     pub(crate) fn set_back(&self, ms: u64) {
         self.wall_ms.fetch_sub(ms as i64, Ordering::Relaxed);
-        self.behind_ms.fetch_add(ms, Ordering::Relaxed);
+        self.behind_ms.fetch_add(ms as i64, Ordering::Relaxed);
     }
 
-    /// What the wall clock would say if nobody had set it back: it never said more.
+    pub(crate) fn set_ahead(&self, ms: i64) {
+        self.wall_ms.fetch_add(ms, Ordering::Relaxed);
+        self.behind_ms.fetch_sub(ms, Ordering::Relaxed);
+    }
+
+    /// What the wall clock would say if nobody had set it.
     pub(crate) fn latest_wall_ms(&self) -> i64 {
-        self.wall_ms() + self.behind_ms.load(Ordering::Relaxed) as i64
+        self.wall_ms() + self.behind_ms.load(Ordering::Relaxed)
     }
 
     /// Somebody sets the wall clock right.
     pub(crate) fn set_right(&self) {
         let behind = self.behind_ms.swap(0, Ordering::Relaxed);
-        self.wall_ms.fetch_add(behind as i64, Ordering::Relaxed);
+        self.wall_ms.fetch_add(behind, Ordering::Relaxed);
     }
 }
 

@@ -52,7 +52,7 @@ impl TopicSettings for SimulatedSettings {
                 compaction: CompactionConfig {
                     delete_retention_ms: DELETE_RETENTION_MS,
                     min_lag_ms: number("min.compaction.lag.ms", 0),
-                    max_lag_ms: i64::MAX,
+                    max_lag_ms: number("max.compaction.lag.ms", i64::MAX),
                     min_dirty_ratio: min_dirty_ratio.and_then(|it| it.parse().ok()).unwrap_or(0.1),
                 },
                 file_delete_delay_ms: number("file.delete.delay.ms", 1_000),

@@ -1,6 +1,7 @@
 //! Each bug that is planted here is caught by one of the seeds that stand beside it, in the simulation of a node or in that of a cluster.
 //! Those of a group's promises have tests of their own, in `consensus/src/replica/tests/cluster`.
-//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED` and `WEIR_PLOTS_SEED` show what happens in one.
+//! `WEIR_SIM_SEED`, `WEIR_CLUSTER_SEED`, `WEIR_TRANSACTIONS_SEED`, `WEIR_GROUPS_SEED`, `WEIR_COMBINED_SEED` and
+//! `WEIR_PLOTS_SEED` show what happens in one.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -8,7 +9,7 @@ use std::ops::Range;
 use storage::planted::{Bug, Defect};
 use weir_coordinator::service::planted::ServiceBug;
 use weir_tests::cluster::{
-    FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_REBALANCING, FIRST_WITH_TRANSACTIONS, Plot, SEEDS_WITH_GROUPS,
+    FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Options, Plot, SEEDS_WITH_GROUPS,
     run_from,
 };
 use weir_tests::seeds::{Plantable, catch, number};
@@ -58,44 +59,41 @@ fn with_groups(bug: impl Plantable, seed: u64) {
     });
 }
 
-/// The same, of the runs with replication factor 2.
-fn with_tie_breakers(bug: impl Plantable, seed: u64) {
-    let run = run_from(weir_tests::cluster::FIRST_WITH_TIE_BREAKERS);
-    catch(bug, candidates(seed), "WEIR_TIE_BREAKERS", run);
-}
-
 /// The same, of the runs with two replicas and orderly restarts.
 fn with_restarts(defect: Defect, seed: u64) {
     let run = run_from(weir_tests::cluster::FIRST_WITH_RESTARTS);
     catch(defect, candidates(seed), "WEIR_RESTARTS", run);
 }
 
-/// The same, of the runs with continuous rebalancing.
+/// The same, of the combined runs that have a feature.
+fn combined(bug: impl Plantable, seed: u64, has_feature: fn(Options) -> bool) {
+    let seeds = candidates(seed).filter(|it| has_feature(Options::of(FIRST_COMBINED + it)));
+    catch(bug, seeds, "WEIR_COMBINED", run_from(FIRST_COMBINED));
+}
+
+fn with_tie_breakers(bug: impl Plantable, seed: u64) {
+    combined(bug, seed, |it| it.has_tie_breakers && it.tiered.is_none());
+}
+
 fn with_rebalancing(defect: Defect, seed: u64) {
-    catch(
-        defect,
-        candidates(seed),
-        "WEIR_REBALANCING",
-        run_from(FIRST_WITH_REBALANCING),
-    );
+    combined(defect, seed, |it| it.rebalances);
 }
 
-/// The same, of the runs with a configured quorum.
-fn with_quorum(bug: impl Plantable, seed: u64) {
-    let run = run_from(weir_tests::cluster::FIRST_WITH_QUORUM);
-    catch(bug, candidates(seed), "WEIR_QUORUM", run);
+fn with_two_rings(defect: Defect, seed: u64) {
+    combined(defect, seed, |it| it.has_second_dir && it.has_rings);
 }
 
-/// The same, of the runs with metadata snapshots.
-fn with_snapshots(bug: impl Plantable, seed: u64) {
-    let run = run_from(weir_tests::cluster::FIRST_WITH_SNAPSHOTS);
-    catch(bug, candidates(seed), "WEIR_SNAPSHOTS", run);
+fn with_quorum(defect: Defect, seed: u64) {
+    combined(defect, seed, |it| it.has_quorum);
 }
 
-/// The same, of the runs with tiered topics. Defects of the sweep and the reader have tests in `consensus/remote/tests/remote`.
+fn with_snapshots(defect: Defect, seed: u64) {
+    combined(defect, seed, |it| it.has_snapshots && it.tiered.is_none());
+}
+
+/// Defects of the sweep and the reader have tests in `consensus/remote/tests/remote`.
 fn with_tiering(defect: Defect, seed: u64) {
-    let run = run_from(weir_tests::cluster::FIRST_TIERED);
-    catch(defect, candidates(seed), "WEIR_TIERING", run);
+    combined(defect, seed, |it| it.tiered.is_some());
 }
 
 /// For those that chance would need hundreds of seeds for.
@@ -247,6 +245,10 @@ caught! {
     with_rebalancing, Defect:
     rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
     rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 10,
+}
+
+caught! {
+    with_two_rings, Defect:
     further_ring_not_replayed: FurtherRingNotReplayed in 8,
 }
 

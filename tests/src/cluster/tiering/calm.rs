@@ -1,14 +1,20 @@
-//! After the faults: uploads, retention and compaction catch up, the disks shrink, garbage goes, and every replica serves its whole log.
+//! After the faults: writes resume; uploads, retention and compaction catch up; the disks shrink; garbage goes; and every replica, made
+//! leader, serves all that retention allows.
 
 use std::sync::Arc;
 
 use node::metadata::image::ResourceType;
 use node::{Node, Partition};
 use remote::{ObjectId, Pointer, Runtime, partition_prefix, topic_prefix};
+use storage::journal::GroupId;
+use uuid::Uuid;
 
-use super::Tiering;
+use super::faults::{HEALTHY, OUTAGE};
 use super::objects::UNKNOWN_TOPIC;
-use super::plan::ENABLE;
+use super::plan::{ENABLE, MAX_LAG, PASSING};
+use super::settings::CHANGEABLE;
+use super::{Log, Tiering};
+use crate::cluster::admin::FIRST_TOPIC_ID;
 use crate::cluster::world::World;
 use crate::simulation::Broken;
 
@@ -32,32 +38,101 @@ impl World {
             member.paused_until = member.paused_until.min(self.now + 1);
             member.clock.set_right();
         }
-        let is_enabled = !self.plan().toggles || self.random.percent(70);
-        self.settle_until(|world| world.has_setting(is_enabled))?;
+        if self.plan().fills_disks {
+            self.fill_disks_during_outage()?;
+        }
+        let is_enabled = self.plan().tiers && (!self.plan().toggles || self.random.percent(50));
+        self.settle_until(|world| world.has_settings(is_enabled))?;
         // A round makes garbage of what failed rounds have left.
         let before = self.main_pointer();
-        // The setting is checked again, because the controller that had it may have been a deposed one.
+        // The settings are checked again, because the controller that had them may have been a deposed one.
         self.settle_until(|world| {
-            world.has_setting(is_enabled)?;
+            world.has_settings(is_enabled)?;
             require(!is_enabled || world.main_pointer() != before, "no round ends")
         })?;
+        self.await_writes("writes do not resume")?;
         self.tiering().is_producing = false;
+        if self.options.rebalances {
+            self.await_balance()?;
+        }
         self.settle_until(|world| {
-            world
-                .has_setting(is_enabled)
-                .and_then(|()| world.has_caught_up(is_enabled))
+            for node in world.members.iter().filter(|it| it.is_damaged).flat_map(|it| &it.node) {
+                node.scrubber().run(1 << 20, 0);
+            }
+            world.has_settings(is_enabled)?;
+            world.has_caught_up(is_enabled)
         })?;
-        let processes = self.members.iter_mut().flat_map(|it| &mut it.tiering);
-        processes.for_each(|it| it.readers.read_all());
-        self.settle_until(|world| {
-            let has_read = |id: i32| world.member(id).tiering.as_ref().and_then(|it| it.readers.has_read_all);
-            let mut replicas = world.replicas_of(world.plan().topic).into_iter();
-            let slow = replicas.find(|(node, _)| has_read(node.meta().node_id) == Some(false));
-            slow.map_or(Ok(()), |(node, _)| {
-                Err(format!("node {} is not read", node.meta().node_id))
-            })
-        })?;
+        (1..=self.options.nodes).try_for_each(|id| self.serves_as_leader(id))?;
         self.check_caches()
+    }
+
+    /// Some disks fill up while the store is down. Once it is back, uploads must free them without an operator.
+    fn fill_disks_during_outage(&mut self) -> Result<(), Broken> {
+        self.tiering().is_producing = false;
+        if self.options.rebalances {
+            self.await_balance()?;
+        }
+        self.settle_until(|world| {
+            world.has_settings(true)?;
+            require(
+                world.main_pointer().is_some_and(|it| it.is_enabled),
+                "tiering is not enabled",
+            )?;
+            require(world.are_equal(), "the replicas differ")
+        })?;
+        self.tiering().is_producing = true;
+        self.tiering().store.set_faults(OUTAGE);
+        let goal = self.main_log().model.end() + 600;
+        self.settle_until(|world| require(world.main_log().model.end() > goal, "an outage stops writes"))?;
+        for (node, _) in self.replicas_of(self.plan().topic) {
+            let (id, free) = (node.meta().node_id, self.random.between(7_000, 18_000));
+            if self.random.percent(70) {
+                self.note_fault(&format!("node {id} has {free} bytes free"), "a disk that stays small");
+                self.member_mut(id).fill_disk(free);
+            }
+        }
+        self.run_until(self.now + 3_000)?;
+        self.tiering().store.set_faults(HEALTHY);
+        self.await_writes("full disks are not freed")?;
+        self.heal_all();
+        Ok(())
+    }
+
+    fn await_writes(&mut self, otherwise: &str) -> Result<(), Broken> {
+        let goal = self.main_log().model.end() + 40;
+        self.settle_until(|world| require(world.main_log().model.end() > goal, otherwise))
+    }
+
+    /// Makes a node the leader if it has a replica, and reads the whole log and all rows from it. A tie-breaker is read as a follower.
+    fn serves_as_leader(&mut self, id: i32) -> Result<(), Broken> {
+        let mut rows = Ok(false);
+        self.settle_until(|world| {
+            let node = world.member(id).node.clone().ok_or("a node is down")?;
+            let Some(replica) = node.topics().partition(world.plan().topic, 0) else {
+                return Ok(());
+            };
+            if replica.established_epoch().is_none() && node.image().tie_breaker(replica.id) != Some(id) {
+                world.hand_over_to(id);
+                return Err(format!("node {id} does not lead"));
+            }
+            rows = world.check_rows();
+            require(!matches!(rows, Ok(false)), "the table is not readable")?;
+            let readers = &mut world.member_mut(id).tiering.as_mut().expect("the node runs").readers;
+            match readers.has_read_all {
+                Some(true) => {
+                    let mut present = std::mem::take(&mut readers.present);
+                    present.retain(|at| *at >= replica.log_start_offset());
+                    readers.has_read_all = None;
+                    let model = &world.main_log().model;
+                    let checked = model.check_keys(&present, model.end());
+                    return checked.and(model.check_compacted(&present, model.end()));
+                }
+                Some(false) => {}
+                None => readers.read_all(),
+            }
+            Err(format!("node {id} does not serve its whole log, compacted"))
+        })?;
+        rows.map(drop)
     }
 
     fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
@@ -82,7 +157,8 @@ impl World {
         Ok(())
     }
 
-    fn has_setting(&mut self, is_enabled: bool) -> Waiting {
+    /// Changes every setting back, and bounds the compaction lag.
+    fn has_settings(&mut self, is_enabled: bool) -> Waiting {
         let (controller, topic) = (self.controller().ok_or("there is no controller")?, self.plan().topic);
         let metadata = controller.metadata_partition();
         let image = Arc::clone(&controller.image());
@@ -90,20 +166,32 @@ impl World {
             image.offset() + 1 == metadata.reader().end_offset(),
             "metadata is pending",
         )?;
-        let value = image.overrides(ResourceType::Topic, topic).get(ENABLE);
-        if value.is_some_and(|it| it.parse() == Ok(is_enabled)) {
-            return Ok(());
+        let plan = self.plan();
+        let wanted = |name| match name {
+            ENABLE => Some(is_enabled.to_string()),
+            MAX_LAG => Some(500.to_string()),
+            _ => plan.value_of(name),
+        };
+        let overrides = image.overrides(ResourceType::Topic, topic);
+        let mut all = CHANGEABLE.into_iter().chain([ENABLE]).map(|name| (name, wanted(name)));
+        match all.find(|(name, value)| overrides.get(*name) != value.as_ref()) {
+            None => return Ok(()),
+            Some((ENABLE, _)) => self.set_tiered(is_enabled),
+            Some((name, value)) => self.configure(name, value),
         }
-        self.set_tiered(is_enabled);
-        Err("the setting is not committed".to_owned())
+        Err("a setting is not committed".to_owned())
     }
 
-    fn main_pointer(&self) -> Option<Pointer> {
-        let tiering = self.tiering.as_ref()?;
-        tiering.logs.values().next()?.objects.pointer
+    fn main_log(&self) -> &Log {
+        let tiering = self.tiering.as_ref().expect("the run has tiered topics");
+        &tiering.logs[&GroupId::new(Uuid::from_u128(FIRST_TOPIC_ID), 0)]
     }
 
-    fn replicas_of(&self, topic: &str) -> Vec<(Arc<Node>, Arc<Partition>)> {
+    pub(super) fn main_pointer(&self) -> Option<Pointer> {
+        self.main_log().objects.pointer
+    }
+
+    pub(super) fn replicas_of(&self, topic: &str) -> Vec<(Arc<Node>, Arc<Partition>)> {
         let nodes = self.members.iter().filter_map(|it| it.node.clone());
         let replicas = nodes.filter_map(|node| Some((node.clone(), node.topics().partition(topic, 0)?)));
         replicas.collect()
@@ -123,7 +211,7 @@ impl World {
                 continue;
             };
             require(log.model.stable() == log.model.end(), "a transaction is open")?;
-            let is_enabled = is_enabled || &*topic.name != tiering.plan.topic;
+            let is_enabled = (is_enabled && &*topic.name == tiering.plan.topic) || &*topic.name == PASSING;
             for (node, replica) in self.replicas_of(&topic.name) {
                 let pointer = replica.last_pointer();
                 require(pointer == log.objects.pointer, "a replica has an old pointer")?;

@@ -11,7 +11,7 @@ use remote::simulated::Faults;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::plan::{ENABLE, LOCAL_BYTES, LOCAL_MS, PASSING, config};
+use super::plan::{ENABLE, LOCAL_BYTES, PASSING, config};
 use crate::cluster::member::Member;
 use crate::cluster::world::{Event, World};
 
@@ -50,8 +50,14 @@ impl World {
             4,
             8 * u64::from(self.options.moves),
             8 * u64::from(plan.deletes_records),
-            if is_enabled { 6 * u64::from(plan.toggles) } else { 10 },
-            3,
+            if is_enabled {
+                6 * u64::from(plan.toggles)
+            } else {
+                10 * u64::from(plan.tiers)
+            },
+            12,
+            6 * u64::from(plan.wrong_clock.is_some()),
+            5 * u64::from(self.weak.is_some()),
             10 * u64::from(plan.has_passing_topic),
         ];
         let id = self.random.between(1, self.options.nodes as u64) as i32;
@@ -71,16 +77,26 @@ impl World {
             8 => self.reassign(),
             9 => self.begin_deletion(),
             10 => self.set_tiered(!is_enabled),
-            11 => {
-                let name = [LOCAL_BYTES, LOCAL_MS][self.random.below(2) as usize];
-                let value = self.random.percent(50).then(|| self.random.below(1_000).to_string());
-                self.configure(name, value);
-            }
+            11 => self.change_setting(),
+            12 => self.set_clock_ahead(),
+            13 => self.damage_a_log(),
             _ => self.renew_passing_topic(),
         }
     }
 
-    fn note_fault(&mut self, line: &str, kind: &str) {
+    /// A node leads with its clock 30 days ahead, sometimes from a restart on.
+    fn set_clock_ahead(&mut self) {
+        let Some(id) = self.plan().wrong_clock else { return };
+        self.note_fault(&format!("the clock of node {id} is ahead"), "a clock that is ahead");
+        self.member(id).clock.set_right();
+        self.member(id).clock.set_ahead(30 * 86_400_000);
+        match self.random.percent(50) {
+            true => self.stop(id, "stopped in order", |member, _| member.stop()),
+            false => self.hand_over_to(id),
+        }
+    }
+
+    pub(super) fn note_fault(&mut self, line: &str, kind: &str) {
         self.say(|| line.to_owned());
         self.report.fault(kind);
     }
@@ -154,7 +170,7 @@ impl World {
     }
 
     fn nearly_fill_disk(&mut self, id: i32) {
-        if self.members.iter().all(|it| !it.is_ill) {
+        if !self.member(id).is_ill {
             let reserve = self.member(id).reserve_bytes();
             let free = self.random.between(reserve - 2_000, reserve + 6_000);
             self.member_mut(id).fill_disk(free);
@@ -185,7 +201,7 @@ impl World {
             deleted = image.topic(PASSING).map(|it| it.id);
             let records = match deleted {
                 Some(topic_id) => vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })],
-                None => self.topic_records(PASSING, Uuid::from_u128(10_000 + u128::from(self.now)), &configs),
+                None => self.topic_records(image, PASSING, Uuid::from_u128(10_000 + u128::from(self.now)), &configs),
             };
             records.into_iter().collect()
         });

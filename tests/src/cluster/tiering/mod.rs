@@ -1,4 +1,5 @@
-//! Tiered topics: the nodes share a simulated store, which fails on its own and together with them.
+//! A topic that may be tiered, compacted or a [`table`], and whose [`settings`] change. The nodes share a simulated store, which fails on
+//! its own and together with them.
 //!
 //! A run has one partition, and sometimes a topic that comes and goes. The [`model`] knows every committed record. [`readers`] compare
 //! what the replicas serve with it, [`objects`] what the store holds, and [`replicas`] the pointers and log start offsets. After the
@@ -14,6 +15,8 @@ mod process;
 mod producer;
 mod readers;
 mod replicas;
+mod settings;
+mod table;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +34,7 @@ use model::{Model, Policy};
 use objects::Objects;
 use plan::Plan;
 pub use plan::Workload;
-pub(super) use plan::options;
+pub(super) use plan::scripted_workload;
 pub(super) use process::Process;
 
 /// Between two turns of the store, the nodes' tasks and the clients.
@@ -55,6 +58,8 @@ pub(super) struct Tiering {
     may_diverge: bool,
     /// Whether the remote log may be deleted, because the topic's configuration has said so.
     may_disable: bool,
+    /// The offset of the newest metadata that the model has seen.
+    settings_offset: i64,
 }
 
 /// One partition.
@@ -74,9 +79,12 @@ struct Log {
 }
 
 impl Tiering {
-    pub(super) fn new(seed: u64, workload: Workload) -> Self {
+    pub(super) fn new(seed: u64, workload: Workload, nodes: i32) -> Self {
         let mut random = Random::new(!seed);
-        let (plan, runtime) = (Plan::new(seed, workload, &mut random), SimulatedRuntime::new(seed));
+        let (plan, runtime) = (
+            Plan::new(seed, workload, nodes, &mut random),
+            SimulatedRuntime::new(seed),
+        );
         let store = SimulatedStore::new(runtime.clone());
         let (keys, cipher) = plan.is_encrypted.then(process::keys).unzip();
         let tiering = Tiering {
@@ -91,6 +99,7 @@ impl Tiering {
             is_producing: true,
             may_diverge: false,
             may_disable: false,
+            settings_offset: -1,
         };
         tiering.add_foreign_objects(random.percent(50));
         tiering.store.set_faults(faults::HEALTHY);
@@ -119,6 +128,8 @@ impl World {
 
     /// A whole run.
     pub(super) fn live_tiered(&mut self) -> Result<(), Broken> {
+        let plan = format!("{:?}", self.plan());
+        self.say(|| plan);
         self.at(1, Event::Tiering);
         self.step_until("the topic has a leader", |world| world.main_leader().is_some())?;
         let has_plot = self.play_tiered_plot()?;
@@ -126,6 +137,7 @@ impl World {
         while self.now < until {
             let pause = self.random.between(20, 500);
             self.run_until(self.now + pause)?;
+            self.check_rows()?;
             self.tiering_fault();
         }
         self.calm_tiered()

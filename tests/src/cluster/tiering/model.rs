@@ -185,6 +185,14 @@ impl Model {
         required.map(|(_, record)| record)
     }
 
+    /// Each key's last record that counts.
+    pub(super) fn latest(&self) -> impl Iterator<Item = &Record> {
+        let offsets = self.keys.values().filter_map(BTreeSet::last);
+        offsets
+            .flat_map(|at| self.records(*at..at + 1))
+            .map(|(_, record)| record)
+    }
+
     /// The timestamp and the leader epoch of a record.
     pub(super) fn stamp_of(&self, offset: i64) -> Option<(i64, i32)> {
         let (batch, record) = self.records(offset..offset + 1).next()?;

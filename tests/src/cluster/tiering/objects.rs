@@ -161,7 +161,22 @@ impl World {
         Ok(())
     }
 
+    /// The lowest local start offset of the replicas that are assigned, in service and not behind the remote end.
+    fn first_on_any_disk(&self) -> i64 {
+        let (replicas, newest) = (
+            self.replicas_of(self.plan().topic),
+            self.tiering.as_ref().map(|it| it.settings_offset),
+        );
+        let current = replicas.iter().filter(|(node, it)| {
+            Some(node.image().offset()) == newest
+                && it.out_of_service().is_none()
+                && it.reader().committed() >= self.main_pointer().map_or(0, |it| it.end())
+        });
+        current.map(|(_, it)| it.start_offset()).min().unwrap_or(i64::MAX)
+    }
+
     fn see_manifest(&mut self, group: GroupId, id: ObjectId) -> Result<(), Broken> {
+        let on_any_disk = self.first_on_any_disk();
         let tiering = self.tiering();
         let log = tiering.logs.get_mut(&group).expect("its name was just parsed");
         if log.is_doomed || log.objects.newest.as_ref().is_some_and(|(newest, _)| *newest > id) {
@@ -176,8 +191,7 @@ impl World {
         if !manifest.is_enabled && !tiering.may_disable {
             return Err(Broken::new(CONSENT, id.name(group)));
         } else if !manifest.is_enabled {
-            // Each replica's log now begins with its local segments.
-            log.max_start = log.max_start.max(log.objects.uploaded_end);
+            log.max_start = log.max_start.max(manifest.log_start.min(on_any_disk));
         }
         if manifest.end == manifest.log_start || manifest.end <= log.objects.uploaded_end {
             return Ok(());

@@ -1,17 +1,17 @@
 //! What a seed chooses before its run: the nodes, the topic's configuration, and sizes so small that a short run has many objects.
 
 use node::metadata::image::Partition as Assignment;
-use node::metadata::image::ResourceType;
+use node::metadata::image::{Image, ResourceType};
 use node::metadata::record::{ConfigRecord, Record, TopicRecord};
 use node::tiering::RemoteSettings;
 use uuid::Uuid;
 
 use super::model::Policy;
 use super::plots::Plot;
+use super::settings::CHANGEABLE;
 use crate::cluster::admin::FIRST_TOPIC_ID;
 use crate::cluster::fragile::FRAGILE;
 use crate::cluster::world::World;
-use crate::cluster::{FIRST_TIERED, Options};
 use crate::simulation::Random;
 
 /// The topic that is deleted and created again.
@@ -19,6 +19,7 @@ pub(super) const PASSING: &str = "p";
 pub(super) const ENABLE: &str = "remote.storage.enable";
 pub(super) const LOCAL_BYTES: &str = "local.retention.bytes";
 pub(super) const LOCAL_MS: &str = "local.retention.ms";
+pub(super) const MAX_LAG: &str = "max.compaction.lag.ms";
 
 /// The kind of the tiered topic that stays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +32,7 @@ pub enum Workload {
     Compacted,
 }
 
+#[derive(Debug)]
 pub(super) struct Plan {
     pub(super) topic: &'static str,
     pub(super) policy: Policy,
@@ -43,10 +45,20 @@ pub(super) struct Plan {
     /// Whether tiering is disabled and enabled again.
     pub(super) toggles: bool,
     pub(super) has_passing_topic: bool,
+    /// Whether the topic is tiered at any time.
+    pub(super) tiers: bool,
+    pub(super) is_table: bool,
+    /// The settings that the operator changes.
+    pub(super) changeable: Vec<&'static str>,
+    pub(super) has_future_timestamps: bool,
+    /// The node whose clock is sometimes weeks ahead.
+    pub(super) wrong_clock: Option<i32>,
+    /// Whether disks fill up during an outage of the store, and stay as small.
+    pub(super) fills_disks: bool,
 }
 
 impl Workload {
-    /// As [`Options::topics`].
+    /// The topic, and its number of partitions.
     pub(in crate::cluster) fn topics(self) -> &'static [(&'static str, i32)] {
         match self {
             Workload::Plain => &[("a", 1)],
@@ -56,43 +68,36 @@ impl Workload {
     }
 }
 
-/// A single broker, three nodes, or four between which the replicas move.
-pub(in crate::cluster) fn options(seed: u64) -> Options {
-    use Workload::{Cached, Compacted, Plain};
-    let turn = (seed - FIRST_TIERED) as usize;
-    let (workload, nodes) = match Plot::of(seed) {
-        Some(Plot::CleanedDifferently | Plot::CleanedLocally) => (Compacted, 3),
-        Some(_) => (Plain, 3),
-        None => (
-            [Plain, Compacted, Cached, Plain, Compacted][turn % 5],
-            [3, 4, 1, 3, 4, 1, 3][turn % 7],
-        ),
-    };
-    Options {
-        nodes,
-        replicas: nodes.min(3) as usize,
-        moves: nodes == 4,
-        has_rings: turn % 3 == 2,
-        tiered: Some(workload),
-        ..Options::default()
-    }
+/// The workload of a seed that has a plot.
+pub(in crate::cluster) fn scripted_workload(seed: u64) -> Option<Workload> {
+    Plot::of(seed).map(|plot| match plot {
+        Plot::CleanedDifferently | Plot::CleanedLocally => Workload::Compacted,
+        _ => Workload::Plain,
+    })
 }
 
 impl Plan {
-    pub(super) fn new(seed: u64, workload: Workload, random: &mut Random) -> Self {
+    pub(super) fn new(seed: u64, workload: Workload, nodes: i32, random: &mut Random) -> Self {
         let (plot, is_compacted) = (Plot::of(seed), workload == Workload::Compacted);
-        let expires = plot.is_none() && random.percent(if is_compacted { 25 } else { 50 });
+        let is_table = plot.is_none() && is_compacted && random.percent(30);
+        let expires = plot.is_none() && !is_table && random.percent(50);
+        let tiers = plot.is_some() || random.percent(85);
+        let retention_ms = if random.percent(50) {
+            86_400_000
+        } else {
+            random.between(1_000, 5_000) as i64
+        };
         let policy = Policy {
             is_compacted,
             is_cached: workload == Workload::Cached,
             expires,
-            retention_bytes: (expires && random.percent(65)).then(|| random.between(2_000, 14_000)),
-            retention_ms: (expires && random.percent(50)).then(|| random.between(1_000, 5_000) as i64),
+            retention_bytes: (expires && random.percent(45)).then(|| random.between(2_000, 14_000)),
+            retention_ms: (expires && random.percent(70)).then_some(retention_ms),
         };
         let mut configs = vec![
             (
                 ENABLE,
-                plot.map_or(random.percent(55), |it| it != Plot::CleanedDifferently)
+                plot.map_or(tiers && random.percent(55), |it| it != Plot::CleanedDifferently)
                     .to_string(),
             ),
             ("remote.log.delete.on.disable", true.to_string()),
@@ -108,7 +113,7 @@ impl Plan {
             let tenths = random.between(1, if plot.is_some() { 1 } else { 6 });
             configs.push(("min.cleanable.dirty.ratio", format!("0.{tenths}")));
         }
-        match random.weighted(&[4, 3, if is_compacted { 7 } else { 1 }]) {
+        match random.weighted(&[4, 3, if is_compacted { 7 } else { 4 }]) {
             _ if plot.is_some() => configs.push((LOCAL_BYTES, 0.to_string())),
             0 => configs.push((LOCAL_BYTES, (random.below(3) * 1_000).to_string())),
             1 => configs.push((LOCAL_MS, random.between(1, 1_000).to_string())),
@@ -117,7 +122,19 @@ impl Plan {
         if random.percent(20) {
             configs.push(("segment.ms", random.between(100, 600).to_string()));
         }
+        if plot.is_none() && random.percent(20) {
+            configs.push(("remote.copy.lag.ms", random.between(1, 1_000).to_string()));
+        }
+        if is_table {
+            configs.extend([("kv.enable", true.to_string()), ("kv.value", "bytes".to_owned())]);
+        }
         Plan {
+            tiers,
+            is_table,
+            changeable: CHANGEABLE.into_iter().filter(|_| random.percent(25)).collect(),
+            has_future_timestamps: plot.is_none() && random.percent(25),
+            wrong_clock: (nodes > 2 && random.percent(30)).then(|| random.between(1, nodes as u64) as i32),
+            fills_disks: tiers && !is_table && !expires && random.percent(40),
             topic: workload.topics()[0].0,
             policy,
             configs,
@@ -125,10 +142,15 @@ impl Plan {
             plot,
             is_encrypted: random.percent(25),
             has_transactions: plot.is_none() && random.percent(50),
-            deletes_records: random.percent(40),
-            toggles: random.percent(25),
+            deletes_records: !is_table && random.percent(40),
+            toggles: tiers && random.percent(35),
             has_passing_topic: random.percent(20),
         }
+    }
+
+    /// The value that the topic is created with.
+    pub(super) fn value_of(&self, name: &str) -> Option<String> {
+        self.configs.iter().find(|it| it.0 == name).map(|it| it.1.clone())
     }
 }
 
@@ -160,18 +182,26 @@ pub(super) fn config(topic: &str, name: &str, value: Option<String>) -> Record {
 
 impl World {
     /// The records that create the topic that stays.
-    pub(in crate::cluster) fn new_tiered_topic(&self) -> Vec<Record> {
+    pub(in crate::cluster) fn new_tiered_topic(&self, image: &Image) -> Vec<Record> {
         let plan = self.plan();
-        self.topic_records(plan.topic, Uuid::from_u128(FIRST_TOPIC_ID), &plan.configs)
+        self.topic_records(image, plan.topic, Uuid::from_u128(FIRST_TOPIC_ID), &plan.configs)
     }
 
-    pub(super) fn topic_records(&self, topic: &str, topic_id: Uuid, configs: &[(&str, String)]) -> Vec<Record> {
+    pub(super) fn topic_records(
+        &self,
+        image: &Image,
+        topic: &str,
+        topic_id: Uuid,
+        configs: &[(&str, String)],
+    ) -> Vec<Record> {
         let (name, replicas) = (topic.to_owned(), Vec::from_iter(1..=self.options.replicas as i32));
         let mut records = vec![Record::Topic(TopicRecord { name, topic_id })];
         records.extend(configs.iter().map(|it| config(topic, it.0, Some(it.1.clone()))));
-        records.push(Record::Partition(
-            Assignment::created(&replicas, &replicas).record(topic_id, 0),
-        ));
+        let assignment = Assignment::created(&replicas, &replicas);
+        match self.options.has_tie_breakers {
+            true => records.extend(self.with_tie_breakers(image, (topic, topic_id), &[assignment])),
+            false => records.push(Record::Partition(assignment.record(topic_id, 0))),
+        }
         records
     }
 }

@@ -9,7 +9,7 @@ use remote::{Manifest, Round};
 
 use super::faults::{HEALTHY, OUTAGE};
 use super::plan::LOCAL_BYTES;
-use crate::cluster::FIRST_TIERED;
+use crate::cluster::FIRST_COMBINED;
 use crate::cluster::world::World;
 use crate::simulation::Broken;
 
@@ -37,7 +37,7 @@ pub(super) enum Plot {
 
 impl Plot {
     pub(super) fn of(seed: u64) -> Option<Self> {
-        let from_end = PERIOD - 1 - (seed - FIRST_TIERED) % PERIOD;
+        let from_end = PERIOD - 1 - (seed - FIRST_COMBINED) % PERIOD;
         let all = [
             Plot::StoreAhead,
             Plot::FullFollower,

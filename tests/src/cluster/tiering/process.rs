@@ -21,6 +21,7 @@ pub(in crate::cluster) struct Process {
     clock: Arc<SimulatedClock>,
     pub(super) mount: Arc<Mount>,
     pub(super) readers: Readers,
+    pub(super) tables: Option<Arc<tables::Tables>>,
 }
 
 /// The store that a node reaches.
@@ -69,9 +70,12 @@ impl World {
         if is_wrong {
             self.report.fault("a start with a wrong bucket");
         }
+        let is_table = self.plan().is_table;
         let member = self.member_mut(id);
-        member.node.as_ref().expect("it has started").start_tiering(storage);
+        let node = member.node.as_ref().expect("it has started");
+        node.start_tiering(storage);
         let process = Process {
+            tables: is_table.then(|| super::table::start(node, &runtime)),
             runtime,
             clock: member.clock.clone(),
             mount,

@@ -55,7 +55,11 @@ impl World {
             let is_open = entry.is_some_and(|it| it.transaction_first_offset().is_some());
             (last.map_or(0, |last| last + 1), is_open)
         })?;
-        let (now_ms, is_producing) = (node.clock().wall_ms(), self.tiering().is_producing);
+        let mut now_ms = self.member(node.meta().node_id).clock.latest_wall_ms();
+        if self.plan().has_future_timestamps && self.random.percent(3) {
+            now_ms += 3_600_000;
+        }
+        let is_producing = self.tiering().is_producing;
         let (appended, batch) = if is_open && (!is_producing || self.random.percent(15)) {
             let marker = Marker {
                 producer_id,

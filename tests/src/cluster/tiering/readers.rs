@@ -35,6 +35,8 @@ pub(super) struct Readers {
     lookup: Option<Lookup>,
     /// After the faults: whether the consumer is to read the whole log, and whether it has.
     pub(super) has_read_all: Option<bool>,
+    /// The offsets of the records that the last consumer got.
+    pub(super) present: Vec<i64>,
 }
 
 struct Consumer {
@@ -70,6 +72,10 @@ impl World {
         else {
             return Ok(());
         };
+        // Clients verify checksums themselves. By the last reading, the corruption must have been repaired.
+        if member.is_damaged && process.readers.has_read_all.is_none() {
+            return Ok(());
+        }
         let in_context = |it: Broken| Broken::new(it.invariant, format!("{partition} of node {id}: {}", it.detail));
         // The drain of a ring may have moved the high watermark since the last look.
         let is_known = |model: &Model| partition.reader().high_watermark().offset <= model.end();
@@ -104,7 +110,8 @@ impl Readers {
     fn consume(&mut self, replica: &Replica<'_>, random: &mut Random, report: &mut Report) -> Result<(), Broken> {
         let (start, visible) = (replica.partition.log_start_offset(), replica.visible());
         let reads_all = self.has_read_all == Some(false);
-        if self.consumer.is_none() && (reads_all || random.percent(5)) {
+        if self.consumer.is_none() && (reads_all || (self.has_read_all.is_none() && random.percent(5))) {
+            self.present.clear();
             let position = match random.percent(20) || reads_all {
                 true => start - i64::from(start > 0 && !reads_all),
                 false => start + random.below((visible.committed.offset - start).max(0) as u64) as i64,
@@ -123,7 +130,7 @@ impl Readers {
             let Some(consumer) = &mut self.consumer else { break };
             let position = consumer.position;
             if position < consumer.until.min(visible.end(consumer.isolation).offset) {
-                consumer.fetch(replica, report)?;
+                consumer.fetch(replica, &mut self.present, report)?;
             } else {
                 (self.consumer, self.has_read_all) = (None, self.has_read_all.map(|_| true));
             }
@@ -154,7 +161,7 @@ impl Readers {
 }
 
 impl Consumer {
-    fn fetch(&mut self, replica: &Replica<'_>, report: &mut Report) -> Result<(), Broken> {
+    fn fetch(&mut self, replica: &Replica<'_>, present: &mut Vec<i64>, report: &mut Report) -> Result<(), Broken> {
         let Replica { node, partition, model } = replica;
         let (from, start) = (self.position, partition.log_start_offset());
         let limit = (replica.visible().end(self.isolation), self.isolation);
@@ -179,7 +186,7 @@ impl Consumer {
             Ok(TieredRead::Local(None) | TieredRead::Pending) | Err(_) => return Ok(()),
         };
         let aborted = (self.isolation == Isolation::Committed).then_some(&aborted[..]);
-        let next = model.check_copy((from, from), &bytes.into(), aborted, &mut Vec::new());
+        let next = model.check_copy((from, from), &bytes.into(), aborted, present);
         self.position = next.map_err(|what| Broken::new(READS, what))?;
         Ok(())
     }

@@ -10,7 +10,8 @@ use crate::simulation::Broken;
 
 const COMMITTED: &str = "only appended batches are committed";
 const UPLOADED_STAYS: &str = "a power cut takes nothing that was uploaded";
-const START_MOVES: &str = "the log start offset moves only by retention, DeleteRecords or disabling";
+const START_MOVES: &str =
+    "the log start offset moves only by retention, DeleteRecords, or disabling up to the first record on any disk";
 const START_STAYS: &str = "the log start offset never goes back";
 const POINTER_STAYS: &str = "a new leader has every pointer that a replica has shown";
 const IN_ITS_EPOCH: &str = "a pointer is committed before a later leader is established, or never";
@@ -21,8 +22,9 @@ impl World {
         let Some(node) = &self.member(id).node else {
             return Ok(());
         };
-        let topics = node.topics().load_full();
+        let (topics, image) = (node.topics().load_full(), std::sync::Arc::clone(&node.image()));
         let wall_ms = self.members.iter().map(|it| it.clock.latest_wall_ms()).max();
+        self.tiering().follow_settings(&image, wall_ms.unwrap_or(0));
         for partition in topics.partitions().filter(|it| it.out_of_service().is_none()) {
             let looked = self.tiering().look_at(partition, wall_ms.unwrap_or(0));
             let in_context = |it: Broken| Broken::new(it.invariant, format!("{partition} of node {id}: {}", it.detail));
