@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use storage::compaction::{CompactionConfig, Filter, Filtered, OffsetMap};
+use storage::log::waited_ms;
 use storage::planted::Defect;
 use storage::record_batch::{BatchHeader, Records};
 use storage::txn_index::{Aborted, AbortedSet};
@@ -37,6 +38,8 @@ pub struct CompactionOptions {
 /// A pass over one remote log.
 pub struct Compaction {
     options: CompactionOptions,
+    /// The time by which tombstones expire, and that from which new ones are kept for `delete.retention.ms`.
+    clocks: (i64, i64),
     map: OffsetMap,
     /// The keys of the records below this offset are mapped, or were by an earlier pass.
     mapped_end: i64,
@@ -52,7 +55,7 @@ impl CompactionOptions {
     /// Whether a pass is worth its cost.
     pub fn is_due(&self, pointer: &Pointer) -> bool {
         let (all, config) = (pointer.all, self.config);
-        let age_ms = self.now_ms.saturating_sub(all.dirty_since_ms);
+        let age_ms = waited_ms(all.dirty_since_ms, self.now_ms);
         all.dirty_bytes > 0
             && self.is_old_enough(all.dirty_since_ms)
             && (all.dirty_bytes as f64 / all.bytes as f64 > config.min_dirty_ratio || age_ms > config.max_lag_ms)
@@ -88,12 +91,21 @@ impl Compaction {
         );
         Ok(options.is_due(&pointer).then(|| Compaction {
             options,
+            clocks: (options.now_ms, options.now_ms),
             map: OffsetMap::new(keys as u64, options.map_bytes, LOAD_FACTOR, secret),
             mapped_end: manifest.clean_end,
             end,
             rewritten_end: None,
             in_transaction: BTreeSet::new(),
         }))
+    }
+
+    /// Keeps tombstones as if it were no later than `tombstone_ms`, and new ones as if it were no earlier than `wall_ms`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_clocks(mut self, tombstone_ms: i64, wall_ms: i64) -> Self {
+        self.clocks = (self.clocks.0.min(tombstone_ms), self.clocks.1.max(wall_ms));
+        self
     }
 
     /// What the pass was begun with.
@@ -224,8 +236,11 @@ impl Compaction {
             self.mapped_end - 1,
             self.end,
             &producers,
-            options.now_ms,
-            options.config.delete_retention_ms,
+            self.clocks.0,
+            options
+                .config
+                .delete_retention_ms
+                .saturating_add(self.clocks.1.saturating_sub(self.clocks.0)),
             options.max_decompressed,
         );
         let all_aborted = AbortedSet::new(footer.aborted);

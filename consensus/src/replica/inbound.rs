@@ -73,6 +73,7 @@ impl Replica {
             as_raft_has_it(&mut peer.message);
             core.heard_at_ms = now_ms;
             core.give_way(&peer.message);
+            core.waive_backlog(&mut peer.message);
             core.note_coalescing(&peer.message);
             let (from, is_of_leader) = (peer.message.from, is_of_leader(&peer.message));
             // A refused message (an unknown peer's, say) changes nothing.

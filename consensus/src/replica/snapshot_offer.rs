@@ -52,6 +52,16 @@ impl Replica {
     /// Offers what is committed and synced: all behind it goes as entries. A leader that cannot commit anything has to have something
     /// to offer, for it may need the one that lags for that. `None`: this replica does not lead.
     pub fn offer(&mut self) -> Result<Option<Offer>, ReplicaError> {
+        self.run(|core| {
+            Ok((core.node.raft.state == StateRole::Leader)
+                .then(|| core.offer())
+                .flatten())
+        })
+    }
+
+    /// The same from a follower too, for a member that lacks older records.
+    #[doc(hidden)]
+    pub fn offer_in_any_role(&mut self) -> Result<Option<Offer>, ReplicaError> {
         self.run(|core| Ok(core.offer()))
     }
 
@@ -66,9 +76,6 @@ impl Replica {
 
 impl Core {
     fn offer(&self) -> Option<Offer> {
-        if self.node.raft.state != StateRole::Leader {
-            return None;
-        }
         let raft_log = self.node.store();
         let reader = raft_log.log.reader();
         // What is only cached may be lost by all before the files are in their place.

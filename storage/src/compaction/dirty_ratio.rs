@@ -100,9 +100,8 @@ pub fn choose<E>(
         }
         if config.max_lag_ms < i64::MAX {
             let oldest = oldest(place)?;
-            let until = now_ms.saturating_sub(config.max_lag_ms.max(0));
-            if oldest > 0 && oldest < until {
-                overdue_ms = overdue_ms.max(until - oldest);
+            if oldest > 0 {
+                overdue_ms = overdue_ms.max(crate::log::waited_ms(oldest, now_ms) - config.max_lag_ms.max(0));
             }
         }
     }

@@ -216,7 +216,7 @@ impl Log {
         let first_ms = self.active.first_timestamp.filter(|first| *first >= 0);
         let is_due = self.config.compact
             && self.active.segment.size() > 0
-            && now_ms.saturating_sub(first_ms.unwrap_or(self.active.created_ms)) > max_lag_ms
+            && super::waited_ms(first_ms.unwrap_or(self.active.created_ms), now_ms) > max_lag_ms
             && now_ms.saturating_sub(self.active.created_ms) >= max_lag_ms.min(MIN_ROLL_INTERVAL_MS)
             && self.reader.high_watermark().offset == self.reader.end().offset;
         if is_due {

@@ -75,7 +75,7 @@ pub use reader::{Fetched, LogPosition, LogReader, Slice, Suspected, TimestampedO
 pub use recovery::{Recovered, Recovery, StopKind, TailBatch, still_damaged};
 pub(crate) use replace_segments::CleanedWriter;
 pub use replace_segments::Replacement;
-pub use retention::LocalRetention;
+pub use retention::{LocalRetention, waited_ms};
 pub use scrub::{Scrub, Scrubbed};
 pub use segment::Segment;
 pub use sibling_dirs::name_beside;

@@ -24,6 +24,13 @@ pub struct LocalRetention {
     pub uploaded_end: i64,
 }
 
+/// How long work on a record with this timestamp has waited, for deadlines that lose nothing by being early. A timestamp in the future
+/// counts like one as far in the past, so it postpones the work by at most twice the deadline.
+#[doc(hidden)]
+pub fn waited_ms(timestamp: i64, now_ms: i64) -> i64 {
+    now_ms.saturating_sub(timestamp).saturating_abs()
+}
+
 impl Log {
     /// The base offset of the first segment that stays, if any segment before it has to go by `retention.ms` or
     /// `retention.bytes`, or lies wholly below the log start offset. Only what is below the high watermark goes. Where all of the active segment has expired it is
@@ -125,8 +132,8 @@ impl Log {
             .filter(|it| *it >= 0)
             .unwrap_or(active.created_ms);
         Ok(segment.size() > 0
-            && (now_ms.saturating_sub(first_ms) > self.config.segment_ms
-                || (max_idle_ms >= 0 && now_ms.saturating_sub(self.newest_ms(segment)?) > max_idle_ms)))
+            && (waited_ms(first_ms, now_ms) > self.config.segment_ms
+                || (max_idle_ms >= 0 && waited_ms(self.newest_ms(segment)?, now_ms) > max_idle_ms)))
     }
 
     fn newest_ms(&self, segment: &Segment) -> Result<i64, LogError> {

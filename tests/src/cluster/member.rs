@@ -132,7 +132,7 @@ impl Member {
 
     /// Checkpoints with a pointer need more.
     pub(super) fn reserve_bytes(&self) -> u64 {
-        if self.is_tiered { 16_384 } else { 2_048 }
+        if self.is_tiered { 100_000 } else { 2_048 }
     }
 
     pub(super) fn is_up(&self) -> bool {

@@ -76,7 +76,8 @@ impl Node {
 
     /// Removes the segments that retention has decided on, and uploaded ones if the disk is nearly full.
     pub(super) fn trim_segments(&self, dir: &LogDir) {
-        if self.space.at(dir).is_nearly_full() && self.retention.expire_uploaded(dir) {
+        let space = self.space.at(dir);
+        if space.is_nearly_full() && self.retention.expire_uploaded(dir, space.used_reserve()) {
             self.removals.hurry(dir);
         }
         self.retention.trim(dir);

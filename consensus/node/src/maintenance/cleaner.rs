@@ -33,8 +33,8 @@ use crate::store::partition::{HostedPartitions, Partition, Visible};
 const LOG_TARGET: &str = "broker::node::upkeep::cleaner";
 /// A log that could not be cleaned is tried again after this long, then after twice as long, and so on.
 const RETRY_MS: u64 = 15_000;
-/// It doubles this often: to some four hours.
-const MAX_DOUBLINGS: u32 = 10;
+/// It doubles this often: to eight minutes.
+const MAX_DOUBLINGS: u32 = 5;
 /// Bytes of a cleaned segment that are synced at once: an orderly stop may have to wait for them.
 const SYNC_BYTES: u64 = 16 << 20;
 
@@ -99,7 +99,7 @@ pub struct Cleaner {
 struct Work {
     at_work: BTreeSet<GroupId>,
     left_out: BTreeMap<GroupId, LeftOut>,
-    /// Until when, on the monotonic clock, a partition waits for recent idempotency keys to expire.
+    /// Until when, on the monotonic clock, a partition waits without a failure, as for recent idempotency keys to expire.
     deferred: BTreeMap<GroupId, u64>,
 }
 
@@ -177,13 +177,13 @@ impl Cleaner {
     /// Begins a round over the log that needs it most; `None` where none does. A round that was begun is gone on with until
     /// it ends, or dropped with [`Cleaner::abandon`].
     pub fn begin(&self, settings: &CleanerSettings) -> Option<CleanRound> {
-        let (now_ms, wall_ms) = (self.settled_wall_ms(), self.context.clock.wall_ms());
         self.counters
             .last_look_ms
             .store(self.context.clock.monotonic_ms(), Ordering::Relaxed);
         if !self.has_lease() {
             return None;
         }
+        let (now_ms, wall_ms) = (self.segments.expiry_ms()?, self.context.clock.wall_ms());
         let mut due = self.candidates(now_ms);
         due.retain(|it| it.choice.is_due(&it.partition.settings().log.compaction));
         // The filthiest first; where two are alike, the first.
@@ -283,11 +283,9 @@ impl Cleaner {
             Ok(Progress::Replace(replacement)) => match self.replace(&partition, &replacement) {
                 Ok(true) => true,
                 Ok(false) => {
-                    // Not at once again: what was in the way may stay for a while.
-                    let gone = partition.is_closed() || partition.out_of_service().is_some();
-                    if !gone {
-                        self.leave_out(&partition, &"its segments changed, or the journal is out of disk space");
-                    }
+                    // Retention came first, or the journal is out of space. Both pass, so the delay does not grow.
+                    let until_ms = self.context.clock.monotonic_ms() + RETRY_MS;
+                    self.work.lock().deferred.insert(partition.id, until_ms);
                     false
                 }
                 Err(error) => {

@@ -70,6 +70,11 @@ impl DiskSpace {
         self.left.load(Ordering::Relaxed) <= -((self.reserve_bytes - self.reserve_bytes / part) as i64)
     }
 
+    /// The bytes that must be freed before producers are accepted again.
+    pub(crate) fn used_reserve(&self) -> u64 {
+        self.left.load(Ordering::Relaxed).min(0).unsigned_abs()
+    }
+
     /// So many bytes were written.
     pub(crate) fn take(&self, bytes: usize) {
         self.left.fetch_sub(bytes as i64, Ordering::Relaxed);

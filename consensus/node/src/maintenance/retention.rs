@@ -70,6 +70,13 @@ impl Retention {
         self.segments.expiry_ms()
     }
 
+    /// The first local offset once the scheduled removals are done; `None` while segments are being removed or replaced.
+    pub(crate) fn kept_from(&self, partition: &Partition) -> Option<i64> {
+        let _no_removal = self.segments.try_change(partition.dir())?;
+        let scheduled = self.to_trim.lock().get(&partition.id).map_or(0, |(_, base)| *base);
+        Some(scheduled.max(partition.start_offset()))
+    }
+
     /// The segments below `base` are to go. What was decided before for the partition is part of that.
     fn trim_later(&self, partition: &Arc<Partition>, base: i64) {
         let mut to_trim = self.to_trim.lock();
@@ -97,9 +104,9 @@ impl Retention {
         self.trim(dir);
     }
 
-    /// Expires the oldest uploaded segment of each tiered partition in a directory, whatever `local.retention.*` says. Returns whether
-    /// the directory has such partitions.
-    pub(crate) fn expire_uploaded(&self, dir: &LogDir) -> bool {
+    /// Expires the oldest uploaded segments of each tiered partition in a directory, whatever `local.retention.*` says: one, or up to
+    /// `wanted_bytes`. Returns whether the directory has such partitions.
+    pub(crate) fn expire_uploaded(&self, dir: &LogDir, wanted_bytes: u64) -> bool {
         let mut has_tiered = false;
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
             let rules = partition.remote_rules();
@@ -107,15 +114,9 @@ impl Retention {
                 continue;
             }
             has_tiered = true;
-            let bytes_after_first = partition
-                .reader()
-                .segments()
-                .iter()
-                .skip(1)
-                .map(|it| it.size() as i64)
-                .sum();
+            let first_bytes = partition.reader().segments().first().map_or(0, |it| it.size());
             self.decide(partition, self.expiry_ms(), |local| LocalRetention {
-                bytes: bytes_after_first,
+                bytes: partition.reader().size().saturating_sub(first_bytes.max(wanted_bytes)) as i64,
                 ..local
             });
         }

@@ -33,6 +33,10 @@ impl Segments {
         self.changing[dir.place].lock()
     }
 
+    pub(crate) fn try_change(&self, dir: &LogDir) -> Option<MutexGuard<'_, ()>> {
+        self.changing[dir.place].try_lock()
+    }
+
     /// The time by which records expire and are compacted: see [`SettledClock`]. `None` until the cluster agrees on a time.
     pub(crate) fn expiry_ms(&self) -> Option<i64> {
         let (wall, monotonic) = (self.context.clock.agreed_wall_ms()?, self.context.clock.monotonic_ms());

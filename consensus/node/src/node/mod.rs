@@ -263,10 +263,20 @@ impl Node {
         self.append_and_flush(partition, &batch, Urgency::WhenAwaited, Partition::append)
     }
 
-    /// An error where only the reserve is left on the disk, which is not for records of users.
+    /// An error if only the reserve, which is not for users' records, is left on this disk or on those of a majority.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
         if !self.space.of(partition).is_full() || partition.topic.starts_with("__") {
-            return Ok(());
+            return match partition
+                .peer_disks
+                .is_quorum_full
+                .load(std::sync::atomic::Ordering::Relaxed)
+            {
+                false => Ok(()),
+                true => Err(LogError::Unavailable {
+                    dir: partition.reader().files().dir.clone(),
+                    reason: "the disks of too many other replicas are full".to_owned(),
+                }),
+            };
         }
         Err(LogError::Full {
             path: partition.reader().files().dir.clone(),

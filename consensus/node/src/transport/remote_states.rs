@@ -1,14 +1,16 @@
-//! Committed remote states for a follower whose disk is full. It drops appends, so no pointer entry reaches it, and without one it
-//! could never free its disk.
+//! What replicas tell each other outside of Raft, because a follower whose disk is full drops appends: the leader's committed remote
+//! state, and the state of their disks.
 //!
-//! The frame is a Raft message for [`REMOTE_STATES`] with one entry for each partition:
+//! The frame is a Raft message for [`REMOTE_STATES`] with one entry for each partition. A disk report is shorter than any remote
+//! state, so releases without reports skip it.
 //!
 //! ```text
 //! topic id 16 | partition i32 | the follower's member u64 | remote state
+//! topic id 16 | partition i32 | the sender's member u64 | full u8 | kept from i64 | high watermark i64 | metadata offset i64
 //! ```
 
-use bytes::{Buf, BufMut, BytesMut};
-use consensus::{Heartbeat, PeerMessage, RemoteState};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+use consensus::{Heartbeat, PeerMessage};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
@@ -19,7 +21,35 @@ pub(crate) const REMOTE_STATES: GroupId = GroupId::new(Uuid::nil(), -2);
 /// States in one frame.
 pub(crate) const MAX_PER_FRAME: usize = 1_000;
 
-pub(crate) fn encode(states: &[(GroupId, u64, RemoteState)]) -> PeerMessage {
+/// The state of one replica's disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct DiskReport {
+    pub(crate) is_full: bool,
+    /// If the replica removes no uploaded segments any more, its first local offset; otherwise -1.
+    pub(crate) kept_from: i64,
+    pub(crate) high_watermark: i64,
+    /// Identifies the settings that the sender had.
+    pub(crate) metadata_offset: i64,
+}
+
+impl DiskReport {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        let offsets = [self.kept_from, self.high_watermark, self.metadata_offset].map(i64::to_be_bytes);
+        [&[self.is_full.into()], offsets.as_flattened()].concat()
+    }
+
+    pub(crate) fn decode(mut data: &[u8]) -> Option<Self> {
+        let report = DiskReport {
+            is_full: data.try_get_u8().ok()? != 0,
+            kept_from: data.try_get_i64().ok()?,
+            high_watermark: data.try_get_i64().ok()?,
+            metadata_offset: data.try_get_i64().ok()?,
+        };
+        data.is_empty().then_some(report)
+    }
+}
+
+pub(crate) fn encode(states: &[(GroupId, u64, Vec<u8>)]) -> PeerMessage {
     let empty = Heartbeat {
         from: 0,
         to: 0,
@@ -32,19 +62,15 @@ pub(crate) fn encode(states: &[(GroupId, u64, RemoteState)]) -> PeerMessage {
         let mut data = BytesMut::new();
         put_group(&mut data, *group);
         data.put_u64(*member);
-        data.put_slice(&state.encode());
+        data.put_slice(state);
         peer.message.entries.push_default().data = data.freeze();
     }
     peer
 }
 
-pub(crate) fn decode(peer: &PeerMessage) -> impl Iterator<Item = (GroupId, u64, RemoteState)> {
+pub(crate) fn decode(peer: &PeerMessage) -> impl Iterator<Item = (GroupId, u64, Bytes)> {
     peer.message.entries.iter().filter_map(|entry| {
         let mut data = entry.data.clone();
-        Some((
-            get_group(&mut data)?,
-            data.try_get_u64().ok()?,
-            RemoteState::decode(&data)?,
-        ))
+        Some((get_group(&mut data)?, data.try_get_u64().ok()?, data))
     })
 }

@@ -38,7 +38,8 @@ impl World {
             member.paused_until = member.paused_until.min(self.now + 1);
             member.clock.set_right();
         }
-        if self.plan().fills_disks {
+        // A corrupt replica would leave no majority to free the others.
+        if self.plan().fills_disks && self.members.iter().all(|it| !it.is_damaged) {
             self.fill_disks_during_outage()?;
         }
         let is_enabled = self.plan().tiers && (!self.plan().toggles || self.random.percent(50));
@@ -81,11 +82,18 @@ impl World {
             require(world.are_equal(), "the replicas differ")
         })?;
         self.tiering().is_producing = true;
+        // As in a real log, a segment must be much larger than the journal's records about it.
+        self.tiering().value_bytes = 6_000;
         self.tiering().store.set_faults(OUTAGE);
-        let goal = self.main_log().model.end() + 600;
+        let goal = self.main_log().model.end() + 100;
         self.settle_until(|world| require(world.main_log().model.end() > goal, "an outage stops writes"))?;
+        // Nodes measure their disks once a second, and must not write their whole reserve before.
+        self.tiering().value_bytes = 0;
         for (node, _) in self.replicas_of(self.plan().topic) {
-            let (id, free) = (node.meta().node_id, self.random.between(7_000, 18_000));
+            let (id, free) = (
+                node.meta().node_id,
+                [24_000, 45_000, 105_000][self.random.below(3) as usize],
+            );
             if self.random.percent(70) {
                 self.note_fault(&format!("node {id} has {free} bytes free"), "a disk that stays small");
                 self.member_mut(id).fill_disk(free);
@@ -135,7 +143,7 @@ impl World {
         rows.map(drop)
     }
 
-    fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
+    pub(super) fn settle_until(&mut self, mut check: impl FnMut(&mut World) -> Waiting) -> Result<(), Broken> {
         let (mut deadline, mut pointer) = (self.now + CALM_MS, None);
         let last_deadline = self.now + 10 * CALM_MS;
         while let Err(what) = check(self) {
@@ -303,6 +311,6 @@ fn is_up_to_date(node: &Node, replica: &Partition, pointer: &Pointer) -> Waiting
     require(!(is_uploaded && expires), "an uploaded segment stays on a disk")
 }
 
-fn require(is_so: bool, otherwise: &str) -> Waiting {
+pub(super) fn require(is_so: bool, otherwise: &str) -> Waiting {
     is_so.then_some(()).ok_or_else(|| otherwise.to_owned())
 }

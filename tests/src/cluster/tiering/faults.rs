@@ -172,7 +172,7 @@ impl World {
     fn nearly_fill_disk(&mut self, id: i32) {
         if !self.member(id).is_ill {
             let reserve = self.member(id).reserve_bytes();
-            let free = self.random.between(reserve - 2_000, reserve + 6_000);
+            let free = self.random.between(reserve / 3, reserve * 3 / 2);
             self.member_mut(id).fill_disk(free);
             self.member_mut(id).is_ill = true;
             self.note_fault(&format!("node {id} has {free} bytes free"), "a nearly full disk");

@@ -54,6 +54,8 @@ pub(super) struct Tiering {
     logs: BTreeMap<GroupId, Log>,
     deletion: Option<Deletion>,
     is_producing: bool,
+    /// The least size of new values.
+    value_bytes: usize,
     /// Whether a leader has a reason to report that the store does not match its log.
     may_diverge: bool,
     /// Whether the remote log may be deleted, because the topic's configuration has said so.
@@ -97,6 +99,7 @@ impl Tiering {
             logs: BTreeMap::new(),
             deletion: None,
             is_producing: true,
+            value_bytes: 0,
             may_diverge: false,
             may_disable: false,
             settings_offset: -1,

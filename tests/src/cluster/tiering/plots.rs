@@ -7,6 +7,7 @@ use node::tiering::RemoteSettings;
 use remote::simulated::{Faults, ready};
 use remote::{Manifest, Round};
 
+use super::calm::require;
 use super::faults::{HEALTHY, OUTAGE};
 use super::plan::LOCAL_BYTES;
 use crate::cluster::FIRST_COMBINED;
@@ -33,6 +34,8 @@ pub(super) enum Plot {
     CleanedDifferently,
     /// Replicas that lack the front of the log compact the rest sooner than the leader compacts the remote log.
     CleanedLocally,
+    /// The followers remove uploaded segments early. Then tiering is disabled, and the leader restarts.
+    DisabledAfterEviction,
 }
 
 impl Plot {
@@ -46,6 +49,7 @@ impl Plot {
             Plot::SlowSyncs,
             Plot::CleanedDifferently,
             Plot::CleanedLocally,
+            Plot::DisabledAfterEviction,
         ];
         all.get(from_end as usize).copied()
     }
@@ -72,6 +76,7 @@ impl World {
             Plot::Reelected => self.reelect_within_rounds()?,
             Plot::SlowSyncs => self.slow_down_commits()?,
             Plot::CleanedDifferently => self.interrupt_the_first_upload()?,
+            Plot::DisabledAfterEviction => self.disable_after_eviction()?,
             Plot::CleanedLocally => {
                 self.run_until(self.now + 1_000)?;
                 self.configure(LOCAL_BYTES, None);
@@ -107,7 +112,7 @@ impl World {
         self.run_until(self.now + 2_500)?;
         let (id, topic) = (leader % 3 + 1, self.plan().topic);
         let member = self.member_mut(id);
-        member.fill_disk(member.reserve_bytes() - 2_000);
+        member.fill_disk(member.reserve_bytes() / 2);
         let replica = member.node.as_ref().and_then(|it| it.topics().partition(topic, 0));
         let replica = replica.expect("every node has one");
         self.run_until(self.now + 1_200)?;
@@ -115,6 +120,25 @@ impl World {
         self.tiering().store.set_faults(HEALTHY);
         self.step_until("a full follower removes what is uploaded", |_| {
             replica.start_offset() > uploaded_end
+        })
+    }
+
+    fn disable_after_eviction(&mut self) -> Result<(), Broken> {
+        let (leader, partition) = self.main_leader().expect("it was just seen");
+        self.configure(LOCAL_BYTES, None);
+        for member in self.members.iter_mut().filter(|it| it.id != leader) {
+            member.fill_disk(member.reserve_bytes() * 2);
+        }
+        self.run_until(self.now + 5_000)?;
+        self.heal_all();
+        self.set_tiered(false);
+        self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;
+        let start = partition.start_offset();
+        self.stop(leader, "stopped in order", |member, _| member.stop());
+        self.settle_until(|world| {
+            let replicas = world.replicas_of(world.plan().topic).into_iter();
+            let whole = replicas.filter(|(_, it)| it.remote_pointer().is_none() && it.start_offset() == start);
+            require(whole.count() == 3, "not every replica gets the old leader's records")
         })
     }
 

@@ -74,7 +74,14 @@ impl World {
             if is_transactional {
                 builder = builder.producer(producer_id, 0, sequence).transactional();
             }
-            let batch = fill(builder, partition.reader().end_offset(), now_ms, &mut self.random);
+            let value_bytes = self.tiering().value_bytes;
+            let batch = fill(
+                builder,
+                partition.reader().end_offset(),
+                now_ms,
+                value_bytes,
+                &mut self.random,
+            );
             (node.append(partition, &batch), batch)
         } else {
             return None;
@@ -89,10 +96,12 @@ impl World {
 }
 
 /// Adds values and tombstones, whose timestamps are not sorted.
-fn fill(mut builder: BatchBuilder, offset: i64, now_ms: i64, random: &mut Random) -> ProducedBatch {
+fn fill(mut builder: BatchBuilder, offset: i64, now_ms: i64, value_bytes: usize, random: &mut Random) -> ProducedBatch {
     for _ in 0..random.between(1, 3) {
         let key = (offset as u64 / RECORDS_PER_KEY + random.below(LIVE_KEYS)).to_string();
-        let value = random.percent(70).then(|| random.next().to_string());
+        let value = random
+            .percent(70)
+            .then(|| random.next().to_string() + &" ".repeat(value_bytes));
         let timestamp = now_ms - random.below(300) as i64 + 50;
         builder.push(
             timestamp,

@@ -2,6 +2,7 @@
 //! and acts as the controller.
 
 mod controller;
+mod disk_reports;
 mod full_disk;
 mod gossip;
 mod isolated;

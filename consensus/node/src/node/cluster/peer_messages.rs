@@ -90,7 +90,7 @@ impl Node {
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
             Frame::Raft(COALESCED, message) => self.receive_heartbeats(from, &message),
-            Frame::Raft(REMOTE_STATES, message) => self.receive_remote_states(&message),
+            Frame::Raft(REMOTE_STATES, message) => self.receive_remote_states(from, &message),
             Frame::Raft(CLOCK_REPORT, message) => {
                 if let Some(report) = clock_report::decode(&message) {
                     self.cluster_clock.receive(from, report);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use consensus::{Offer, RemoteState, Replica, node_of};
@@ -98,10 +99,14 @@ struct Paused {
 }
 
 impl Node {
-    /// As the leader of a partition: what one that lacks files is to get first. `None`: not now.
+    /// As the leader of a partition, or the source of a backfill: what one that lacks files is to get first. `None`: not now.
     pub fn offer(&self, group: GroupId) -> Option<Offer> {
         let partition = self.partition_of(group)?;
-        let mut offer = partition.with_replica(Replica::offer).flatten()?;
+        let offer = match partition.needs_local_log() {
+            true => Replica::offer_in_any_role,
+            false => Replica::offer,
+        };
+        let mut offer = partition.with_replica(offer).flatten()?;
         if self.skips_uploaded_segments(&partition) {
             drop_uploaded(&mut offer);
         }
@@ -159,7 +164,8 @@ impl Node {
         !is_installing
             && !partition.dir().is_offline()
             && manifest.is_for(partition.member)
-            && partition.with_replica(|replica| Ok(replica.has_entry(index, term))) == Some(false)
+            && (partition.with_replica(|replica| Ok(replica.has_entry(index, term))))
+                .is_some_and(|has_entry| !has_entry || partition.needs_files_from(manifest.start_offset))
     }
 
     fn install(
@@ -171,7 +177,15 @@ impl Node {
         let (group, dir) = (partition.id, install_dir(&partition.reader().files().dir));
         let paused = self.installs.state.lock().paused.remove(&dir);
         let mut bytes = 0;
-        let outcome = match self.transfer(partition, manifest, source, paused, &mut bytes) {
+        // A frozen replica stays so for the whole copy.
+        let frozen_until_ms = &partition.peer_disks.frozen_until_ms;
+        _ = frozen_until_ms.fetch_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX));
+        let transferred = self.transfer(partition, manifest, source, paused, &mut bytes);
+        match transferred.is_ok() && partition.needs_files_from(manifest.start_offset) {
+            true => self.freeze_for_backfill(partition),
+            false => frozen_until_ms.store(0, Relaxed),
+        }
+        let outcome = match transferred {
             // After an error here the journal may have decided for the files: they are not this transfer's any more.
             Ok(segments) => match self.replace_log((group, &dir), manifest, segments)? {
                 true => {
@@ -332,8 +346,8 @@ impl Node {
         }
     }
 
-    /// This node lacks files of a partition that another one leads.
-    pub(super) fn lacks(&self, group: GroupId, leader: i32) {
+    /// This node lacks files of a partition that another one has.
+    pub(crate) fn lacks(&self, group: GroupId, leader: i32) {
         let Some(partition) = self.partition_of(group) else {
             return;
         };

@@ -43,6 +43,8 @@ pub(super) struct Leader {
     pub(super) compaction: Option<(Compaction, OwnedSemaphorePermit)>,
     /// When retention last moved the log start offset, and the log's end then.
     pub(super) expired: Option<(u64, i64)>,
+    /// A last stable offset that the remote log has not reached yet, and when it was seen.
+    pub(super) pending: Option<(i64, u64)>,
 }
 
 /// A leader at work.
@@ -82,6 +84,7 @@ impl Leader {
             has_orphans: false,
             compaction: None,
             expired: None,
+            pending: None,
         }
     }
 
@@ -122,6 +125,9 @@ impl<'a> Task<'a> {
         if !is_claimed && self.now_ms() < self.leader.began_ms + CLAIM_MS {
             return Err(TaskError::Deposed);
         }
+        if matches!(purpose, Some(Purpose::Disable)) && self.leader.is_reconciled {
+            self.check_backfilled()?;
+        }
         let _round = self.tiering.rounds.acquire().await;
         let reader = self.checked_store().await?;
         if !self.leader.is_reconciled {
@@ -139,6 +145,7 @@ impl<'a> Task<'a> {
                 Ok(true)
             }
             _ => {
+                self.check_backfilled()?;
                 let manifest = Manifest {
                     is_enabled: false,
                     ..empty
@@ -149,6 +156,18 @@ impl<'a> Task<'a> {
                 Ok(false)
             }
         }
+    }
+
+    /// Ends the task, which is soon retried, unless every replica can do without the remote log.
+    fn check_backfilled(&self) -> Result<(), TaskError> {
+        let nodes = self.node.awaiting_backfill(&self.partition).ok_or(TaskError::Deposed)?;
+        if nodes.is_empty() {
+            return Ok(());
+        }
+        if let Some(repeated) = self.node.may_say("disabling tiering", &"replicas lack records") {
+            log::info!(partition = %self.partition, ?nodes, repeated, "keeping the remote log until these nodes have its records on disk");
+        }
+        Err(TaskError::Deposed)
     }
 
     fn purpose(&mut self, has_uploadable: bool) -> Option<Purpose> {
@@ -222,9 +241,10 @@ impl<'a> Task<'a> {
 
     fn compaction_options(&self) -> Option<CompactionOptions> {
         let settings = self.partition.settings();
+        let now_ms = self.node.retention.expiry_ms()?;
         (settings.log.compact && self.rules.is_enabled).then(|| CompactionOptions {
             config: settings.log.compaction,
-            now_ms: self.wall_ms(),
+            now_ms,
             map_bytes: self.tiering.settings().compaction_map_bytes,
             max_decompressed: settings.rules.max_decompressed_bytes,
         })
@@ -247,9 +267,12 @@ impl<'a> Task<'a> {
             && let Ok(permit) = self.tiering.compaction.clone().try_acquire_owned()
             && self.confirm_rules().await
         {
-            running = Compaction::begin(writer, manifest, options)
-                .await?
-                .map(|pass| (pass, permit));
+            running = Compaction::begin(writer, manifest, options).await?.map(|pass| {
+                (
+                    pass.with_clocks(self.partition.tombstone_clock_ms(), self.node.clock().wall_ms()),
+                    permit,
+                )
+            });
         }
         let Some((pass, _)) = &mut running else {
             return Ok(false);
@@ -445,7 +468,7 @@ impl<'a> Task<'a> {
         self.tiering.runtime.monotonic_ms()
     }
 
-    /// The time by which records expire and are compacted.
+    /// The time by which segments are due for upload.
     pub(super) fn wall_ms(&self) -> i64 {
         self.node.cleaner.settled_wall_ms()
     }

@@ -3,8 +3,8 @@
 //! The work runs as tasks of a [`Runtime`], which [`Node::housekeep`] starts when they are due. No lock, connection or flusher waits
 //! for the store. Local removal is retention's part; the formats and the cache are in the crate `remote`.
 
+mod backfill;
 mod expiry;
-mod full_follower;
 mod leader;
 mod ownership;
 mod purge;

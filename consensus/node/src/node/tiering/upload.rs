@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use remote::{LastBatch, Manifest, OpenTransaction, Segment, SegmentBuilder, Upload, Writer};
 use storage::leader_epochs::LeaderEpochs;
-use storage::log::{LogError, LogReader, Segment as LocalSegment};
+use storage::log::{LogError, LogReader, Segment as LocalSegment, waited_ms};
 use storage::planted::Defect;
 
 use super::TaskError;
@@ -39,8 +39,8 @@ struct End {
 
 impl Task<'_> {
     /// What is due for upload, which is also noted as the partition's lag.
-    pub(super) fn uploadable(&self) -> Result<Option<Uploadable>, TaskError> {
-        let (reader, pointer) = (self.partition.reader(), self.partition.remote_pointer());
+    pub(super) fn uploadable(&mut self) -> Result<Option<Uploadable>, TaskError> {
+        let (reader, pointer) = (self.partition.reader().clone(), self.partition.remote_pointer());
         let from = self.partition.start_offset().max(pointer.map_or(0, |it| it.end()));
         // In this order: the segments must have the markers of all that is stable.
         let (marks, segments) = (reader.watermarks(), reader.segments());
@@ -50,7 +50,13 @@ impl Task<'_> {
             () => marks.stable.offset,
         };
         let (end, due_end) = match self.rules.is_enabled && !self.rules.is_copy_disabled {
-            true => self.due_ends(&segments, from, stable)?,
+            true => {
+                let (end, due_end) = self.due_ends(&segments, from, stable)?;
+                match self.is_urgent(from, stable) {
+                    true => (stable, due_end.max(stable)),
+                    false => (end, due_end),
+                }
+            }
             false => (from, from),
         };
         self.leader.progress.lock().note_due(from..due_end, self.now_ms());
@@ -64,6 +70,23 @@ impl Task<'_> {
             is_indivisible,
             segments,
         }))
+    }
+
+    /// Whether all stable records are due, whatever their timestamps and segments: a replica needs their space, or they have waited for
+    /// `segment.ms` and the copy lag, or for `max.compaction.lag.ms`, since only uploaded records are compacted.
+    fn is_urgent(&mut self, from: i64, stable: i64) -> bool {
+        let (log, now_ms) = (self.partition.settings().log.clone(), self.now_ms());
+        self.leader.pending.take_if(|(offset, _)| *offset <= from);
+        let since_ms = self.leader.pending.get_or_insert((stable, now_ms)).1;
+        let mut max_wait_ms = match self.rules.copy_lag_ms {
+            ..0 if self.rules.copy_lag_bytes > 0 => i64::MAX,
+            lag_ms => log.segment_ms.saturating_add(lag_ms.max(0)),
+        };
+        if log.compact {
+            max_wait_ms = max_wait_ms.min(log.compaction.max_lag_ms);
+        }
+        let needs_space = self.node.space.of(&self.partition).is_full() || self.partition.peer_disks.is_any_full();
+        needs_space || (now_ms - since_ms) as i64 >= max_wait_ms
     }
 
     /// The end of the closed segments that are due and stable, and that of all that are due: an open transaction holds back the rest,
@@ -83,7 +106,7 @@ impl Task<'_> {
                 continue;
             }
             let newest_ms = segment.newest(reader.files())?.map_or(-1, |(timestamp, _)| timestamp);
-            let is_due = self.rules.is_upload_due(now_ms.saturating_sub(newest_ms), bytes_after)
+            let is_due = self.rules.is_upload_due(waited_ms(newest_ms, now_ms), bytes_after)
                 && (next.is_some() || (is_idle && segment.base_offset() < stable && self.is_active_overdue(now_ms)?));
             if !is_due {
                 break;
@@ -172,7 +195,13 @@ impl Task<'_> {
             if (is_full && !due.is_indivisible) || started.iter_mut().any(|(.., upload)| upload.has_failed()) {
                 break;
             }
-            let built = build_segment(self.partition.reader(), writer, due, &mut end, self.wall_ms());
+            let built = build_segment(
+                self.partition.reader(),
+                writer,
+                due,
+                &mut end,
+                self.node.clock().wall_ms(),
+            );
             let (segment, object) = built?;
             if is_compacted {
                 end.last_batch.crc = None;

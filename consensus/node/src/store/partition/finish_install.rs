@@ -25,9 +25,11 @@ pub(crate) fn close_for(partition: &Partition, manifest: &Manifest, closing: imp
     !partition.is_queued()
         && partition.close_if(|replica| {
             // What it has beyond the offer may have been answered already.
+            let is_backfill = partition.needs_files_from(manifest.start_offset)
+                && replica.reach().is_some_and(|it| it.last_index == manifest.index);
             let may_go = manifest.is_for(partition.member)
                 && !matches!(replica.role(), Role::Leader(_))
-                && !replica.has_entry(manifest.index, manifest.term);
+                && (is_backfill || !replica.has_entry(manifest.index, manifest.term));
             may_go.then(closing).is_some()
         })
 }

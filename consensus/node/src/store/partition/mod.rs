@@ -14,6 +14,7 @@ mod log_dir;
 pub(crate) mod member_change;
 mod notify;
 pub(crate) mod open;
+pub(crate) mod peer_disks;
 mod read_index;
 pub(crate) mod remote_recovery;
 mod replication;
@@ -115,6 +116,7 @@ pub struct Partition {
     /// It stands for one that could not be opened.
     is_stand_in: bool,
     pub(crate) replication: replication::Replication,
+    pub(crate) peer_disks: peer_disks::PeerDisks,
     dir_state: log_dir::DirState,
 }
 
@@ -170,6 +172,7 @@ impl Partition {
             made_at: AtomicI32::new(SETTLED),
             is_stand_in,
             replication,
+            peer_disks: peer_disks::PeerDisks::default(),
             dir_state: log_dir::DirState::new(dir),
         }
     }

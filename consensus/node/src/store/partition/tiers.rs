@@ -32,7 +32,21 @@ impl Partition {
     }
 
     pub(crate) fn set_remote_rules(&self, rules: RemoteRules) {
-        *self.remote_rules.lock() = rules;
+        if std::mem::replace(&mut *self.remote_rules.lock(), rules) != rules {
+            self.peer_disks.clear();
+        }
+    }
+
+    /// Whether there is a remote log that cannot stand in for local records: it is to be deleted, or the partition is a table.
+    pub(crate) fn needs_local_log(&self) -> bool {
+        let rules = self.remote_rules();
+        (rules.is_table || (!rules.is_enabled && rules.deletes_on_disable)) && self.remote_pointer().is_some()
+    }
+
+    /// Whether this replica needs files that begin at an offset, although it may have their last entry.
+    pub(crate) fn needs_files_from(&self, offset: i64) -> bool {
+        let start = self.committed_start().filter(|_| self.needs_local_log());
+        start.is_some_and(|(log_start, _)| offset.max(log_start) < self.start_offset())
     }
 
     /// The log start offset that clients see: the first that can be read from either tier.
@@ -78,10 +92,19 @@ impl Partition {
             None if Defect::RemoteRetentionByConfig.is_planted() => i64::MAX,
             pointer => pointer?.end(),
         };
+        // A compacted replica that is ahead of the leader's expiry would read all that it has cleaned from the store.
+        let log = &self.settings().log;
+        let own = |local, total| {
+            if log.compact && log.delete && local == total {
+                -1
+            } else {
+                local
+            }
+        };
         // With tiering disabled, the rules have no limits: the remote log is about to be deleted.
         Some(LocalRetention {
-            ms: rules.local_retention_ms,
-            bytes: rules.local_retention_bytes,
+            ms: own(rules.local_retention_ms, log.retention_ms),
+            bytes: own(rules.local_retention_bytes, log.retention_bytes),
             uploaded_end,
         })
     }
@@ -91,8 +114,6 @@ impl Partition {
         match self.remote_pointer() {
             None => i64::MAX,
             Some(_) if Defect::RemoteCleanerAboveEnd.is_planted() => i64::MAX,
-            // Local retention bounds the log, and what was cleaned could be read only from the store.
-            Some(_) if self.remote_rules().limits_local_log() => 0,
             Some(pointer) => pointer.end(),
         }
     }

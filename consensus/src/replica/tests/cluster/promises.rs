@@ -97,3 +97,60 @@ fn who_has_a_change_knows_that_the_one_before_is_committed() {
     plant(Some(Bug::NoCommitBesideEntries));
     assert!(!knows_the_first_of_two_changes(), "the bug shows");
 }
+
+/// Whether a leader whose followers store nothing votes for one that lacks its uncommitted entries, and so many committed ones.
+fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
+    let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
+    world.run_until(500);
+    let leader = world.leader().expect("three sound nodes elect one");
+    world.nodes.iter_mut().for_each(|node| node.hangs = node.id != leader);
+    world.act(leader, |node| node.replica().unwrap().propose_start(1).unwrap());
+    world.run_until(world.now + 1_000);
+    world.silence();
+    while !world.nodes[leader as usize - 1]
+        .replica()
+        .unwrap()
+        .followers()
+        .iter()
+        .all(|it| it.is_heard)
+    {
+        world.run_until(world.now + 20);
+    }
+    let node = &mut world.nodes[leader as usize - 1];
+    let Role::Leader(term) = node.role() else {
+        unreachable!("it leads")
+    };
+    let replica = node.replica().unwrap();
+    if sheds_backlog {
+        replica.shed_backlog().unwrap();
+    }
+    let (_, from) = replica
+        .followers()
+        .iter()
+        .map(|it| (it.matched, it.member))
+        .max()
+        .unwrap();
+    let message = Message {
+        msg_type: MessageType::MsgRequestVote,
+        from,
+        to: leader,
+        term: term + 1,
+        log_term: term,
+        index: replica.committed_index() - missing,
+        context: b"CampaignTransfer".as_slice().into(),
+        ..Message::default()
+    };
+    let batches = Vec::new();
+    replica.step(PeerMessage { message, batches }, 0).unwrap();
+    node.finish_flush();
+    node.begin_flush(true);
+    node.finish_flush();
+    node.take_outbound().iter().any(|sent| sent.vote().is_some())
+}
+
+#[test]
+fn a_leader_sheds_only_uncommitted_entries() {
+    assert!(blocked_leader_votes(true, 0));
+    assert!(!blocked_leader_votes(true, 1));
+    assert!(!blocked_leader_votes(false, 0));
+}

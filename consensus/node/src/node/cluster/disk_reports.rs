@@ -1,0 +1,89 @@
+//! Sends and receives [`remote_states`] frames.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+use consensus::{PeerMessage, RemoteState};
+use storage::journal::GroupId;
+use storage::planted::Defect;
+
+use crate::node::Node;
+use crate::store::partition::Partition;
+use crate::store::partition::peer_disks::PeerDisk;
+use crate::transport::OutboundFrame;
+use crate::transport::remote_states::{self, DiskReport};
+
+impl Node {
+    /// Reports these replicas' disks to their peers, if there is anything to report.
+    pub(super) fn report_disks<'a>(&self, replicas: impl Iterator<Item = (&'a Partition, Option<i64>)>) {
+        let (image, mut by_node) = (self.image(), BTreeMap::<i32, Vec<_>>::new());
+        for (partition, kept_from) in replicas {
+            let is_full = self.space.of(partition).is_full() && !partition.topic.starts_with("__");
+            let was_full = partition.peer_disks.has_reported_full.swap(is_full, Relaxed);
+            if !(is_full || was_full || kept_from.is_some()) {
+                continue;
+            }
+            let report = DiskReport {
+                is_full,
+                kept_from: kept_from.unwrap_or(-1),
+                high_watermark: partition.reader().committed(),
+                metadata_offset: image.offset(),
+            };
+            for node in image.partition(partition.id).iter().flat_map(|it| it.replicas.iter()) {
+                let entry = (partition.id, partition.member, report.encode());
+                by_node.entry(*node).or_default().push(entry);
+            }
+        }
+        by_node.remove(&self.meta.node_id);
+        by_node.iter().for_each(|(to, entries)| self.send_states(*to, entries));
+    }
+
+    /// Tells a node whose disk is full what is uploaded and deleted of the partitions that this node leads.
+    pub(super) fn send_remote_states(&self, to: i32) {
+        let (topics, image) = (self.hosted.topics.load_full(), self.image());
+        let led = topics.partitions().filter(|it| it.established_epoch().is_some());
+        let states = led.filter_map(|it| {
+            let state = it
+                .remote_state()
+                .filter(|_| !Defect::RemoteFullFollowerNotTold.is_planted())?;
+            Some((it.id, image.partition(it.id)?.member(to)?, state.encode()))
+        });
+        self.send_states(to, &Vec::from_iter(states));
+    }
+
+    fn send_states(&self, to: i32, entries: &[(GroupId, u64, Vec<u8>)]) {
+        for entries in entries.chunks(remote_states::MAX_PER_FRAME) {
+            let frame = OutboundFrame::RemoteStates(remote_states::encode(entries));
+            self.peers.with_outbox(to, |outbox| outbox.push(frame));
+        }
+    }
+
+    pub(super) fn receive_remote_states(&self, from: i32, message: &PeerMessage) {
+        let (topics, image) = (self.hosted.topics.load_full(), self.image());
+        for (group, member, data) in remote_states::decode(message) {
+            let Some(partition) = topics.partition(group) else {
+                continue;
+            };
+            // A member of another generation may have another history.
+            if let Some(state) = RemoteState::decode(&data).filter(|_| partition.member == member) {
+                partition.learn_remote_state(state);
+            } else if let Some(report) = DiskReport::decode(&data)
+                && image.partition(group).and_then(|it| it.member(from)) == Some(member)
+            {
+                // A replica that lags behind the remote end may yet have its log replaced by a shorter one.
+                let is_current = report.metadata_offset == image.offset()
+                    && partition
+                        .remote_pointer()
+                        .is_some_and(|it| it.end() <= report.high_watermark);
+                let disk = PeerDisk {
+                    is_full: report.is_full,
+                    kept_from: Some(report.kept_from).filter(|it| *it >= 0 && is_current),
+                };
+                partition
+                    .peer_disks
+                    .insert(member, disk, self.context.clock.monotonic_ms());
+                self.check_quorum_space(partition);
+            }
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Before the remote log is deleted, every replica gets the records that any replica has on disk.
+//!
+//! Replicas of a tiered partition begin at different offsets: a new one may skip uploaded segments, and a full one removes them early.
+//! Once the settings disable tiering, each reports where it begins. One at a time, those that begin later install the files of the one
+//! that begins first. The leader disables tiering only when all report the same offset.
+//!
+//! Invariant: files replace a log only if they have every entry that it may have acknowledged. So after a first copy the replica drops
+//! batches, until a second one has brought what was committed meanwhile.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use crate::node::Node;
+use crate::store::partition::Partition;
+
+/// Leaves time for the next copy to begin.
+const FROZEN_MS: u64 = 3_000;
+
+impl Node {
+    /// Asks for files if it is this replica's turn. Returns the offset to report.
+    pub(crate) fn backfill(&self, partition: &Partition) -> Option<i64> {
+        let starts = self.local_starts(partition)?;
+        let known = || starts.iter().filter_map(|(node, start)| Some(((*start)?, *node)));
+        let ((first, source), own) = (known().min()?, self.meta.node_id);
+        if known()
+            .find(|(start, _)| *start > first)
+            .is_some_and(|(_, node)| node == own)
+        {
+            self.lacks(partition.id, source);
+        }
+        known().find(|(_, node)| *node == own).map(|(start, _)| start)
+    }
+
+    /// The nodes that may lack records which the remote log and another replica have; `None` if tiering is not being disabled.
+    pub(super) fn awaiting_backfill(&self, partition: &Partition) -> Option<Vec<i32>> {
+        let starts = self.local_starts(partition)?;
+        let first = starts.iter().filter_map(|(_, start)| *start).min();
+        let lacking = starts.iter().filter(|(_, start)| start.is_none() || *start != first);
+        Some(lacking.map(|(node, _)| *node).collect())
+    }
+
+    /// Keeps a replica's log from growing.
+    pub(crate) fn freeze_for_backfill(&self, partition: &Partition) {
+        let now_ms = self.context.clock.monotonic_ms();
+        partition.peer_disks.frozen_until_ms.store(now_ms + FROZEN_MS, Relaxed);
+        if partition.leader_epoch().is_some() {
+            partition.hand_over(None, now_ms);
+        }
+    }
+
+    /// Where each node's replica begins within the remote log, if that is known.
+    fn local_starts(&self, partition: &Partition) -> Option<Vec<(i32, Option<i64>)>> {
+        let (log_start, pointer) = partition.committed_start().filter(|_| partition.needs_local_log())?;
+        let image = self.image();
+        let known = image.partition(partition.id)?;
+        let start_of = |node| match node == self.meta.node_id {
+            _ if log_start >= pointer.end() => Some(log_start),
+            true if partition.out_of_service().is_some() => None,
+            true => self.retention.kept_from(partition),
+            false => partition.peer_disks.of(known.member(node)).kept_from,
+        };
+        let clamped = |start: i64| start.min(pointer.end()).max(log_start);
+        Some(
+            known
+                .replicas
+                .iter()
+                .map(|&node| (node, start_of(node).map(clamped)))
+                .collect(),
+        )
+    }
+}

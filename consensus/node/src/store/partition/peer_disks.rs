@@ -1,0 +1,55 @@
+//! What the other replicas of a partition have reported about their disks.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+
+/// Reports are repeated every second while they apply.
+const VALID_MS: u64 = 2_500;
+
+/// Times are on the monotonic clock.
+#[derive(Debug, Default)]
+pub(crate) struct PeerDisks {
+    /// By member, with the time of receipt.
+    reports: Mutex<BTreeMap<u64, (PeerDisk, u64)>>,
+    /// The replicas with free space are no majority.
+    pub(crate) is_quorum_full: AtomicBool,
+    /// This replica's last report said that its disk is full.
+    pub(crate) has_reported_full: AtomicBool,
+    /// This replica drops batches until then, so that another one's files can replace its log. 0 if it does not.
+    pub(crate) frozen_until_ms: AtomicU64,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct PeerDisk {
+    pub(crate) is_full: bool,
+    /// See [`DiskReport::kept_from`](crate::transport::remote_states::DiskReport::kept_from).
+    pub(crate) kept_from: Option<i64>,
+}
+
+impl PeerDisks {
+    pub(crate) fn insert(&self, member: u64, disk: PeerDisk, now_ms: u64) {
+        self.reports.lock().insert(member, (disk, now_ms));
+    }
+
+    pub(crate) fn of(&self, member: Option<u64>) -> PeerDisk {
+        let report = member.and_then(|member| self.reports.lock().get(&member).copied());
+        report.unwrap_or_default().0
+    }
+
+    pub(crate) fn is_any_full(&self) -> bool {
+        self.reports.lock().values().any(|(it, _)| it.is_full)
+    }
+
+    pub(crate) fn expire(&self, now_ms: u64) {
+        self.reports.lock().retain(|_, (_, at_ms)| now_ms < *at_ms + VALID_MS);
+        _ = (self.frozen_until_ms).fetch_update(Relaxed, Relaxed, |until_ms| {
+            (1..=now_ms).contains(&until_ms).then_some(0)
+        });
+    }
+
+    pub(super) fn clear(&self) {
+        self.reports.lock().clear();
+    }
+}
