@@ -16,7 +16,7 @@ use super::settings::CHANGEABLE;
 use super::{Log, Tiering};
 use crate::cluster::admin::FIRST_TOPIC_ID;
 use crate::cluster::world::World;
-use crate::simulation::Broken;
+use crate::simulation::{Broken, Random};
 
 const LIVENESS: &str = "liveness: without faults tiered storage catches up";
 const RELEASED: &str = "an idle cache frees all its memory";
@@ -40,7 +40,9 @@ impl World {
         }
         // A corrupt replica would leave no majority to free the others.
         if self.plan().fills_disks && self.members.iter().all(|it| !it.is_damaged) {
-            self.fill_disks_during_outage()?;
+            self.fill_disks_during_outage(|_, random| {
+                [None, Some(24_000), Some(45_000), Some(105_000)][random.below(4) as usize]
+            })?;
         }
         let is_enabled = self.plan().tiers && (!self.plan().toggles || self.random.percent(50));
         self.settle_until(|world| world.has_settings(is_enabled))?;
@@ -68,7 +70,11 @@ impl World {
     }
 
     /// Some disks fill up while the store is down. Once it is back, uploads must free them without an operator.
-    fn fill_disks_during_outage(&mut self) -> Result<(), Broken> {
+    /// `free_bytes` returns what is left on a replica's disk.
+    pub(super) fn fill_disks_during_outage(
+        &mut self,
+        free_bytes: fn(&Partition, &mut Random) -> Option<u64>,
+    ) -> Result<(), Broken> {
         self.tiering().is_producing = false;
         if self.options.rebalances {
             self.await_balance()?;
@@ -89,12 +95,9 @@ impl World {
         self.settle_until(|world| require(world.main_log().model.end() > goal, "an outage stops writes"))?;
         // Nodes measure their disks once a second, and must not write their whole reserve before.
         self.tiering().value_bytes = 0;
-        for (node, _) in self.replicas_of(self.plan().topic) {
-            let (id, free) = (
-                node.meta().node_id,
-                [24_000, 45_000, 105_000][self.random.below(3) as usize],
-            );
-            if self.random.percent(70) {
+        for (node, replica) in self.replicas_of(self.plan().topic) {
+            if let Some(free) = free_bytes(&replica, &mut self.random) {
+                let id = node.meta().node_id;
                 self.note_fault(&format!("node {id} has {free} bytes free"), "a disk that stays small");
                 self.member_mut(id).fill_disk(free);
             }

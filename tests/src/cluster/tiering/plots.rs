@@ -36,6 +36,8 @@ pub(super) enum Plot {
     CleanedLocally,
     /// The followers remove uploaded segments early. Then tiering is disabled, and the leader restarts.
     DisabledAfterEviction,
+    /// Both followers drop batches while the store is down, and their disks stay as small.
+    FullMajority,
 }
 
 impl Plot {
@@ -50,6 +52,7 @@ impl Plot {
             Plot::CleanedDifferently,
             Plot::CleanedLocally,
             Plot::DisabledAfterEviction,
+            Plot::FullMajority,
         ];
         all.get(from_end as usize).copied()
     }
@@ -77,6 +80,9 @@ impl World {
             Plot::SlowSyncs => self.slow_down_commits()?,
             Plot::CleanedDifferently => self.interrupt_the_first_upload()?,
             Plot::DisabledAfterEviction => self.disable_after_eviction()?,
+            Plot::FullMajority => {
+                self.fill_disks_during_outage(|it, _| it.leader_epoch().is_none().then_some(24_000))?
+            }
             Plot::CleanedLocally => {
                 self.run_until(self.now + 1_000)?;
                 self.configure(LOCAL_BYTES, None);
