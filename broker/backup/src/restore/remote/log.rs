@@ -44,8 +44,6 @@ enum Kind {
     Log,
     /// All records.
     Table,
-    /// Nothing, and the remote log is dropped: it may be ahead of the view's source.
-    View,
 }
 
 impl<'a> RemoteOrigin<'a> {
@@ -56,9 +54,8 @@ impl<'a> RemoteOrigin<'a> {
         state: &'a SavedState,
     ) -> Self {
         let topics = plan.topics.iter().map(|topic| {
-            let kind = match topic.settings.contains_key(tables::VIEW_SETTING) {
-                true => Kind::View,
-                false if says_table(&topic.settings) => Kind::Table,
+            let kind = match says_table(&topic.settings) {
+                true => Kind::Table,
                 false => Kind::Log,
             };
             (topic.id, (topic.name.clone(), kind))
@@ -133,7 +130,7 @@ impl Origin for RemoteOrigin<'_> {
         let (kind, mut written) = (self.topics[&group.topic_id].1, Written::default());
         let start = remote.map_or(range.start, |remote| match kind {
             Kind::Table => remote.pointer.log_start,
-            Kind::Log | Kind::View => remote.pointer.end(),
+            Kind::Log => remote.pointer.end(),
         });
         let mut log = seed.log(&range.topic, group, start);
         if let Some(remote @ RemoteLog { pointer, .. }) = remote {
@@ -147,7 +144,7 @@ impl Origin for RemoteOrigin<'_> {
                 (log, written.bytes) = (downloaded, pointer.all.bytes);
             }
             log.skip_to(pointer.end());
-            log.set_remote_log(pointer, if kind == Kind::View { start } else { pointer.log_start });
+            log.set_remote_log(pointer, pointer.log_start);
         }
         if range.topic == REGISTRY && group.partition == 0 {
             let batches = batches(self.schemas.clone(), "the saved schemas")?;

@@ -21,7 +21,10 @@ const NO_OBJECTS: &str =
     "tiered, but restored empty, because the store has no object of it: it was new, or had just been deleted";
 const UNKNOWN: &str =
     "not in the saved state, so it is restored with unlimited retention, one replica and no other settings";
-const VIEW: &str = "views are rebuilt from what their sources have";
+const VIEW: &str =
+    "not tiered, so the view is rebuilt from its source; it stops if the source no longer begins at offset 0";
+const TIERED_VIEW: &str = "the view continues from its restored checkpoint; it stops if it is ahead of its restored source or the \
+    source has a gap: see `weir view list`";
 
 /// What a restore from the store writes.
 pub(super) struct RemotePlan {
@@ -84,10 +87,11 @@ impl RemotePlan {
         }
         let is_view = topic.settings.contains_key(tables::VIEW_SETTING);
         if is_view {
-            found.note(VIEW, &name);
-        } else if has_remote_log {
+            found.note(if has_remote_log { TIERED_VIEW } else { VIEW }, &name);
+        }
+        if has_remote_log {
             self.tiered_topics.push(end_of(&name, count, &logs));
-        } else if !is_internal_topic(&name) && name != REGISTRY {
+        } else if !is_view && !is_internal_topic(&name) && name != REGISTRY {
             self.empty_topics.push(name.clone());
         }
         if node::config::says_tiered(&topic.settings) && !is_view {
