@@ -80,7 +80,7 @@ pub(crate) fn backend(
             add_checksum(request, &signer.0, signer.1.as_ref())
         })),
         is_plain_http: url.scheme() == "http",
-        ..Connector::new(stall_timeout)
+        ..Connector::new(&variables, stall_timeout)
     };
     let http = connector.connect(&options).map_err(unusable)?;
     let store = with_credential_type(builder, &variables)?

@@ -41,6 +41,8 @@ pub(crate) enum Kind {
     Transient(Duration),
     /// The bucket has no such object.
     NotFound,
+    /// The object ends before the requested range.
+    PastEnd,
     /// The store refuses the request, and would refuse it again.
     Refused,
 }
@@ -83,6 +85,11 @@ impl Sent {
             (404, None) if self.method == Method::HEAD => (Kind::NotFound, ""),
             (_, Some("NoSuchBucket")) => (Kind::Refused, "the bucket does not exist: "),
             (_, Some("ContainerNotFound")) => (Kind::Refused, "the container does not exist: "),
+            (_, Some("InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated")) => (
+                Kind::Refused,
+                "the object is archived, move it back to a storage class that can be read: ",
+            ),
+            (416, _) => (Kind::PastEnd, ""),
             (404, None) => (Kind::Refused, "the endpoint does not answer like an object store: "),
             (401 | 403, _) => (
                 Kind::Refused,
@@ -138,6 +145,11 @@ impl Failure {
     pub(crate) fn of(error: &object_store::Error) -> Option<&Failure> {
         causes(error).find_map(|it| it.downcast_ref())
     }
+}
+
+/// Whether a request failed in this way.
+pub(crate) fn is_kind(error: &object_store::Error, kind: Kind) -> bool {
+    Failure::of(error).is_some_and(|it| it.kind == kind)
 }
 
 /// An error without a variant of its own.

@@ -25,7 +25,7 @@ const GCLOUD_FILE: &str = "~/.config/gcloud/application_default_credentials.json
 pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Duration) -> Result<Backend, LocationError> {
     let mut connector = Connector {
         add_checksum: Some(Arc::new(add_checksum)),
-        ..Connector::new(stall_timeout)
+        ..Connector::new(variables, stall_timeout)
     };
     let mut builder = GoogleCloudStorageBuilder::new();
     for (key, value) in variables.keys("GOOGLE_") {

@@ -18,9 +18,12 @@ use object_store::client::{
 use object_store::{ClientConfigKey, ClientOptions};
 use parking_lot::Mutex;
 use reqwest::{Certificate, NoProxy, Proxy};
+use rustls::ClientConfig;
+use security::Properties;
 use tokio::time::{Instant, Sleep};
 
 use crate::failure::{Failure, Kind, Sent, causes, generic, is_late_error};
+use crate::variables::Variables;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// An upload's progress is seen in pieces of this size.
@@ -39,8 +42,8 @@ pub(crate) type AddChecksum = Arc<dyn Fn(&mut HttpRequest) -> object_store::Resu
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) stall_timeout: Duration,
-    /// The only CAs to trust, instead of the system's.
-    pub(crate) roots: Option<Vec<Certificate>>,
+    /// The only certificates to trust, instead of the system's, in PEM format.
+    pub(crate) roots: Option<String>,
     /// Whether the store's endpoint is an `http://` URL.
     pub(crate) is_plain_http: bool,
     pub(crate) add_checksum: Option<AddChecksum>,
@@ -54,10 +57,13 @@ struct Client {
 }
 
 impl Connector {
-    pub(crate) fn new(stall_timeout: Duration) -> Self {
+    pub(crate) fn new(variables: &Variables, stall_timeout: Duration) -> Self {
+        let only_file = variables
+            .get("SSL_CERT_FILE")
+            .filter(|_| !variables.has("SSL_CERT_DIR"));
         Connector {
             stall_timeout,
-            roots: None,
+            roots: only_file.and_then(|path| read_roots(path).ok()),
             is_plain_http: false,
             add_checksum: None,
         }
@@ -84,14 +90,39 @@ impl Connector {
             let excluded = option(ClientConfigKey::ProxyExcludes).and_then(|it| NoProxy::from_string(&it));
             builder = builder.proxy(Proxy::all(url)?.no_proxy(excluded));
         }
-        if let Some(pem) = option(ClientConfigKey::ProxyCaCertificate) {
+        let proxy_ca = option(ClientConfigKey::ProxyCaCertificate);
+        if let Some(pem) = &proxy_ca {
             builder = builder.tls_certs_merge([Certificate::from_pem(pem.as_bytes())?]);
         }
         if self.roots.is_some() || is_set(ClientConfigKey::NoSystemCertificates) {
-            builder = builder.tls_certs_only(self.roots.iter().flatten().cloned());
+            builder = builder.tls_certs_only([]);
+        }
+        if let Some(roots) = &self.roots
+            && !is_set(ClientConfigKey::AllowInvalidCertificates)
+            && let Some(tls) = trusting(&format!("{roots}\n{}", proxy_ca.unwrap_or_default()))
+        {
+            builder = builder.tls_backend_preconfigured(tls);
         }
         builder.no_gzip().no_brotli().no_zstd().no_deflate().build()
     }
+}
+
+/// Reads a file for [`Connector::roots`].
+pub(crate) fn read_roots(path: &str) -> io::Result<String> {
+    let pem = String::from_utf8_lossy(&std::fs::read(path)?).into_owned();
+    let invalid = || io::Error::other("the file must contain CA certificates in PEM format");
+    trusting(&pem).map(|_| pem).ok_or_else(invalid)
+}
+
+/// Verifies servers as the Kafka client does. reqwest rejects one with `CA:TRUE`, which `openssl req -x509` sets by default.
+fn trusting(pem: &str) -> Option<ClientConfig> {
+    // A blank trust store would stand for the system's roots.
+    if !pem.contains("-----BEGIN ") {
+        return None;
+    }
+    let properties = [("ssl.truststore.type", "PEM"), ("ssl.truststore.certificates", pem)];
+    let config = security::tls::client_config(&Properties::from_iter(properties));
+    config.ok().map(Arc::unwrap_or_clone)
 }
 
 impl HttpConnector for Connector {
@@ -332,7 +363,14 @@ fn broken(sent: &Sent, error: reqwest::Error) -> Failure {
 }
 
 fn root_cause(error: &reqwest::Error) -> String {
-    causes(error).last().unwrap_or(error).to_string()
+    let cause = causes(error).last().unwrap_or(error).to_string();
+    // rustls shows the error of a custom verifier in its debug form.
+    match security::tls::refusal(error).filter(|_| cause.contains("Other(")) {
+        Some(reason) => reason
+            .replace("TLS error", "invalid peer certificate")
+            .replace("ssl.truststore.location", "AWS_CA_BUNDLE or SSL_CERT_FILE"),
+        None => cause,
+    }
 }
 
 impl From<Failure> for HttpError {

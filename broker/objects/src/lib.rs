@@ -14,6 +14,7 @@ mod failure;
 mod folder;
 mod gcs;
 mod http;
+mod owner;
 mod remote_store;
 mod retry;
 mod s3;

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use object_store::path::Path;
 use object_store::{Error, GetOptions, GetResult, GetResultPayload, ObjectStoreExt};
-use remote::{CpuYield, Listed, OWNER, ObjectId, Reply, Store, StoreError, partition_prefix};
+use remote::{CpuYield, Listed, OWNER, ObjectId, Owner, Reply, Store, StoreError, partition_prefix};
 use storage::journal::GroupId;
 use tokio::runtime::Handle;
 
-use crate::failure::generic;
-use crate::{Location, describe};
+use crate::failure::{Kind, generic, is_kind};
+use crate::{Location, describe, owner};
 
 /// Downloaded between two yields of the CPU.
 const YIELD_BYTES: usize = 1 << 20;
@@ -47,6 +47,7 @@ impl RemoteStore {
                     check_visible(&location, &location.below(OWNER)).await?;
                     get().await?
                 }
+                Err(error) if is_past_end(&location, &path, range.as_ref(), &error).await => return Ok(buffer),
                 object => object?,
             };
             read_into(object, buffer).await
@@ -81,6 +82,10 @@ impl Store for RemoteStore {
             return self.request(|location| put_in_mounted_folder(location, path, bytes));
         }
         self.request(|location| async move { location.store.put(&path, bytes.into()).await.map(drop) })
+    }
+
+    fn replace_owner(&self, expected: Option<Owner>, new: Owner) -> Reply<()> {
+        self.request(|location| owner::replace(location, expected, new))
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
@@ -131,6 +136,14 @@ impl Store for RemoteStore {
             let deleted = location.store.delete_stream(stream::iter(paths).boxed());
             deleted.try_for_each(|_| async { Ok(()) }).await
         })
+    }
+}
+
+/// Whether a read failed because the object ends before its range. That is a short read of a truncated object, not an outage.
+async fn is_past_end(location: &Location, path: &Path, range: Option<&Range<u64>>, error: &Error) -> bool {
+    match range.filter(|_| location.local.is_some()) {
+        Some(range) => location.store.head(path).await.is_ok_and(|it| it.size <= range.start),
+        None => is_kind(error, Kind::PastEnd),
     }
 }
 

@@ -94,7 +94,7 @@ impl Retry {
             false => retry_for,
         };
         let (budget, requested) = match failure.kind {
-            Kind::Refused => return Err(generic(failure)),
+            Kind::Refused | Kind::PastEnd => return Err(generic(failure)),
             Kind::NotFound => {
                 let (path, source) = (path.to_string(), failure.into());
                 return Err(Error::NotFound { path, source });

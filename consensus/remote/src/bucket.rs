@@ -95,6 +95,14 @@ impl Bucket {
         self.put(OWNER, owner.encode().into()).await
     }
 
+    /// See [`Store::replace_owner`].
+    #[doc(hidden)]
+    pub async fn replace_owner(&self, expected: Option<&Owner>, new: &Owner) -> Result<(), RemoteError> {
+        let reply = self.store.replace_owner(expected.cloned(), new.clone());
+        self.counted(Operation::Put, OWNER, reply, |()| new.encode().len() as u64)
+            .await
+    }
+
     /// A partition's manifests, oldest first.
     pub async fn list_manifests(&self, group: GroupId) -> Result<Vec<ObjectId>, RemoteError> {
         let listed = self.list(&format!("{}/manifest", partition_prefix(group))).await?;

@@ -66,6 +66,16 @@ impl Owner {
         }
     }
 
+    /// The condition of [`Store::replace_owner`](crate::Store::replace_owner). `stored` is empty if the object is missing.
+    #[doc(hidden)]
+    pub fn check_replaces(&self, stored: &[u8], expected: Option<&Owner>) -> Result<(), String> {
+        let found = Owner::decode(&String::from_utf8_lossy(stored)).ok();
+        match [expected, Some(self)].contains(&found.as_ref()) {
+            true => Ok(()),
+            false => Err("it has changed since it was read".to_owned()),
+        }
+    }
+
     /// An error unless the store, whose owner is `found`, is this owner's.
     pub fn check(&self, found: Option<&Owner>) -> Result<(), RemoteError> {
         let reason = match found {

@@ -6,7 +6,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 use storage::journal::GroupId;
 
-use crate::{ObjectId, partition_prefix};
+use crate::{OWNER, ObjectId, Owner, partition_prefix};
 
 /// A future that any thread can poll.
 pub type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
@@ -20,6 +20,11 @@ pub type Reply<T> = BoxFuture<Result<T, StoreError>>;
 pub trait Store: Send + Sync {
     /// Writes an object, durably.
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()>;
+    /// Writes the owner if the store still has the expected one; `None` expects a missing or corrupt object. The default does not check.
+    #[doc(hidden)]
+    fn replace_owner(&self, _expected: Option<Owner>, new: Owner) -> Reply<()> {
+        self.put(OWNER, new.encode().into())
+    }
     /// Reads an object, or a range of it. Where the object ends within the range, the reply is shorter.
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes>;
     /// Appends a range of an object to a buffer.

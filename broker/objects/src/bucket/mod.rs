@@ -18,7 +18,7 @@ use object_store::{
     PutOptions, PutPayload, PutResult, Result,
 };
 
-use crate::failure::{Failure, Kind};
+use crate::failure::{Kind, is_kind};
 use crate::retry::Retry;
 
 /// A client that makes one attempt per call.
@@ -30,8 +30,8 @@ impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
 pub(crate) struct Backend {
     /// Sends only what every store understands.
     pub(crate) basic: Box<dyn Client>,
-    /// Sends CRC headers and bulk deletes, which some S3-compatible stores refuse.
-    pub(crate) extended: Option<Box<dyn ObjectStore>>,
+    /// Sends CRC headers and bulk deletes, which some S3-compatible stores refuse. Object Lock requires the CRC.
+    pub(crate) extended: Option<Box<dyn Client>>,
     /// Replaces `basic` for deletes.
     pub(crate) deleter: Option<crate::azure::Deleter>,
 }
@@ -62,6 +62,7 @@ impl Bucket {
 
     /// Stores refuse an unknown checksum with all kinds of errors, so any refusal is checked with a basic request. The
     /// refusal can also look like an outage, so until one checksum has been accepted, every second attempt is basic.
+    /// A bucket with Object Lock refuses those, so no refusal counts until both kinds have been tried.
     async fn put_once(
         &self,
         attempt: u32,
@@ -76,15 +77,23 @@ impl Bucket {
             .get()
             .copied()
             .unwrap_or(attempt.is_multiple_of(2));
-        let Some(extended) = self.0.backend.extended.as_ref().filter(|_| is_wanted) else {
+        let Some(extended) = &self.0.backend.extended else {
             return basic().await;
         };
-        match extended.put_opts(path, payload.clone(), options.clone()).await {
-            Err(error) if Failure::of(&error).is_some_and(|it| it.kind == Kind::Refused) => {
-                basic().await.inspect(|_| _ = self.0.accepts_checksums.set(false))
-            }
-            result => result.inspect(|_| _ = self.0.accepts_checksums.set(true)),
-        }
+        let checksummed = || async {
+            let result = extended.put_opts(path, payload.clone(), options.clone()).await;
+            result.inspect(|_| _ = self.0.accepts_checksums.set(true))
+        };
+        let first = if is_wanted { checksummed().await } else { basic().await };
+        let (basic, checksummed) = match is_wanted {
+            _ if !is_refused(&first) => return first,
+            true => (
+                basic().await.inspect(|_| _ = self.0.accepts_checksums.set(false)),
+                first,
+            ),
+            false => (first, checksummed().await),
+        };
+        if is_refused(&checksummed) { basic } else { checksummed }
     }
 
     /// Each page is retried by itself.
@@ -107,6 +116,10 @@ impl Bucket {
         });
         pages.boxed()
     }
+}
+
+fn is_refused<T>(result: &Result<T>) -> bool {
+    result.as_ref().is_err_and(|error| is_kind(error, Kind::Refused))
 }
 
 #[async_trait::async_trait]

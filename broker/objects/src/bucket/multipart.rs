@@ -1,14 +1,18 @@
 //! Multipart uploads in which each request is retried by itself.
+//!
+//! An upload declares at its start whether its parts have a CRC. Some stores fail on that only at the end, so it starts without. A bucket
+//! with Object Lock then refuses the first part, and the upload starts again with a CRC.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use object_store::multipart::PartId;
 use object_store::path::Path;
 use object_store::{MultipartId, MultipartUpload, PutMultipartOptions, PutPayload, PutResult, Result, UploadPart};
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
-use super::Bucket;
+use super::{Bucket, Client, is_refused};
 use crate::failure::generic;
 
 #[derive(Debug)]
@@ -21,23 +25,81 @@ pub(super) struct Upload {
 struct Shared {
     bucket: Bucket,
     path: Path,
-    id: MultipartId,
+    options: PutMultipartOptions,
+    /// The upload without a CRC, and the one that replaces it. At least one is set.
+    basic_id: Option<MultipartId>,
+    checksummed_id: OnceLock<MultipartId>,
+    /// Set once the store has accepted a part. Until then, parts are sent one at a time.
+    accepted: OnceCell<()>,
     finished_parts: Mutex<BTreeMap<usize, PartId>>,
 }
 
 impl Upload {
     pub(super) async fn begin(bucket: &Bucket, path: &Path, options: PutMultipartOptions) -> Result<Self> {
         let create = || bucket.basic().create_multipart_opts(path, options.clone());
+        let created = bucket.0.retry.run(path, create).await;
         let shared = Arc::new(Shared {
-            id: bucket.0.retry.run(path, create).await?,
             bucket: bucket.clone(),
             path: path.clone(),
+            options,
+            basic_id: created.as_ref().ok().cloned(),
+            checksummed_id: OnceLock::new(),
+            accepted: OnceCell::new(),
             finished_parts: Mutex::default(),
         });
+        if !(is_refused(&created) && shared.restart_with_checksums().await) {
+            created?;
+        }
         Ok(Upload {
             shared,
             started_parts: 0,
         })
+    }
+}
+
+impl Shared {
+    fn current(&self) -> (&dyn Client, &MultipartId) {
+        let checksummed = self.bucket.0.backend.extended.as_deref().zip(self.checksummed_id.get());
+        checksummed.unwrap_or_else(|| {
+            (
+                self.bucket.basic(),
+                self.basic_id.as_ref().expect("the upload has begun"),
+            )
+        })
+    }
+
+    /// Returns whether that was possible.
+    async fn restart_with_checksums(&self) -> bool {
+        let Shared { bucket, path, .. } = self;
+        let (Some(client), None) = (&bucket.0.backend.extended, self.checksummed_id.get()) else {
+            return false;
+        };
+        let create = || client.create_multipart_opts(path, self.options.clone());
+        let Ok(id) = bucket.0.retry.run(path, create).await else {
+            return false;
+        };
+        if let Some(abandoned) = self.basic_id.as_ref().filter(|it| **it != id) {
+            // It has no parts, so a failure wastes no space.
+            let _ = bucket.basic().abort_multipart(path, abandoned).await;
+        }
+        self.checksummed_id.set(id).is_ok()
+    }
+
+    /// Sends a request that may carry the first part.
+    async fn send<T, F: Future<Output = Result<T>>>(&self, request: impl Fn() -> F) -> Result<T> {
+        let (send, mut first) = (|| self.bucket.0.retry.run(&self.path, &request), None);
+        let send_first = async {
+            let mut result = send().await;
+            if is_refused(&result) && self.restart_with_checksums().await {
+                result = send().await;
+            }
+            result.map(|value| first = Some(value))
+        };
+        self.accepted.get_or_try_init(|| send_first).await?;
+        match first {
+            Some(value) => Ok(value),
+            None => send().await,
+        }
     }
 }
 
@@ -47,30 +109,32 @@ impl MultipartUpload for Upload {
         let (shared, index) = (self.shared.clone(), self.started_parts);
         self.started_parts += 1;
         Box::pin(async move {
-            let Shared { bucket, path, id, .. } = &*shared;
-            let put = || bucket.basic().put_part(path, id, index, data.clone());
-            let part = bucket.0.retry.run(path, put).await?;
+            let put = || {
+                let (client, id) = shared.current();
+                client.put_part(&shared.path, id, index, data.clone())
+            };
+            let part = shared.send(put).await?;
             shared.finished_parts.lock().insert(index, part);
             Ok(())
         })
     }
 
+    /// Without parts, the S3 client uploads an empty one.
     async fn complete(&mut self) -> Result<PutResult> {
-        let Shared { bucket, path, id, .. } = &*self.shared;
-        let parts: Vec<_> = self.shared.finished_parts.lock().values().cloned().collect();
+        let (shared, path) = (&*self.shared, &self.shared.path);
+        let parts: Vec<_> = shared.finished_parts.lock().values().cloned().collect();
         if parts.len() != self.started_parts {
             return Err(generic(format!("a part of {path} has not been uploaded")));
         }
-        let complete = || bucket.basic().complete_multipart(path, id, parts.clone());
-        bucket.0.retry.run(path, complete).await
+        let complete = || {
+            let (client, id) = shared.current();
+            client.complete_multipart(path, id, parts.clone())
+        };
+        shared.send(complete).await
     }
 
     async fn abort(&mut self) -> Result<()> {
-        let Shared { bucket, path, id, .. } = &*self.shared;
-        bucket
-            .0
-            .retry
-            .run(path, || bucket.basic().abort_multipart(path, id))
-            .await
+        let (Shared { bucket, path, .. }, (client, id)) = (&*self.shared, self.shared.current());
+        bucket.0.retry.run(path, || client.abort_multipart(path, id)).await
     }
 }

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use object_store::StaticCredentialProvider;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential, Checksum};
-use reqwest::{Certificate, Url};
+use reqwest::Url;
 
 use self::credentials::ProfileCredentials;
 use self::profile::{Profile, Source};
 use crate::address::is_plain;
 use crate::bucket::Backend;
 use crate::failure::describe;
-use crate::http::Connector;
+use crate::http::{Connector, read_roots};
 use crate::variables::{Variables, endpoint, header_safe};
 use crate::{LocationError, retry};
 
@@ -35,7 +35,13 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
         let reason = format!("it has no effect unless {ENCRYPTION} is set to aws:kms, aws:kms:dsse or sse-c");
         return Err(LocationError::unusable(key, reason));
     }
-    let profile = Profile::load(variables)?;
+    let profile = match Profile::load(variables) {
+        // Containers often inherit AWS_PROFILE without the files that define it.
+        Err(_) if with_credentials(AmazonS3Builder::new(), variables, &Profile::default()).is_ok() => {
+            Profile::default()
+        }
+        profile => profile?,
+    };
     let mut builder = AmazonS3Builder::new();
     for (key, value) in variables.keys("AWS_") {
         builder = builder.with_config(key, value);
@@ -67,12 +73,14 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
         builder = builder.with_config(Key::S3Endpoint, url.as_str().trim_end_matches('/'));
         builder = builder.with_allow_http(url.scheme() == "http");
     }
-    let roots = variables.get(CA_BUNDLE).or(profile.get("ca_bundle"));
-    let connector = Connector {
-        roots: roots.map(certificates).transpose()?,
-        is_plain_http: url.is_some_and(|it| it.scheme() == "http"),
-        ..Connector::new(stall_timeout)
-    };
+    let mut connector = Connector::new(variables, stall_timeout);
+    connector.is_plain_http = url.is_some_and(|it| it.scheme() == "http");
+    if let Some(path) = variables.get(CA_BUNDLE).or(profile.get("ca_bundle")) {
+        connector.roots = Some(match read_roots(path) {
+            Err(_) if connector.is_plain_http => String::new(),
+            roots => roots.map_err(|error| LocationError::unusable(&format!("{CA_BUNDLE}={path}"), error))?,
+        });
+    }
     let builder = with_credentials(builder, variables, &profile)?.with_bucket_name(bucket);
     let builder = builder.with_retry(retry::disabled()).with_http_connector(connector);
 
@@ -154,11 +162,4 @@ fn with_credentials(
 fn is_protected(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     url.scheme() == "https" || host == "localhost" || host.parse().is_ok_and(|it: std::net::IpAddr| it.is_loopback())
-}
-
-fn certificates(path: &str) -> Result<Vec<Certificate>, LocationError> {
-    let unusable = |reason: String| LocationError::unusable(&format!("{CA_BUNDLE}={path}"), reason);
-    let pem = std::fs::read(path).map_err(|error| unusable(error.to_string()))?;
-    let roots = Certificate::from_pem_bundle(&pem).ok().filter(|it| !it.is_empty());
-    roots.ok_or_else(|| unusable("the file must contain CA certificates in PEM format".to_owned()))
 }

@@ -9,6 +9,7 @@ use crate::LocationError;
 use crate::variables::{Variables, header_safe};
 
 /// Empty if there is no default profile and no other was selected.
+#[derive(Default)]
 pub(super) struct Profile {
     name: String,
     settings: Settings,

@@ -1,8 +1,11 @@
 mod folder;
 mod mock;
 mod network;
+mod object_lock;
 mod profiles;
+mod remote_store;
 mod stores;
+mod tls;
 
 use object_store::{ObjectStoreExt, PutPayload};
 

@@ -120,3 +120,26 @@ fn an_unusable_profile_is_explained() {
     }
     assert!(open(&home, &[]).unwrap_err().starts_with("no S3 credentials"));
 }
+
+#[tokio::test]
+async fn explicit_keys_work_beside_a_profile_that_cannot_be_loaded() {
+    let mock = Mock::start(|_, _| Reply::ok());
+    let home = home("[default]\nnot a setting\n[profile dangling]\nservices = absent", "");
+    let keys = [
+        ("AWS_ACCESS_KEY_ID", "id"),
+        ("AWS_SECRET_ACCESS_KEY", "s"),
+        ("AWS_ENDPOINT_URL", &mock.url),
+    ];
+    for other in [
+        ("AWS_PROFILE", "absent"),
+        ("AWS_DEFAULT_PROFILE", "absent"),
+        ("AWS_PROFILE", "dangling"),
+        ("AWS_CONFIG_FILE", "~/.aws"),
+        ("AWS_CA_BUNDLE", "/nonexistent"),
+    ] {
+        put(&open(&home, &[&keys[..], &[other]].concat()).unwrap(), "x")
+            .await
+            .unwrap();
+        assert_eq!(identity(&mock), "id us-east-1 ");
+    }
+}

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::SimulatedRuntime;
-use crate::{Lane, Listed, Reply, Runtime, Store, StoreError};
+use crate::{Lane, Listed, OWNER, Owner, Reply, Runtime, Store, StoreError};
 
 /// How a store misbehaves. By default it answers at once, and correctly.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -138,11 +138,17 @@ impl Store for SimulatedStore {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
         let name = name.to_owned();
         self.request(move |state| {
-            let before = state.objects.insert(name.clone(), bytes.clone());
-            state.changes.push(match before.is_some_and(|it| it != bytes) {
-                true => Change::Overwritten(name),
-                false => Change::Created(name),
-            });
+            state.put(name, &bytes);
+            Ok(())
+        })
+    }
+
+    fn replace_owner(&self, expected: Option<Owner>, new: Owner) -> Reply<()> {
+        self.request(move |state| {
+            let stored = state.objects.get(OWNER).cloned().unwrap_or_default();
+            new.check_replaces(&stored, expected.as_ref())
+                .map_err(StoreError::Failed)?;
+            state.put(OWNER.to_owned(), &new.encode().into());
             Ok(())
         })
     }
@@ -198,6 +204,14 @@ impl Store for SimulatedStore {
 }
 
 impl State {
+    fn put(&mut self, name: String, bytes: &Bytes) {
+        let before = self.objects.insert(name.clone(), bytes.clone());
+        self.changes.push(match before.is_some_and(|it| it != *bytes) {
+            true => Change::Overwritten(name),
+            false => Change::Created(name),
+        });
+    }
+
     fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Bytes)> {
         let from = self.objects.range(prefix.to_owned()..);
         from.take_while(move |(name, _)| name.starts_with(prefix))

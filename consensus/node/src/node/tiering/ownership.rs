@@ -118,7 +118,7 @@ impl Tiering {
             owner.check(found.as_ref())?;
         }
         if found.as_ref() != Some(&owner) {
-            self.bucket.put_owner(&owner).await?;
+            self.bucket.replace_owner(found.as_ref(), &owner).await?;
         }
         if !is_claimed {
             self.record(node, &Some((owner.clone(), false)), owner_records(&owner, true))

@@ -84,7 +84,7 @@ impl Tiering {
             return Ok(report);
         }
         if let Some(owner) = lost {
-            self.bucket.put_owner(owner).await?;
+            self.bucket.replace_owner(None, owner).await?;
         }
         if !records.is_empty() {
             self.record(node, &known, records).await?;
