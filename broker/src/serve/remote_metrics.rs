@@ -15,6 +15,7 @@ use super::node_metrics::MAX_SERIES;
 #[derive(Default)]
 struct Led {
     remote_bytes: u64,
+    not_uploaded_offsets: i64,
     lag_bytes: u64,
     lag_ms: u64,
 }
@@ -40,6 +41,8 @@ pub(super) fn collect(node: &Node, out: &mut TextWriter) {
         if partition.leader_epoch().is_some() {
             let topic = led.entry(&partition.topic).or_default();
             topic.remote_bytes += status.pointer.map_or(0, |it| it.all.bytes);
+            let uploaded_end = status.pointer.map_or(0, |it| it.end()).max(status.log_start);
+            topic.not_uploaded_offsets += (partition.reader().committed() - uploaded_end).max(0);
             topic.lag_bytes += status.lag_bytes;
             topic.lag_ms = topic.lag_ms.max(status.lag_ms);
         }
@@ -81,6 +84,10 @@ fn collect_topics(mut topics: Vec<(&str, Led)>, out: &mut TextWriter) {
     };
     let help = "Bytes in the remote store, over the partitions led by this node.";
     family("weir_remote_size_bytes", help, |it| it.remote_bytes as f64);
+    let help = "Offsets that a restore from the remote store would lose, over the partitions led by this node.";
+    family("weir_remote_not_uploaded_offsets", help, |it| {
+        it.not_uploaded_offsets as f64
+    });
     let help = "Bytes that are due for upload, over the partitions led by this node.";
     family("weir_remote_upload_lag_bytes", help, |it| it.lag_bytes as f64);
     let help = "How long the oldest of the bytes that are due for upload have waited on this node.";

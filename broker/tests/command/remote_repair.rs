@@ -90,6 +90,12 @@ fn lost_and_corrupt_objects_of_an_encrypted_store_are_found_and_repaired() {
     assert_says(&weir.say(&["remote", "repair", "events-0"]), 0, "events-0: repaired");
     assert_says(&check(&["--deep"]), 0, "no problems in 1 partition");
 
+    // Only a read shows this, as it does an archived segment.
+    let intact = fs::read(&segments[2]).unwrap();
+    fs::write(&segments[2], vec![0; intact.len()]).unwrap();
+    assert_says(&check(&[]), 1, "its index fails its checksum");
+    fs::write(&segments[2], intact).unwrap();
+
     flip(&segments[1]);
     assert_eq!(check(&[]).code, Some(0));
     assert_says(&check(&["--deep"]), 1, "block 0 fails its checksum");

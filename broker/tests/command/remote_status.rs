@@ -85,12 +85,12 @@ fn commands_metrics_and_the_console_show_both_tiers() {
     let expected = json!({
         "partition": 0, "leader": 1, "leader_epoch": found["leader_epoch"], "log_start_offset": 0, "local_start_offset": 250,
         "remote_end_offset": 250, "local_bytes": local, "remote_bytes": remote, "total_bytes": local + remote, "upload_lag_bytes": 0,
-        "upload_lag_seconds": 0, "errors": [],
+        "upload_lag_seconds": 0, "not_uploaded_bytes": local, "not_uploaded_offsets": 50, "errors": [],
     });
     assert_eq!(found, expected);
     let topic = json!({
         "name": "events", "partition_count": 1, "local_bytes": local, "remote_bytes": remote, "upload_lag_bytes": 0,
-        "upload_lag_seconds": 0, "failing": 0,
+        "upload_lag_seconds": 0, "not_uploaded_bytes": local, "not_uploaded_offsets": 50, "failing": 0,
     });
     let all: Value = serde_json::from_str(&run(&weir, "remote status --json").out).unwrap();
     assert_eq!(all, json!({"topics": [topic], "findings": []}));
@@ -127,6 +127,7 @@ fn commands_metrics_and_the_console_show_both_tiers() {
         (r#"weir_log_start_offset{topic="events",partition="0"}"#, 0),
         (r#"weir_log_local_start_offset{topic="events",partition="0"}"#, 250),
         (r#"weir_remote_size_bytes{topic="events"}"#, remote),
+        (r#"weir_remote_not_uploaded_offsets{topic="events"}"#, 50),
         (r#"weir_remote_upload_lag_bytes{topic="events"}"#, 0),
         (r#"weir_remote_failures_total{operation="put"}"#, 0),
         ("weir_remote_partitions_failing", 0),

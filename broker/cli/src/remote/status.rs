@@ -1,8 +1,10 @@
 //! `weir remote status`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap_complete::ArgValueCompleter;
+use client::Cluster;
+use client::admin::OffsetSpec;
 use serde::Serialize;
 use weir_health::remote::{RemoteFault, RemoteReport, TieredTopic, Tiers, remote_findings};
 use weir_health::{Finding, Severity, group_by_cause};
@@ -11,7 +13,7 @@ use super::report;
 use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::dynamic_completion;
 use crate::error::ToolError;
-use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, human_bytes};
+use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, counted, human_bytes};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -46,6 +48,9 @@ struct Topic {
     remote_bytes: Option<u64>,
     upload_lag_bytes: Option<u64>,
     upload_lag_seconds: Option<u64>,
+    /// What a restore from the store would lose, whether or not it is due for upload.
+    not_uploaded_bytes: Option<u64>,
+    not_uploaded_offsets: Option<u64>,
     /// Partitions with an error on any node.
     failing: usize,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -58,6 +63,8 @@ struct Partition {
     /// `None` if no leader has reported.
     #[serde(flatten)]
     tiers: Option<Tiers>,
+    not_uploaded_bytes: Option<u64>,
+    not_uploaded_offsets: Option<u64>,
     errors: Vec<String>,
 }
 
@@ -90,8 +97,9 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
         output.tell("no tiered topics; create one with `weir topic create NAME --config remote.storage.enable=true`");
     }
     let with_partitions = args.partitions || args.topic.is_some();
+    let offsets = not_uploaded_offsets(&cluster, &report).await;
     let topics = report.topics.iter();
-    let topics = topics.map(|(name, it)| topic(&report, name, it, with_partitions));
+    let topics = topics.map(|(name, it)| topic(&report, name, it, &offsets, with_partitions));
     let mut findings = remote_findings(&report);
     findings.sort();
     output.show(&Status {
@@ -100,12 +108,39 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
     })
 }
 
-fn topic(report: &RemoteReport, name: &str, topic: &TieredTopic, with_partitions: bool) -> Topic {
+/// By partition. It lacks those without a leader, and topics that the user may not describe.
+async fn not_uploaded_offsets(cluster: &Cluster, report: &RemoteReport) -> BTreeMap<(String, i32), u64> {
+    let partitions =
+        (report.topics.iter()).flat_map(|(name, it)| it.reported.keys().map(|index| (name.clone(), *index)));
+    let asked: Vec<_> = partitions.map(|it| (it, OffsetSpec::Latest)).collect();
+    let ends = cluster.offsets_at_hand(&asked).await.unwrap_or_default();
+    let counts = ends.into_iter().filter_map(|(partition, end)| {
+        let tiers = report.tiers(&partition.0, partition.1)?;
+        let from = tiers.remote_end_offset.unwrap_or(0).max(tiers.log_start_offset);
+        Some((partition, (end.ok()?? - from).max(0) as u64))
+    });
+    counts.collect()
+}
+
+fn not_uploaded_bytes(tiers: &Tiers) -> u64 {
+    tiers.total_bytes.saturating_sub(tiers.remote_bytes)
+}
+
+fn topic(
+    report: &RemoteReport,
+    name: &str,
+    topic: &TieredTopic,
+    offsets: &BTreeMap<(String, i32), u64>,
+    with_partitions: bool,
+) -> Topic {
+    let offsets = |index| offsets.get(&(name.to_owned(), index)).copied();
     let faults: Vec<&RemoteFault> = report.faults_of(name).collect();
     let failing: BTreeSet<_> = faults.iter().flat_map(|it| &it.partitions).collect();
     let partition = |index: i32| Partition {
         partition: index,
         tiers: topic.reported.get(&index).copied(),
+        not_uploaded_bytes: topic.reported.get(&index).map(not_uploaded_bytes),
+        not_uploaded_offsets: offsets(index),
         errors: (faults.iter().filter(|it| it.partitions.contains(&index)))
             .map(|it| format!("broker {}: {}", it.node, it.message))
             .collect(),
@@ -119,6 +154,8 @@ fn topic(report: &RemoteReport, name: &str, topic: &TieredTopic, with_partitions
         remote_bytes: topic.sum(|it| it.remote_bytes),
         upload_lag_bytes: topic.sum(|it| it.upload_lag_bytes),
         upload_lag_seconds: lag_seconds.filter(|_| topic.is_complete()),
+        not_uploaded_bytes: topic.sum(not_uploaded_bytes),
+        not_uploaded_offsets: (0..).take(topic.partitions).map(offsets).sum(),
         failing: failing.len(),
         partitions: (0..).take(shown).map(partition).collect(),
     }
@@ -131,6 +168,9 @@ impl Report for Status {
             .column(">partitions", |it| Cell::plain(it.partition_count))
             .column(">local", |it| size(it.local_bytes))
             .column(">remote", |it| size(it.remote_bytes))
+            .column(">not uploaded", |it| {
+                not_uploaded(it.not_uploaded_bytes, it.not_uploaded_offsets)
+            })
             .column(">upload lag", |it| lag(it.upload_lag_bytes.zip(it.upload_lag_seconds)))
             .column("state", |it| match (it.failing, it.remote_bytes) {
                 (0, Some(_)) => Cell::good("ok"),
@@ -141,6 +181,11 @@ impl Report for Status {
         for topic in self.topics.iter().filter(|it| !it.partitions.is_empty()) {
             page.heading(&format!("topic {}", topic.name));
             draw_partitions(&topic.partitions, page);
+        }
+        if self.topics.iter().any(|it| it.not_uploaded_bytes > Some(0)) {
+            page.line(Cell::plain(
+                "A restore from the store would lose what is not uploaded. To bound that: weir topic alter TOPIC --set segment.ms=300000",
+            ));
         }
         if !self.findings.is_empty() {
             page.heading("findings");
@@ -168,6 +213,9 @@ fn draw_partitions(partitions: &[Partition], page: &mut Page) {
         })
         .column(">local", |it| size(it.tiers.map(|it| it.local_bytes)))
         .column(">remote", |it| size(it.tiers.map(|it| it.remote_bytes)))
+        .column(">not uploaded", |it| {
+            not_uploaded(it.not_uploaded_bytes, it.not_uploaded_offsets)
+        })
         .column(">upload lag", |it| {
             lag(it.tiers.map(|it| (it.upload_lag_bytes, it.upload_lag_seconds)))
         })
@@ -181,6 +229,13 @@ fn draw_partitions(partitions: &[Partition], page: &mut Page) {
 
 fn size(bytes: Option<u64>) -> Cell {
     Cell::some(bytes.map(human_bytes))
+}
+
+fn not_uploaded(bytes: Option<u64>, offsets: Option<u64>) -> Cell {
+    match bytes.zip(offsets) {
+        Some((bytes, offsets @ 1..)) => Cell::strong(format!("{}, {}", human_bytes(bytes), counted(offsets, "offset"))),
+        _ => size(bytes),
+    }
 }
 
 fn lag(bytes_and_seconds: Option<(u64, u64)>) -> Cell {

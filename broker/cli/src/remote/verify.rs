@@ -12,7 +12,7 @@ use node::metadata::remote_repair::{Reply, Request};
 use objects::{Location, Options, RemoteStore};
 use remote::encryption::MasterKeys;
 use remote::{
-    Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, deletion_marker, partition_prefix,
+    Bucket, Inspector, Keys, Kind, OWNER, ObjectId, Pointer, RemoteError, Segment, deletion_marker, partition_prefix,
     topic_prefix,
 };
 use serde::Serialize;
@@ -25,7 +25,7 @@ use crate::cluster_args::{ClusterArgs, existing_topic};
 use crate::error::ToolError;
 use crate::output::{Cell, Format, OutputArgs, Page, Report, Table, counted};
 
-/// Partitions that are checked at a time.
+/// Partitions, and footers of each, that are checked at a time.
 const AT_ONCE: usize = 8;
 
 #[derive(Debug, Args)]
@@ -116,7 +116,7 @@ impl Report for Verification {
         );
         page.line(match self.consistent {
             true => Cell::good(format!("no problems in {}", counted(self.partitions.len() as u64, "partition"))),
-            false => Cell::bad("restore missing or corrupt objects from a copy, or run `weir remote repair TOPIC` (with --deep if this check had it)"),
+            false => Cell::bad("restore missing or corrupt objects from a copy, or run `weir remote repair TOPIC` (with --deep if a checksum fails)"),
         });
     }
 }
@@ -262,7 +262,7 @@ async fn check(
     topic: Option<String>,
 ) -> Result<Option<Checked>, ToolError> {
     let is_other = |name: &String| args.topic.as_ref().is_some_and(|wanted| wanted != name);
-    let mut inspector = Inspector::new(bucket, group, args.deep);
+    let mut inspector = Inspector::new(bucket, group, false);
     if topic.is_none()
         && args.topic.is_some()
         && let Some(id) = bucket.list_manifests(group).await?.pop()
@@ -270,7 +270,16 @@ async fn check(
     {
         return Ok(None);
     }
-    let newest = inspector.verify_newest().await?;
+    let mut newest = inspector.verify_newest().await?;
+    let unreadable = unreadable_footers(bucket, group, &newest.segments).await?;
+    // A deep check would end at the first segment that the store refuses.
+    if args.deep && unreadable.values().all(|it| matches!(it, RemoteError::Corrupt { .. })) {
+        inspector = Inspector::new(bucket, group, true);
+        newest = inspector.verify_newest().await?;
+    } else {
+        newest.segments.retain(|it| !unreadable.contains_key(&it.id));
+        newest.faults.extend(unreadable.into_values());
+    }
     let mut problems: Vec<_> = newest.faults.iter().map(ToString::to_string).collect();
     if let Some((cluster, topic)) = cluster.zip(topic.as_ref()) {
         let committed = async || committed_manifest(cluster, topic, group.partition).await;
@@ -303,6 +312,31 @@ async fn check(
         orphan_bytes: orphans.map(|(_, size)| size).sum(),
         problems,
     }))
+}
+
+/// A listing also shows segments that are archived or that a policy denies, so each one's footer is read.
+async fn unreadable_footers(
+    bucket: &Bucket,
+    group: GroupId,
+    segments: &[Segment],
+) -> Result<BTreeMap<ObjectId, RemoteError>, RemoteError> {
+    let reads = stream::iter(segments).map(|segment| async move {
+        if bucket.get_footer(group, segment).await.is_ok() {
+            return Ok(None);
+        }
+        // An outage is not a problem of this segment.
+        bucket.get_owner().await?;
+        Ok(match bucket.get_footer(group, segment).await {
+            // The leader may have deleted it since the listing.
+            Ok(_) | Err(RemoteError::Missing(_)) => None,
+            Err(error) => Some((segment.id, error)),
+        })
+    });
+    reads
+        .buffer_unordered(AT_ONCE)
+        .try_filter_map(|it| async { Ok(it) })
+        .try_collect()
+        .await
 }
 
 /// The controller marks a topic's directory before it empties it.
