@@ -41,6 +41,7 @@ impl Running {
                 tokio::select! {
                     _ = ended => {}
                     () = run(&context, &inside, interval) => {}
+                    () = backup::answer_probes(&context.node, interval) => {}
                 }
             });
         });
@@ -66,6 +67,7 @@ async fn run(context: &Context, inside: &Arc<InternalClient>, interval: Duration
 async fn save_during(epoch: i32, context: &Context, inside: &Arc<InternalClient>, interval: Duration) {
     let node = &context.node;
     let (mut saver, mut has_failed) = (StateSaver::new(node.clone(), epoch), false);
+    saver.set_probe_interval(interval);
     let mut saved: Option<(Instant, Arc<Image>)> = None;
     while node.state_saving_epoch() == Some(epoch) {
         let (began, image) = (Instant::now(), Arc::clone(&node.image()));

@@ -38,6 +38,11 @@ pub use store::Store;
 pub use take::{Taken, take};
 pub use tiered::{SaveError, SealUsers, StateSaver};
 pub use verify::{Verified, verify};
+#[doc(hidden)]
+pub use {
+    restore::remote::{RemoteOptions, restore_from_remote_with},
+    tiered::probe::answer_probes,
+};
 
 /// Partitions that are copied side by side. Each has up to two files in memory.
 const SIDE_BY_SIDE: usize = 8;

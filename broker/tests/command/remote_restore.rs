@@ -1,5 +1,8 @@
 //! `weir restore --from-remote`, and ordinary backups of tiered topics, with a folder as the remote store.
 
+mod damage;
+mod takeover;
+
 use std::fs;
 use std::io::Write;
 use std::path::Path;

@@ -31,7 +31,7 @@ const EXPIRED: &str = "has records older than its retention, which the broker de
     log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
 const SHARED_VALUES: &str =
     "two rows have the same value in a unique index; find them with `weir kv stats` and change one";
-const UNTIERED: &str = "was tiered, and is restored with all records on the local disk and tiering off; the old remote store \
+pub(super) const UNTIERED: &str = "was tiered, and is restored with all records on the local disk and tiering off; the old remote store \
     belongs to the old cluster, so set a new weir.remote.store, then remote.storage.enable=true on the topic";
 pub(super) const ONE_REPLICA: &str =
     "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
@@ -97,10 +97,10 @@ impl Plan {
                 topic: (*topic).to_owned(),
             });
         }
-        for topic in topics.iter_mut().filter(|it| says_tiered(&it.settings)) {
-            topic.settings.remove(TIERED);
-            topic.settings.remove("remote.log.copy.disable");
-            topic.notes.push((UNTIERED, topic.name.clone()));
+        for topic in &mut topics {
+            if topic.turn_tiering_off() {
+                topic.notes.push((UNTIERED, topic.name.clone()));
+            }
         }
         let decisions = topics.extract_if(.., |it| it.name == TABLE_COMMITS_TOPIC).next();
         let decisions = decisions.filter(|_| topics.iter().any(|topic| says_table(&topic.settings)));
@@ -287,6 +287,16 @@ impl AdjacentBackups {
 }
 
 impl Topic {
+    /// Returns whether it was on.
+    pub(super) fn turn_tiering_off(&mut self) -> bool {
+        let was_tiered = says_tiered(&self.settings);
+        if was_tiered {
+            self.settings.remove(TIERED);
+            self.settings.remove("remote.log.copy.disable");
+        }
+        was_tiered
+    }
+
     /// As one backup has it.
     pub(super) fn of(topic: &manifest::Topic) -> Self {
         let (name, topic_id) = (&topic.name, topic.id);

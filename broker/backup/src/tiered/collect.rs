@@ -51,6 +51,7 @@ pub(super) async fn collect(
         topic.inherited.retain(|name, _| !topic.settings.contains_key(name));
         state.backup.topics.push(topic);
     }
+    state.log_ends = log_ends(cluster, &state.backup.topics).await;
     state.backup.producer_id = image.next_producer_id();
     state.backup.others = cluster_state::settings_and_rules(cluster)
         .await
@@ -73,6 +74,22 @@ pub(super) async fn collect(
         }
     }
     (state, failures)
+}
+
+/// They are only shown, so a partition without a leader is not a failure.
+async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64>> {
+    let tiered = || topics.iter().filter(|it| node::config::says_tiered(&it.settings));
+    let partitions =
+        |topic: &Topic| Vec::from_iter((0..topic.partitions.len() as i32).map(|it| (topic.name.clone(), it)));
+    let asked: Vec<_> = tiered()
+        .flat_map(partitions)
+        .map(|it| (it, OffsetSpec::Latest))
+        .collect();
+    let mut found = cluster.offsets_at_hand(&asked).await.unwrap_or_default();
+    let mut end = |partition| found.remove(&partition).and_then(|it| it.ok()?).unwrap_or(0);
+    tiered()
+        .map(|it| (it.id, partitions(it).into_iter().map(&mut end).collect()))
+        .collect()
 }
 
 fn topic_of(image: &Image, topic: &image::Topic) -> Topic {

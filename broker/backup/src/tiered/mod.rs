@@ -3,9 +3,10 @@
 //! The controller [collects](collect) and [saves](save) it. With the remote logs it is enough to restore the cluster.
 
 mod collect;
+pub(crate) mod probe;
 mod save;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use node::tiering::remote::{Bucket, RemoteError, StateId};
@@ -13,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::Manifest;
+use crate::manifest::Topic;
 pub use save::{SaveError, SealUsers, StateSaver};
 
 const FORMAT: u8 = 1;
@@ -28,6 +30,15 @@ pub(crate) struct SavedState {
     pub(crate) users: Vec<Vec<u8>>,
     /// Deleted topics that still had objects.
     pub(crate) deleted: Vec<Uuid>,
+    /// Topics that the cluster neither has nor has deleted, such as those that a restore left out. A later restore includes them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) omitted: Vec<Topic>,
+    /// The high watermarks of the tiered topics, by which a restore shows what was not uploaded; 0 if unknown.
+    #[serde(default)]
+    pub(crate) log_ends: BTreeMap<Uuid, Vec<i64>>,
+    /// How often the controller answers [probes](probe). Earlier releases do not answer.
+    #[serde(default)]
+    pub(crate) probe_interval_ms: Option<u64>,
     /// What is missing or older than the rest, in sentences.
     pub(crate) notes: Vec<String>,
     /// The log of the registry's topic.
@@ -54,7 +65,24 @@ impl SavedState {
         })
     }
 
-    fn encode(&self) -> Vec<u8> {
+    /// Keeps the topics of an earlier state for which `is_omitted` holds, with their offsets.
+    fn keep_omitted(&mut self, earlier: &SavedState, is_omitted: impl Fn(Uuid) -> bool) {
+        let topics = earlier.backup.topics.iter().chain(&earlier.omitted);
+        self.omitted = topics
+            .filter(|it| is_omitted(it.id) && it.name != crate::REGISTRY)
+            .cloned()
+            .collect();
+        let ids: BTreeSet<_> = self.omitted.iter().map(|it| it.id).collect();
+        copy_offsets(&mut self.groups, &earlier.groups, |it| ids.contains(&it.topic_id));
+        let (shares, before) = (&mut self.backup.others.shares, &earlier.backup.others.shares);
+        copy_offsets(&mut shares.groups, &before.groups, |it| ids.contains(&it.topic_id));
+        shares.state_partitions = shares.state_partitions.max(before.state_partitions);
+        let ends = earlier.log_ends.iter().filter(|(id, _)| ids.contains(id));
+        self.log_ends.extend(ends.map(|(id, ends)| (*id, ends.clone())));
+        self.deleted.clone_from(&earlier.deleted);
+    }
+
+    pub(crate) fn encode(&self) -> Vec<u8> {
         let json = serde_json::to_vec(self).expect("its keys are strings");
         [&[FORMAT][..], &json, b"\n", &self.schemas].concat()
     }
@@ -63,12 +91,30 @@ impl SavedState {
         let rest = bytes.strip_prefix(&[FORMAT]).ok_or("a newer release wrote it")?;
         let len = rest.iter().position(|byte| *byte == b'\n').ok_or("it is truncated")?;
         let state: SavedState = serde_json::from_slice(&rest[..len]).map_err(|error| error.to_string())?;
-        match state.backup.topics.iter().find(|topic| !topic.is_sound()) {
+        match state
+            .backup
+            .topics
+            .iter()
+            .chain(&state.omitted)
+            .find(|topic| !topic.is_sound())
+        {
             Some(topic) => Err(format!("its entry for {:?} is invalid", topic.name)),
             None => Ok(SavedState {
                 schemas: bytes.slice_ref(&rest[len + 1..]),
                 ..state
             }),
         }
+    }
+}
+
+fn copy_offsets<T: Clone>(
+    to: &mut BTreeMap<String, Vec<T>>,
+    from: &BTreeMap<String, Vec<T>>,
+    is_copied: impl Fn(&T) -> bool,
+) {
+    for (group, offsets) in from.iter().filter(|(_, offsets)| offsets.iter().any(&is_copied)) {
+        let to = to.entry(group.clone()).or_default();
+        to.retain(|it| !is_copied(it));
+        to.extend(offsets.iter().filter(|it| is_copied(it)).cloned());
     }
 }

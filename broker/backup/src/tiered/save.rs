@@ -56,6 +56,7 @@ pub struct StateSaver {
     refreshed: Option<Instant>,
     /// The number of the last PUT. One that has failed may still arrive, so the next has a higher one.
     counter: u64,
+    probe_interval_ms: Option<u64>,
 }
 
 impl StateSaver {
@@ -69,7 +70,14 @@ impl StateSaver {
             written: Vec::new(),
             refreshed: None,
             counter: 0,
+            probe_interval_ms: None,
         }
+    }
+
+    /// Records in the state that [`answer_probes`](crate::answer_probes) runs at this interval.
+    #[doc(hidden)]
+    pub fn set_probe_interval(&mut self, interval: Duration) {
+        self.probe_interval_ms = Some(interval.as_millis() as u64);
     }
 
     /// Collects the state and writes it if it has changed. `cluster` must have all permissions.
@@ -81,6 +89,8 @@ impl StateSaver {
         };
         let refreshes = self.refreshed.is_none_or(|it| it.elapsed() > REFRESH);
         let (mut state, mut failures) = collect(cluster, &image, &previous, refreshes).await;
+        state.keep_omitted(&previous, |id| self.is_omitted(&image, id));
+        state.probe_interval_ms = self.probe_interval_ms;
         self.previous = Some(state.clone());
         let credentials = image.credentials().iter().cloned().map(Record::UserScramCredential);
         let encoded = credentials.map(|it| it.encode().expect("it was in the metadata log").to_vec());
@@ -105,26 +115,35 @@ impl StateSaver {
         first.map_or(Ok(()), |(part, error)| Err(SaveError::Unread(part, error.to_string())))
     }
 
+    fn is_omitted(&self, image: &Image, topic_id: Uuid) -> bool {
+        image.topic_by_id(topic_id).is_none() && !self.node.is_deleted(topic_id)
+    }
+
     /// The state of the previous controller.
     async fn load(&mut self, store_id: Uuid) -> Result<SavedState, RemoteError> {
         let bucket = self.node.checked_bucket().await?;
         let newest = bucket.list_states().await?.pop();
-        // The offsets in a state from before a restore may lie after the restored logs.
-        if let Some(id) = newest.filter(|id| id.store_id == store_id) {
+        let mut state = SavedState::default();
+        if let Some(id) = newest {
             match SavedState::read(bucket, id).await {
                 Err(RemoteError::Corrupt { .. }) => {}
-                read => return read,
+                read if id.store_id == store_id => return read,
+                // The other offsets in a state from before a restore may lie after the restored logs.
+                read => state.keep_omitted(&read?, |id| self.is_omitted(&self.node.image(), id)),
             }
         }
         self.has_unread_state = newest.is_some();
-        Ok(SavedState::default())
+        Ok(state)
     }
 
     async fn write(&mut self, store_id: Uuid, mut state: SavedState) -> Result<(), SaveError> {
         let bucket = self.node.checked_bucket().await?;
         state.backup.taken_ms = Timestamp::now().as_millisecond();
-        state.deleted = bucket.list_topics().await?;
-        state.deleted.retain(|id| self.node.is_deleted(*id));
+        let deleted_earlier = std::mem::replace(&mut state.deleted, bucket.list_topics().await?);
+        let is_deleted = |id: &Uuid| {
+            self.node.is_deleted(*id) || (deleted_earlier.contains(id) && self.node.image().topic_by_id(*id).is_none())
+        };
+        state.deleted.retain(is_deleted);
         let older = bucket.list_states().await?;
         let newest = older.last().filter(|id| id.store_id == store_id);
         if let Some(newer) = newest.filter(|id| id.round.epoch > self.epoch) {

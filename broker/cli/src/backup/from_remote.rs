@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use backup::{RemoteRestoreError, Restore, RestoredFromRemote};
+use backup::{RemoteOptions, RemoteRestoreError, Restore, RestoredFromRemote};
 use clap::Args;
 use objects::{Location, Options, RemoteStore};
 use remote::encryption::MasterKeys;
@@ -15,7 +15,9 @@ use tokio::runtime::Handle;
 use weir_config::KeySource;
 use weir_config::encryption::read_keys;
 
+use crate::confirm::confirm_on_terminal;
 use crate::error::ToolError;
+use crate::log::give_to_owner;
 
 /// An operator is waiting, so a store that cannot be reached is reported soon.
 const REQUEST_OPTIONS: Options = Options {
@@ -26,11 +28,23 @@ const REQUEST_OPTIONS: Options = Options {
 #[derive(Debug, Args)]
 pub(super) struct FromRemoteArgs {
     /// LOCATION is the weir.remote.store of a lost cluster: restore its tiered topics, and lock that cluster out of the store
-    #[arg(long, conflicts_with_all = ["until", "backup", "accept_loss"])]
+    #[arg(long, conflicts_with_all = ["until", "backup"])]
     pub(super) from_remote: bool,
     /// Verify the remote store and show what would be restored; change nothing
     #[arg(long, requires = "from_remote")]
     dry_run: bool,
+    /// Download all records and turn tiering off; the store is not changed, and its cluster may keep running
+    #[arg(long, requires = "from_remote")]
+    read_only: bool,
+    /// Check the contents of every segment, not only those of tables
+    #[arg(long, requires = "from_remote")]
+    deep: bool,
+    /// Take over the store even if its cluster is still running
+    #[arg(long, requires = "from_remote", conflicts_with = "read_only")]
+    force: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short, requires = "from_remote")]
+    yes: bool,
     /// Key file of an encrypted remote store, as in weir.remote.key.file
     #[arg(long, value_name = "FILE", requires = "from_remote")]
     remote_key_file: Option<PathBuf>,
@@ -45,17 +59,35 @@ pub(super) struct FromRemoteArgs {
 }
 
 impl FromRemoteArgs {
+    pub(super) fn confirm(&self, place: &str) -> Result<(), ToolError> {
+        let question = format!(
+            "This takes over {place}: its cluster can never again upload there, for any topic (--read-only avoids that). Continue?"
+        );
+        confirm_on_terminal(self.yes || self.force || self.dry_run || self.read_only, &question)
+    }
+
     pub(super) async fn restore(&self, place: &str, restore: Restore<'_>) -> Result<RestoredFromRemote, ToolError> {
         let location = Location::open(place, REQUEST_OPTIONS).map_err(ToolError::usage)?;
         let source = (self.remote_key_file.clone().map(KeySource::File))
             .or_else(|| self.remote_key_command.clone().map(KeySource::Command));
         let keys = source.as_ref().map(read_keys).transpose().map_err(ToolError::failed)?;
         let keys = keys.map(|mut keys| MasterKeys::new(keys.remove(0), keys, Entropy::of_the_system()));
-        let owner = location.local.as_ref().map(|folder| folder.join(OWNER));
+        let folder = location.local.clone();
+        let owner = folder.as_ref().map(|folder| folder.join(OWNER));
         let owner = owner.and_then(|path| Some((path.metadata().ok()?, path)));
         let bucket = Bucket::new(Arc::new(RemoteStore::new(location, Handle::current)));
         let keys = keys.as_ref().map(|keys| keys as &dyn Keys);
-        let restored = backup::restore_from_remote(&bucket, keys, restore, self.dry_run).await;
+        let options = RemoteOptions {
+            dry_run: self.dry_run,
+            deep: self.deep,
+            read_only: self.read_only,
+            force: self.force,
+        };
+        let may_repair = restore.wanted.accepts_loss && !self.dry_run && !self.read_only;
+        let restored = backup::restore_from_remote_with(&bucket, keys, restore, options).await;
+        if let Some(Err(error)) = folder.filter(|_| may_repair).map(|it| give_to_owner(&it)) {
+            eprintln!("weir: make sure that the brokers can read the new files in {place}: {error}");
+        }
         // In a folder, the new file is this user's alone, and the brokers may run as another.
         if let Some((before, path)) = owner
             && path.metadata().is_ok_and(|now| now.ino() != before.ino())

@@ -3,7 +3,7 @@
 use backup::{Pruned, Restored, RestoredFromRemote, Summary, Taken, Verified};
 use serde::Serialize;
 
-use crate::output::{Cell, Page, Report, Table, human_bytes};
+use crate::output::{Cell, Page, Report, Table, counted, human_bytes};
 use crate::time::show_time;
 
 /// A new backup, and the old ones that were pruned.
@@ -100,7 +100,13 @@ impl Report for RestoredFromRemote {
             .column("earliest partition ends at", |it| {
                 time(it.end_times_ms.iter().flatten().min())
             })
+            .column(">lost, not uploaded", |it| match it.not_uploaded_offsets {
+                Some(count @ 1..) => Cell::bad(format!("at least {}", counted(count as u64, "offset"))),
+                Some(_) => Cell::plain("none known"),
+                None => Cell::plain("unknown"),
+            })
             .draw(page);
+        page.section("Damaged partitions", &self.damage, Cell::bad);
         page.section(
             "Topics without a remote log, restored empty",
             &self.empty_topics,

@@ -16,6 +16,7 @@ use crate::time::parse_time;
 
 /// Arguments of `weir restore`.
 #[derive(Debug, Args)]
+#[command(group = clap::ArgGroup::new("may_lose").args(["until", "from_remote"]))]
 pub struct RestoreArgs {
     #[command(flatten)]
     at: LocationArgs,
@@ -31,8 +32,8 @@ pub struct RestoreArgs {
     /// Restore only these topics
     #[arg(long = "topic", value_name = "NAME", value_delimiter = ',')]
     topics: Vec<String>,
-    /// Truncate a partition if records from before that time were compacted away
-    #[arg(long, requires = "until")]
+    /// With --until, truncate a partition whose earlier records were compacted away; with --from-remote, skip damaged objects
+    #[arg(long, requires = "may_lose")]
     accept_loss: bool,
     /// Id of the node that will use the directory
     #[arg(long, value_name = "ID", default_value_t = 1, value_parser = clap::value_parser!(i32).range(0..))]
@@ -75,6 +76,7 @@ pub(crate) fn run(args: &RestoreArgs) -> Result<(), ToolError> {
         return args.at.output.show(&restored);
     }
     let place = &args.at.place;
+    args.remote.confirm(place)?;
     let restored = block_on(with_progress(async |progress| {
         args.remote.restore(place, Restore { progress, ..restore }).await
     }))?;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use node::metadata::decide::says_table;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
-use node::tiering::remote::{Bucket, RemoteError};
+use node::tiering::remote::{Bucket, Manifest, ObjectId, RemoteError};
 use node::{Seed, SeedError, SeedLog};
 use storage::journal::GroupId;
 use storage::leader_epochs::recovery_epoch;
@@ -17,6 +17,7 @@ use storage::record_batch::{BatchHeader, Marker};
 use uuid::Uuid;
 
 use super::RemoteRestoreError;
+use super::salvage::{Filler, store_repair};
 use super::survey::{RemoteLog, segments};
 use crate::batches::{Batch, split};
 use crate::restore::log::{Written, blocking};
@@ -35,15 +36,16 @@ pub(super) struct RemoteOrigin<'a> {
     /// The groups of each partition of `__consumer_offsets`.
     groups: BTreeMap<i32, Vec<(&'a str, &'a [GroupOffset])>>,
     schemas: &'a Bytes,
+    is_read_only: bool,
 }
 
 /// What a topic's local logs have.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     /// Nothing below the remote end.
-    Log,
+    Tail,
     /// All records.
-    Table,
+    Whole,
 }
 
 impl<'a> RemoteOrigin<'a> {
@@ -52,11 +54,12 @@ impl<'a> RemoteOrigin<'a> {
         plan: &Plan,
         logs: HashMap<GroupId, RemoteLog>,
         state: &'a SavedState,
+        is_read_only: bool,
     ) -> Self {
         let topics = plan.topics.iter().map(|topic| {
-            let kind = match says_table(&topic.settings) {
-                true => Kind::Table,
-                false => Kind::Log,
+            let kind = match is_read_only || says_table(&topic.settings) {
+                true => Kind::Whole,
+                false => Kind::Tail,
             };
             (topic.id, (topic.name.clone(), kind))
         });
@@ -76,6 +79,7 @@ impl<'a> RemoteOrigin<'a> {
             topics,
             groups,
             schemas: &state.schemas,
+            is_read_only,
         }
     }
 
@@ -84,18 +88,55 @@ impl<'a> RemoteOrigin<'a> {
         self.groups.values().map(Vec::len).sum()
     }
 
+    /// A partition's manifest, repaired if it is damaged, and the fillers that are not in the store.
+    async fn prepare(
+        &self,
+        range: &RestoreRange,
+        remote: &RemoteLog,
+    ) -> Result<(Manifest, Vec<Filler>), RemoteRestoreError> {
+        let (bucket, group, mut manifest) = (self.bucket, range.group, remote.manifest.clone());
+        let is_new = |id: &ObjectId| {
+            if remote.damage.is_some() {
+                id.round > remote.round
+            } else {
+                *id != manifest.id
+            }
+        };
+        if !self.is_read_only && bucket.list_manifests(group).await?.last().is_some_and(is_new) {
+            return Err(RemoteRestoreError::InUse(range.name()));
+        }
+        let mut fillers = Vec::new();
+        if let Some(damage) = &remote.damage {
+            manifest.topic.clone_from(&range.topic);
+            fillers = damage.fillers(bucket, group, &mut manifest).await?;
+            if !self.is_read_only {
+                store_repair(
+                    (bucket, group),
+                    remote.round,
+                    &mut manifest,
+                    std::mem::take(&mut fillers),
+                )
+                .await?;
+            }
+        }
+        Ok((manifest, fillers))
+    }
+
     /// Appends a remote log, one segment at a time. Returns `None` if it `is_to_stop`.
     async fn download(
         &self,
-        (group, remote): (GroupId, &RemoteLog),
+        (group, manifest): (GroupId, &Manifest),
+        fillers: Vec<Filler>,
         mut log: SeedLog,
         progress: Progress<'_>,
         is_to_stop: impl Fn() -> bool,
     ) -> Result<Option<SeedLog>, RemoteRestoreError> {
-        let failed = |error| RemoteRestoreError::Topic(remote.topic.clone(), error);
-        let manifest = self.bucket.get_manifest(group, remote.pointer.manifest).await;
-        let segments = segments(self.bucket, group, &manifest.map_err(failed)?).await;
-        for segment in segments.map_err(failed)? {
+        let failed = |error| RemoteRestoreError::Topic(manifest.topic.clone(), error);
+        let mut fillers = fillers.into_iter().peekable();
+        for segment in segments(self.bucket, group, manifest).await.map_err(failed)? {
+            if let Some(filler) = fillers.next_if(|it| it.offsets.end <= segment.extent.start) {
+                log = append(log, filler.batches, 0).await?;
+            }
             if is_to_stop() {
                 return Ok(None);
             }
@@ -110,7 +151,7 @@ impl<'a> RemoteOrigin<'a> {
             log = append(log, batches, segment.extent.start).await?;
             progress(records, segment.extent.bytes);
         }
-        Ok(Some(log))
+        Ok(Some(append(log, fillers.flat_map(|it| it.batches).collect(), 0).await?))
     }
 }
 
@@ -125,26 +166,32 @@ impl Origin for RemoteOrigin<'_> {
         is_to_stop: impl Fn() -> bool,
     ) -> Result<Option<Written>, RemoteRestoreError> {
         let (group, remote) = (range.group, self.logs.get(&range.group));
-        let known = range.leader_epoch.max(remote.map_or(0, |it| it.epoch)).max(0);
+        let known = range.leader_epoch.max(remote.map_or(0, |it| it.round.epoch)).max(0);
         let epoch = recovery_epoch(known as u64, Timestamp::now().as_millisecond()) as i32;
         let (kind, mut written) = (self.topics[&group.topic_id].1, Written::default());
         let start = remote.map_or(range.start, |remote| match kind {
-            Kind::Table => remote.pointer.log_start,
-            Kind::Log => remote.pointer.end(),
+            Kind::Whole => remote.manifest.log_start,
+            Kind::Tail => remote.manifest.end,
         });
         let mut log = seed.log(&range.topic, group, start);
-        if let Some(remote @ RemoteLog { pointer, .. }) = remote {
-            if self.bucket.list_manifests(group).await?.last() != Some(&pointer.manifest) {
-                return Err(RemoteRestoreError::InUse(range.name()));
-            }
-            if kind == Kind::Table {
-                let Some(downloaded) = self.download((group, remote), log, progress, is_to_stop).await? else {
+        let mut open = Vec::new();
+        if let Some(remote) = remote {
+            let (manifest, fillers) = self.prepare(range, remote).await?;
+            let pointer = manifest.pointer();
+            if kind == Kind::Whole {
+                let Some(downloaded) = self
+                    .download((group, &manifest), fillers, log, progress, is_to_stop)
+                    .await?
+                else {
                     return Ok(None);
                 };
                 (log, written.bytes) = (downloaded, pointer.all.bytes);
             }
-            log.skip_to(pointer.end());
-            log.set_remote_log(pointer, pointer.log_start);
+            log.skip_to(manifest.end);
+            if !self.is_read_only {
+                log.set_remote_log(&pointer, pointer.log_start);
+            }
+            open.extend(markers(&manifest));
         }
         if range.topic == REGISTRY && group.partition == 0 {
             let batches = batches(self.schemas.clone(), "the saved schemas")?;
@@ -152,7 +199,7 @@ impl Origin for RemoteOrigin<'_> {
             written.bytes += self.schemas.len() as u64;
         }
         written.end = log.end();
-        for (marker, timestamp) in remote.iter().flat_map(|it| markers(it)) {
+        for (marker, timestamp) in open {
             let batch = marker.batch(timestamp);
             let header = BatchHeader {
                 base_offset: log.end(),
@@ -167,7 +214,7 @@ impl Origin for RemoteOrigin<'_> {
     }
 
     async fn end_of(&self, range: &RestoreRange, _: bool) -> Result<i64, RemoteRestoreError> {
-        let remote_end = self.logs.get(&range.group).map_or(0, |log| log.pointer.end());
+        let remote_end = self.logs.get(&range.group).map_or(0, |log| log.manifest.end);
         Ok(remote_end.max(range.end))
     }
 
@@ -196,15 +243,15 @@ impl Origin for RemoteOrigin<'_> {
 }
 
 /// The markers that end the open transactions as they ended in the lost log, each with its timestamp.
-fn markers(log: &RemoteLog) -> impl Iterator<Item = (Marker, i64)> {
-    log.open_transactions.iter().map(|open| {
+fn markers(manifest: &Manifest) -> impl Iterator<Item = (Marker, i64)> {
+    manifest.open_transactions.iter().map(|open| {
         let marker = Marker {
             producer_id: open.producer_id,
             producer_epoch: open.producer_epoch,
             coordinator_epoch: 0,
             commits: open.commits,
         };
-        (marker, log.pointer.all.newest_ms.max(0))
+        (marker, manifest.pointer().all.newest_ms.max(0))
     })
 }
 

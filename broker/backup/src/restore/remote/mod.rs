@@ -1,24 +1,26 @@
 //! Makes a node's data directory of the remote store alone: the state that the controller saved, and each partition's newest manifest.
 //!
-//! Order: everything is [verified](survey) and [planned](plan); the directory is begun; the store gets a new id, which locks the old
-//! cluster out; the [logs](log) and the metadata are written.
+//! Order: everything is [verified](survey) and [planned](plan); a [`probe`] shows that the old cluster is off; the directory is begun; the
+//! store gets a new id, which locks the old cluster out; the [logs](log) and the metadata are written.
 //!
 //! The new id is the state's plus one. So all nodes of a cluster get the same, and a restore that was interrupted can be repeated.
 
 mod log;
+mod lost_markers;
 mod plan;
+mod salvage;
 mod survey;
 
 use node::metadata::record::Record;
 use node::tiering::owner_records;
-use node::tiering::remote::{Bucket, Keys, Owner, RemoteError, StateId};
+use node::tiering::remote::{Bucket, Keys, Owner, RemoteError, Round, StateId};
 use node::{NewDir, NewDirError, SeedError};
 use serde::Serialize;
 use uuid::Uuid;
 
 use super::{Restore, Restored, begin_seed, check_target, layout_of, users, write};
 use crate::Error;
-use crate::tiered::SavedState;
+use crate::tiered::{SavedState, probe};
 use log::RemoteOrigin;
 use plan::RemotePlan;
 
@@ -27,6 +29,8 @@ const WARNINGS: [&str; 3] = [
     "records that were not uploaded are lost, and their offsets will be used again",
     "partitions end at different times, so a transaction may be restored in part, and a unique index may have duplicates",
 ];
+const STATE_LOST: &str =
+    "the saved state is lost, and with it topic settings, ACLs, quotas, users, schemas and group offsets";
 
 /// Why a cluster is not restored from its remote store.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +55,9 @@ pub enum RemoteRestoreError {
     #[error("the remote store is encrypted: pass its key with --remote-key-file or --remote-key-command")]
     NoKey,
     /// The controller has saved nothing.
-    #[error("the remote store has no state of its cluster under `state/`, so topics and settings are unknown")]
+    #[error(
+        "the remote store has no state of its cluster under `state/`, so topics and settings are unknown; --accept-loss restores only the records"
+    )]
     NoState,
     /// A topic that was asked for.
     #[error("the remote store has no topic {0}")]
@@ -59,6 +65,32 @@ pub enum RemoteRestoreError {
     /// The store changed during the restore.
     #[error("{0} has a new manifest, so a cluster is still using the store: stop it, then restore again")]
     InUse(String),
+    /// The store's cluster has answered a probe.
+    #[error(
+        "the cluster that owns this store is still running, and a restore would lock it out for all topics; nothing was changed\n  \
+         stop that cluster, copy topics out of its store with --read-only, or lock it out with --force"
+    )]
+    Running,
+    /// Objects are missing or corrupt. It has a line for each partition.
+    #[error(
+        "{}\n  restore these objects from a copy, restore everything else with --accept-loss, or name other topics with --topic",
+        .0.join("\n  ")
+    )]
+    Damaged(Vec<String>),
+}
+
+/// The flags of `weir restore --from-remote`.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RemoteOptions {
+    /// Only verify and report.
+    pub dry_run: bool,
+    /// Check the contents of all segments, not only of those that are downloaded.
+    pub deep: bool,
+    /// Download all records and turn tiering off, instead of taking over the store.
+    pub read_only: bool,
+    /// Take over the store even if its cluster is running.
+    pub force: bool,
 }
 
 /// What was restored from a remote store, or would be.
@@ -74,6 +106,8 @@ pub struct RestoredFromRemote {
     pub tiered_topics: Vec<TopicEnd>,
     /// The topics without one, which have no records.
     pub empty_topics: Vec<String>,
+    /// For each partition with missing or corrupt objects, what that loses.
+    pub damage: Vec<String>,
 }
 
 /// Where a tiered topic ends.
@@ -88,14 +122,32 @@ pub struct TopicEnd {
     pub end_offsets: Vec<i64>,
     /// For each partition, its largest timestamp, if it has records.
     pub end_times_ms: Vec<Option<i64>>,
+    /// At least this many later offsets were written but not uploaded. `None` if the saved state does not say.
+    pub not_uploaded_offsets: Option<i64>,
 }
 
-/// Makes a data directory and takes over the store. Of `restore.wanted`, only the topics count. After an error the directory is as it was.
+/// Makes a data directory and takes over the store. Of `restore.wanted`, only `topics` and `accepts_loss` count.
+/// After an error the directory is as it was.
 pub async fn restore_from_remote(
     bucket: &Bucket,
     keys: Option<&dyn Keys>,
     restore: Restore<'_>,
     dry_run: bool,
+) -> Result<RestoredFromRemote, RemoteRestoreError> {
+    let options = RemoteOptions {
+        dry_run,
+        ..RemoteOptions::default()
+    };
+    restore_from_remote_with(bucket, keys, restore, options).await
+}
+
+/// The same with all options.
+#[doc(hidden)]
+pub async fn restore_from_remote_with(
+    bucket: &Bucket,
+    keys: Option<&dyn Keys>,
+    restore: Restore<'_>,
+    options: RemoteOptions,
 ) -> Result<RestoredFromRemote, RemoteRestoreError> {
     check_target(&restore)?;
     let found = match bucket.get_owner().await {
@@ -106,14 +158,14 @@ pub async fn restore_from_remote(
         return Err(RemoteRestoreError::NoKey);
     }
     let bucket = bucket.with_cipher(found.cipher(keys)?);
-    let id = newest_state(&bucket.list_states().await?, found.store_id).ok_or(RemoteRestoreError::NoState)?;
-    let state = SavedState::read(&bucket, id).await?;
+    let (id, state) = read_state(&bucket, found.store_id, restore.wanted.accepts_loss).await?;
     let RemotePlan {
         mut plan,
         logs,
         tiered_topics,
         empty_topics,
-    } = RemotePlan::of(&bucket, (id, &state), &restore.wanted.topics).await?;
+        damage,
+    } = RemotePlan::of(&bucket, (id, &state), &restore.wanted, options).await?;
     if restore.unseal_users.is_some() && plan.others.users.is_none() {
         let problem =
             "the remote store has no users that are encrypted with such a key: restore without --users-key-file";
@@ -121,9 +173,12 @@ pub async fn restore_from_remote(
     }
     let mut records = users(&mut plan, &restore)?;
     records.extend(plain_users(id, &state)?);
-    plan.notes.splice(..0, WARNINGS.map(str::to_owned));
-    let origin = RemoteOrigin::new(&bucket, &plan, logs, &state);
-    let restored = if dry_run {
+    plan.notes.splice(
+        ..0,
+        WARNINGS.map(str::to_owned).into_iter().skip(options.read_only.into()),
+    );
+    let origin = RemoteOrigin::new(&bucket, &plan, logs, &state, options.read_only);
+    let restored = if options.dry_run {
         let layout = layout_of(&mut plan, &restore);
         Restored {
             partitions: plan.topics_of_users().map(|it| it.stretches.len()).sum(),
@@ -131,27 +186,80 @@ pub async fn restore_from_remote(
             ..plan.summary(&records, layout.as_ref())
         }
     } else {
-        let directory = NewDir::begin(restore.data_dir)?;
-        let seed = begin_seed(&directory, &restore)?;
-        seed.upgrade()?;
         let owner = Owner {
             store_id: successor(id.store_id),
             ..found.clone()
         };
-        if owner != found {
-            bucket.put_owner(&owner).await?;
+        let takes_over = owner != found && !options.read_only;
+        if let Some(interval_ms) = state.probe_interval_ms.filter(|_| takes_over && !options.force)
+            && probe::is_running(&bucket, found.store_id, interval_ms).await?
+        {
+            return Err(RemoteRestoreError::Running);
         }
-        records.extend(owner_records(&owner, true));
+        let directory = NewDir::begin(restore.data_dir)?;
+        let seed = begin_seed(&directory, &restore)?;
+        seed.upgrade()?;
+        if takes_over {
+            // The other nodes derive the new store id from the state's name.
+            if newest_state(&bucket.list_states().await?, found.store_id).is_none() {
+                bucket.put_state(id, state.encode()).await?;
+            }
+            bucket.replace_owner(Some(&found), &owner).await?;
+        }
+        if !options.read_only {
+            records.extend(owner_records(&owner, true));
+        }
         let restored = write(&origin, seed, plan, records, &restore).await?;
         directory.finish()?;
         restored
     };
     Ok(RestoredFromRemote {
         restored,
-        dry_run,
+        dry_run: options.dry_run,
         tiered_topics,
         empty_topics,
+        damage,
     })
+}
+
+/// With `accepts_loss`, an empty state replaces one that is missing or corrupt.
+async fn read_state(
+    bucket: &Bucket,
+    store_id: Uuid,
+    accepts_loss: bool,
+) -> Result<(StateId, SavedState), RemoteRestoreError> {
+    let read = async || {
+        let id = newest_state(&bucket.list_states().await?, store_id).ok_or(RemoteRestoreError::NoState)?;
+        Ok((id, SavedState::read(bucket, id).await))
+    };
+    let mut found = read().await;
+    // A running controller may have replaced it, and bytes may be damaged in transit.
+    if matches!(
+        found,
+        Ok((_, Err(RemoteError::Missing(_) | RemoteError::Corrupt { .. })))
+    ) {
+        found = read().await;
+    }
+    let id = match found {
+        Ok((id, Err(RemoteError::Corrupt { .. }))) if accepts_loss => id,
+        Ok((_, Err(error @ RemoteError::Corrupt { .. }))) => {
+            return Err(RemoteRestoreError::Damaged(vec![format!("{error}; {STATE_LOST}")]));
+        }
+        Ok((id, state)) => return Ok((id, state?)),
+        // All nodes need the same name, and write the same bytes under it.
+        Err(RemoteRestoreError::NoState) if accepts_loss => StateId {
+            store_id,
+            round: Round { epoch: 0, counter: 0 },
+            nonce: 0,
+        },
+        Err(error) => return Err(error),
+    };
+    let empty = SavedState {
+        notes: vec![STATE_LOST.to_owned()],
+        probe_interval_ms: Some(probe::MAX_INTERVAL_MS),
+        ..SavedState::default()
+    };
+    Ok((id, empty))
 }
 
 /// The newest state of the store's owner or, if that was restored and has saved none, of its predecessor.

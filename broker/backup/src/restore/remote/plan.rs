@@ -4,23 +4,30 @@
 use std::collections::{BTreeMap, HashMap};
 
 use futures_util::{StreamExt, stream};
+use node::metadata::decide::says_table;
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
-use node::tiering::remote::{Bucket, RemoteError, StateId, topic_prefix};
+use node::tiering::remote::{Bucket, Manifest, RemoteError, StateId, topic_prefix};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::survey::{RemoteLog, RemoteLogs, survey};
-use super::{RemoteRestoreError, TopicEnd};
+use super::{RemoteOptions, RemoteRestoreError, TopicEnd};
 use crate::manifest::{self, Chain};
-use crate::restore::plan::{Plan, Topic};
+use crate::restore::plan::{Plan, Topic, UNTIERED};
 use crate::tiered::SavedState;
-use crate::{REGISTRY, SIDE_BY_SIDE, TIERED, some_of};
+use crate::{REGISTRY, SIDE_BY_SIDE, TIERED, Wanted, some_of};
 
 const DELETED: &str = "not restored, because it was deleted";
 const NO_OBJECTS: &str =
     "tiered, but restored empty, because the store has no object of it: it was new, or had just been deleted";
 const UNKNOWN: &str =
     "not in the saved state, so it is restored with unlimited retention, one replica and no other settings";
+const OMITTED: &str =
+    "the cluster did not have it, for example after a restore with --topic; it has the settings that were saved before";
+const STALE_KEYS: &str = "keys that were updated or deleted at the lost offsets may have an older value again";
+const DAMAGED_VIEW: &str = "restored empty, because the view's checkpoint also covers the lost rows";
+const LATER_SEGMENTS: &str = "segments after its newest manifest are not restored (an upload was interrupted, or a manifest is lost); to \
+    include them, restore with --accept-loss before you start the cluster";
 const VIEW: &str =
     "not tiered, so the view is rebuilt from its source; it stops if the source no longer begins at offset 0";
 const TIERED_VIEW: &str = "the view continues from its restored checkpoint; it stops if it is ahead of its restored source or the \
@@ -32,6 +39,7 @@ pub(super) struct RemotePlan {
     pub(super) logs: HashMap<GroupId, RemoteLog>,
     pub(super) tiered_topics: Vec<TopicEnd>,
     pub(super) empty_topics: Vec<String>,
+    pub(super) damage: Vec<String>,
 }
 
 /// The topics by name, and what is to be said of which.
@@ -42,16 +50,18 @@ struct Found {
 }
 
 impl RemotePlan {
-    /// Verifies the remote logs of the topics that are `asked` for; all if none is.
+    /// Verifies the remote logs of the topics that are wanted.
     pub(super) async fn of(
         bucket: &Bucket,
         (id, state): (StateId, &SavedState),
-        asked: &[String],
+        wanted: &Wanted,
+        options: RemoteOptions,
     ) -> Result<Self, RemoteRestoreError> {
+        let asked = &wanted.topics;
         let is_wanted = |name: &str| {
             asked.is_empty() || asked.iter().any(|it| it == name) || is_internal_topic(name) || name == REGISTRY
         };
-        let mut found = Found::survey(bucket, state, is_wanted).await?;
+        let mut found = Found::survey(bucket, state, is_wanted, options, wanted.accepts_loss).await?;
         if let Some(name) = asked.iter().find(|name| !found.topics.contains_key(*name)) {
             return Err(RemoteRestoreError::NoSuchTopic(name.clone()));
         }
@@ -66,9 +76,20 @@ impl RemotePlan {
             logs: HashMap::new(),
             tiered_topics: Vec::new(),
             empty_topics: Vec::new(),
+            damage: Vec::new(),
         };
-        for (topic, logs) in std::mem::take(&mut found.topics).into_values() {
-            remote.add(topic, logs, &mut found);
+        for (topic, mut logs) in std::mem::take(&mut found.topics).into_values() {
+            remote.add_damage(&topic, &mut logs, &mut found);
+            remote.add(topic, logs, state, &mut found);
+        }
+        if !remote.damage.is_empty() && !wanted.accepts_loss {
+            let lines = remote.damage.iter().map(|it| format!("cannot restore {it}"));
+            return Err(RemoteRestoreError::Damaged(lines.collect()));
+        }
+        for topic in remote.plan.topics.iter_mut().filter(|_| options.read_only) {
+            if topic.turn_tiering_off() {
+                found.note(UNTIERED, &topic.name);
+            }
         }
         let notes = found.notes.iter().map(|(what, it)| format!("{}: {what}", some_of(it)));
         remote.plan.notes = notes.collect();
@@ -76,11 +97,42 @@ impl RemotePlan {
         Ok(remote)
     }
 
-    fn add(&mut self, mut topic: manifest::Topic, logs: RemoteLogs, found: &mut Found) {
+    fn add_damage(&mut self, topic: &manifest::Topic, logs: &mut RemoteLogs, found: &mut Found) {
+        let policy = topic
+            .settings
+            .get("cleanup.policy")
+            .or(topic.inherited.get("cleanup.policy"));
+        for (
+            partition,
+            RemoteLog {
+                manifest,
+                damage,
+                has_later_segments,
+                ..
+            },
+        ) in logs
+        {
+            let name = format!("{}-{partition}", topic.name);
+            if *has_later_segments {
+                found.note(LATER_SEGMENTS, &name);
+            }
+            let Some(damage) = damage else { continue };
+            let mut line = format!("{name}: {damage}");
+            if !damage.lost.is_empty() && topic.settings.contains_key(tables::VIEW_SETTING) {
+                *manifest = Manifest::empty(manifest.id, &topic.name, manifest.end);
+                found.note(DAMAGED_VIEW, &name);
+            } else if !damage.lost.is_empty() && policy.is_some_and(|it| it.contains("compact")) {
+                line += &format!("; {STALE_KEYS}");
+            }
+            self.damage.push(line);
+        }
+    }
+
+    fn add(&mut self, mut topic: manifest::Topic, logs: RemoteLogs, state: &SavedState, found: &mut Found) {
         let (name, count) = (topic.name.clone(), logs.keys().next_back().map_or(0, |last| last + 1));
         let count = topic.partitions.len().max(count as usize);
         topic.partitions.resize_with(count, Chain::default);
-        let has_remote_log = logs.values().any(|log| log.pointer.is_enabled);
+        let has_remote_log = logs.values().any(|log| log.manifest.is_enabled);
         if has_remote_log {
             // It may have been enabled after the state was saved.
             topic.settings.insert(TIERED.to_owned(), "true".to_owned());
@@ -90,7 +142,8 @@ impl RemotePlan {
             found.note(if has_remote_log { TIERED_VIEW } else { VIEW }, &name);
         }
         if has_remote_log {
-            self.tiered_topics.push(end_of(&name, count, &logs));
+            self.tiered_topics
+                .push(end_of(&name, count, &logs, state.log_ends.get(&topic.id)));
         } else if !is_view && !is_internal_topic(&name) && name != REGISTRY {
             self.empty_topics.push(name.clone());
         }
@@ -112,14 +165,26 @@ impl Found {
         bucket: &Bucket,
         state: &SavedState,
         is_wanted: impl Fn(&str) -> bool,
+        options: RemoteOptions,
+        accepts_loss: bool,
     ) -> Result<Self, RemoteRestoreError> {
-        let known: HashMap<Uuid, &str> = state.backup.topics.iter().map(|it| (it.id, &*it.name)).collect();
+        let topics = || state.backup.topics.iter().chain(&state.omitted);
+        let known: HashMap<Uuid, _> = topics().map(|it| (it.id, it)).collect();
         let mut ids = bucket.list_topics().await?;
-        ids.retain(|id| !state.deleted.contains(id) && known.get(id).is_none_or(|name| is_wanted(name)));
-        let surveys = stream::iter(ids).map(|id| async move { (id, survey(bucket, id).await) });
+        ids.retain(|id| !state.deleted.contains(id) && known.get(id).is_none_or(|it| is_wanted(&it.name)));
+        let surveys = stream::iter(ids).map(|id| {
+            // A download must not be the first to find corruption, because it comes after the takeover.
+            let is_table = known.get(&id).is_some_and(|it| says_table(&it.settings));
+            let is_deep = options.deep || if options.read_only { accepts_loss } else { is_table };
+            async move { (id, survey(bucket, id, is_deep, accepts_loss).await) }
+        });
         let mut surveys: BTreeMap<Uuid, _> = surveys.buffered(SIDE_BY_SIDE).collect().await;
         let mut found = Found::default();
-        for topic in state.backup.topics.iter().filter(|it| is_wanted(&it.name)) {
+        for topic in topics().filter(|it| is_wanted(&it.name)) {
+            // A newer topic has taken the name of an omitted one, whose objects are reported below.
+            if found.topics.contains_key(&topic.name) {
+                continue;
+            }
             match surveys.remove(&topic.id).unwrap_or(Ok(Some(RemoteLogs::new()))) {
                 Ok(Some(logs)) => _ = found.topics.insert(topic.name.clone(), (topic.clone(), logs)),
                 Ok(None) => found.note(DELETED, &topic.name),
@@ -127,14 +192,29 @@ impl Found {
                 Err(error) => return Err(RemoteRestoreError::Topic(topic.name.clone(), error)),
             }
         }
+        for topic in &state.omitted {
+            if found.topics.get(&topic.name).is_some_and(|(it, _)| it.id == topic.id) {
+                found.note(OMITTED, &topic.name);
+            }
+        }
         let mut unknown = BTreeMap::<String, Vec<(Uuid, RemoteLogs)>>::new();
         for (id, logs) in surveys {
             match logs {
                 Ok(None) => {}
-                Ok(Some(logs)) => match logs.values().find(|log| log.pointer.is_enabled) {
-                    Some(log) => unknown.entry(log.topic.clone()).or_default().push((id, logs)),
-                    None => found.skip(id, "it has no remote log"),
-                },
+                Ok(Some(logs)) => {
+                    let named = logs
+                        .values()
+                        .map(|log| &log.manifest)
+                        .find(|it| it.is_enabled && !it.topic.is_empty());
+                    match (named, logs.values().find_map(|log| log.damage.as_ref())) {
+                        (_, Some(damage)) if !accepts_loss || named.is_none() => found.skip(id, &damage.to_string()),
+                        (Some(named), _) if known.contains_key(&id) => {
+                            found.skip(id, &format!("a newer topic is named {}", named.topic))
+                        }
+                        (Some(named), _) => unknown.entry(named.topic.clone()).or_default().push((id, logs)),
+                        (None, _) => found.skip(id, "it has no remote log"),
+                    }
+                }
                 Err(error @ RemoteError::Unavailable { .. }) => return Err(error.into()),
                 Err(error) => found.skip(id, &error.to_string()),
             }
@@ -185,12 +265,14 @@ impl Found {
     }
 }
 
-fn end_of(topic: &str, partitions: usize, logs: &RemoteLogs) -> TopicEnd {
-    let pointers = || (0..partitions as i32).map(|partition| logs.get(&partition).map(|log| log.pointer));
+fn end_of(topic: &str, partitions: usize, logs: &RemoteLogs, log_ends: Option<&Vec<i64>>) -> TopicEnd {
+    let pointers = || (0..partitions as i32).map(|partition| logs.get(&partition).map(|log| log.manifest.pointer()));
+    let ends = || (0..partitions as i32).map(|partition| logs.get(&partition).map_or(0, |log| log.manifest.end));
     TopicEnd {
         topic: topic.to_owned(),
         bytes: pointers().flatten().map(|it| it.all.bytes).sum(),
-        end_offsets: pointers().map(|it| it.map_or(0, |it| it.end())).collect(),
+        end_offsets: ends().collect(),
+        not_uploaded_offsets: log_ends.map(|it| it.iter().zip(ends()).map(|(log, remote)| (log - remote).max(0)).sum()),
         end_times_ms: pointers()
             .map(|it| Some(it?.all.max_timestamp).filter(|ms| *ms >= 0))
             .collect(),

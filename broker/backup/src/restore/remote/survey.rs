@@ -1,44 +1,64 @@
-//! Finds the newest manifest of each partition of a topic, and checks that every object that it names is there and has its size.
+//! Finds the newest manifest of each partition of a topic, and checks the objects that it names.
 
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use node::tiering::remote::{
-    Bucket, Kind, Manifest, ObjectId, OpenTransaction, Pointer, RemoteError, Segment, deletion_marker,
-    partition_prefix, topic_prefix,
+    Bucket, Inspection, Inspector, Kind, Manifest, ObjectId, RemoteError, Round, Segment, deletion_marker, topic_prefix,
 };
 use storage::journal::GroupId;
 use uuid::Uuid;
 
+use super::salvage::{Damage, salvage};
 use crate::SIDE_BY_SIDE;
 
-/// A listing is not atomic, and nodes that were restored earlier may be at work already.
-const ATTEMPTS: usize = 3;
 /// A directory with a higher number is not a partition's.
 const MAX_PARTITIONS: i32 = 1_000_000;
 
-/// A partition's remote log, without the list of its segments.
+/// A partition's remote log.
 #[derive(Debug)]
 pub(super) struct RemoteLog {
-    pub(super) topic: String,
-    pub(super) pointer: Pointer,
-    pub(super) open_transactions: Vec<OpenTransaction>,
-    /// The highest leader epoch in the name of any of its objects.
-    pub(super) epoch: i32,
+    /// With `damage` it is not in the store, and its tail has all intact segments.
+    pub(super) manifest: Manifest,
+    /// The highest round in the name of any of its objects.
+    pub(super) round: Round,
+    pub(super) damage: Option<Damage>,
+    /// Segments follow the manifest's end: a round was interrupted, or its manifest is lost.
+    pub(super) has_later_segments: bool,
 }
 
 /// By partition.
 pub(super) type RemoteLogs = BTreeMap<i32, RemoteLog>;
 
-/// `None` if the topic was deleted.
-pub(super) async fn survey(bucket: &Bucket, topic_id: Uuid) -> Result<Option<RemoteLogs>, RemoteError> {
-    for _ in 1..ATTEMPTS {
-        match survey_once(bucket, topic_id).await {
-            Err(RemoteError::Missing(_)) => {}
-            outcome => return outcome,
+/// `None` if the topic was deleted. With `is_deep` the contents of all segments are checked; otherwise their sizes.
+pub(super) async fn survey(
+    bucket: &Bucket,
+    topic_id: Uuid,
+    is_deep: bool,
+    accepts_loss: bool,
+) -> Result<Option<RemoteLogs>, RemoteError> {
+    let (mut rounds, marker) = (BTreeMap::<i32, Round>::new(), deletion_marker(topic_id));
+    for object in bucket.list(&topic_prefix(topic_id)).await? {
+        if object.name == marker {
+            return Ok(None);
+        }
+        let partition = object.name.split('/').nth(1).and_then(|it| it.parse().ok());
+        if let Some(partition) = partition.filter(|it| (0..MAX_PARTITIONS).contains(it))
+            && let Some(id) = ObjectId::parse(GroupId::new(topic_id, partition), &object.name)
+        {
+            let highest = rounds.entry(partition).or_insert(id.round);
+            *highest = id.round.max(*highest);
         }
     }
-    survey_once(bucket, topic_id).await
+    let logs = stream::iter(rounds).map(|(partition, round)| async move {
+        let log = survey_partition(bucket, GroupId::new(topic_id, partition), round, is_deep, accepts_loss).await?;
+        Ok::<_, RemoteError>((partition, log))
+    });
+    // A deep check holds a segment in memory, and topics are surveyed in parallel too.
+    logs.buffered(if is_deep || accepts_loss { 2 } else { SIDE_BY_SIDE })
+        .try_collect()
+        .await
+        .map(Some)
 }
 
 /// All segments of a manifest, in order.
@@ -53,49 +73,34 @@ pub(super) async fn segments(
     Ok(segments)
 }
 
-async fn survey_once(bucket: &Bucket, topic_id: Uuid) -> Result<Option<RemoteLogs>, RemoteError> {
-    let (mut partitions, marker) = (
-        BTreeMap::<i32, BTreeMap<ObjectId, u64>>::new(),
-        deletion_marker(topic_id),
-    );
-    for object in bucket.list(&topic_prefix(topic_id)).await? {
-        if object.name == marker {
-            return Ok(None);
-        }
-        let partition = object.name.split('/').nth(1).and_then(|it| it.parse().ok());
-        if let Some(partition) = partition.filter(|it| (0..MAX_PARTITIONS).contains(it))
-            && let Some(id) = ObjectId::parse(GroupId::new(topic_id, partition), &object.name)
-        {
-            partitions.entry(partition).or_default().insert(id, object.size);
-        }
+async fn survey_partition(
+    bucket: &Bucket,
+    group: GroupId,
+    round: Round,
+    is_deep: bool,
+    accepts_loss: bool,
+) -> Result<RemoteLog, RemoteError> {
+    let needs_repair = |found: &Inspection| !found.faults.is_empty() || (accepts_loss && has_later_segments(found));
+    let mut inspector = Inspector::new(bucket, group, is_deep);
+    let mut found = inspector.verify_newest().await?;
+    // A repair reads the remaining segments, and must not meet more damage after the takeover.
+    if accepts_loss && !is_deep && needs_repair(&found) {
+        inspector = Inspector::new(bucket, group, true);
+        found = inspector.verify_newest().await?;
     }
-    let logs = stream::iter(partitions).map(|(partition, sizes)| async move {
-        let log = verify(bucket, GroupId::new(topic_id, partition), &sizes).await?;
-        Ok::<_, RemoteError>((partition, log))
-    });
-    logs.buffered(SIDE_BY_SIDE).try_collect().await.map(Some)
+    match &found.manifest {
+        Some(manifest) if !needs_repair(&found) => Ok(RemoteLog {
+            manifest: manifest.clone(),
+            round: round.max(manifest.id.round),
+            damage: None,
+            has_later_segments: has_later_segments(&found),
+        }),
+        _ => salvage(&mut inspector, &found, round).await,
+    }
 }
 
-async fn verify(bucket: &Bucket, group: GroupId, sizes: &BTreeMap<ObjectId, u64>) -> Result<RemoteLog, RemoteError> {
-    // A partition gets a manifest before its first segment.
-    let newest = sizes.keys().rfind(|id| id.kind == Kind::Manifest);
-    let newest = newest.ok_or_else(|| RemoteError::Missing(format!("the manifest of {}", partition_prefix(group))))?;
-    let manifest = bucket.get_manifest(group, *newest).await?;
-    for segment in segments(bucket, group, &manifest).await? {
-        let (name, expected) = (segment.id.name(group), segment.object_len());
-        match sizes.get(&segment.id) {
-            Some(size) if *size == expected => {}
-            Some(size) => {
-                let reason = format!("it has {size} bytes, expected {expected}");
-                return Err(RemoteError::Corrupt { name, reason });
-            }
-            None => return Err(RemoteError::Missing(name)),
-        }
-    }
-    Ok(RemoteLog {
-        pointer: manifest.pointer(),
-        topic: manifest.topic,
-        open_transactions: manifest.open_transactions,
-        epoch: sizes.keys().next_back().map_or(0, |id| id.round.epoch),
-    })
+pub(super) fn has_later_segments(found: &Inspection) -> bool {
+    let mut segments = found.unnamed.keys().filter(|id| id.kind == Kind::Segment);
+    (found.manifest.as_ref())
+        .is_some_and(|it| it.is_enabled && segments.any(|id| id.round > it.id.round && id.offset == it.end))
 }
