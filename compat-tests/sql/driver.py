@@ -51,7 +51,10 @@ def types(connection: Connection) -> None:
     described = connection.pgconn.describe_prepared(b"open")
     assert [described.param_type(0), described.param_type(1), described.ftype(0)] == [20, 25, 701], described.error_message
     assert connection.pgconn.prepare(b"open", b"select 1").error_field(pq.DiagnosticField.SQLSTATE) == b"42P05"
-    refused(connection, "select %s", errors.FeatureNotSupported, [IPv4Address("127.0.0.1")])
+    refused(connection, "select %b", errors.FeatureNotSupported, [IPv4Address("127.0.0.1")])
+    expect(connection, "select %t", [("127.0.0.1",)], [IPv4Address("127.0.0.1")])
+    expect(connection, "select date_trunc('day', %s), %s * 86400000", [(datetime(2024, 2, 29), 2592000000)], ["2024-02-29 10:00", 30])
+    expect(connection, "select struct(value) from range(%s)", [("{c0: 0}",)], [1])
     assert sum(1 for _ in connection.execute("select repeat('x', 1000) from generate_series(1, 6000)")) == 6000
 
 

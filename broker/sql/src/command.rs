@@ -176,8 +176,7 @@ fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
         (name, [to, value @ ..]) if is_keyword(to, "to") || **to == Token::Eq => (name, value),
         ("names", value) => ("client_encoding", value),
         ("schema", value) => ("search_path", value),
-        (name @ ("TimeZone" | "role" | "session_authorization"), value) => (name, value),
-        (_, rest) => return Err(syntax_error(rest)),
+        (name, value) => (name, value),
     };
     let is_zone = name.eq_ignore_ascii_case("TimeZone");
     let value = match value {
@@ -188,17 +187,12 @@ fn assignment(tokens: &[&Token], is_local: bool) -> Result<Change> {
         list => {
             let is_path = name.eq_ignore_ascii_case("search_path");
             let items = list.split(|token| **token == Token::Comma).map(|item| match item {
-                [Token::Minus | Token::Plus, Token::Number(..)] => Ok(format!("{}{}", item[0], item[1])),
+                [] => Err(syntax_error(item)),
                 [only @ (Token::Word(_) | Token::SingleQuotedString(_))] if is_path => {
                     Ok(values::quote_identifier(&word(only)))
                 }
-                [
-                    only @ (Token::Word(_)
-                    | Token::Number(..)
-                    | Token::SingleQuotedString(_)
-                    | Token::EscapedStringLiteral(_)),
-                ] => Ok(word(only)),
-                other => Err(syntax_error(other)),
+                // PostgreSQL requires quotes around `5s` or `my-app`.
+                tokens => Ok(tokens.iter().map(|token| word(token)).collect()),
             });
             Some(items.collect::<Result<Vec<_>>>()?.join(", "))
         }

@@ -5,6 +5,7 @@ use std::io::Write;
 use bytes::BufMut;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch};
 use datafusion::arrow::datatypes::{DataType, Int64Type};
+use datafusion::execution::memory_pool::MemoryReservation;
 use values::{Session, Type, Value};
 
 use crate::execute::arrays;
@@ -32,13 +33,25 @@ pub(crate) struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    pub(crate) fn write(&self, batch: &RecordBatch, row: usize, out: &mut Vec<u8>) -> Result<()> {
+    /// Counts `out` after each value, because many columns can share one long value.
+    pub(crate) fn write(
+        &self,
+        batch: &RecordBatch,
+        row: usize,
+        out: &mut Vec<u8>,
+        memory: &MemoryReservation,
+    ) -> Result<()> {
+        let count = |out: &Vec<u8>| match out.len() > memory.size() {
+            true => memory.try_resize(out.capacity()),
+            false => Ok(()),
+        };
         let columns = batch.columns().iter().zip(self.types).enumerate();
         let RowFormat::Postgres(formats) = self.format else {
             out.extend_from_slice(b",[");
             for (place, (array, of)) in columns {
                 out.extend((place > 0).then_some(b','));
                 self.json(array, *of, row, out)?;
+                count(out)?;
             }
             out.push(b']');
             return Ok(());
@@ -59,6 +72,7 @@ impl Encoder<'_> {
                     })?,
                     (false, false) => sized(out, 0, |out| self.text(array, *of, row, out))?,
                 }
+                count(out)?;
             }
             Ok(())
         })

@@ -14,9 +14,11 @@ use serde_json::{Value, json};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
+use crate::cancellation::Cancellation;
 use crate::encode::RowFormat;
+use crate::execute::COPY_BATCH_ROWS;
 use crate::job::{Job, JobOutput, ResultHeader, Rows};
 use crate::postgres::Sessions;
 use crate::read::SchemaCache;
@@ -119,15 +121,15 @@ impl Engine {
         let end = Instant::now() + time;
         // An answer of one piece fits, so that its place is free whenever it is read.
         let (sender, pieces) = mpsc::channel(3);
-        let awaited = Arc::new(());
+        let cancellation = Cancellation::default();
         let job = Job {
             shared: shared.clone(),
             source,
             settings,
             query,
             form,
-            awaited: Arc::downgrade(&awaited),
-            deadline: end,
+            cancellation: cancellation.clone(),
+            copy_batch_rows: Arc::new(COPY_BATCH_ROWS.into()),
         };
         let work = async move {
             let _place = job.shared.places.acquire().await;
@@ -135,12 +137,18 @@ impl Engine {
             let _ = sender.send(JobOutput::End(ended)).await;
         };
         let task = runtime.spawn(async move { timeout_at(end, work).await }).abort_handle();
+        // On the caller's runtime, because all query threads can be busy.
+        let timed = cancellation.clone();
+        let timer = tokio::spawn(async move {
+            sleep_until(end).await;
+            timed.cancel();
+        });
         Ok(Running {
             pieces,
-            task,
+            tasks: [task, timer.abort_handle()],
             end,
             late,
-            _awaited: awaited,
+            cancellation,
         })
     }
 
@@ -181,10 +189,10 @@ impl Drop for Engine {
 /// A query that runs as long as this is kept.
 pub(crate) struct Running {
     pieces: mpsc::Receiver<JobOutput>,
-    task: AbortHandle,
+    tasks: [AbortHandle; 2],
     end: Instant,
     late: Error,
-    _awaited: Arc<()>,
+    cancellation: Cancellation,
 }
 
 impl Running {
@@ -208,7 +216,9 @@ impl Running {
 
     async fn next(&mut self) -> Result<JobOutput> {
         match timeout_at(self.end, self.pieces.recv()).await {
-            Ok(Some(JobOutput::End(Err(error)))) if error.fault == Fault::Late => Err(self.late.clone()),
+            Ok(Some(JobOutput::End(Err(error)))) if error.fault == Fault::Late || self.cancellation.is_requested() => {
+                Err(self.late.clone())
+            }
             Ok(Some(piece)) => Ok(piece),
             Ok(None) if Instant::now() < self.end => Err(failed()),
             Ok(None) | Err(_) => Err(self.late.clone()),
@@ -218,7 +228,8 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.task.abort();
+        self.cancellation.cancel();
+        self.tasks.iter().for_each(AbortHandle::abort);
     }
 }
 

@@ -3,6 +3,7 @@
 use datafusion::arrow::error::ArrowError;
 use datafusion::common::DataFusionError;
 use datafusion::sql::sqlparser::parser::ParserError;
+use values::Type::{Int2, Int4, Int8};
 
 /// So many characters of a message are kept: the engine's may quote a whole plan.
 const LONGEST_MESSAGE: usize = 2_000;
@@ -136,11 +137,17 @@ impl From<values::Error> for Error {
             "0A000" => Fault::Unsupported,
             "42P01" => Fault::NoTopic,
             "53200" => Fault::Memory,
+            "57014" => Fault::Cancelled,
             code if code.starts_with("54") => Fault::TooLarge,
             code if code.starts_with("42") => Fault::Invalid,
             _ => Fault::Data,
         };
-        fault.with_code(error.code, error.message)
+        let advice = if [Int2, Int4, Int8].map(values::Error::out_of_range).contains(&error) {
+            "; use numeric"
+        } else {
+            ""
+        };
+        fault.with_code(error.code, error.message + advice)
     }
 }
 

@@ -1,9 +1,11 @@
 //! One query, on the engine's threads.
 //!
-//! Its first rows are held back. Until they leave, a value that makes a column wider has it begin anew, unnoticed.
+//! Its first rows are held back. Until they are sent, it can restart unnoticed: with a wider column,
+//! smaller batches or 64-bit literals.
 
 use std::mem;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use datafusion::arrow::array::{ArrayRef, RecordBatch, StringArray};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
@@ -11,10 +13,10 @@ use datafusion::physical_plan::display::DisplayableExecutionPlan;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
-use tokio::time::Instant;
 use values::Type;
 
-use crate::bind::Bound;
+use crate::bind::{Bound, Dialect, is_overflow};
+use crate::cancellation::Cancellation;
 use crate::encode::{Encoder, RowFormat};
 use crate::engine::Shared;
 use crate::execute::Runtime;
@@ -37,9 +39,9 @@ pub(crate) struct Job {
     pub(crate) query: Query,
     /// Without one it is not run, and only its head is told.
     pub(crate) form: Option<RowFormat>,
-    /// It is gone when nobody waits for the answer.
-    pub(crate) awaited: Weak<()>,
-    pub(crate) deadline: Instant,
+    pub(crate) cancellation: Cancellation,
+    /// The batch size of operators that copy values. Wide rows lower it.
+    pub(crate) copy_batch_rows: Arc<AtomicUsize>,
 }
 
 /// What a job sends, in this order.
@@ -69,20 +71,32 @@ pub(crate) struct Rows {
 impl Job {
     pub(crate) async fn run(&self, pieces: &mpsc::Sender<JobOutput>) -> Result<()> {
         let Some(form) = &self.form else {
-            let header = ResultHeader::of(&prepare(self).await?.0, self.query.wants);
+            let header = ResultHeader::of(&prepare(self, Dialect::Postgres).await?.0, self.query.wants);
             return send(pieces, JobOutput::ResultHeader(header)).await;
         };
-        let (mut tries, mut has_told) = (1, false);
+        let (mut tries, mut has_told, mut dialect) = (1, false, Dialect::Postgres);
         loop {
-            match self.answer(form, pieces, &mut has_told).await {
-                Err(error) if error.fault == Fault::Changed && !has_told && tries < MAX_TRIES => tries += 1,
+            let batch_rows = self.copy_batch_rows.load(Ordering::Relaxed);
+            match self.answer(form, dialect, pieces, &mut has_told).await {
+                ended if has_told || tries == MAX_TRIES => return ended,
+                Err(error) if error.fault == Fault::Changed => {}
+                Err(error)
+                    if error.fault == Fault::Memory && self.copy_batch_rows.load(Ordering::Relaxed) < batch_rows => {}
+                Err(error) if is_overflow(&error) && dialect == Dialect::Postgres => dialect = Dialect::DataFusion,
                 ended => return ended,
             }
+            tries += 1;
         }
     }
 
-    async fn answer(&self, form: &RowFormat, pieces: &mpsc::Sender<JobOutput>, has_told: &mut bool) -> Result<()> {
-        let (bound, runtime) = prepare(self).await?;
+    async fn answer(
+        &self,
+        form: &RowFormat,
+        dialect: Dialect,
+        pieces: &mpsc::Sender<JobOutput>,
+        has_told: &mut bool,
+    ) -> Result<()> {
+        let (bound, runtime) = prepare(self, dialect).await?;
         let mut head = ResultHeader::of(&bound, self.query.wants);
         let (types, mut batches) = (head.types.clone(), self.begin(&bound, &runtime).await?);
         let encoder = Encoder {
@@ -93,11 +107,9 @@ impl Job {
         let mut rows = self.no_rows();
         while let Some(batch) = batches.try_next().await? {
             for row in 0..batch.num_rows() {
-                encoder.write(&batch, row, &mut rows.bytes)?;
+                self.cancellation.check()?;
+                encoder.write(&batch, row, &mut rows.bytes, &rows.memory)?;
                 rows.ends.push(rows.bytes.len());
-                if rows.bytes.len() > rows.memory.size() {
-                    rows.memory.try_resize(rows.bytes.capacity())?;
-                }
                 if rows.bytes.len() >= if *has_told { PIECE_BYTES } else { HELD_BYTES } {
                     if !mem::replace(has_told, true) {
                         send(pieces, JobOutput::ResultHeader(mem::take(&mut head))).await?;

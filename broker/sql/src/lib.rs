@@ -10,6 +10,7 @@
 #![forbid(unsafe_code)]
 
 mod bind;
+mod cancellation;
 mod catalog;
 mod command;
 mod encode;

@@ -6,18 +6,46 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use values::Session;
 
-use crate::bind::{Binding, Bound, Table, TableName, bind};
+use crate::bind::{Binding, Bound, Dialect, Table, TableName, bind};
 use crate::catalog::Catalog;
 use crate::execute::Runtime;
 use crate::job::Job;
 use crate::parse::{Mentions, parse};
 use crate::read::{Relation, columns};
-use crate::{Fault, Result, Source, Topic};
+use crate::{Error, Fault, Result, Source, Topic};
 
 const INFORMATION_SCHEMA: &str = "information_schema";
 
-pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
-    let (query, mut mentions) = parse(&job.query.tokens)?;
+/// Tries the preferred dialect, then the other. If both reject the query, the error is from the one that got further.
+pub(crate) async fn prepare(job: &Job, preferred: Dialect) -> Result<(Bound, Arc<Runtime>)> {
+    let (mut tables, mut progress) = (HashMap::new(), [0, 0]);
+    let first = prepare_as(job, preferred, &mut tables, &mut progress[0]).await;
+    let other = match (&first, preferred) {
+        (Ok((bound, _)), Dialect::Postgres) if bound.overflows => Dialect::DataFusion,
+        (Err(error), Dialect::Postgres) if depends_on_dialect(error) => Dialect::DataFusion,
+        (Err(error), Dialect::DataFusion) if depends_on_dialect(error) => Dialect::Postgres,
+        _ => return first,
+    };
+    match prepare_as(job, other, &mut tables, &mut progress[1]).await {
+        Err(error) if depends_on_dialect(&error) && (progress[1] <= progress[0] || first.is_ok()) => first,
+        second => second,
+    }
+}
+
+fn depends_on_dialect(error: &Error) -> bool {
+    matches!(
+        error.fault,
+        Fault::Syntax | Fault::Invalid | Fault::NoColumn | Fault::Unsupported | Fault::Data
+    )
+}
+
+async fn prepare_as(
+    job: &Job,
+    dialect: Dialect,
+    tables: &mut HashMap<TableName, Table>,
+    progress: &mut usize,
+) -> Result<(Bound, Arc<Runtime>)> {
+    let (query, mut mentions) = parse(&job.query.tokens, dialect, &job.cancellation)?;
     let texts = job
         .query
         .parameters
@@ -25,7 +53,7 @@ pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
         .filter_map(|parameter| str::from_utf8(parameter.bytes.as_ref()?).ok());
     mentions.literals.extend(texts.map(str::to_owned));
     let now = now();
-    let catalog = Catalog::new(job.source.clone(), job.shared.shapes.clone(), job.settings.clone(), now);
+    let catalog = Catalog::new(job, now);
     // Functions cannot wait for I/O.
     if job.query.has_word("has_column_privilege") {
         catalog.columns(&mentions.literals).await?;
@@ -36,15 +64,9 @@ pub(crate) async fn prepare(job: &Job) -> Result<(Bound, Arc<Runtime>)> {
         max_value_bytes: job.shared.max_value_bytes,
         objects: catalog.clone(),
     };
-    let runtime = Runtime::new(
-        session,
-        job.shared.environment.clone(),
-        job.awaited.clone(),
-        job.deadline,
-    );
-    let mut tables = HashMap::new();
+    let runtime = Runtime::new(session, job);
     loop {
-        match bind(&query, &job.query.parameters, &tables, &runtime)? {
+        match bind(&query, dialect, &job.query.parameters, tables, &runtime, progress)? {
             Binding::Done(bound) => return Ok((bound, runtime)),
             Binding::Needs(name) => {
                 let table = open(job, &catalog, &name, &mentions).await?;

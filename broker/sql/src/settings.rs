@@ -1,6 +1,7 @@
 //! What a session can SET and SHOW.
 //!
-//! Invariant: a value that would change an answer in PostgreSQL changes it here too, or is refused. No setting lifts a limit.
+//! Invariant: a value that would change an answer in PostgreSQL changes it here too, or that answer is refused. The exception
+//! is `search_path`, which always includes `public`. No setting lifts a limit.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,7 +34,6 @@ enum Rule {
     Duration,
     DateStyle,
     Encoding,
-    SearchPath,
     User,
     Zone,
 }
@@ -62,7 +62,7 @@ const KNOWN: &[(&str, &str, Rule)] = &[
     ("default_tablespace", "", Rule::Fixed),
     ("default_transaction_isolation", "read committed", ISOLATION),
     ("default_transaction_read_only", "on", Rule::ReadOnly),
-    ("extra_float_digits", "1", Rule::Range(1, 3)),
+    ("extra_float_digits", "1", Rule::Range(-15, 3)),
     ("idle_in_transaction_session_timeout", "0", Rule::Duration),
     ("idle_session_timeout", "0", Rule::Duration),
     ("lc_collate", "C.UTF-8", Rule::Fixed),
@@ -73,7 +73,7 @@ const KNOWN: &[(&str, &str, Rule)] = &[
     ("max_identifier_length", "255", Rule::Fixed),
     ("max_index_keys", "32", Rule::Fixed),
     ("role", "none", Rule::User),
-    ("search_path", "\"$user\", public", Rule::SearchPath),
+    ("search_path", "\"$user\", public", Rule::Any),
     ("server_version_num", "150000", Rule::Fixed),
     ("statement_timeout", "0", Rule::Duration),
     ("transaction_isolation", "read committed", ISOLATION),
@@ -219,7 +219,18 @@ impl Settings {
     }
 
     pub(crate) fn search_path(&self) -> Vec<String> {
-        split_names(self.get("search_path").unwrap_or_default(), ',').unwrap_or_default()
+        let mut path = split_names(self.get("search_path").unwrap_or_default(), ',').unwrap_or_default();
+        path.push("public".to_owned());
+        path
+    }
+
+    pub(crate) fn options(&self) -> values::Options {
+        let digits = self.get("extra_float_digits").ok().and_then(|it| it.parse().ok());
+        values::Options {
+            extra_float_digits: digits.filter(|it| *it < 1),
+            has_other_date_order: self.get("DateStyle").is_ok_and(|it| !it.ends_with("MDY")),
+            accepts_extensions: true,
+        }
     }
 
     /// The time that the client gives a query, if it has set any.
@@ -244,20 +255,26 @@ impl Settings {
             "off" | "false" | "f" | "no" | "n" | "0" => Ok(false),
             _ => Err(invalid()),
         };
-        let is_iso = |word: &str| {
-            matches!(
-                word.trim(),
-                "iso" | "mdy" | "us" | "noneuro" | "noneuropean" | "default"
-            )
-        };
         match rule {
             Rule::Any => Ok(value.to_owned()),
             Rule::Bool => Ok(if truth()? { "on" } else { "off" }.to_owned()),
             Rule::ReadOnly => truth().map(|_| default.to_owned()),
             Rule::On if truth()? => Ok(default.to_owned()),
             Rule::Fixed if lower.eq_ignore_ascii_case(default) => Ok(default.to_owned()),
-            Rule::DateStyle if lower.split(',').all(is_iso) => Ok(default.to_owned()),
-            Rule::On | Rule::Fixed | Rule::DateStyle => refuse(&format!("it is always '{default}'")),
+            Rule::DateStyle => {
+                let mut style = self.get(name)?;
+                for word in lower.split([',', ' ']) {
+                    style = match word {
+                        "" | "iso" => style,
+                        "mdy" | "us" | "noneuro" | "noneuropean" | "default" => default,
+                        "dmy" | "euro" | "european" => "ISO, DMY",
+                        "ymd" => "ISO, YMD",
+                        _ => return refuse("the output format is always ISO"),
+                    };
+                }
+                Ok(style.to_owned())
+            }
+            Rule::On | Rule::Fixed => refuse(&format!("it is always '{default}'")),
             Rule::OneOf(choices) if choices.contains(&lower.as_str()) => Ok(lower.clone()),
             Rule::OneOf(choices) => refuse(&format!("the supported values are {}", choices.join(", "))),
             Rule::Range(least, most) => match lower.parse::<i64>().map_err(|_| invalid())? {
@@ -271,13 +288,6 @@ impl Settings {
                 "sqlascii" => Ok("SQL_ASCII".to_owned()),
                 _ => refuse("only UTF8 is supported"),
             },
-            Rule::SearchPath => {
-                let path = split_names(value, ',').unwrap_or_default();
-                match path.iter().any(|it| it == "public") && !path.iter().any(|it| it == "information_schema") {
-                    true => Ok(value.to_owned()),
-                    false => refuse("it must contain public, and cannot contain information_schema"),
-                }
-            }
             Rule::User if value == self.user || (name == "role" && value == default) => Ok(value.to_owned()),
             Rule::User => refuse("a session cannot change its user"),
             Rule::Zone => {
@@ -344,7 +354,7 @@ fn milliseconds(text: &str) -> Option<u64> {
         unit => TIME_UNITS.iter().find(|(name, _)| *name == unit)?.1,
     };
     let total = (count.trim().parse::<f64>().ok()? * factor as f64).round_ties_even();
-    (0.0..=f64::from(i32::MAX)).contains(&total).then_some(total as u64)
+    (total >= 0.0).then_some(total.min(i32::MAX.into()) as u64)
 }
 
 fn show_duration(milliseconds: u64) -> String {

@@ -61,10 +61,13 @@ impl Binder<'_> {
         Ok(value)
     }
 
-    fn field(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
-        let fields = self.fields_of(&record).unwrap_or_default();
+    pub(super) fn field(&mut self, mut record: Scalar, name: &str) -> Result<Scalar> {
+        let fields = self.fields_of(&record).unwrap_or_default().0;
         let missing = || Fault::NoColumn.because(format!("could not identify column \"{name}\" in type {}", record.of));
-        let at = fields.iter().position(|(field, _)| field == name).ok_or_else(missing)?;
+        let at = fields
+            .iter()
+            .position(|(field, ..)| field == name)
+            .ok_or_else(missing)?;
         Ok(match record.kind {
             Kind::Record(_) => record.operands.swap_remove(at),
             _ => Scalar::new(fields[at].1, Kind::Field(at), [record]),

@@ -1,6 +1,6 @@
 //! Binds calls of aggregates.
 
-use datafusion::functions_aggregate::{approx_distinct, approx_median, approx_percentile_cont, count, median, min_max};
+use datafusion::functions_aggregate::{approx_distinct, approx_median, count, median, min_max};
 use datafusion::sql::sqlparser::ast::{
     self, DuplicateTreatment, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments, OrderByExpr,
     OrderBySort,
@@ -8,17 +8,18 @@ use datafusion::sql::sqlparser::ast::{
 use values::Type;
 
 use super::call::positional;
-use super::coerce::require_order;
+use super::dialect::PERCENTILES;
 use super::{Binder, invalid, names, unsupported};
 use crate::Result;
 use crate::execute::{FIRST, LAST, MAX, MIN};
 use crate::tree::{AggregateCall, Direction, Kind, Reducer, Scalar, is_native};
 
-const BUILT_IN: &str =
-    "count min max first_value last_value any_value median approx_median approx_distinct approx_percentile_cont";
+const BUILT_IN: &str = "count min max first_value last_value any_value median approx_median approx_distinct";
 
 pub(super) fn is_aggregate(name: &str) -> bool {
-    BUILT_IN.split(' ').any(|it| it == name) || values::aggregates().any(|aggregate| aggregate.name == name)
+    BUILT_IN.split(' ').any(|it| it == name)
+        || PERCENTILES.contains(&name)
+        || values::aggregates().any(|aggregate| aggregate.name == name)
 }
 
 pub(super) fn direction(key: &OrderByExpr) -> Result<Direction> {
@@ -51,7 +52,7 @@ impl Binder<'_> {
         let FunctionArguments::List(list) = &function.args else {
             return Err(unsupported(function));
         };
-        let takes_treatment = function.null_treatment.is_none() || name.ends_with("t_value");
+        let takes_treatment = function.null_treatment.is_none() || name.ends_with("t_value") || name == "array_agg";
         let order = match &list.clauses[..] {
             [] if takes_treatment => &function.within_group,
             [FunctionArgumentClause::OrderBy(keys)] if function.within_group.is_empty() && takes_treatment => keys,
@@ -70,7 +71,8 @@ impl Binder<'_> {
         }
         arguments.extend((name == "count" && list.args.is_empty()).then(|| Scalar::truth(true)));
         let is_ordered_set = !function.within_group.is_empty();
-        if is_ordered_set {
+        let is_library = PERCENTILES.contains(&name) && (name.starts_with("approx") || !is_ordered_set);
+        if is_ordered_set && !is_library {
             if arguments.iter().any(Scalar::has_columns) {
                 return Err(unsupported(
                     "a column as the direct argument of an ordered-set aggregate",
@@ -80,7 +82,9 @@ impl Binder<'_> {
         }
         let mut is_distinct = list.duplicate_treatment == Some(DuplicateTreatment::Distinct);
         if is_distinct {
-            arguments.iter().try_for_each(|argument| require_order(argument.of))?;
+            arguments
+                .iter()
+                .try_for_each(|argument| self.require_order(argument.of))?;
             if !keys.iter().all(|key| arguments.contains(key)) {
                 return Err(invalid(
                     "42P10",
@@ -103,11 +107,22 @@ impl Binder<'_> {
                 Scalar::test(Kind::IsNull { negated: true }, [self.typed(value.clone())?]),
             ]);
         }
-        let (of, reducer, mut operands) = self.reducer(name, arguments, is_ordered_set, is_distinct)?;
+        if name == "count" && !is_distinct && !is_ordered_set {
+            let others = arguments
+                .split_off(1)
+                .into_iter()
+                .map(|it| Ok(Scalar::test(Kind::IsNull { negated: true }, [self.typed(it)?])));
+            filter = Scalar::all([Ok(filter)].into_iter().chain(others).collect::<Result<Vec<_>>>()?);
+        }
+        // As in `percentile_cont(x, 0.5 ORDER BY x)`.
+        if is_library && !is_ordered_set && !keys.is_empty() && arguments.first() == keys.first() {
+            arguments.remove(0);
+        }
+        let (of, reducer, mut operands) = match is_library {
+            true => self.percentile(name, arguments, &keys, &directions)?,
+            false => self.reducer(name, arguments, is_ordered_set, is_distinct)?,
+        };
         if let Reducer::Native(function) = &reducer {
-            if is_ordered_set && directions[0].is_descending {
-                return Err(unsupported(format!("{name} in descending order")));
-            }
             is_distinct &= !matches!(function.name(), "min" | "max");
             (keys, directions) = (Vec::new(), Vec::new());
         }
@@ -134,19 +149,7 @@ impl Binder<'_> {
             .filter(|it| it.name == name && it.is_ordered_set == is_ordered_set)
             .collect();
         let value = match (name, &arguments[..]) {
-            ("approx_percentile_cont", [first, second]) => {
-                let [value, fraction] = if is_ordered_set {
-                    [second, first]
-                } else {
-                    [first, second]
-                };
-                let operands = vec![self.number(name, value.clone())?, self.number(name, fraction.clone())?];
-                return Ok((
-                    Type::Float8,
-                    Reducer::Native(approx_percentile_cont::approx_percentile_cont_udaf()),
-                    operands,
-                ));
-            }
+            ("median" | "approx_median", [value]) if !is_ordered_set => value.clone(),
             (_, [value]) if !is_ordered_set && BUILT_IN.split(' ').any(|it| it == name) => self.typed(value.clone())?,
             _ => {
                 let signatures: Vec<_> = overloads.iter().map(|aggregate| aggregate.signature).collect();
@@ -177,7 +180,10 @@ impl Binder<'_> {
             ),
             "first_value" | "any_value" => (value.of, Reducer::Rowwise(&FIRST), value),
             "last_value" => (value.of, Reducer::Rowwise(&LAST), value),
-            "min" | "max" if values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record) => {
+            "min" | "max"
+                if self.is_datafusion()
+                    || (values::is_ordered(value.of) && !matches!(value.of, Type::Jsonb | Type::Record)) =>
+            {
                 let of = if matches!(value.of, Type::Varchar | Type::Name) {
                     Type::Text
                 } else {
@@ -202,7 +208,7 @@ impl Binder<'_> {
         Ok((of, reducer, vec![value]))
     }
 
-    fn number(&mut self, function: &str, value: Scalar) -> Result<Scalar> {
+    pub(super) fn number(&mut self, function: &str, value: Scalar) -> Result<Scalar> {
         match value.of.category() {
             'N' | 'X' => self.convert(value, Type::Float8),
             _ => Err(invalid(
@@ -225,7 +231,7 @@ impl Binder<'_> {
 
     /// Prepares an expression for sorting or grouping.
     pub(super) fn key(&mut self, scalar: Scalar) -> Result<Scalar> {
-        require_order(scalar.of)?;
+        self.require_order(scalar.of)?;
         self.typed(scalar)
     }
 }

@@ -7,9 +7,8 @@ use std::sync::LazyLock;
 use datafusion::sql::sqlparser::ast::{self, Expr, FunctionArg, FunctionArgExpr, FunctionArguments, Ident};
 use values::{Function, Resolved, Signature, Type};
 
-use super::coerce::require_order;
 use super::names::{self, normalized};
-use super::{Binder, extensions, invalid, unsupported};
+use super::{Binder, dialect, extensions, invalid, unsupported};
 use crate::tree::{Kind, Mode, Overload, Scalar};
 use crate::{Result, catalog};
 
@@ -50,10 +49,16 @@ pub(super) fn positional(argument: &FunctionArg) -> Result<&Expr> {
 
 impl Binder<'_> {
     pub(super) fn function(&mut self, function: &ast::Function) -> Result<Scalar> {
-        let name = names::last(&function.name);
-        let name = extensions::function_alias(&name);
+        let written = names::last(&function.name);
+        let name = extensions::function_alias(&written);
+        if self.is_datafusion()
+            && let Some(function) = dialect::with_positional_arguments(name, function)
+        {
+            return self.function(&function);
+        }
         match &function.args {
             _ if function.over.is_some() => return self.window_call(name, function),
+            _ if name == "nth_value" && self.is_datafusion() => return self.nth_of_group(function),
             _ if super::aggregate::is_aggregate(name) => return self.aggregate_call(name, function),
             FunctionArguments::Subquery(query) if name == "array" => return self.subquery_value(query, Mode::Array),
             FunctionArguments::List(list) if name == "make_interval" => return self.make_interval(&list.args),
@@ -72,8 +77,16 @@ impl Binder<'_> {
             }
             _ => {}
         }
-        let operands = self.expressions(plain_arguments(function)?)?;
-        self.named_call(name, operands)
+        let arguments = plain_arguments(function)?;
+        match (self.is_datafusion(), name, &arguments[..]) {
+            (true, "arrow_typeof", [value]) => self.arrow_typeof(value),
+            (true, ..) => self
+                .expressions(arguments)
+                .and_then(|operands| self.datafusion_call(&written, operands)),
+            (false, ..) => self
+                .expressions(arguments)
+                .and_then(|operands| self.named_call(name, operands)),
+        }
     }
 
     /// Also handles the constructs that only look like functions.
@@ -86,7 +99,7 @@ impl Binder<'_> {
                         return Err(unsupported("a set-returning function in COALESCE"));
                     }
                     "coalesce" => Kind::Coalesce,
-                    _ => require_order(of).map(|()| {
+                    _ => self.require_order(of).map(|()| {
                         Kind::Extreme(if name == "least" {
                             Ordering::Less
                         } else {
@@ -97,7 +110,6 @@ impl Binder<'_> {
                 Ok(self.make(of, kind, operands))
             }
             ("nullif", [value, other]) => self.once(value.clone(), |this, value| this.null_if(value, other.clone())),
-            ("current_time", _) => Err(unsupported("current_time, unlike localtime,")),
             ("row", _) => self.record(operands),
             ("grouping", [_, ..]) if operands.len() < 32 => Ok(Scalar::new(Type::Int4, Kind::Grouping, operands)),
             ("pg_typeof", [value]) => {
@@ -109,7 +121,7 @@ impl Binder<'_> {
             ("current_timestamp" | "localtimestamp" | "localtime" | "current_date", [] | [_]) => {
                 let precision = operands
                     .iter()
-                    .map(|it| it.value().filter(|_| it.of == Type::Int4).map(values::Value::int));
+                    .map(|it| it.value().filter(|_| it.of.is_integer()).map(values::Value::int));
                 let precision = precision
                     .collect::<Option<_>>()
                     .ok_or_else(|| unsupported("a variable precision"))?;
@@ -207,6 +219,11 @@ impl Binder<'_> {
         };
         let element = overload.types.first().and_then(|of| of.element());
         let call = self.make(resolved.returns, Kind::Function(overload), operands);
+        if matches!(name, "extract" | "date_part")
+            && let Some(call) = self.other_date_part(&call)
+        {
+            return Ok(call);
+        }
         if returns_json_text {
             return Ok(Scalar::new(Type::Text, Kind::JsonText, [call]));
         }
@@ -238,7 +255,19 @@ impl Binder<'_> {
     ) -> Result<(Resolved, Vec<Scalar>)> {
         let is_operator = !name.starts_with(|first: char| first.is_alphabetic() || first == '_');
         let given: Vec<_> = operands.iter().map(|operand| operand.of).collect();
-        let found = values::resolve(signatures, &given, is_operator).or_else(|left| {
+        let found = values::resolve(signatures, &given, is_operator);
+        if self.is_datafusion()
+            && let Err(left) = found
+            && let Some(resolved) = self.nearest_overload(name, signatures, &operands, left > 1)
+        {
+            let operands = operands
+                .into_iter()
+                .zip(&resolved.arguments)
+                .map(|(operand, to)| self.nearest_argument(operand, *to));
+            let operands = operands.collect::<Result<_>>()?;
+            return Ok((resolved, operands));
+        }
+        let found = found.or_else(|left| {
             let mut relaxed = self.inferred_types(name, &operands).into_iter().filter(|_| left == 0);
             relaxed
                 .find_map(|types| values::resolve(signatures, &types, is_operator).ok())

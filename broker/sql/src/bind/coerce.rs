@@ -21,10 +21,18 @@ impl Binder<'_> {
                 self.parameter(*number)
             }
             Kind::Parameter(number) => self.parameter(*number).and_then(|typed| self.convert(typed, to)),
+            Kind::Constant(Value::Text(text))
+                if self.is_datafusion() && to == Type::Interval && text.contains("nanosecond") =>
+            {
+                self.arrow_cast(scalar, to, false)
+            }
             Kind::Constant(value) if scalar.of == Type::Unknown => {
                 let value = values::cast(value, Type::Unknown, to, &self.runtime.session)?;
                 self.count_copied(value.size() / 1_024)?;
                 Ok(Scalar::constant(to, value))
+            }
+            _ if self.is_datafusion() && values::coercion(scalar.of, to).is_none() => {
+                self.arrow_cast(scalar, to, false)
             }
             _ if values::coercion(scalar.of, to).is_none() => {
                 Err(invalid("42846", format!("cannot cast type {} to {to}", scalar.of)))
@@ -67,6 +75,17 @@ impl Binder<'_> {
         Ok((to, converted.collect::<Result<_>>()?))
     }
 
+    /// Fails for a type that cannot be sorted or grouped. DataFusion compares `json` as text.
+    pub(super) fn require_order(&self, of: Type) -> Result<()> {
+        match values::is_ordered(of) || (of == Type::Json && self.is_datafusion()) {
+            true => Ok(()),
+            false => Err(invalid(
+                "42883",
+                format!("values of type {of} cannot be compared; cast them to jsonb"),
+            )),
+        }
+    }
+
     /// A parameter's value, once the client or an earlier use has decided its type. It is never read as SQL.
     pub(super) fn parameter(&mut self, number: usize) -> Result<Scalar> {
         let missing = || invalid("42P02", format!("there is no parameter ${}", number + 1));
@@ -97,15 +116,4 @@ pub(super) fn common_type(types: impl IntoIterator<Item = Type>, context: &str) 
             format!("{context} types {} cannot be matched", names.join(" and ")),
         )
     })
-}
-
-/// Fails for a type that cannot be sorted or grouped.
-pub(super) fn require_order(of: Type) -> Result<()> {
-    match values::is_ordered(of) {
-        true => Ok(()),
-        false => Err(invalid(
-            "42883",
-            format!("values of type {of} cannot be compared; cast them to jsonb"),
-        )),
-    }
 }

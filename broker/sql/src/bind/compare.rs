@@ -4,7 +4,7 @@ use datafusion::sql::sqlparser::ast::{self, Expr};
 use values::Type;
 
 use super::call::plain_arguments;
-use super::coerce::{or_text, require_order};
+use super::coerce::or_text;
 use super::expression::array_of;
 use super::{Binder, invalid, names};
 use crate::tree::{Cache, Comparison, Kind, Mode, Scalar, Subquery};
@@ -83,6 +83,7 @@ impl Binder<'_> {
         };
         self.inferred_comparison_type(left, right)
             .or(comparison_type(left.of, right.of))
+            .or(self.string_comparison_type(left.of, right.of))
             .ok_or_else(missing)
     }
 
@@ -212,17 +213,26 @@ impl Binder<'_> {
         if let Expr::Subquery(query) = among {
             return self.quantified_subquery(value, symbol, is_all, query);
         }
-        let (value, mut array) = (self.expression(value)?, self.expression(among)?);
-        if array.of == Type::Unknown {
+        if self.is_datafusion() && matches!(among, Expr::Array(array) if array.elem.is_empty()) {
+            return self.expression(value).map(|_| Scalar::truth(is_all));
+        }
+        let (value, array) = (self.expression(value)?, self.expression(among)?);
+        self.quantified_array(value, symbol, is_all, array)
+    }
+
+    pub(super) fn quantified_array(
+        &mut self,
+        value: Scalar,
+        symbol: &str,
+        is_all: bool,
+        mut array: Scalar,
+    ) -> Result<Scalar> {
+        if array.of == Type::Unknown || (self.is_datafusion() && array.of.category() == 'S') {
             array = self.convert(
                 array,
                 array_of(comparison_type(value.of, Type::Unknown).unwrap_or(value.of))?,
             )?;
         }
-        self.quantified_array(value, symbol, is_all, array)
-    }
-
-    fn quantified_array(&mut self, value: Scalar, symbol: &str, is_all: bool, array: Scalar) -> Result<Scalar> {
         let element = array
             .of
             .element()
@@ -297,7 +307,7 @@ impl Binder<'_> {
             |local, at, of| Scalar::new(of, Kind::Field(at), [Scalar::new(Type::Record, Kind::Local(local), [])]);
         let (mut values, mut left, mut right) = (Vec::new(), Vec::new(), Vec::new());
         for (at, (value, column)) in row.into_iter().zip(&relation.columns).enumerate() {
-            require_order(column.of)?;
+            self.require_order(column.of)?;
             let of = self.comparison_type(symbol, &value, &column.read())?;
             values.push(self.convert(value, of)?);
             left.push(field(1, at, of));

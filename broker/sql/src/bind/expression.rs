@@ -6,13 +6,20 @@ use datafusion::sql::sqlparser::ast::{
 use values::{Type, Value};
 
 use super::call::plain_arguments;
-use super::literal::{number, signed_number};
+use super::dialect::unsigned_type;
+use super::literal::signed_number;
 use super::{Binder, invalid, names, unsupported};
+use crate::execute::LibraryCall;
 use crate::tree::{Kind, Mode, Scalar, Subquery};
 use crate::{Fault, Result};
 
 impl Binder<'_> {
     pub(super) fn expression(&mut self, expression: &Expr) -> Result<Scalar> {
+        self.runtime.cancellation.check()?;
+        self.any_expression(expression).inspect(|_| self.bound_expressions += 1)
+    }
+
+    fn any_expression(&mut self, expression: &Expr) -> Result<Scalar> {
         match expression {
             Expr::Identifier(name) => match self.keyword_function(name)? {
                 Some(value) => Ok(value),
@@ -39,13 +46,18 @@ impl Binder<'_> {
                 data_type,
                 format: None,
             } => {
+                let is_try = matches!(kind, CastKind::TryCast | CastKind::SafeCast);
+                let cast = if is_try { Self::try_cast } else { Self::cast };
+                if let Some((unsigned, to)) = unsigned_type(data_type).filter(|_| self.is_datafusion()) {
+                    let value = self
+                        .expression(expr)
+                        .and_then(|value| cast(self, value, Type::Int8, Vec::new()))?;
+                    return LibraryCall::cast(value, vec![unsigned], to, is_try, &self.runtime.session)
+                        .ok_or_else(|| unsupported(data_type));
+                }
                 let (to, modifiers) = names::data_type(data_type)?;
-                match (kind, &**expr, to.element()) {
-                    (CastKind::TryCast | CastKind::SafeCast, ..) if modifiers.is_empty() => self.try_cast(expr, to),
-                    (CastKind::TryCast | CastKind::SafeCast, ..) => {
-                        Err(unsupported("TRY_CAST with a length or precision"))
-                    }
-                    (_, Expr::Array(array), Some(element)) => {
+                match (&**expr, to.element()) {
+                    (Expr::Array(array), Some(element)) if !is_try => {
                         let elements = array.elem.iter().map(|it| {
                             self.expression(it)
                                 .and_then(|it| self.cast(it, element, modifiers.clone()))
@@ -53,7 +65,7 @@ impl Binder<'_> {
                         let elements = elements.collect::<Result<Vec<_>>>()?;
                         Ok(self.make(to, Kind::Array, elements))
                     }
-                    _ => self.expression(expr).and_then(|value| self.cast(value, to, modifiers)),
+                    _ => self.expression(expr).and_then(|value| cast(self, value, to, modifiers)),
                 }
             }
             Expr::UnaryOp {
@@ -61,12 +73,16 @@ impl Binder<'_> {
                 expr,
             } => self.logical(Kind::Not, "NOT", &[expr]),
             Expr::UnaryOp { op, expr } => match signed_number(expression) {
-                Some(text) => number(&text),
-                None => self.call_with(&op.to_string(), &[expr]),
+                Some(text) => self.number_literal(&text),
+                None => match self.expression(expr)? {
+                    value if *op == UnaryOperator::Plus && matches!(value.of.category(), 'D' | 'T') => Ok(value),
+                    value => self.call(&op.to_string(), vec![value]),
+                },
             },
             Expr::BinaryOp { left, op, right } => match op {
                 BinaryOperator::And => self.logical(Kind::And, "AND", &[left, right]),
                 BinaryOperator::Or => self.logical(Kind::Or, "OR", &[left, right]),
+                BinaryOperator::Xor => self.call_with("#", &[left, right]),
                 BinaryOperator::Spaceship => self.not_distinct(left, right),
                 _ => {
                     let left = self.row(left)?;
@@ -272,6 +288,11 @@ impl Binder<'_> {
         Ok(match value.kind {
             // A later use may decide its type.
             Kind::Parameter(number) => Scalar::truth(self.parameters[number].bytes.is_none() != negated),
+            // Unlike a row, a struct of NULLs is not NULL.
+            _ if self.is_struct(value.of) => self.negate_if(
+                negated,
+                Scalar::test(Kind::NotDistinct, [Scalar::null(value.of), value]),
+            ),
             _ => self.make(Type::Bool, Kind::IsNull { negated }, [value]),
         })
     }
@@ -319,6 +340,9 @@ impl Binder<'_> {
                     Some(operand) => this
                         .copy(operand)
                         .and_then(|operand| this.operator("=", operand, condition))?,
+                    None if this.is_datafusion() && condition.of.category() == 'N' => {
+                        this.convert(condition, Type::Bool)?
+                    }
                     None => this.boolean(condition, "CASE/WHEN")?,
                 });
                 results.push(this.expression(&branch.result)?);

@@ -3,7 +3,6 @@
 //! A topic's column types are inferred: JSON and timestamps are `text`, and numbers are `bigint` or `double precision`. If no overload
 //! fits, such operands are converted. The other extensions keep queries working that were written for released versions.
 
-use datafusion::sql::sqlparser::ast::Expr;
 use values::Type::{Float8, Int4, Int8, Json, Jsonb, Numeric, Text, TimestampTz, Unknown, Varchar};
 use values::{Type, Value};
 
@@ -23,6 +22,10 @@ pub(super) fn function_alias(name: &str) -> &str {
         "nvl" | "ifnull" => "coalesce",
         "datepart" => "date_part",
         "datetrunc" => "date_trunc",
+        "current_time" => "localtime",
+        "json_at" => "#>",
+        "json_text_at" => "#>>",
+        "array_element" => "[]",
         "today" => "current_date",
         "rand" => "random",
         "uuid" => "gen_random_uuid",
@@ -39,6 +42,8 @@ pub(super) fn type_alias(name: &str) -> Option<Type> {
     Some(match name {
         "double" => Float8,
         "string" => Text,
+        "nvarchar" => Varchar,
+        "binary" | "varbinary" | "blob" | "bytes" => Type::Bytea,
         "tinyint" => Type::Int2,
         "datetime" => Type::Timestamp,
         _ => return None,
@@ -112,7 +117,7 @@ impl Binder<'_> {
     pub(super) fn argument(&mut self, mut scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Text, Json | Jsonb) if scalar.kind == Kind::JsonText => self.convert(scalar.operands.remove(0), to),
-            (Text, Json | Jsonb) => Ok(self.make(to, Kind::TryCast, [scalar])),
+            (Text, Json | Jsonb) => Ok(self.make(to, Kind::TryCast(Vec::new()), [scalar])),
             // A cast to `timestamp` would ignore an offset in the text.
             (Text, Type::Timestamp) => self.convert(scalar, TimestampTz).and_then(|it| self.convert(it, to)),
             _ => self.convert(scalar, to),
@@ -123,7 +128,8 @@ impl Binder<'_> {
     pub(super) fn inferred_cast(&mut self, scalar: Scalar, to: Type) -> Result<Scalar> {
         match (scalar.of, to) {
             (Int8, Type::Bool) | (Type::Bool, Int8) if self.is_inferred(&scalar) => self.convert(scalar, Int4),
-            (TimestampTz, Int8) if matches!(scalar.kind, Kind::Column(_)) => {
+            _ if to.category() == 'S' => Ok(self.displayed(scalar)),
+            (TimestampTz, Int8) if !self.is_datafusion() && matches!(scalar.kind, Kind::Column(_)) => {
                 let seconds = self.call("extract", vec![Scalar::constant(Text, "epoch"), scalar])?;
                 self.call("*", vec![seconds, Scalar::constant(Int4, 1_000)])
             }
@@ -158,14 +164,44 @@ impl Binder<'_> {
         let is_scalar = scalars
             .iter()
             .all(|it| matches!(it.of.category(), 'S' | 'N' | 'B' | 'X'));
-        common_type(scalars.iter().map(|it| it.of), context)
-            .or_else(|error| if has_text && is_scalar { Ok(Text) } else { Err(error) })
+        let usual = common_type(scalars.iter().map(|it| it.of), context)
+            .or_else(|error| if has_text && is_scalar { Ok(Text) } else { Err(error) });
+        self.mixed_type(scalars, usual.clone().ok(), context).map_or(usual, Ok)
     }
 
-    pub(super) fn try_cast(&mut self, value: &Expr, to: Type) -> Result<Scalar> {
-        let value = self.expression(value).and_then(|value| self.typed(value))?;
-        let value = self.inferred_cast(value, to)?;
-        Ok(self.make(to, Kind::TryCast, [value]))
+    pub(super) fn try_cast(&mut self, value: Scalar, to: Type, modifiers: Vec<i64>) -> Result<Scalar> {
+        let value = self.typed(value).and_then(|value| self.inferred_cast(value, to))?;
+        let value = match values::coercion(value.of, to) {
+            Some(_) => value,
+            None if self.is_datafusion() => self.arrow_cast(value, to, true)?,
+            None => self.convert(value, to)?,
+        };
+        Ok(self.make(to, Kind::TryCast(modifiers), [value]))
+    }
+
+    /// DataFusion's `date_part`, if only it has this unit for this type, such as the hour of a date.
+    pub(super) fn other_date_part(&self, call: &Scalar) -> Option<Scalar> {
+        let [unit, time] = &call.operands[..] else { return None };
+        let zero = if time.of == Type::Interval {
+            values::Interval::default().into()
+        } else {
+            Value::Int(0)
+        };
+        let sample = [
+            Scalar::constant(Text, unit.value()?.clone()),
+            Scalar::constant(time.of, zero),
+        ];
+        let has_unit = |call: &Scalar| {
+            self.runtime
+                .constant(&Scalar::new(call.of, call.kind.clone(), sample.clone()))
+                .is_ok()
+        };
+        if has_unit(call) {
+            return None;
+        }
+        LibraryCall::bind("date_part", call.operands.clone(), &self.runtime.session)
+            .ok()
+            .filter(has_unit)
     }
 
     pub(super) fn extension_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Option<Scalar>> {
@@ -216,14 +252,23 @@ impl Binder<'_> {
             ("to_date", [_]) => true,
             _ => LIBRARY_FUNCTIONS.split(' ').any(|it| it == name),
         };
-        if !is_library {
-            return Ok(None);
+        is_library.then(|| self.library_call(name, operands)).transpose()
+    }
+
+    pub(super) fn library_call(&mut self, name: &str, operands: &[Scalar]) -> Result<Scalar> {
+        let operands = operands.iter().map(|operand| match operand.value() {
+            Some(Value::Null) if self.is_datafusion() => Ok(operand.clone()),
+            _ => self.typed(operand.clone()),
+        });
+        let operands = operands.collect::<Result<_>>()?;
+        LibraryCall::bind(name, operands, &self.runtime.session).map(|call| self.library(call))
+    }
+
+    /// Evaluates a constant call now, unless that would lose the unit of a timestamp.
+    pub(super) fn library(&mut self, call: Scalar) -> Scalar {
+        match call.of {
+            Type::Timestamp | TimestampTz if self.is_datafusion() => call,
+            _ => self.make(call.of, call.kind, call.operands),
         }
-        let operands = operands
-            .iter()
-            .map(|operand| self.typed(operand.clone()))
-            .collect::<Result<_>>()?;
-        let call = LibraryCall::bind(name, operands, &self.runtime.session)?;
-        Ok(Some(self.make(call.of, call.kind, call.operands)))
     }
 }

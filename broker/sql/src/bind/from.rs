@@ -1,14 +1,16 @@
 //! Binds `FROM`: tables, subqueries, functions and joins.
 
 use datafusion::logical_expr::JoinType;
-use datafusion::sql::sqlparser::ast::{Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins};
+use datafusion::sql::sqlparser::ast::{
+    Expr, Ident, JoinConstraint, JoinOperator, TableAlias, TableFactor, TableWithJoins,
+};
 use values::Type;
 
 use super::call::positional;
 use super::names::{self, normalized};
 use super::scope::{Named, Scope, find};
 use super::{Binder, invalid, reject, unsupported};
-use crate::tree::{Kind, Mode, Op, Relation, Scalar, Subquery};
+use crate::tree::{Comparison, Direction, Kind, Mode, Op, Relation, Scalar, Subquery};
 use crate::{Fault, Result};
 
 pub(super) type Source = (Relation, Scope);
@@ -21,7 +23,7 @@ impl Binder<'_> {
         let mut left = self.joined(first, &Scope::default())?;
         for item in others {
             let right = self.joined(item, &left.1)?;
-            left = self.join(left, right, JoinType::Inner, &JoinConstraint::None)?;
+            left = self.join(left, right, JoinType::Inner, &JoinConstraint::None, None)?;
         }
         Ok(left)
     }
@@ -36,15 +38,35 @@ impl Binder<'_> {
                 JoinOperator::Left(constraint) | JoinOperator::LeftOuter(constraint) => (JoinType::Left, constraint),
                 JoinOperator::Right(constraint) | JoinOperator::RightOuter(constraint) => (JoinType::Right, constraint),
                 JoinOperator::FullOuter(constraint) => (JoinType::Full, constraint),
-                JoinOperator::LeftSemi(constraint @ JoinConstraint::On(_)) => (JoinType::LeftSemi, constraint),
-                JoinOperator::LeftAnti(constraint @ JoinConstraint::On(_)) => (JoinType::LeftAnti, constraint),
+                JoinOperator::LeftSemi(constraint) | JoinOperator::RightSemi(constraint) => {
+                    (JoinType::LeftSemi, constraint)
+                }
+                JoinOperator::LeftAnti(constraint) | JoinOperator::RightAnti(constraint) => {
+                    (JoinType::LeftAnti, constraint)
+                }
+                JoinOperator::AsOf { constraint, .. } => (JoinType::Left, constraint),
                 _ => return Err(unsupported(join.to_string().trim())),
             };
-            if *constraint == JoinConstraint::None && !matches!(join.join_operator, JoinOperator::CrossJoin(_)) {
+            if *constraint == JoinConstraint::None
+                && kind != JoinType::Inner
+                && !matches!(join.join_operator, JoinOperator::AsOf { .. })
+            {
                 return Err(Fault::Syntax.because("syntax error: JOIN requires ON or USING"));
             }
             let right = self.factor(&join.relation, &merged(earlier.clone(), left.1.clone())?)?;
-            left = self.join(left, right, kind, constraint)?;
+            left = match &join.join_operator {
+                JoinOperator::RightSemi(_) | JoinOperator::RightAnti(_) => {
+                    reject([(
+                        right.0.outer_columns().keys().any(|id| left.0.has(*id)),
+                        "a LATERAL reference in a right join",
+                    )])?;
+                    self.join(right, left, kind, constraint, None)?
+                }
+                JoinOperator::AsOf { match_condition, .. } => {
+                    self.join(left, right, kind, constraint, Some(match_condition))?
+                }
+                _ => self.join(left, right, kind, constraint, None)?,
+            };
         }
         Ok(left)
     }
@@ -64,7 +86,7 @@ impl Binder<'_> {
                 version: None,
                 with_ordinality: false,
                 ..
-            } if with_hints.is_empty() => {
+            } if with_hints.is_empty() || self.is_datafusion() => {
                 let name = names::table_name(&names::parts(name));
                 let common = if name.schema.is_none() {
                     self.use_common_table(&name.name)?
@@ -153,8 +175,10 @@ impl Binder<'_> {
         mut right: Source,
         kind: JoinType,
         constraint: &JoinConstraint,
+        as_of: Option<&Expr>,
     ) -> Result<Source> {
-        let is_lateral = right.0.outer_columns().keys().any(|id| left.0.has(*id));
+        let (left_scope, left_ranges) = (left.1.clone(), left.1.ranges.len());
+        let is_lateral = as_of.is_some() || right.0.outer_columns().keys().any(|id| left.0.has(*id));
         if matches!(kind, JoinType::Right | JoinType::Full) {
             left = self.mark_presence(left);
         }
@@ -195,7 +219,6 @@ impl Binder<'_> {
         if matches!(kind, JoinType::Left | JoinType::Full) && !is_lateral {
             right = self.mark_presence(right);
         }
-        let (left_scope, left_ranges) = (left.1.clone(), left.1.ranges.len());
         let mut scope = merged(left.1, right.1)?;
         scope.columns.splice(0..0, columns);
         if let JoinConstraint::On(condition) = constraint {
@@ -208,7 +231,15 @@ impl Binder<'_> {
             _ if !is_lateral => Ok((left.0.join(right.0, kind, on), scope)),
             JoinType::Inner => Ok((self.apply(left.0, right.0, false).0.filter(on), scope)),
             JoinType::Left => {
-                let (relation, is_present) = self.apply(left.0, right.0.filter(on), true);
+                let matches = match as_of {
+                    Some(condition) => nearest(
+                        right.0,
+                        on,
+                        self.in_scope(&mut scope, |this| this.row_expression(condition, "MATCH_CONDITION"))?,
+                    )?,
+                    None => right.0.filter(on),
+                };
+                let (relation, is_present) = self.apply(left.0, matches, true);
                 let marked = scope.ranges[left_ranges..]
                     .iter_mut()
                     .filter(|range| range.is_present.value().is_some());
@@ -254,6 +285,35 @@ impl Binder<'_> {
             is_present(number.read()),
         )
     }
+}
+
+/// The right row of an `ASOF JOIN`: the one that meets the comparison most narrowly.
+fn nearest(right: Relation, on: Scalar, comparison: Scalar) -> Result<Relation> {
+    let is_right = |side: &Scalar| side.columns().iter().any(|id| right.has(*id));
+    let is_descending = match (
+        &comparison.kind,
+        &comparison.operands.iter().map(is_right).collect::<Vec<_>>()[..],
+    ) {
+        (Kind::Compare(Comparison::Greater | Comparison::GreaterOrEqual), [false, true]) => true,
+        (Kind::Compare(Comparison::Less | Comparison::LessOrEqual), [false, true]) => false,
+        _ => {
+            return Err(invalid(
+                "42P10",
+                "MATCH_CONDITION must compare a left value with a right one by <, <=, > or >=",
+            ));
+        }
+    };
+    let (key, order) = (
+        comparison.operands[1].clone(),
+        Direction {
+            is_descending,
+            nulls_first: false,
+        },
+    );
+    let sorted = right
+        .filter(Scalar::all([on, comparison]))
+        .then(Op::Sort(vec![order]), vec![key], &[]);
+    Ok(sorted.then(Op::Limit, [0, 1].map(|it| Scalar::constant(Type::Int8, it)).into(), &[]))
 }
 
 fn source(relation: Relation, names: Vec<String>, name: String, alias: Option<&TableAlias>) -> Result<Source> {

@@ -23,7 +23,15 @@ impl Binder<'_> {
             .map(|argument| self.row_expression(argument, "functions in FROM"))
             .collect::<Result<Vec<_>>>()?;
         let mut alias = alias.cloned();
+        let (is_series, mut excluded) = (matches!(name, "generate_series" | "range"), None);
         let results = match name {
+            _ if is_series && self.is_datafusion() => {
+                let series = self
+                    .series_arguments(arguments)
+                    .and_then(|it| self.call("generate_series", it))?;
+                excluded = (name == "range").then(|| series.operands[1].clone());
+                vec![series]
+            }
             "json_to_record" | "jsonb_to_record" | "json_to_recordset" | "jsonb_to_recordset" => {
                 let definitions = alias.iter_mut().flat_map(|alias| &mut alias.columns);
                 let definitions = definitions
@@ -91,11 +99,17 @@ impl Binder<'_> {
             )])?;
             relation = relation.extend(computed);
         }
-        // Released versions called this column `value`.
-        let fallbacks = Vec::from_iter((name == "generate_series").then(|| Named {
+        if let Some(end) = excluded {
+            relation = relation.filter(self.operator("<>", columns[0].value.clone(), end)?);
+        }
+        // DataFusion calls this column `value`. The other dialect's name works too.
+        let mut fallbacks = Vec::from_iter(is_series.then(|| Named {
             name: "value".to_owned(),
             ..columns[0].clone()
         }));
+        if is_series && self.is_datafusion() {
+            std::mem::swap(&mut columns[0], &mut fallbacks[0]);
+        }
         columns.extend(has_ordinality.then(|| Named {
             name: "ordinality".to_owned(),
             value: number,

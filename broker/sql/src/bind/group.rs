@@ -8,7 +8,7 @@ use super::expression::require_single_row;
 use super::names::normalized;
 use super::scope::{Named, find};
 use super::{Binder, invalid, reject, unsupported};
-use crate::tree::{Column, Kind, Op, Relation, Scalar};
+use crate::tree::{Column, Id, Kind, Op, Relation, Scalar};
 use crate::{Fault, Result};
 
 /// As in PostgreSQL.
@@ -21,6 +21,14 @@ pub(super) struct Grouping {
     /// Which set a group belongs to.
     set: Column,
     calls: Vec<(Column, Scalar)>,
+}
+
+impl Grouping {
+    pub(super) fn uses(&self, column: &Scalar) -> bool {
+        self.keys
+            .iter()
+            .any(|(_, key)| key.contains(|kind| *kind == column.kind))
+    }
 }
 
 impl Binder<'_> {
@@ -92,7 +100,10 @@ impl Binder<'_> {
             (Expr::Identifier(name), Some(scope)) => {
                 let name = std::slice::from_ref(name);
                 let is_output = outputs.iter().any(|output| output.name == normalized(&name[0]));
-                find(&scope.columns, name, is_output)?.is_some()
+                match find(&scope.columns, name, is_output) {
+                    Err(_) if is_output && self.is_datafusion() => false,
+                    found => found?.is_some(),
+                }
             }
             _ => false,
         };
@@ -202,6 +213,19 @@ impl Binder<'_> {
                 let position = self.call("+", vec![set, Scalar::constant(Type::Int4, 1)])?;
                 *scalar = self.call("[]", vec![masks, position])?;
             }
+            Kind::Column(id)
+                if self.is_datafusion()
+                    && grouping.sets.len() == 1
+                    && is_determined(
+                        input,
+                        id,
+                        &grouping.keys.iter().map(|(_, key)| key.clone()).collect::<Vec<_>>(),
+                    ) =>
+            {
+                let key = self.add_key(grouping, scalar.clone())?;
+                grouping.sets[0].push(key);
+                *scalar = grouping.keys[key].0.read();
+            }
             Kind::Column(id) if input.has(id) => {
                 let mut columns = self
                     .scopes
@@ -287,4 +311,23 @@ fn is_among(set: Column, sets: &[Vec<usize>], test: impl Fn(&[usize]) -> bool) -
         .map(|(_, number)| Value::Int(number));
     let numbers = Scalar::constant(Type::Array(&Type::Int4), numbers.collect::<Vec<_>>());
     Scalar::test(Kind::In(Some(Default::default())), [set.read(), numbers])
+}
+
+/// Whether the column comes from a grouped subquery whose keys are all among these.
+fn is_determined(relation: &Relation, id: Id, keys: &[Scalar]) -> bool {
+    let mut computed = relation.columns.iter().zip(&relation.scalars);
+    match relation.op {
+        _ if !relation.has(id) => false,
+        Op::Aggregate => computed.all(|(column, scalar)| scalar.kind.is_aggregate() || keys.contains(&column.read())),
+        Op::Project => {
+            let keys = computed.clone().filter(|(column, _)| keys.contains(&column.read()));
+            let keys: Vec<_> = keys.map(|(_, scalar)| scalar.clone()).collect();
+            computed.any(|(column, scalar)| match scalar.kind {
+                Kind::Column(source) if column.id == id => is_determined(&relation.inputs[0], source, &keys),
+                _ => false,
+            })
+        }
+        Op::Union | Op::Recursive { .. } => false,
+        _ => relation.inputs.iter().any(|input| is_determined(input, id, keys)),
+    }
 }

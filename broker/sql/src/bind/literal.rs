@@ -13,7 +13,11 @@ impl Binder<'_> {
         let text = match literal {
             ast::Value::Null => return Ok(Scalar::null(Type::Unknown)),
             ast::Value::Boolean(truth) => return Ok(Scalar::truth(*truth)),
-            ast::Value::Number(digits, false) => return number(digits),
+            ast::Value::Number(digits, _) => return self.number_literal(digits),
+            ast::Value::HexStringLiteral(digits) => {
+                let text = format!("\\x{}{digits}", "0".repeat(digits.len() % 2));
+                return self.convert(Scalar::constant(Type::Unknown, text), Type::Bytea);
+            }
             ast::Value::Placeholder(name) => {
                 let number = name
                     .strip_prefix('$')
@@ -32,10 +36,25 @@ impl Binder<'_> {
         }
     }
 
+    pub(super) fn number_literal(&self, text: &str) -> Result<Scalar> {
+        Ok(match text.parse::<i64>() {
+            Ok(number) if i32::try_from(number).is_ok() && !self.is_datafusion() => {
+                Scalar::constant(Type::Int4, number)
+            }
+            Ok(number) => Scalar::constant(Type::Int8, number),
+            Err(_) => Scalar::constant(Type::Numeric, Numeric::parse(text)?),
+        })
+    }
+
     pub(super) fn interval(&mut self, interval: &ast::Interval) -> Result<Scalar> {
         let value = self.expression(&interval.value)?;
         let unit = |field: &DateTimeField| field.to_string().to_lowercase().trim_end_matches('s').to_owned();
         let Some(first) = interval.leading_field.as_ref().map(unit) else {
+            let value = if value.of.category() == 'N' {
+                self.convert(value, Type::Text)?
+            } else {
+                value
+            };
             return self.convert(value, Type::Interval);
         };
         let value = self.convert(value, Type::Text)?;
@@ -72,12 +91,4 @@ pub(super) fn signed_number(expression: &Expr) -> Option<String> {
         } => signed_number(expr).map(|text| text.strip_prefix('-').map_or_else(|| format!("-{text}"), str::to_owned)),
         _ => None,
     }
-}
-
-pub(super) fn number(text: &str) -> Result<Scalar> {
-    Ok(match text.parse::<i64>() {
-        Ok(number) if i32::try_from(number).is_ok() => Scalar::constant(Type::Int4, number),
-        Ok(number) => Scalar::constant(Type::Int8, number),
-        Err(_) => Scalar::constant(Type::Numeric, Numeric::parse(text)?),
-    })
 }

@@ -43,7 +43,12 @@ pub(super) fn table_name(path: &[Ident]) -> TableName {
 
 /// A type and its modifiers.
 pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
-    let written = data_type.to_string().to_lowercase().replace(" array", "[]");
+    let written = data_type
+        .to_string()
+        .to_lowercase()
+        .replace(" array", "[]")
+        .replace("(max)", "")
+        .replace(" characters)", ")");
     let unknown = || invalid("42704", format!("type {written} does not exist, or is not supported"));
     let (element, is_array) = written
         .split_once('[')
@@ -78,6 +83,10 @@ pub(super) fn data_type(data_type: &DataType) -> Result<(Type, Vec<i64>)> {
             .or(extensions::type_alias(&name))
             .ok_or_else(unknown)?,
     };
+    // A display width, as in `int(11)`.
+    if of.is_integer() || name == "string" {
+        modifiers.clear();
+    }
     Ok((if is_array { of.array().ok_or_else(unknown)? } else { of }, modifiers))
 }
 

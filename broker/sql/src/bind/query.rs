@@ -4,13 +4,13 @@ use datafusion::functions_aggregate::count::count_udaf;
 use datafusion::sql::sqlparser::ast::{self, Cte, Expr, LimitClause, OrderByKind, SetExpr, SetOperator, SetQuantifier};
 use values::Type;
 
-use super::coerce::{common_type, or_text, require_order};
+use super::coerce::{common_type, or_text};
 use super::from::rename;
 use super::names::normalized;
 use super::scope::{Named, Scope};
 use super::select::distinct;
-use super::{Binder, invalid, reject, unsupported};
-use crate::tree::{AggregateCall, Column, Kind, Op, Reducer, Relation, Scalar};
+use super::{Binder, MAX_COLUMNS, invalid, reject, unsupported};
+use crate::tree::{AggregateCall, Column, Kind, Op, Reducer, Relation, Scalar, is_native};
 use crate::{Fault, Result};
 
 /// A bound query. Its columns are expressions over the relation, and may be unknown literals.
@@ -88,9 +88,7 @@ impl Binder<'_> {
     }
 
     fn query(&mut self, query: &ast::Query) -> Result<Output> {
-        if !query.locks.is_empty() {
-            return Err(Fault::ReadOnly.because("cannot lock rows: SQL is read-only"));
-        }
+        // `FOR UPDATE` and `FOR SHARE` lock nothing, because no SQL statement writes.
         let has_others = query.for_clause.is_some() || query.settings.is_some() || query.format_clause.is_some();
         reject([(has_others || !query.pipe_operators.is_empty(), "this clause of a query")])?;
         let visible = self.common_tables.len();
@@ -188,8 +186,15 @@ impl Binder<'_> {
                 set_quantifier,
                 right,
             } => {
-                let (left, right) = (self.body(left)?, self.body(right)?);
-                self.set_operation(*op, is_all(*set_quantifier)?, left, right)
+                let (mut left, mut right) = (self.body(left)?, self.body(right)?);
+                let is_all = match set_quantifier {
+                    SetQuantifier::ByName | SetQuantifier::DistinctByName | SetQuantifier::AllByName => {
+                        align_by_name(&mut left.columns, &mut right.columns)?;
+                        *set_quantifier == SetQuantifier::AllByName
+                    }
+                    other => is_all(*other)?,
+                };
+                self.set_operation(*op, is_all, left, right)
             }
             SetExpr::Table(_) => Err(unsupported("TABLE inside a query")),
             _ => Err(Fault::ReadOnly.because("the query would write, but SQL is read-only")),
@@ -229,13 +234,17 @@ impl Binder<'_> {
     fn set_operation(&mut self, op: SetOperator, is_all: bool, left: Output, right: Output) -> Result<Output> {
         let (names, types) = (left.names(), self.matching_types(op, &left, &right)?);
         if op != SetOperator::Union || !is_all {
-            types.iter().try_for_each(|of| require_order(*of))?;
+            types.iter().try_for_each(|of| self.require_order(*of))?;
         }
         let (left, right, columns) = (
             self.with_types(left, &types)?,
             self.with_types(right, &types)?,
             self.columns(&types),
         );
+        for (at, column) in columns.iter().enumerate() {
+            let fields = self.common_fields(&[left.columns[at].read(), right.columns[at].read()]);
+            self.records.extend(fields.map(|fields| (column.id, fields)));
+        }
         if op == SetOperator::Union {
             let union = Relation::new(Op::Union, [left, right], Vec::new(), columns);
             return Ok(Output::new(if is_all { union } else { distinct(union) }, names));
@@ -350,13 +359,23 @@ impl Binder<'_> {
                 "a recursive query must use itself once, and not within a subquery",
             ));
         }
-        if self.matching_types(SetOperator::Union, &seed, &step)? != types {
+        // For DataFusion, `1.0` is a float.
+        let fits = |(found, first): (&Type, &Type)| {
+            found == first || (self.is_datafusion() && (*found, *first) == (Type::Float8, Type::Numeric))
+        };
+        if !self
+            .matching_types(SetOperator::Union, &seed, &step)?
+            .iter()
+            .zip(&types)
+            .all(fits)
+        {
             return Err(invalid(
                 "42804",
                 "the types of a recursive query differ from those of its first term; cast that term",
             ));
         }
-        let is_identity = |of: &Type| values::is_ordered(*of) && values::is_canonical(of.element().unwrap_or(*of));
+        let is_identity =
+            |of: &Type| values::is_ordered(*of) && (is_native(*of) || of.element().is_some_and(values::is_canonical));
         reject([(
             !is_all && !types.iter().all(is_identity),
             "a recursive UNION without ALL for these types",
@@ -407,5 +426,24 @@ fn is_all(quantifier: SetQuantifier) -> Result<bool> {
         SetQuantifier::All => Ok(true),
         SetQuantifier::Distinct | SetQuantifier::None => Ok(false),
         other => Err(unsupported(other)),
+    }
+}
+
+/// Gives both sides of `UNION BY NAME` the same columns. Those that a side lacks are NULL.
+fn align_by_name(left: &mut Vec<Named>, right: &mut Vec<Named>) -> Result<()> {
+    let null = |like: &Named| Named {
+        name: like.name.clone(),
+        value: Scalar::null(Type::Unknown),
+    };
+    let mut others = std::mem::take(right);
+    for column in &*left {
+        let at = others.iter().position(|it| it.name == column.name);
+        right.push(at.map_or_else(|| null(column), |at| others.remove(at)));
+    }
+    left.extend(others.iter().map(null));
+    right.extend(others);
+    match left.len() <= MAX_COLUMNS {
+        true => Ok(()),
+        false => Err(Fault::TooLarge.because(format!("the query exceeds {MAX_COLUMNS} columns"))),
     }
 }

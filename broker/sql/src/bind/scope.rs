@@ -10,6 +10,9 @@ use super::{Binder, invalid};
 use crate::tree::{Kind, Mode, Scalar};
 use crate::{Fault, Result};
 
+/// Of a table, a column, and fields of nested structs.
+const MAX_PATH_LENGTH: usize = 16;
+
 /// A column as a query sees it.
 #[derive(Debug, Clone)]
 pub(super) struct Named {
@@ -160,6 +163,13 @@ impl Binder<'_> {
             .collect();
         if let Some(fallback) = find(&fallbacks, name, false)? {
             return self.copy(&fallback.value);
+        }
+        if self.has_structs
+            && !table.is_empty()
+            && path.len() <= MAX_PATH_LENGTH
+            && let Ok(record) = self.reference(table)
+        {
+            return self.field(record, &normalized(&name[0]));
         }
         let name = path.iter().map(normalized).collect::<Vec<_>>().join(".");
         let advice = "To read a field that the sampled rows lack, use value ->> 'NAME'.";

@@ -89,7 +89,25 @@ impl Binder<'_> {
         }
         self.scope().fallbacks.extend(outputs.iter().cloned());
         let grouping = self.grouping(&select.group_by, &outputs)?;
-        let (sort_keys, directions) = self.order_by(order, &outputs)?;
+        // In DataFusion's `sum(n) AS n … ORDER BY abs(n)`, the alias hides an ungrouped column.
+        let inputs = if self.is_datafusion() {
+            self.scope().columns.clone()
+        } else {
+            Vec::new()
+        };
+        let hides = |output: &&Named| {
+            output.value.contains(Kind::is_aggregate)
+                && inputs
+                    .iter()
+                    .any(|it| it.name == output.name && !grouping.uses(&it.value))
+        };
+        let mut aliases = Scope {
+            columns: outputs.iter().filter(hides).cloned().collect(),
+            ..Scope::default()
+        };
+        let aliased = (!aliases.columns.is_empty())
+            .then(|| self.in_scope(&mut aliases, |this| this.order_by(order, &outputs)).ok());
+        let (sort_keys, directions) = aliased.flatten().map_or_else(|| self.order_by(order, &outputs), Ok)?;
         let on = if let Some(Distinct::On(keys)) = &select.distinct {
             &keys[..]
         } else {
@@ -110,11 +128,7 @@ impl Binder<'_> {
                 "window and set-returning functions are not allowed in HAVING",
             ));
         }
-        if is_distinct
-            && !sort_keys
-                .iter()
-                .all(|key| outputs.iter().any(|output| output.value == *key))
-        {
+        if is_distinct && !sort_keys.iter().all(|key| self.is_selected(key, &outputs)) {
             return Err(invalid(
                 "42P10",
                 "for SELECT DISTINCT, ORDER BY expressions must appear in select list",
@@ -145,6 +159,17 @@ impl Binder<'_> {
             .filter(computed.qualify.clone());
         relation = self.expand_sets(relation, &mut computed.all());
         self.finish_select(relation, computed, directions, is_distinct)
+    }
+
+    /// Whether it is an output or, in DataFusion's dialect, computed from outputs.
+    fn is_selected(&self, key: &Scalar, outputs: &[Named]) -> bool {
+        let is_computed = !(matches!(key.kind, Kind::Column(_))
+            || key.kind.is_aggregate()
+            || key.kind.is_window()
+            || key.kind.returns_set()
+            || key.is_volatile());
+        outputs.iter().any(|output| output.value == *key)
+            || (self.is_datafusion() && is_computed && key.operands.iter().all(|it| self.is_selected(it, outputs)))
     }
 
     /// Computes the outputs, then applies `DISTINCT` and sorts.
@@ -252,9 +277,9 @@ impl Binder<'_> {
                 }
                 // PostgreSQL would concatenate the strings, or fail.
                 SelectItem::ExprWithAlias {
-                    expr: Expr::Value(_),
+                    expr: Expr::Value(literal),
                     alias,
-                } if alias.quote_style == Some('\'') => {
+                } if literal.value.clone().into_string().is_some() && alias.quote_style == Some('\'') => {
                     return Err(Fault::Syntax.because(format!("syntax error at or near {alias}")));
                 }
                 SelectItem::ExprWithAlias { expr, alias } => {
@@ -310,6 +335,9 @@ impl Binder<'_> {
             Expr::Value(literal) if !matches!(literal.value, ast::Value::Placeholder(_) | ast::Value::Boolean(_)) => {
                 let constant = self.expression(key)?;
                 let Some(Value::Int(position)) = constant.value() else {
+                    if self.is_datafusion() {
+                        return Ok(constant);
+                    }
                     return Err(Fault::Syntax.because(format!("non-integer constant in {clause}")));
                 };
                 let output = usize::try_from(position - 1).ok().and_then(|at| outputs.get(at));

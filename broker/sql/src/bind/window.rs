@@ -1,5 +1,6 @@
 //! Binds calls of window functions.
 
+use datafusion::arrow::datatypes::DataType;
 use datafusion::functions_aggregate::min_max;
 use datafusion::functions_window::{cume_dist, lead_lag, nth_value, ntile, rank, row_number};
 use datafusion::logical_expr::{WindowFrame, WindowFrameBound, WindowFrameUnits};
@@ -92,7 +93,8 @@ impl Binder<'_> {
         {
             return Err(unsupported(function));
         }
-        over.ignores_nulls = function.null_treatment == Some(NullTreatment::IgnoreNulls);
+        over.ignores_nulls =
+            function.null_treatment == Some(NullTreatment::IgnoreNulls) && !list.args.is_empty() && name != "ntile";
         let arguments = self.expressions(list.args.iter().map(positional).collect::<Result<Vec<_>>>()?)?;
         match (name, &arguments[..]) {
             ("row_number", []) => over.row_number(),
@@ -111,7 +113,11 @@ impl Binder<'_> {
                     .and_then(|value| over.function(value.of, function, &[value]))
             }
             ("nth_value", [value, position]) => {
-                let arguments = [self.typed(value.clone())?, self.position(name, position, 1)?];
+                let is_from_end = self.is_datafusion() && matches!(position.value(), Some(Value::Int(..0)));
+                let arguments = [
+                    self.typed(value.clone())?,
+                    self.position(name, position, if is_from_end { i32::MIN.into() } else { 1 })?,
+                ];
                 over.function(arguments[0].of, nth_value::nth_value_udwf(), &arguments)
             }
             ("lag" | "lead", [value, rest @ ..]) if rest.len() <= 2 => {
@@ -242,17 +248,24 @@ impl Binder<'_> {
                 Following(rows) => WindowFrameBound::Following(offset(rows)?),
             })
         };
-        let (start, end) = (bound(start)?, bound(end)?);
-        let is_in_months = [&start, &end].map(|bound| match bound {
-            WindowFrameBound::Preceding(it) | WindowFrameBound::Following(it) if !it.is_null() => {
-                Some(matches!(it, ScalarValue::IntervalMonthDayNano(_)))
-            }
-            _ => None,
+        let (mut start, mut end) = (bound(start)?, bound(end)?);
+        let offsets = [&mut start, &mut end].into_iter().filter_map(|bound| match bound {
+            WindowFrameBound::Preceding(it) | WindowFrameBound::Following(it) => Some(it).filter(|it| !it.is_null()),
+            WindowFrameBound::CurrentRow => None,
         });
-        match units {
-            _ if matches!(is_in_months, [Some(one), Some(other)] if one != other) => {
-                Err(unsupported("a frame with months in only one offset"))
+        match &mut offsets.collect::<Vec<_>>()[..] {
+            // Both offsets need one type.
+            [ScalarValue::IntervalMonthDayNano(_), other] | [other, ScalarValue::IntervalMonthDayNano(_)] => {
+                if let ScalarValue::Decimal128(Some(micros), ..) = **other {
+                    let nanos = i64::try_from(micros * 1_000).map_err(|_| unsupported("a frame this long"))?;
+                    **other = ScalarValue::new_interval_mdn(0, 0, nanos);
+                }
             }
+            // Arrow reads the key from its text.
+            [ScalarValue::Decimal256(..), ..] => keys[0] = self.convert(keys[0].clone(), Type::Text)?,
+            _ => {}
+        }
+        match units {
             WindowFrameUnits::Groups if keys.is_empty() => {
                 Err(invalid("42P20", "GROUPS mode requires an ORDER BY clause"))
             }
@@ -278,6 +291,7 @@ impl Binder<'_> {
         let to = match keys {
             _ if !is_range => Type::Int8,
             [key] if key.of.is_integer() && (offset.of.is_integer() || offset.of == Type::Unknown) => Type::Int8,
+            [key] if key.of == Type::Numeric => Type::Numeric,
             [key] if matches!(key.of, Type::Float4 | Type::Float8) => Type::Float8,
             [key] if matches!(key.of, Type::Date | Type::Timestamp | Type::TimestampTz) => {
                 if key.of == Type::Date {
@@ -302,6 +316,9 @@ impl Binder<'_> {
             Some(Value::Null) if self.parameters.iter().any(|it| it.is_unbound) => Some(ScalarValue::UInt64(Some(0))),
             Some(Value::Int(count)) if !is_range => u64::try_from(*count).ok().map(|it| it.min(1 << 48).into()),
             Some(Value::Int(distance)) if *distance >= 0 => Some(wide(*distance)),
+            Some(Value::Numeric(distance)) if !distance.to_string().starts_with('-') => {
+                ScalarValue::try_from_string(distance.to_string(), &DataType::Decimal256(75, 38)).ok()
+            }
             Some(Value::Float(distance)) if *distance >= 0.0 && distance.is_finite() => Some((*distance).into()),
             // With daylight saving time, days and months have no fixed length.
             Some(Value::Interval(it))

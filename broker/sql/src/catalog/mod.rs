@@ -19,7 +19,9 @@ use tokio::sync::OnceCell;
 use values::{Type, Value};
 
 use crate::bind::Table;
+use crate::cancellation::Cancellation;
 use crate::execute::arrays;
+use crate::job::Job;
 use crate::read::{InferredSchema, SchemaCache, columns};
 use crate::settings::Settings;
 use crate::{Result, Source, Topic};
@@ -46,6 +48,8 @@ pub(crate) struct Catalog {
     source: Arc<dyn Source>,
     shapes: Arc<SchemaCache>,
     settings: Settings,
+    options: values::Options,
+    cancellation: Cancellation,
     /// When the query began, as a `timestamptz`.
     started: i64,
     classes: OnceLock<Classes>,
@@ -76,16 +80,14 @@ struct Classes {
 }
 
 impl Catalog {
-    pub(crate) fn new(
-        source: Arc<dyn Source>,
-        shapes: Arc<SchemaCache>,
-        mut settings: Settings,
-        now: i64,
-    ) -> Arc<Self> {
-        settings.user = source.user();
+    pub(crate) fn new(job: &Job, now: i64) -> Arc<Self> {
+        let mut settings = job.settings.clone();
+        settings.user = job.source.user();
         Arc::new(Catalog {
-            source,
-            shapes,
+            source: job.source.clone(),
+            shapes: job.shared.shapes.clone(),
+            cancellation: job.cancellation.clone(),
+            options: settings.options(),
             settings,
             started: now,
             classes: OnceLock::new(),

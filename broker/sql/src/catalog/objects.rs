@@ -35,6 +35,14 @@ pub(super) static PROCEDURES: LazyLock<Vec<Row>> = LazyLock::new(|| {
 });
 
 impl Objects for Catalog {
+    fn options(&self) -> values::Options {
+        self.options
+    }
+
+    fn is_canceled(&self) -> bool {
+        self.cancellation.is_requested()
+    }
+
     fn oid(&self, of: Type, name: &str) -> Result<i64> {
         let (code, what, found) = match of {
             Type::RegClass => ("42P01", "relation", self.find_class(name)?.map(|class| class.oid)),

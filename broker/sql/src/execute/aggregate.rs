@@ -7,7 +7,6 @@ use std::sync::Arc;
 use datafusion::arrow::array::{Array, ArrayRef, AsArray, BooleanArray};
 use datafusion::arrow::datatypes::DataType;
 use datafusion::error::{DataFusionError, Result as Planned};
-use datafusion::execution::memory_pool::MemoryReservation;
 use datafusion::logical_expr::function::AccumulatorArgs;
 use datafusion::logical_expr::{
     Accumulator, AggregateUDF, AggregateUDFImpl, EmitTo, GroupsAccumulator, Signature, Volatility,
@@ -115,6 +114,7 @@ impl Rowwise {
     }
 
     fn add(&self, group: &mut Group, row: &[Value], is_sliding: bool) -> Result<()> {
+        self.runtime.cancellation.check()?;
         if is_sliding || (self.is_sorted() && !row.is_empty()) {
             group.row_bytes += row_bytes(row);
             group.rows.push_back(row.to_vec());
@@ -129,7 +129,7 @@ impl Rowwise {
         if !group.is_stale {
             return Ok(group.state.result(&self.call())?);
         }
-        self.runtime.check_awaited()?;
+        self.runtime.cancellation.check()?;
         let mut rows: Vec<_> = group.rows.iter().filter(|row| !row.is_empty()).collect();
         if self.is_sorted() {
             rows.sort_by_cached_key(|row| self.sort_key(row));
@@ -138,8 +138,10 @@ impl Rowwise {
             rows.dedup_by_key(|row| self.sort_key(row));
         }
         let mut state = (self.aggregate.start)();
-        rows.iter()
-            .try_for_each(|row| state.add(&row[..self.arguments], &self.call()))?;
+        for row in rows {
+            self.runtime.cancellation.check()?;
+            state.add(&row[..self.arguments], &self.call())?;
+        }
         Ok(state.result(&self.call())?)
     }
 
@@ -181,7 +183,6 @@ impl Shared<Rowwise> {
             call: self.clone(),
             group: self.start(),
             is_sliding,
-            results: self.runtime.reservation(),
         })
     }
 }
@@ -236,8 +237,6 @@ struct Single {
     call: Shared<Rowwise>,
     group: Group,
     is_sliding: bool,
-    /// A window keeps a result for each row, which DataFusion does not count.
-    results: MemoryReservation,
 }
 
 impl Accumulator for Single {
@@ -264,7 +263,6 @@ impl Accumulator for Single {
 
     fn evaluate(&mut self) -> Planned<ScalarValue> {
         let result = self.call.result(&self.group)?;
-        self.results.try_grow(result.size() - size_of::<Value>())?;
         Ok(arrays::literal(self.call.returns, &result)?)
     }
 
@@ -320,9 +318,14 @@ impl GroupsAccumulator for Groups {
     fn evaluate(&mut self, emit_to: EmitTo) -> Planned<ArrayRef> {
         let groups = emit_to.take_needed(&mut self.groups);
         let mut results = arrays::Builder::new(self.call.returns, groups.len());
+        let memory = self.call.runtime.reservation();
+        let mut freed = 0;
         for group in groups {
             self.bytes -= group.size();
+            freed += group.size();
             results.push(&self.call.result(&group)?);
+            // DataFusion has counted the states, but a result can be much larger.
+            memory.try_resize(results.size().saturating_sub(freed))?;
         }
         Ok(results.finish())
     }

@@ -4,34 +4,66 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use datafusion::execution::memory_pool::MemoryReservation;
 use values::{Call, Field, Type, Value};
 
 use super::Runtime;
 use crate::tree::{Cache, Id, Kind, Overload, RowIndex, Scalar};
 use crate::{Fault, Result};
 
+/// Smaller intermediate values are not counted as query memory.
+const MIN_COUNTED_BYTES: usize = 64 << 10;
+
 pub(super) struct Evaluator<'a> {
-    pub(super) runtime: &'a Arc<Runtime>,
-    pub(super) column: &'a dyn Fn(Id, Type) -> Result<Value>,
-    pub(super) locals: Vec<Value>,
+    runtime: &'a Arc<Runtime>,
+    column: &'a dyn Fn(Id, Type) -> Result<Value>,
+    locals: Vec<Value>,
+    /// For the operands of the expressions that are being evaluated.
+    operand_memory: Vec<MemoryReservation>,
 }
 
-impl Evaluator<'_> {
+impl<'a> Evaluator<'a> {
+    pub(super) fn new(runtime: &'a Arc<Runtime>, column: &'a dyn Fn(Id, Type) -> Result<Value>) -> Self {
+        Evaluator {
+            runtime,
+            column,
+            locals: Vec::new(),
+            operand_memory: Vec::new(),
+        }
+    }
+
     pub(super) fn evaluate(&mut self, scalar: &Scalar) -> Result<Value> {
+        self.runtime.cancellation.check()?;
+        let outer = self.operand_memory.len();
+        let value = self.compute(scalar)?;
+        self.operand_memory.truncate(outer);
+        if let bytes @ MIN_COUNTED_BYTES.. = value.size() {
+            let memory = self.runtime.reservation();
+            memory.try_grow(bytes)?;
+            self.operand_memory.push(memory);
+        }
+        Ok(value)
+    }
+
+    fn compute(&mut self, scalar: &Scalar) -> Result<Value> {
         let (operands, session) = (&scalar.operands[..], &self.runtime.session);
         Ok(match &scalar.kind {
             Kind::Column(id) => (self.column)(*id, scalar.of)?,
             Kind::Constant(value) => value.clone(),
             Kind::Function(overload) => self.call(overload, scalar)?,
-            Kind::Library(call) => call.invoke(&self.all(operands)?, scalar)?,
+            Kind::Library(call) => call.invoke(&self.all(operands)?, scalar, session)?,
             Kind::Cast(modifiers) => {
                 let value = values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)?;
                 self.checked(values::apply_modifiers(value, scalar.of, modifiers, session)?)?
             }
-            Kind::TryCast => match values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session) {
-                Err(error) if error.code.starts_with("22") => Value::Null,
-                result => result?,
-            },
+            Kind::TryCast(modifiers) => {
+                match values::cast(&*self.borrow(&operands[0])?, operands[0].of, scalar.of, session)
+                    .and_then(|value| values::apply_modifiers(value, scalar.of, modifiers, session))
+                {
+                    Err(error) if error.code.starts_with("22") => Value::Null,
+                    result => result?,
+                }
+            }
             Kind::JsonText => self.evaluate(&operands[0])?,
             Kind::Compare(comparison) => match (self.borrow(&operands[0])?, self.borrow(&operands[1])?) {
                 (left, right) if left.is_null() || right.is_null() => Value::Null,
@@ -144,7 +176,6 @@ impl Evaluator<'_> {
         if overload.function.is_strict && arguments.iter().any(Value::is_null) {
             return Ok(Value::Null);
         }
-        self.runtime.check_awaited()?;
         let call = Call {
             types: &overload.types,
             returns: scalar.of,
@@ -170,7 +201,6 @@ impl Evaluator<'_> {
         let Value::Array(elements) = &*array else {
             return Ok(Value::Null);
         };
-        self.runtime.check_awaited()?;
         self.with_local(value, |this| {
             let tests = elements
                 .iter()
@@ -223,7 +253,6 @@ impl Evaluator<'_> {
             let mut pairs = types.clone().zip(row.iter().zip(other.array()));
             pairs.all(|(of, (one, other))| one.is_null() || other.is_null() || values::compare(of, one, other).is_eq())
         };
-        self.runtime.check_awaited()?;
         let is_unknown = match has_null(&row) {
             true => rows.iter().any(may_equal),
             false if index.keys.contains(&row_key(&row)) => return Ok(Value::Bool(true)),

@@ -98,7 +98,7 @@ impl Interpreter<'_> {
             })?;
             Ok((rows, memory))
         })?;
-        self.runtime.check_deadline()?;
+        self.runtime.cancellation.check()?;
         let found = rows.get(&key(&node.scalars, &self.values(&node.scalars, &[], &[])?));
         all(found.into_iter().flatten().map(|row| sink(row)))
     }
@@ -160,12 +160,7 @@ impl Interpreter<'_> {
                 .map_or_else(|| &self.parameters[&id], |at| &row[at])
                 .clone())
         };
-        Evaluator {
-            runtime: self.runtime,
-            column: &column,
-            locals: Vec::new(),
-        }
-        .evaluate(scalar)
+        Evaluator::new(self.runtime, &column).evaluate(scalar)
     }
 
     fn values(&self, scalars: &[Scalar], columns: &[Id], row: &[Value]) -> Result<Vec<Value>> {

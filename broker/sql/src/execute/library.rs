@@ -1,14 +1,19 @@
-//! Calls those of DataFusion's scalar functions that PostgreSQL lacks. Released versions offered them.
+//! Calls those of DataFusion's scalar functions and casts that PostgreSQL lacks. Released versions offered them.
 
 use std::sync::Arc;
 
+use datafusion::arrow::array::AsArray;
 use datafusion::arrow::array::timezone::Tz;
-use datafusion::arrow::datatypes::{DataType, Field, FieldRef, IntervalMonthDayNano, TimeUnit};
+use datafusion::arrow::compute::{CastOptions, can_cast_types};
+use datafusion::arrow::datatypes::{
+    DataType, Field, FieldRef, IntervalMonthDayNano, IntervalMonthDayNanoType, TimeUnit,
+};
+use datafusion::arrow::util::display::array_value_to_string;
 use datafusion::config::ConfigOptions;
 use datafusion::logical_expr::type_coercion::functions::fields_with_udf;
 use datafusion::logical_expr::{ColumnarValue, ReturnFieldArgs, ScalarFunctionArgs, ScalarUDF};
 use datafusion::scalar::ScalarValue;
-use values::{Session, Type, Value};
+use values::{Interval, Session, Type, Value};
 
 use super::arrays;
 use crate::tree::{Kind, Scalar};
@@ -17,13 +22,27 @@ use crate::{Fault, Result};
 /// For the product of the arguments' lengths. The call cannot be canceled.
 const MAX_LEVENSHTEIN_STEPS: usize = 1 << 26;
 
+/// How much longer than its `strftime` pattern a result can be.
+const MAX_FORMAT_GROWTH: usize = 16;
+
 #[derive(Debug)]
 pub(crate) struct LibraryCall {
-    function: Arc<ScalarUDF>,
-    arguments: Vec<FieldRef>,
-    returns: FieldRef,
+    operation: Operation,
     zone: Arc<str>,
-    options: Arc<ConfigOptions>,
+}
+
+#[derive(Debug)]
+enum Operation {
+    Function {
+        function: Arc<ScalarUDF>,
+        arguments: Vec<FieldRef>,
+        returns: FieldRef,
+        options: Arc<ConfigOptions>,
+    },
+    /// To each of these types in turn.
+    Cast { steps: Vec<DataType>, is_try: bool },
+    /// A record or an array of them as text.
+    Display,
 }
 
 impl LibraryCall {
@@ -31,11 +50,11 @@ impl LibraryCall {
         let mut all = datafusion::functions::all_default_functions().into_iter();
         let function = all.find(|it| it.name() == name || it.aliases().iter().any(|alias| alias == name));
         let function = function.ok_or_else(|| Fault::Internal.because(format!("DataFusion has no function {name}")))?;
-        let zone = session.zone.name();
-        if zone.starts_with(['+', '-']) || zone.parse::<Tz>().is_err() {
+        let zone = named_zone(session);
+        if zone.is_none() && ["time", "date", "to_char"].iter().any(|it| name.contains(it)) {
             return Err(Fault::Unsupported.because(format!("{name} requires a named time zone, such as Europe/Oslo")));
         }
-        let (mut options, zone) = (ConfigOptions::default(), Arc::<str>::from(zone));
+        let (mut options, zone) = (ConfigOptions::default(), Arc::<str>::from(zone.unwrap_or("UTC")));
         options.set("datafusion.execution.time_zone", &zone)?;
         let function = function
             .inner()
@@ -70,38 +89,99 @@ impl LibraryCall {
             other if other.is_numeric() => Type::Float8,
             _ => Type::Text,
         };
-        let call = LibraryCall {
+        let options = Arc::new(options);
+        Ok(Operation::Function {
             function,
             arguments,
             returns,
-            zone,
-            options: Arc::new(options),
-        };
-        Ok(Scalar::new(of, Kind::Library(Arc::new(call)), operands))
+            options,
+        }
+        .on(operands, of, session))
     }
 
-    pub(super) fn invoke(&self, values: &[Value], scalar: &Scalar) -> Result<Value> {
-        let steps = values.iter().map(Value::size).fold(1, usize::saturating_mul);
-        if self.function.name() == "levenshtein" && steps > MAX_LEVENSHTEIN_STEPS {
-            return Err(Fault::TooLarge.because("the arguments of levenshtein are too long"));
+    /// Returns nothing if Arrow lacks one of the casts.
+    pub(crate) fn cast(
+        value: Scalar,
+        steps: Vec<DataType>,
+        to: Type,
+        is_try: bool,
+        session: &Session,
+    ) -> Option<Scalar> {
+        let exists = steps.windows(2).all(|pair| can_cast_types(&pair[0], &pair[1]));
+        exists.then(|| Operation::Cast { steps, is_try }.on(vec![value], to, session))
+    }
+
+    pub(crate) fn display(value: Scalar, session: &Session) -> Scalar {
+        Operation::Display.on(vec![value], Type::Text, session)
+    }
+
+    pub(crate) fn returns(&self) -> DataType {
+        match &self.operation {
+            Operation::Function { returns, .. } => returns.data_type().clone(),
+            Operation::Cast { steps, .. } => steps[steps.len() - 1].clone(),
+            Operation::Display => DataType::Utf8,
         }
-        let mut args = Vec::new();
-        for ((value, operand), field) in values.iter().zip(&scalar.operands).zip(&self.arguments) {
-            args.push(ColumnarValue::Scalar(
-                to_library(operand.of, value, &self.zone)?.cast_to(field.data_type())?,
-            ));
-        }
-        let result = self.function.invoke_with_args(ScalarFunctionArgs {
-            args,
-            arg_fields: self.arguments.clone(),
-            number_rows: 1,
-            return_field: self.returns.clone(),
-            config_options: self.options.clone(),
-        })?;
+    }
+
+    pub(super) fn invoke(&self, values: &[Value], scalar: &Scalar, session: &Session) -> Result<Value> {
+        let operand = |at: usize| to_library(scalar.operands[at].of, &values[at], &self.zone);
+        let result = match &self.operation {
+            Operation::Function {
+                function,
+                arguments,
+                returns,
+                options,
+            } => {
+                match function.name() {
+                    "levenshtein" if values[0].size().saturating_mul(values[1].size()) > MAX_LEVENSHTEIN_STEPS => {
+                        return Err(Fault::TooLarge.because("the arguments of levenshtein are too long"));
+                    }
+                    "to_char" => session.check_size(values[1].size() * MAX_FORMAT_GROWTH)?,
+                    _ => {}
+                }
+                let args = arguments
+                    .iter()
+                    .enumerate()
+                    .map(|(at, field)| Ok(operand(at)?.cast_to(field.data_type())?.into()));
+                function.invoke_with_args(ScalarFunctionArgs {
+                    args: args.collect::<Result<_>>()?,
+                    arg_fields: arguments.clone(),
+                    number_rows: 1,
+                    return_field: returns.clone(),
+                    config_options: options.clone(),
+                })?
+            }
+            Operation::Cast { steps, is_try } => {
+                let options = CastOptions {
+                    safe: *is_try,
+                    ..CastOptions::default()
+                };
+                steps.iter().try_fold(ColumnarValue::from(operand(0)?), |value, to| {
+                    value.cast_to(to, Some(&options))
+                })?
+            }
+            Operation::Display if values[0].is_null() => return Ok(Value::Null),
+            Operation::Display => return self.text(scalar.operands[0].of, &values[0], session).map(Value::Text),
+        };
         let result = match result.data_type() {
             DataType::Timestamp(_, zone) => result.cast_to(&DataType::Timestamp(TimeUnit::Microsecond, zone), None)?,
             DataType::Time32(_) | DataType::Time64(_) => {
                 result.cast_to(&DataType::Time64(TimeUnit::Microsecond), None)?
+            }
+            DataType::Interval(_) => {
+                let intervals = result.into_array(1)?;
+                let interval = intervals
+                    .as_primitive::<IntervalMonthDayNanoType>()
+                    .iter()
+                    .next()
+                    .flatten();
+                return Ok(interval
+                    .map(|it| Interval {
+                        months: it.months,
+                        days: it.days,
+                        micros: it.nanoseconds / 1_000,
+                    })
+                    .into());
             }
             _ => result,
         };
@@ -111,17 +191,62 @@ impl LibraryCall {
             0,
         )
     }
+
+    fn text(&self, of: Type, value: &Value, session: &Session) -> Result<String> {
+        let text = match value {
+            Value::Record(fields) => {
+                let fields = fields
+                    .iter()
+                    .map(|it| Ok(format!("{}: {}", it.name, self.text(it.of, &it.value, session)?)));
+                format!("{{{}}}", fields.collect::<Result<Vec<_>>>()?.join(", "))
+            }
+            Value::Array(elements) => {
+                let elements = elements
+                    .iter()
+                    .map(|it| self.text(of.element().unwrap_or(of), it, session));
+                format!("[{}]", elements.collect::<Result<Vec<_>>>()?.join(", "))
+            }
+            Value::Numeric(number) => number.to_string(),
+            _ => array_value_to_string(&to_library(of, value, &self.zone)?.to_array()?, 0)?,
+        };
+        session.check_size(text.len())?;
+        Ok(text)
+    }
+}
+
+impl Operation {
+    fn on(self, operands: Vec<Scalar>, of: Type, session: &Session) -> Scalar {
+        let (operation, zone) = (self, named_zone(session).unwrap_or("UTC").into());
+        Scalar::new(of, Kind::Library(Arc::new(LibraryCall { operation, zone })), operands)
+    }
 }
 
 impl PartialEq for LibraryCall {
     fn eq(&self, other: &Self) -> bool {
-        self.function.name() == other.function.name()
+        use Operation::{Cast, Display, Function};
+        match (&self.operation, &other.operation) {
+            (Function { function: one, .. }, Function { function: other, .. }) => one.name() == other.name(),
+            (
+                Cast { steps, is_try },
+                Cast {
+                    steps: others,
+                    is_try: other,
+                },
+            ) => (steps, is_try) == (others, other),
+            pair => matches!(pair, (Display, Display)),
+        }
     }
+}
+
+/// The session's zone, if Arrow reads its name as PostgreSQL does.
+fn named_zone(session: &Session) -> Option<&str> {
+    Some(session.zone.name()).filter(|zone| !zone.starts_with(['+', '-']) && zone.parse::<Tz>().is_ok())
 }
 
 fn to_library(of: Type, value: &Value, zone: &Arc<str>) -> Result<ScalarValue> {
     let present = Some(value).filter(|value| !value.is_null());
     Ok(match of {
+        Type::Unknown if value.is_null() => ScalarValue::Null,
         Type::Numeric => arrays::literal(of, value)?.cast_to(&DataType::Float64)?,
         Type::Date => arrays::literal(of, value)?.cast_to(&DataType::Date32)?,
         Type::Time => ScalarValue::Time64Microsecond(present.map(Value::int)),

@@ -17,7 +17,7 @@ use values::{Type, Value};
 
 use super::aggregate::Rowwise;
 use super::lower_scalar::{Lowering, column, name};
-use super::{FIRST, arrays};
+use super::{FIRST, arrays, window_guard};
 use crate::Result;
 use crate::tree::{AggregateCall, Column, Direction, Kind, Op, Reducer, Relation, Scalar, is_native};
 
@@ -81,6 +81,7 @@ impl Lowering<'_> {
                 renamed(scan(&name(*table), Arc::new(work_table))?, columns)?
             }
         };
+        self.runtime.cancellation.check()?;
         Ok(plan.build()?)
     }
 
@@ -170,14 +171,14 @@ impl Lowering<'_> {
                 };
                 let layout = match offset.data_type() {
                     DataType::Interval(_) => DataType::Timestamp(TimeUnit::Microsecond, None),
-                    wide @ DataType::Decimal128(..) => wide,
+                    wide @ (DataType::Decimal128(..) | DataType::Decimal256(..)) => wide,
                     _ => continue,
                 };
                 let key = keys.pop().expect("an offset of RANGE has a key");
                 keys.push(cast(key, layout));
             }
             let order = keys.split_off(window.partitions).into_iter().zip(&window.order);
-            let mut call = WindowFunction::new(function, arguments);
+            let mut call = WindowFunction::new(window_guard::add(function, window, self.runtime), arguments);
             call.params.order_by = order
                 .map(|(key, it): (_, &Direction)| key.sort(!it.is_descending, it.nulls_first))
                 .collect();
@@ -189,7 +190,10 @@ impl Lowering<'_> {
         }
         let plan = calls
             .into_iter()
-            .try_fold(input.project(operands.computed)?, |plan, call| plan.window([call]))?;
+            .try_fold(input.project(operands.computed)?, |plan, call| {
+                self.runtime.cancellation.check()?;
+                plan.window([call])
+            })?;
         converted(plan, &relation.columns)
     }
 
@@ -237,7 +241,7 @@ impl Lowering<'_> {
             return Ok(ident(name));
         }
         let (lowered, name) = (
-            self.scalar(&scalar)?,
+            self.column_value(&scalar)?,
             format!("operand{}_{}", output.id, operands.named.len()),
         );
         if lowered.as_literal().is_some() {
@@ -278,7 +282,7 @@ impl Lowering<'_> {
         Ok(plan.project(kept.chain(fields.collect::<Result<Vec<_>>>()?))?)
     }
 
-    /// A series of consecutive integers as a stream, so that its length needs no memory.
+    /// A series of integers as a stream, so that its length needs no memory.
     fn series(&self, relation: &Relation) -> Option<Result<LogicalPlanBuilder>> {
         let ([set], [value, number]) = (&relation.scalars[..], &relation.columns[..]) else {
             return None;
@@ -291,23 +295,28 @@ impl Lowering<'_> {
             .operands
             .iter()
             .map(|bound| self.runtime.constant_with(bound, &self.parameters).ok());
-        let [Value::Int(start), Value::Int(end)] = bounds.collect::<Option<Vec<_>>>()?[..] else {
-            return None;
+        let (start, end, step) = match bounds.collect::<Option<Vec<_>>>()?[..] {
+            [Value::Int(start), Value::Int(end)] => (start, end, 1),
+            [Value::Int(start), Value::Int(end), Value::Int(step)] => (start, end, step),
+            _ => return None,
         };
         let series = GenSeriesArgs::Int64Args {
             start,
             end,
-            step: 1,
+            step,
             include_end: true,
             name: "generate_series",
         };
         let schema = Arc::new(Schema::new(vec![Field::new("value", DataType::Int64, false)]));
         let columns = [
             named(ident("value"), value),
-            named(ident("value") - lit(start) + lit(1_i64), number),
+            named((ident("value") - lit(start)) / lit(step) + lit(1_i64), number),
         ];
-        (start <= end && end < i64::MAX)
-            .then(|| Ok(scan("t", Arc::new(GenerateSeriesTable::new(schema, series)))?.project(columns)?))
+        (step != 0
+            && end.cmp(&start) == step.cmp(&0)
+            && end.checked_add(step).is_some()
+            && (step == 1 || end.checked_sub(start).is_some()))
+        .then(|| Ok(scan("t", Arc::new(GenerateSeriesTable::new(schema, series)))?.project(columns)?))
     }
 }
 

@@ -18,6 +18,8 @@ use crate::tree::{Comparison, Id, Kind, Op, Relation, Scalar, is_native};
 const MAX_LIST: usize = 10_000;
 /// DataFusion copies a literal for each row of a batch, without counting that memory.
 const MAX_LITERAL_BYTES: usize = 4_096;
+/// The same for a literal that is a whole column, of which a query can have hundreds.
+const MAX_COLUMN_LITERAL_BYTES: usize = 32;
 /// The optimizer substitutes a projection into the conditions above it, so they can grow exponentially with each further one.
 const MAX_SUBSTITUTED_PROJECTIONS: usize = 2;
 
@@ -50,9 +52,18 @@ impl Lowering<'_> {
     /// A column of a projection over `input`.
     pub(super) fn projected(&self, scalar: &Scalar, input: &Relation) -> Result<Expr> {
         match scalar.operands.is_empty() || computing_projections(input) < MAX_SUBSTITUTED_PROJECTIONS {
-            true => self.scalar(scalar),
+            true => self.column_value(scalar),
             false => Ok(Program::call(scalar, true, &self.parameters, self.runtime)),
         }
+    }
+
+    pub(super) fn column_value(&self, scalar: &Scalar) -> Result<Expr> {
+        Ok(match self.scalar(scalar)? {
+            Expr::Literal(value, _) if value.size() - size_of_val(&value) > MAX_COLUMN_LITERAL_BYTES => {
+                Program::call(scalar, false, &self.parameters, self.runtime)
+            }
+            lowered => lowered,
+        })
     }
 
     pub(super) fn condition(&self, condition: &Scalar) -> Result<Option<Expr>> {
@@ -69,7 +80,8 @@ impl Lowering<'_> {
             Kind::Function(call) => call.function.is_volatile || call.function.returns_set,
             _ => matches!(kind, Kind::Subquery(_) | Kind::Zip),
         };
-        let is_constant = !scalar.contains(varies) && (scalar.value().is_some() || scalar.has_columns());
+        let is_constant = !scalar.contains(varies)
+            && (matches!(scalar.kind, Kind::Constant(_) | Kind::Library(_)) || scalar.has_columns());
         is_constant.then(|| self.runtime.constant_with(scalar, &self.parameters).ok())?
     }
 

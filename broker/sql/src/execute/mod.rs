@@ -6,20 +6,22 @@
 
 mod aggregate;
 pub(crate) mod arrays;
+mod cancellable;
 mod choice;
 mod evaluate;
+mod guard;
 mod in_order;
 mod inline;
-mod join_cancellation;
 mod library;
 mod lower;
 mod lower_scalar;
 mod program;
 mod runtime;
 mod subquery;
-mod window_memory;
+mod window_guard;
 
 pub(crate) use choice::{FIRST, LAST, MAX, MIN};
+pub(crate) use guard::COPY_BATCH_ROWS;
 pub(crate) use inline::StoredRows;
 pub(crate) use library::LibraryCall;
 pub(crate) use runtime::Runtime;

@@ -82,7 +82,6 @@ impl Program {
     }
 
     fn run(&self, arguments: &[ArrayRef], rows: usize) -> Result<ArrayRef> {
-        self.runtime.check_deadline()?;
         let memory = self.runtime.reservation();
         let is_set = self.scalar.kind == Kind::Zip;
         let (mut results, mut lengths) = (arrays::Builder::new(self.scalar.of, rows), Vec::new());
@@ -91,13 +90,7 @@ impl Program {
                 Ok(at) => arrays::get(&arguments[at], of, row.min(arguments[at].len() - 1)),
                 Err(_) => Ok(self.parameters[&id].clone()),
             };
-            match (Evaluator {
-                runtime: &self.runtime,
-                column: &column,
-                locals: Vec::new(),
-            })
-            .evaluate(&self.scalar)?
-            {
+            match Evaluator::new(&self.runtime, &column).evaluate(&self.scalar)? {
                 Value::Array(set) if is_set => {
                     lengths.push(set.len());
                     set.iter().for_each(|row| results.push(row));

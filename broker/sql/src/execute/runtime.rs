@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use datafusion::arrow::array::{Array, ArrayRef};
 use datafusion::execution::memory_pool::{MemoryConsumer, MemoryReservation};
-use datafusion::execution::runtime_env::RuntimeEnv;
-use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder};
+use datafusion::execution::{SendableRecordBatchStream, SessionState, SessionStateBuilder, TaskContext};
 use datafusion::optimizer::eliminate_outer_join::EliminateOuterJoin;
 use datafusion::optimizer::{Optimizer, OptimizerRule};
 use datafusion::physical_optimizer::optimizer::PhysicalOptimizer;
@@ -15,13 +14,15 @@ use datafusion::physical_plan::{ExecutionPlan, execute_stream};
 use datafusion::prelude::SessionConfig;
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
-use tokio::time::Instant;
 use values::{Session, Type, Value};
 
+use super::cancellable::{self, Cancellable};
 use super::evaluate::Evaluator;
 use super::lower_scalar::{Lowering, guard_conditions};
 use super::program::Parameters;
-use super::{arrays, in_order, join_cancellation, window_memory};
+use super::{arrays, guard, in_order};
+use crate::cancellation::Cancellation;
+use crate::job::Job;
 use crate::tree::{Id, Relation, Scalar};
 use crate::{Fault, Result, pushdown};
 
@@ -31,21 +32,16 @@ const CANCELLATION_INTERVAL: Duration = Duration::from_millis(20);
 pub(crate) struct Runtime {
     pub(crate) session: Session,
     state: SessionState,
-    /// Gone when no client waits for the result.
-    awaited: Weak<()>,
-    deadline: Instant,
+    pub(crate) cancellation: Cancellation,
+    pub(super) copy_batch_rows: Arc<AtomicUsize>,
     memory: MemoryReservation,
     computed: Mutex<Vec<(Weak<dyn Array>, MemoryReservation)>>,
     numbers: AtomicUsize,
 }
 
 impl Runtime {
-    pub(crate) fn new(
-        session: Session,
-        environment: Arc<RuntimeEnv>,
-        awaited: Weak<()>,
-        deadline: Instant,
-    ) -> Arc<Self> {
+    pub(crate) fn new(session: Session, job: &Job) -> Arc<Self> {
+        let (environment, cancellation) = (job.shared.environment.clone(), job.cancellation.clone());
         let memory = MemoryConsumer::new("Values").register(&environment.memory_pool);
         let mut rules = PhysicalOptimizer::new().rules;
         // These two substitute projections into conditions, even pinned ones, which can take exponential time.
@@ -53,6 +49,14 @@ impl Runtime {
         logical_rules.retain(|rule| rule.name() != EliminateOuterJoin::new().name());
         rules.retain(|rule| !rule.name().starts_with("FilterPushdown"));
         rules.insert(0, Arc::new(in_order::KeepOrder));
+        let logical_rules = logical_rules
+            .into_iter()
+            .map(|rule| Arc::new(Cancellable(rule, cancellation.clone())) as _)
+            .collect();
+        let rules = rules
+            .into_iter()
+            .flat_map(|rule| [rule, Arc::new(cancellation.clone())])
+            .collect();
         // Scans decode on all threads. A single stream after them keeps a topic's order.
         let config = SessionConfig::new().with_target_partitions(1);
         let state = SessionStateBuilder::new()
@@ -64,8 +68,8 @@ impl Runtime {
                 .with_optimizer_rules(logical_rules)
                 .with_physical_optimizer_rules(rules)
                 .build(),
-            awaited,
-            deadline,
+            cancellation,
+            copy_batch_rows: job.copy_batch_rows.clone(),
             memory,
             computed: Mutex::default(),
             numbers: AtomicUsize::new(0),
@@ -89,13 +93,13 @@ impl Runtime {
         .relation(relation)?;
         // The analyzer is skipped: it would apply DataFusion's type coercions.
         let plan = self.state.optimizer().optimize(plan, &self.state, |_, _| {})?;
-        let plan = join_cancellation::watch(guard_conditions(pushdown::mark_tops(plan)?)?, &self.awaited)?;
+        let plan = cancellable::joins(guard_conditions(pushdown::mark_tops(plan)?)?, &self.cancellation)?;
         let steps = self
             .state
             .query_planner()
             .create_physical_plan(&plan, &self.state)
             .await?;
-        Ok(window_memory::count(join_cancellation::pause(steps)?)?)
+        Ok(guard::add(steps, self)?)
     }
 
     pub(crate) fn execute(&self, steps: Arc<dyn ExecutionPlan>) -> Result<SendableRecordBatchStream> {
@@ -110,12 +114,7 @@ impl Runtime {
     pub(super) fn constant_with(self: &Arc<Self>, scalar: &Scalar, parameters: &Parameters) -> Result<Value> {
         let unbound = || Fault::Unsupported.because("this expression must be a constant");
         let column = |id: Id, _: Type| parameters.get(&id).cloned().ok_or_else(unbound);
-        Evaluator {
-            runtime: self,
-            column: &column,
-            locals: Vec::new(),
-        }
-        .evaluate(scalar)
+        Evaluator::new(self, &column).evaluate(scalar)
     }
 
     /// The value of `LIMIT` or `OFFSET`.
@@ -143,7 +142,7 @@ impl Runtime {
         let work = async {
             let mut batches = self.execute(self.plan_with(relation, parameters).await?)?;
             while let Some(batch) = batches.try_next().await? {
-                self.check_deadline()?;
+                self.cancellation.check()?;
                 for row in 0..batch.num_rows() {
                     let columns = batch.columns().iter().zip(&relation.columns);
                     if !each(
@@ -160,7 +159,7 @@ impl Runtime {
         let watched = async {
             let mut work = Box::pin(work);
             loop {
-                self.check_deadline()?;
+                self.cancellation.check()?;
                 if let Ok(result) = tokio::time::timeout(CANCELLATION_INTERVAL, &mut work).await {
                     return result;
                 }
@@ -169,18 +168,13 @@ impl Runtime {
         tokio::task::block_in_place(|| tokio::runtime::Handle::current().block_on(watched))
     }
 
-    pub(super) fn check_awaited(&self) -> Result<()> {
-        match self.awaited.strong_count() {
-            0 => Err(Fault::Cancelled.because("the query was canceled")),
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) fn check_deadline(&self) -> Result<()> {
-        match Instant::now() < self.deadline {
-            true => self.check_awaited(),
-            false => Err(Fault::Late.because("the query timed out")),
-        }
+    /// For an operator with this batch size, or the default.
+    pub(super) fn context(&self, batch_rows: Option<usize>) -> Arc<TaskContext> {
+        let context = TaskContext::from(&self.state);
+        Arc::new(match batch_rows {
+            Some(rows) => context.with_session_config(self.state.config().clone().with_batch_size(rows)),
+            None => context,
+        })
     }
 
     /// An empty reservation in the pool of all queries.

@@ -9,14 +9,20 @@ use datafusion::sql::sqlparser::parser::{Parser, ParserError};
 use datafusion::sql::sqlparser::tokenizer::Token;
 
 use super::is_word;
+use crate::cancellation::Cancellation;
 
 #[derive(Debug)]
-pub(super) struct Postgres(pub(super) PostgreSqlDialect);
+pub(super) struct Postgres {
+    pub(super) base: PostgreSqlDialect,
+    /// Also reads the forms of DataFusion that conflict with PostgreSQL's.
+    pub(super) is_extended: bool,
+    pub(super) cancellation: Cancellation,
+}
 
 macro_rules! forward {
     ($($name:ident($($argument:ident: $of:ty),*) -> $returns:ty;)*) => {$(
         fn $name(&self $(, $argument: $of)*) -> $returns {
-            self.0.$name($($argument),*)
+            self.base.$name($($argument),*)
         }
     )*};
 }
@@ -68,18 +74,23 @@ impl Dialect for Postgres {
             token if is_word(token, "isnull") => Some(Ok(self.prec_value(Precedence::Is))),
             // Operators of other dialects, and aliases here.
             Token::Word(word)
-                if matches!(
-                    word.keyword,
-                    Keyword::XOR | Keyword::DIV | Keyword::MATCH | Keyword::MEMBER | Keyword::GLOB
-                ) =>
+                if !self.is_extended
+                    && matches!(
+                        word.keyword,
+                        Keyword::XOR | Keyword::DIV | Keyword::MATCH | Keyword::MEMBER | Keyword::GLOB
+                    ) =>
             {
                 Some(Ok(self.prec_unknown()))
             }
-            _ => self.0.get_next_precedence(parser),
+            _ => self.base.get_next_precedence(parser),
         }
     }
 
     fn parse_prefix(&self, parser: &mut Parser<'_>) -> Option<Result<Expr, ParserError>> {
+        // The parser backtracks after every other error, which can take exponential time.
+        if self.cancellation.is_requested() {
+            return Some(Err(ParserError::RecursionLimitExceeded));
+        }
         // A sign binds more tightly than everything but casts and subscripts.
         let (sign, other) = (
             self.prec_value(Precedence::DoubleColon) - 15,
@@ -94,6 +105,7 @@ impl Dialect for Postgres {
             Token::PGSquareRoot => (UnaryOperator::PGSquareRoot, other),
             Token::PGCubeRoot => (UnaryOperator::PGCubeRoot, other),
             _ if is_word(first, "interval")
+                && !self.is_extended
                 && !matches!(
                     second,
                     Token::SingleQuotedString(_) | Token::Number(..) | Token::Placeholder(_)

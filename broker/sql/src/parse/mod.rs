@@ -11,11 +11,13 @@ use datafusion::sql::sqlparser::dialect::PostgreSqlDialect;
 use datafusion::sql::sqlparser::parser::Parser;
 use datafusion::sql::sqlparser::tokenizer::{Token, TokenWithSpan};
 
+use crate::bind::Dialect;
+use crate::cancellation::Cancellation;
 use crate::{Error, Fault, Result};
 
 /// Of parentheses and subqueries.
 const MAX_NESTING: usize = 50;
-/// Of an expression. Planning time grows with it, and planning cannot be canceled.
+/// Of an expression. Planning time grows with it.
 const MAX_DEPTH: usize = 200;
 /// Tables and subqueries in all `FROM` clauses.
 const MAX_RELATIONS: usize = 100;
@@ -31,8 +33,16 @@ pub(crate) struct Mentions {
     depth: usize,
 }
 
-pub(crate) fn parse(tokens: &[TokenWithSpan]) -> Result<(Box<Query>, Mentions)> {
-    let dialect = dialect::Postgres(PostgreSqlDialect {});
+pub(crate) fn parse(
+    tokens: &[TokenWithSpan],
+    dialect: Dialect,
+    cancellation: &Cancellation,
+) -> Result<(Box<Query>, Mentions)> {
+    let dialect = dialect::Postgres {
+        base: PostgreSqlDialect {},
+        is_extended: dialect == Dialect::DataFusion,
+        cancellation: cancellation.clone(),
+    };
     let mut parser = Parser::new(&dialect)
         .with_recursion_limit(MAX_NESTING)
         .with_tokens_with_locations(tokens::rewrite(tokens)?);

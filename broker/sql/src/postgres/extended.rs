@@ -49,12 +49,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
         } else if self.prepared.contains_key(&name) {
             return Err(Fault::Invalid.with_code("42P05", format!("prepared statement \"{name}\" already exists")));
         }
-        for oid in oids.iter_mut().filter(|oid| type_of(**oid) == Type::Unknown) {
-            if *oid != 0 && *oid != Type::Unknown.oid() {
-                return Err(
-                    Fault::Unsupported.because(format!("parameters of the type with OID {oid} are not supported"))
-                );
-            }
+        for oid in oids.iter_mut().filter(|oid| **oid == Type::Unknown.oid()) {
             *oid = 0;
         }
         let mut statements = Statement::read(&text)?;
@@ -102,6 +97,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Session<'_, S> {
             return Err(Fault::Invalid.with_code("08P01", problem));
         }
         check_formats(&given, values.len(), "parameters")?;
+        // As text, a value of an unsupported type is an untyped literal.
+        for (at, oid) in prepared.oids.iter().enumerate() {
+            if *oid != 0 && type_of(*oid) == Type::Unknown && is_binary(&given, at) && values[at].is_some() {
+                return Err(Fault::Unsupported.because(format!("send parameters of the type with OID {oid} as text")));
+            }
+        }
         let statement = match &prepared.statement {
             Some(Statement::Query(query)) => {
                 let values = prepared.oids.iter().zip(values).enumerate();

@@ -42,9 +42,9 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send>(
     let mut settings = Settings::default();
     settings.session = (number >> 32) as i32;
     settings.user = source.user();
-    let started = startup::apply(&mut settings, asked);
+    let warnings = startup::apply(&mut settings, asked);
     let mut session = Session::new(engine, stream, source, settings, cancelled);
-    if let Err(error) = session.run(known.1, started, idle).await
+    if let Err(error) = session.run(known.1, &warnings, idle).await
         && error.fault != Fault::Ended
     {
         session.line.refuse("FATAL", &error);

@@ -67,10 +67,10 @@ impl<'e, S: AsyncRead + AsyncWrite + Unpin + Send> Session<'e, S> {
         }
     }
 
-    /// Answers messages until the client leaves, or something ends the connection. `started` is the outcome of its startup settings.
-    pub(super) async fn run(&mut self, key: Key, started: Result<()>, idle: Option<Duration>) -> Result<()> {
+    /// Answers messages until the client leaves, or something ends the connection. `warnings` are about its startup settings.
+    pub(super) async fn run(&mut self, key: Key, warnings: &[Error], idle: Option<Duration>) -> Result<()> {
         self.line.write(Authentication::Ok);
-        started?;
+        warnings.iter().for_each(|warning| self.line.warn(warning));
         let key = i64::from_be_bytes(key);
         self.line
             .write(BackendKeyData::new((key >> 32) as i32, SecretKey::I32(key as i32)));

@@ -1,10 +1,11 @@
 //! The settings in a startup message.
 
 use crate::settings::Settings;
-use crate::{Fault, Result};
+use crate::{Error, Fault};
 
-/// Applies them, or refuses the connection. As in PostgreSQL, named parameters override `options`.
-pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) -> Result<()> {
+/// Applies them, and returns a warning for each that it ignores. As in PostgreSQL, named parameters override `options`.
+pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) -> Vec<Error> {
+    let mut errors = Vec::new();
     for (_, options) in parameters.iter().filter(|(name, _)| name == "options") {
         let mut words = words(options).into_iter();
         while let Some(word) = words.next() {
@@ -12,34 +13,34 @@ pub(super) fn apply(settings: &mut Settings, parameters: &[(String, String)]) ->
                 Some("") => words.next(),
                 attached => attached.map(str::to_owned),
             };
-            let invalid = || Fault::Syntax.because(format!("invalid startup option \"{word}\": use -c name=value"));
-            let (name, value) = assignment
-                .as_deref()
-                .and_then(|it| it.split_once('='))
-                .ok_or_else(invalid)?;
-            set(settings, &name.replace('-', "_"), value)?;
+            errors.extend(match assignment.as_deref().and_then(|it| it.split_once('=')) {
+                Some((name, value)) => set(settings, &name.replace('-', "_"), value),
+                None => Some(Fault::Syntax.because(format!("invalid option \"{word}\": use -c name=value"))),
+            });
         }
     }
     for (name, value) in parameters {
         match name.as_str() {
             "database" => settings.database = Some(value.clone()).filter(|name| !name.is_empty()),
-            "replication" if matches!(value.as_str(), "false" | "off" | "no" | "0") => {}
-            "replication" => return Err(Fault::Unsupported.because("replication connections are not supported")),
             // The login has answered these.
             _ if name == "user" || name == "options" || name.starts_with("_pq_.") => {}
-            _ => set(settings, name, value)?,
+            _ => errors.extend(set(settings, name, value)),
         }
     }
-    Ok(())
+    errors
+        .into_iter()
+        .map(|error| {
+            error
+                .fault
+                .with_code(error.code, format!("ignoring a startup setting: {error}"))
+        })
+        .collect()
 }
 
-/// Released versions let clients connect with any setting. That remains so for unknown ones, such as the planner's, and for the
-/// encoding, whose actual value the client is told.
-fn set(settings: &mut Settings, name: &str, value: &str) -> Result<()> {
-    match settings.set(name, value) {
-        Err(error) if error.code == "42704" || name.eq_ignore_ascii_case("client_encoding") => Ok(()),
-        result => result,
-    }
+/// Unknown settings, such as the planner's, need no warning. Neither does the encoding, whose actual value the client is told.
+fn set(settings: &mut Settings, name: &str, value: &str) -> Option<Error> {
+    let error = settings.set(name, value).err();
+    error.filter(|error| error.code != "42704" && !name.eq_ignore_ascii_case("client_encoding"))
 }
 
 /// Splits at spaces that no backslash escapes.

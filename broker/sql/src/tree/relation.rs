@@ -188,7 +188,7 @@ impl Relation {
         for scalar in &self.scalars {
             scalar.visit(&mut |part| match &part.kind {
                 Kind::Subquery(subquery) => size += subquery.size,
-                _ => size += 1,
+                _ => size += 1 + part.value().map_or(0, |value| value.size() / 256),
             });
         }
         size + self.inputs.iter().map(Relation::size).sum::<usize>()

@@ -35,7 +35,7 @@ pub(crate) enum Kind {
     /// With the type's modifiers.
     Cast(Vec<i64>),
     /// NULL if the cast fails.
-    TryCast,
+    TryCast(Vec<i64>),
     /// The result of `->` on a text column: it is displayed as text, and compared as `jsonb`.
     JsonText,
     /// Both operands have one type.

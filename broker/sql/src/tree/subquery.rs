@@ -156,7 +156,7 @@ fn is_strict(scalar: &Scalar) -> bool {
     match &scalar.kind {
         Kind::Column(_) => true,
         Kind::Function(call) if !call.function.is_strict => false,
-        Kind::Function(_) | Kind::Cast(_) | Kind::TryCast | Kind::JsonText => scalar.operands.iter().any(is_strict),
+        Kind::Function(_) | Kind::Cast(_) | Kind::TryCast(_) | Kind::JsonText => scalar.operands.iter().any(is_strict),
         _ => false,
     }
 }

@@ -92,7 +92,7 @@ async fn whole_numbers_never_wrap_around() {
     ] {
         let refused = ask(&engine, &source, query).await.unwrap_err();
         assert!(
-            refused.fault == Fault::Data && refused.message.contains("out of range"),
+            refused.fault == Fault::Data && refused.message.contains("numeric"),
             "{query}: {refused}"
         );
     }

@@ -169,6 +169,13 @@ async fn texts_that_functions_make_and_the_rows_of_windows_count_as_memory() {
     ] {
         assert_eq!(ask(&engine, &source, query).await.unwrap_err().fault, fault, "{query}");
     }
+    // These were once rejected for their possible size.
+    let padded = "select max(length(lpad(value::text, 10000))) from generate_series(1, 9000)";
+    assert_eq!(rows(&engine, &source, padded).await, json!([[10_000]]));
+    assert_eq!(
+        rows(&engine, &source, "select string_agg(s, '') over () from t").await,
+        json!([["aaaaaaaa"]])
+    );
     // What is no longer kept no longer counts.
     let many = "select max(length(value::text || 'aaaaaaaaaaaaaaaa')) from generate_series(1, 400000)";
     assert_eq!(rows(&engine, &source, many).await, json!([[22]]));
@@ -247,4 +254,77 @@ async fn an_endless_subquery_ends_when_its_client_goes() {
         assert!(left.await.is_err(), "{query}");
         assert_eq!(rows(&engine, &source, "select 1").await, json!([[1]]));
     }
+}
+
+#[tokio::test]
+async fn long_computations_end_when_their_client_goes() {
+    let (engine, source) = (
+        Engine::new(Limits { queries: 1, ..LIMITS }),
+        Arc::new(Memory::default()),
+    );
+    for query in [
+        format!("select {}1{}", "position(".repeat(40), ")".repeat(40)),
+        (0..1_100)
+            .map(|at| format!("select {at}"))
+            .collect::<Vec<_>>()
+            .join(" union "),
+        "select median(g) over (rows between current row and unbounded following) \
+         from generate_series(1, 400000) g"
+            .to_owned(),
+        "select count(*) from generate_series(1, 200000) a \
+         where a / 1000000 in (select b / 1000000 from generate_series(1, 200000) b)"
+            .to_owned(),
+    ] {
+        _ = tokio::time::timeout(Duration::from_millis(700), ask(&engine, &source, &query)).await;
+        assert_eq!(rows(&engine, &source, "select 1").await, json!([[1]]), "{query:.40}");
+    }
+}
+
+#[tokio::test]
+async fn copies_of_a_long_value_count_as_memory() {
+    let engine = Engine::new(Limits {
+        memory_bytes: 4 << 20,
+        ..LIMITS
+    });
+    let source = Arc::new(Memory::default().table("t", "", [json!({"n": 0, "s": "x".repeat(100_000)})]));
+    let window = |call: &str| {
+        format!(
+            "select max(m) from (select {call} m \
+             from (select case g when 1 then repeat('x', 100000) end s from generate_series(1, 100) g) a) b"
+        )
+    };
+    for query in [
+        "select max(s), max(g) from (select s, generate_series(1, 100) g from t) q".to_owned(),
+        window("max(s) over ()"),
+        window("string_agg(s, '') over ()"),
+        window("first_value(s) over (rows unbounded preceding)"),
+        format!(
+            "select {}'a'{} from t",
+            "left(repeat(s, 5) || ".repeat(12),
+            ", 1)".repeat(12)
+        ),
+        "select max(repeat('x', 4000)) from generate_series(1, 9000) g group by g % 2".to_owned(),
+    ] {
+        let fault = ask(&engine, &source, &query).await.err().map(|error| error.fault);
+        assert_eq!(fault, Some(Fault::Memory), "{query}");
+    }
+    // Joins restart with smaller batches.
+    for condition in ["true", "n = g / 1000", "n < g"] {
+        let query = format!("select count(s || g) from t join generate_series(1, 300) g on {condition}");
+        assert_eq!(rows(&engine, &source, &query).await, json!([[300]]), "{query}");
+    }
+}
+
+#[tokio::test]
+async fn a_filter_does_not_enlarge_batches() {
+    let engine = Engine::new(Limits {
+        memory_bytes: 4 << 20,
+        ..LIMITS
+    });
+    let values = (0..6_000).map(|n| json!({"n": n}));
+    let source = Arc::new(Memory::default().table("t", "", values));
+    assert_eq!(
+        rows(&engine, &source, "select count(repeat(value, 100)) from t where n > 0").await,
+        json!([[5_999]])
+    );
 }

@@ -6,6 +6,7 @@ mod limits;
 mod memory;
 mod protocol;
 mod pushed;
+mod released;
 
 use std::sync::Arc;
 use std::time::Duration;

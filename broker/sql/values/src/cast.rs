@@ -4,7 +4,7 @@ use crate::Type::{
     Bool, Bpchar, Char, Date, Float4, Float8, Int2, Int4, Int8, Interval, Json, Jsonb, Name, Numeric, Oid, RegClass,
     Text, Time, Timestamp, TimestampTz, Unknown, Varchar,
 };
-use crate::{Error, Result, Session, Type, Value, from_text, json, number, text, time, to_text};
+use crate::{Error, Result, Session, Type, Value, array, from_text, json, number, text, time, to_text};
 
 /// Where a cast is applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub fn cast(value: &Value, from: Type, to: Type, session: &Session) -> Result<Va
         _ if coercion(from, to).is_none() => Err(Error::new("42846", format!("cannot cast type {from} to {to}"))),
         (Type::Array(from), Type::Array(to)) => {
             let elements = value.array().iter().map(|element| cast(element, *from, *to, session));
-            elements.collect::<Result<_>>().map(Value::Array)
+            array::collect(elements, session)
         }
         (Bpchar, Text | Varchar | Name) => from_text(to, value.text().trim_end_matches(' '), session),
         (Bool, Text | Varchar | Bpchar) => Ok(value.bool().to_string().into()),
@@ -76,7 +76,7 @@ pub fn apply_modifiers(value: Value, of: Type, modifiers: &[i64], session: &Sess
             let elements = elements
                 .into_iter()
                 .map(|it| apply_modifiers(it, *element, modifiers, session));
-            elements.collect::<Result<_>>().map(Value::Array)
+            array::collect(elements, session)
         }
         (Numeric, value) => number::apply_modifiers(&value, modifiers),
         (Bpchar | Varchar, value) => text::apply_modifiers(&value, of, modifiers, session),

@@ -27,7 +27,7 @@ pub use function::{Accumulator, Aggregate, Body, Call, Function, aggregates, fun
 pub use number::Numeric;
 pub use order::{compare, is_canonical, is_ordered, sort_key};
 pub use resolve::{Resolved, Signature, common_type, resolve};
-pub use session::{Objects, Session};
+pub use session::{Objects, Options, Session};
 pub use text::quote_identifier;
 pub use time::{Interval, Zone, interval_with_fields, to_iso, zone_names};
 pub use types::Type;

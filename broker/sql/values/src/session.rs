@@ -25,17 +25,46 @@ pub trait Objects: Any + Send + Sync {
 
     /// The name of the object with this OID, if it exists.
     fn name(&self, of: Type, oid: i64) -> Option<String>;
+
+    #[doc(hidden)]
+    fn options(&self) -> Options {
+        Options::default()
+    }
+
+    #[doc(hidden)]
+    fn is_canceled(&self) -> bool {
+        false
+    }
+}
+
+/// Further settings. [`Session`] cannot gain fields, because callers construct it.
+#[doc(hidden)]
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options {
+    /// `extra_float_digits`, if it is below 1.
+    pub extra_float_digits: Option<i32>,
+    /// `DateStyle` has the order DMY or YMD. Dates that depend on the order are then rejected.
+    pub has_other_date_order: bool,
+    /// A regular expression that PostgreSQL rejects is read in Rust's syntax, and base64 needs no padding.
+    pub accepts_extensions: bool,
 }
 
 impl Session {
     /// Fails if a value of this size is too large. A function whose result can be much larger than its arguments calls this
-    /// before it allocates.
+    /// before it allocates. It also fails if the query was canceled, which ends the loops that build such results.
     pub fn check_size(&self, bytes: usize) -> Result<()> {
         if bytes <= self.max_value_bytes {
-            return Ok(());
+            return self.check_canceled();
         }
         let limit = self.max_value_bytes;
         let message = format!("a value exceeds {limit} bytes, an eighth of weir.sql.memory.bytes");
         Err(Error::new("53200", message))
+    }
+
+    pub(crate) fn check_canceled(&self) -> Result<()> {
+        match self.objects.is_canceled() {
+            true => Err(Error::new("57014", "the query was canceled")),
+            false => Ok(()),
+        }
     }
 }

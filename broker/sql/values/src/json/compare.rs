@@ -8,17 +8,17 @@ use super::canonical::key_order;
 use super::scan::{Kind, children, unquote, values};
 use crate::Type::{Bool, Jsonb, Text};
 use crate::order::bytes_key;
-use crate::{Call, Error, Function, Numeric, Result, Value};
+use crate::{Call, Error, Function, Numeric, Result, Session, Value};
 
 #[rustfmt::skip]
 pub(super) static FUNCTIONS: &[Function] = &[
-    Function::new("@>", &[Jsonb, Jsonb], Bool, |it, _| contains(&it[0], &it[1])),
-    Function::new("<@", &[Jsonb, Jsonb], Bool, |it, _| contains(&it[1], &it[0])),
+    Function::new("@>", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[0], &it[1], call)),
+    Function::new("<@", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[1], &it[0], call)),
     Function::new("?", &[Jsonb, Text], Bool, exists),
     Function::new("?|", &[Jsonb, TEXTS], Bool, exists_any),
     Function::new("?&", &[Jsonb, TEXTS], Bool, exists_all),
-    Function::new("jsonb_contains", &[Jsonb, Jsonb], Bool, |it, _| contains(&it[0], &it[1])),
-    Function::new("jsonb_contained", &[Jsonb, Jsonb], Bool, |it, _| contains(&it[1], &it[0])),
+    Function::new("jsonb_contains", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[0], &it[1], call)),
+    Function::new("jsonb_contained", &[Jsonb, Jsonb], Bool, |it, call| contains(&it[1], &it[0], call)),
     Function::new("jsonb_exists", &[Jsonb, Text], Bool, exists),
     Function::new("jsonb_exists_any", &[Jsonb, TEXTS], Bool, exists_any),
     Function::new("jsonb_exists_all", &[Jsonb, TEXTS], Bool, exists_all),
@@ -56,21 +56,28 @@ fn value_key(jsonb: &str, out: &mut Vec<u8>) {
     }
 }
 
-fn contains(whole: &Value, part: &Value) -> Result<Value> {
+fn contains(whole: &Value, part: &Value, call: &Call<'_>) -> Result<Value> {
     let (whole, part) = (whole.text(), part.text());
     // At the top level only, an array contains its scalars.
     if Kind::of(whole) == Kind::Array && Kind::of(part).is_scalar() {
         return Ok(values(whole).any(|it| normalized(it) == normalized(part)).into());
     }
-    Containment { scanned: 0 }.contains(whole, part).map(Value::Bool)
+    Containment {
+        scanned: 0,
+        session: call.session,
+    }
+    .contains(whole, part)
+    .map(Value::Bool)
 }
 
-struct Containment {
+struct Containment<'a> {
+    session: &'a Session,
     scanned: usize,
 }
 
-impl Containment {
+impl Containment<'_> {
     fn contains(&mut self, whole: &str, part: &str) -> Result<bool> {
+        self.session.check_canceled()?;
         self.scanned += whole.len() + part.len();
         if self.scanned > MAX_SCANNED_BYTES {
             return Err(Error::new("54000", "jsonb values are too large for a containment test"));

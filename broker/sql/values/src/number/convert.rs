@@ -31,7 +31,7 @@ pub(crate) fn from_text(of: Type, text: &str, session: &Session) -> Result<Value
 pub(crate) fn to_text(of: Type, value: &Value, session: &Session) -> Result<String> {
     Ok(match of {
         Bool => if value.bool() { "t" } else { "f" }.to_owned(),
-        Float4 | Float8 => float_format::show(value.float(), of),
+        Float4 | Float8 => float_format::show(value.float(), of, session.objects.options().extra_float_digits),
         Type::Numeric => value.numeric().to_string(),
         _ if of.is_integer() || of == Oid => value.int().to_string(),
         _ if value.int() == 0 => "-".to_owned(),

@@ -21,17 +21,25 @@ pub(super) fn parse(text: &str, of: Type) -> Result<f64> {
     Ok(positive_nan(number))
 }
 
-/// The shortest digits that are nearer to this number than to any other of its type.
-pub(super) fn show(number: f64, of: Type) -> String {
+/// The shortest digits that are nearer to this number than to any other of its type, or else the type's precise digits plus
+/// `extra_digits`.
+pub(super) fn show(number: f64, of: Type, extra_digits: Option<i32>) -> String {
     let sign = if number.is_sign_negative() { "-" } else { "" };
     if number.is_nan() {
         return "NaN".to_owned();
     } else if number.is_infinite() {
         return format!("{sign}Infinity");
     }
-    let scientific = shortest(number.abs(), of);
-    let (mantissa, exponent) = split_exponent(&scientific);
-    if !(-4..if of == Type::Float4 { 6 } else { 15 }).contains(&exponent) {
+    let precision = (extra_digits.unwrap_or(0) + if of == Type::Float4 { 6 } else { 15 }).max(1);
+    let scientific = match extra_digits {
+        Some(_) => format!("{:.*e}", precision as usize - 1, number.abs()),
+        None => shortest(number.abs(), of),
+    };
+    let (mut mantissa, exponent) = split_exponent(&scientific);
+    if mantissa.contains('.') {
+        mantissa = mantissa.trim_end_matches('0').trim_end_matches('.');
+    }
+    if !(-4..precision).contains(&exponent) {
         return format!("{sign}{mantissa}e{exponent:+03}");
     }
     let (digits, whole) = (mantissa.replace('.', ""), (exponent + 1).unsigned_abs() as usize);

@@ -7,10 +7,10 @@ use crate::{Call, Error, Function, Result, Type, Value};
 
 macro_rules! operators {
     ($($of:ident),*) => {&[$(
-        Function::new("~~", &[$of, Text], Bool, |a, _| Ok(like(a)?.into())),
-        Function::new("!~~", &[$of, Text], Bool, |a, _| Ok((!like(a)?).into())),
-        Function::new("~~*", &[$of, Text], Bool, |a, _| Ok(ilike(a, $of)?.into())),
-        Function::new("!~~*", &[$of, Text], Bool, |a, _| Ok((!ilike(a, $of)?).into())),
+        Function::new("~~", &[$of, Text], Bool, |a, call| Ok(like(a, call)?.into())),
+        Function::new("!~~", &[$of, Text], Bool, |a, call| Ok((!like(a, call)?).into())),
+        Function::new("~~*", &[$of, Text], Bool, |a, call| Ok(ilike(a, $of, call)?.into())),
+        Function::new("!~~*", &[$of, Text], Bool, |a, call| Ok((!ilike(a, $of, call)?).into())),
     )*]};
 }
 
@@ -18,26 +18,26 @@ pub(super) const OPERATORS: &[Function] = operators!(Text, Bpchar, Name);
 
 #[rustfmt::skip]
 pub(super) const FUNCTIONS: &[Function] = &[
-    Function::new("~~", &[Bytea, Bytea], Bool, |a, _| Ok(matches(a[0].bytes(), a[1].bytes(), false)?.into())),
-    Function::new("!~~", &[Bytea, Bytea], Bool, |a, _| Ok((!matches(a[0].bytes(), a[1].bytes(), false)?).into())),
+    Function::new("~~", &[Bytea, Bytea], Bool, |a, call| Ok(matches(a[0].bytes(), a[1].bytes(), false, call)?.into())),
+    Function::new("!~~", &[Bytea, Bytea], Bool, |a, call| Ok((!matches(a[0].bytes(), a[1].bytes(), false, call)?).into())),
     Function::new("like_escape", &[Text, Text], Text, like_escape),
     Function::new("like_escape", &[Bytea, Bytea], Bytea, |a, _| Ok(with_backslashes(a[0].bytes().iter().copied(), a[1].bytes().iter().copied())?.into())),
     Function::new("similar_to_escape", &[Text], Text, |a, _| Ok(similar(a[0].text(), "\\")?.into())),
     Function::new("similar_to_escape", &[Text, Text], Text, |a, _| Ok(similar(a[0].text(), a[1].text())?.into())),
 ];
 
-fn like(a: &[Value]) -> Result<bool> {
-    matches(a[0].text().as_bytes(), a[1].text().as_bytes(), true)
+fn like(a: &[Value], call: &Call<'_>) -> Result<bool> {
+    matches(a[0].text().as_bytes(), a[1].text().as_bytes(), true, call)
 }
 
 /// `name` has the collation `C`, in which only ASCII letters have a case.
-fn ilike(a: &[Value], of: Type) -> Result<bool> {
+fn ilike(a: &[Value], of: Type, call: &Call<'_>) -> Result<bool> {
     let fold = if of == Name { str::to_ascii_lowercase } else { lowercase };
-    matches(fold(a[0].text()).as_bytes(), fold(a[1].text()).as_bytes(), true)
+    matches(fold(a[0].text()).as_bytes(), fold(a[1].text()).as_bytes(), true, call)
 }
 
 /// After a mismatch, only the latest `%` needs to take one more character.
-fn matches(mut text: &[u8], mut pattern: &[u8], is_utf8: bool) -> Result<bool> {
+fn matches(mut text: &[u8], mut pattern: &[u8], is_utf8: bool, call: &Call<'_>) -> Result<bool> {
     let width = |first: u8| {
         if is_utf8 {
             first.leading_ones().max(1) as usize
@@ -45,7 +45,7 @@ fn matches(mut text: &[u8], mut pattern: &[u8], is_utf8: bool) -> Result<bool> {
             1
         }
     };
-    let (mut retry, mut budget) = (None::<(&[u8], &[u8])>, Budget::new(text.len()));
+    let (mut retry, mut budget) = (None::<(&[u8], &[u8])>, Budget::new(text.len(), call.session));
     while let Some(&next) = text.first() {
         budget.spend(1)?;
         (text, pattern) = match pattern {

@@ -14,7 +14,7 @@ pub use quote::identifier as quote_identifier;
 
 pub(crate) use convert::{apply_modifiers, cast, from_binary, from_text, to_binary, to_text};
 
-use crate::{Aggregate, Call, Error, Function, Result, Type, Value};
+use crate::{Aggregate, Call, Error, Function, Result, Session, Type, Value};
 
 pub(crate) static FUNCTIONS: &[&[Function]] = &[
     strings::FUNCTIONS,
@@ -28,18 +28,22 @@ pub(crate) static FUNCTIONS: &[&[Function]] = &[
 ];
 pub(crate) static AGGREGATES: &[Aggregate] = concat::AGGREGATES;
 
-/// The steps that are left for matching a pattern. A call cannot be cancelled, so its time must be bounded.
-struct Budget(usize);
+/// The steps that are left for matching a pattern.
+struct Budget<'a>(usize, &'a Session);
 
-impl Budget {
+impl<'a> Budget<'a> {
+    const STEPS_PER_CHECK: usize = 1 << 12;
     const STEPS: usize = 50_000_000;
     const STEPS_PER_BYTE: usize = 50;
 
-    fn new(text_bytes: usize) -> Self {
-        Budget(Budget::STEPS + Budget::STEPS_PER_BYTE * text_bytes)
+    fn new(text_bytes: usize, session: &'a Session) -> Self {
+        Budget(Budget::STEPS + Budget::STEPS_PER_BYTE * text_bytes, session)
     }
 
     fn spend(&mut self, steps: usize) -> Result<()> {
+        if steps > self.0 % Budget::STEPS_PER_CHECK {
+            self.1.check_canceled()?;
+        }
         let left = self.0.checked_sub(steps);
         self.0 = left.ok_or_else(|| Error::unsupported("a pattern that takes this long to match"))?;
         Ok(())

@@ -30,6 +30,10 @@ fn read(of: Type, input: &str, session: &Session) -> Parsed<i64> {
     for at in 0..tokens.len() {
         fields.add(&tokens, at, session)?;
     }
+    require(
+        !fields.depends_on_order || !session.objects.options().has_other_date_order,
+        Fault::Unsupported,
+    )?;
     let (days, time) = (fields.days()?, fields.time()?);
     if of == Type::Time {
         require(time.is_none_or(|it| it <= DAY), Fault::Field)?;
@@ -68,6 +72,8 @@ struct Fields {
     is_time_only: bool,
     has_short_year: bool,
     has_month_name: bool,
+    /// The year was the last number, and another `DateStyle` may read the date differently.
+    depends_on_order: bool,
     /// The previous token was `T`.
     expects_time: bool,
     /// The zone's offset depends on the date.
@@ -231,6 +237,7 @@ impl Fields {
             (_, Some(_), None) => set(&mut self.day, value),
             (None, Some(_), Some(_)) => {
                 self.has_short_year = !is_long;
+                self.depends_on_order = !is_long || !has_month_name;
                 set(&mut self.year, value)
             }
         }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::search::{Groups, Search};
-use super::{Options, compiled};
+use super::{Pattern, compiled, rust};
 use crate::Type::{Array, Bool, Bpchar, Int4, Name, Text};
 use crate::text::{collect, length, like, prefix};
 use crate::{Call, Error, Function, Result, Type, Value};
@@ -11,10 +11,10 @@ use crate::{Call, Error, Function, Result, Type, Value};
 macro_rules! functions {
     ($($of:ident),*; $($name:literal $([$($argument:ident),*])+ -> $returns:expr, $body:expr;)*) => {&[
         $(
-            Function::new("~", &[$of, Text], Bool, |a, _| Ok(operator(a, $of, "")?.into())),
-            Function::new("!~", &[$of, Text], Bool, |a, _| Ok((!operator(a, $of, "")?).into())),
-            Function::new("~*", &[$of, Text], Bool, |a, _| Ok(operator(a, $of, "i")?.into())),
-            Function::new("!~*", &[$of, Text], Bool, |a, _| Ok((!operator(a, $of, "i")?).into())),
+            Function::new("~", &[$of, Text], Bool, |a, call| Ok(operator(a, $of, "", call)?.into())),
+            Function::new("!~", &[$of, Text], Bool, |a, call| Ok((!operator(a, $of, "", call)?).into())),
+            Function::new("~*", &[$of, Text], Bool, |a, call| Ok(operator(a, $of, "i", call)?.into())),
+            Function::new("!~*", &[$of, Text], Bool, |a, call| Ok((!operator(a, $of, "i", call)?).into())),
         )*
         $($(Function::new($name, &[Text, Text, $($argument),*], $returns, $body),)+)*
         Function::new("regexp_matches", &[Text, Text], Array(&Text), regexp_matches).set(&[]),
@@ -28,20 +28,25 @@ macro_rules! functions {
 #[rustfmt::skip]
 pub(in crate::text) const FUNCTIONS: &[Function] = functions![
     Text, Bpchar, Name;
-    "regexp_like" [] [Text] -> Bool, |a, _| Ok(is_match(a, flags(a, 2))?.into());
+    "regexp_like" [] [Text] -> Bool, |a, call| Ok(is_match(a, flags(a, 2), call)?.into());
     "regexp_match" [] [Text] -> Array(&Text), regexp_match;
     "regexp_count" [] [Int4] [Int4, Text] -> Int4, count;
     "regexp_substr" [] [Int4] [Int4, Int4] [Int4, Int4, Text] [Int4, Int4, Text, Int4] -> Text, substr;
     "regexp_instr" [] [Int4] [Int4, Int4] [Int4, Int4, Int4] [Int4, Int4, Int4, Text] [Int4, Int4, Int4, Text, Int4] -> Int4, instr;
     "regexp_replace" [Text] [Text, Text] [Text, Int4] [Text, Int4, Int4] [Text, Int4, Int4, Text] -> Text, replace;
     "regexp_split_to_array" [] [Text] -> Array(&Text), split;
-    "substring" [] -> Text, |a, _| substring(a[0].text(), a[1].text());
-    "substring" [Text] -> Text, |a, _| substring(a[0].text(), &like::similar(a[1].text(), a[2].text())?);
+    "substring" [] -> Text, |a, call| substring(a[0].text(), a[1].text(), call);
+    "substring" [Text] -> Text, |a, call| substring(a[0].text(), &like::similar(a[1].text(), a[2].text())?, call);
 ];
+
+enum Engine<'a> {
+    Postgres(Search<'a>),
+    Rust(rust::Search<'a>),
+}
 
 /// The successive matches in a text.
 struct Matches<'a> {
-    search: Search<'a>,
+    engine: Engine<'a>,
     text: &'a str,
     from: Option<usize>,
 }
@@ -50,7 +55,11 @@ impl Iterator for Matches<'_> {
     type Item = Result<Range<usize>>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let found = self.search.find(self.from.take()?).transpose()?;
+        let from = self.from.take()?;
+        let found = match &mut self.engine {
+            Engine::Postgres(search) => search.find(from).transpose()?,
+            Engine::Rust(search) => search.find(from).transpose()?,
+        };
         self.from = match &found {
             Ok(empty) if empty.is_empty() => self.text[empty.end..].chars().next().map(|c| empty.end + c.len_utf8()),
             _ => found.as_ref().ok().map(|it| it.end),
@@ -61,21 +70,33 @@ impl Iterator for Matches<'_> {
 
 impl Matches<'_> {
     fn next_groups(&mut self) -> Option<Result<Groups>> {
-        Some(self.next()?.and_then(|found| self.search.groups(found)))
+        Some(self.next()?.and_then(|found| match &mut self.engine {
+            Engine::Postgres(search) => search.groups(found),
+            Engine::Rust(search) => Ok(search.groups.clone()),
+        }))
     }
 }
 
 /// `start` counts characters, from 1.
 fn with_matches<T>(
+    call: &Call<'_>,
     [text, pattern]: [&str; 2],
-    options: Options,
+    flags: &str,
     start: i64,
     consume: impl FnOnce(Matches<'_>) -> Result<T>,
 ) -> Result<T> {
-    let (program, skipped) = (compiled(pattern, options)?, prefix(text, start - 1));
+    let (pattern, skipped) = (compiled(pattern, flags, call.session)?, prefix(text, start - 1));
     let from = (length(skipped) == start - 1).then_some(skipped.len());
-    let search = Search::new(&program, text);
-    consume(Matches { search, text, from })
+    let engine = match &*pattern {
+        Pattern::Postgres(program) => Engine::Postgres(Search::new(program, text, call.session)),
+        Pattern::Rust(automaton) => Engine::Rust(rust::Search::new(automaton, text, call.session)),
+    };
+    consume(Matches { engine, text, from })
+}
+
+/// The flags without `g`, and whether they had it.
+fn split_global(flags: &str) -> (String, bool) {
+    (flags.replace('g', ""), flags.contains('g'))
 }
 
 fn subject(a: &[Value]) -> [&str; 2] {
@@ -97,7 +118,7 @@ fn parameter(a: &[Value], at: usize, name: &str, min: i64) -> Result<i64> {
 }
 
 /// `name` has the collation `C`, in which cases and classes cover only ASCII.
-fn operator(a: &[Value], of: Type, flags: &str) -> Result<bool> {
+fn operator(a: &[Value], of: Type, flags: &str, call: &Call<'_>) -> Result<bool> {
     let [text, pattern] = subject(a);
     let uses_locale = || !flags.is_empty() || ["\\", "[:", "(?"].iter().any(|it| pattern.contains(it));
     if of == Name && !(text.is_ascii() && pattern.is_ascii()) && uses_locale() {
@@ -105,16 +126,21 @@ fn operator(a: &[Value], of: Type, flags: &str) -> Result<bool> {
             "this regular expression on a name with non-ASCII characters",
         ));
     }
-    is_match(a, flags)
+    is_match(a, flags, call)
 }
 
-fn is_match(a: &[Value], flags: &str) -> Result<bool> {
-    Search::new(&*compiled(a[1].text(), Options::parse(flags)?)?, a[0].text()).is_match()
+fn is_match(a: &[Value], flags: &str, call: &Call<'_>) -> Result<bool> {
+    with_matches(call, subject(a), flags, 1, |all| match all.engine {
+        Engine::Postgres(mut search) => search.is_match(),
+        Engine::Rust(mut search) => Ok(search.find(0)?.is_some()),
+    })
 }
 
-fn count(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    let (start, options) = (parameter(a, 2, "start", 1)?, Options::parse(flags(a, 3))?);
-    let count = with_matches(subject(a), options, start, |all| all.map(|it| it.map(|_| 1)).sum());
+fn count(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    let (start, options) = (parameter(a, 2, "start", 1)?, flags(a, 3));
+    let count = with_matches(call, subject(a), options, start, |all| {
+        all.map(|it| it.map(|_| 1)).sum()
+    });
     count.map(Value::Int)
 }
 
@@ -125,32 +151,30 @@ fn texts(text: &str, groups: &Groups, call: &Call<'_>) -> Result<Value> {
 }
 
 fn regexp_match(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let options = Options::parse(flags(a, 2))?;
-    let groups = with_matches(subject(a), options, 1, |mut all| all.next_groups().transpose())?;
+    let options = flags(a, 2);
+    let groups = with_matches(call, subject(a), options, 1, |mut all| all.next_groups().transpose())?;
     groups.map_or(Ok(Value::Null), |it| texts(a[0].text(), &it, call))
 }
 
 fn regexp_matches(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    let (options, is_global) = Options::parse_global(flags(a, 2))?;
-    with_matches(subject(a), options, 1, |mut all| {
+    let (options, is_global) = split_global(flags(a, 2));
+    with_matches(call, subject(a), &options, 1, |mut all| {
         let rows = std::iter::from_fn(|| all.next_groups()).take(if is_global { usize::MAX } else { 1 });
         collect(rows.map(|groups| texts(a[0].text(), &groups?, call)), call)
     })
 }
 
-fn substring(text: &str, pattern: &str) -> Result<Value> {
-    let groups = with_matches([text, pattern], Options::default(), 1, |mut all| {
-        all.next_groups().transpose()
-    })?;
+fn substring(text: &str, pattern: &str, call: &Call<'_>) -> Result<Value> {
+    let groups = with_matches(call, [text, pattern], "", 1, |mut all| all.next_groups().transpose())?;
     let span = groups.and_then(|it| it.get(1).unwrap_or(&it[0]).clone());
     Ok(span.map(|span| &text[span]).into())
 }
 
 /// A group of the nth match. The group's number follows the flags.
-fn locate(a: &[Value], flags_at: usize) -> Result<Option<Range<usize>>> {
+fn locate(a: &[Value], flags_at: usize, call: &Call<'_>) -> Result<Option<Range<usize>>> {
     let (start, nth) = (parameter(a, 2, "start", 1)?, parameter(a, 3, "n", 1)?);
     let group = parameter(a, flags_at + 1, "subexpr", 0)? as usize;
-    with_matches(subject(a), Options::parse(flags(a, flags_at))?, start, |mut all| {
+    with_matches(call, subject(a), flags(a, flags_at), start, |mut all| {
         all.by_ref().take(nth as usize - 1).try_for_each(|it| it.map(drop))?;
         // Without groups, group 1 is the whole match.
         let pick = |it: Groups| it.get(if (it.len(), group) == (1, 1) { 0 } else { group })?.clone();
@@ -158,11 +182,11 @@ fn locate(a: &[Value], flags_at: usize) -> Result<Option<Range<usize>>> {
     })
 }
 
-fn substr(a: &[Value], _: &Call<'_>) -> Result<Value> {
-    Ok(locate(a, 4)?.map(|span| &a[0].text()[span]).into())
+fn substr(a: &[Value], call: &Call<'_>) -> Result<Value> {
+    Ok(locate(a, 4, call)?.map(|span| &a[0].text()[span]).into())
 }
 
-fn instr(a: &[Value], _: &Call<'_>) -> Result<Value> {
+fn instr(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let wants_end = match a.get(4).map_or(0, Value::int) {
         option @ (0 | 1) => option == 1,
         other => {
@@ -171,13 +195,13 @@ fn instr(a: &[Value], _: &Call<'_>) -> Result<Value> {
             )));
         }
     };
-    let at = locate(a, 5)?.map(|span| if wants_end { span.end } else { span.start });
+    let at = locate(a, 5, call)?.map(|span| if wants_end { span.end } else { span.start });
     Ok(at.map_or(0, |at| length(&a[0].text()[..at]) + 1).into())
 }
 
 /// An empty match does not split at either end of the text, or directly after another match.
 fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
-    with_matches(subject(a), Options::parse(flags(a, 2))?, 1, |all| {
+    with_matches(call, subject(a), flags(a, 2), 1, |all| {
         let (text, mut from, mut previous_end) = (a[0].text(), 0, 0);
         let splits = all.filter(|found| {
             (found.as_ref()).map_or(true, |it| {
@@ -194,7 +218,7 @@ fn split(a: &[Value], call: &Call<'_>) -> Result<Value> {
 
 fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     let has_start = call.types.get(3) == Some(&Int4);
-    let (options, is_global) = Options::parse_global(flags(a, if has_start { 5 } else { 3 }))?;
+    let (options, is_global) = split_global(flags(a, if has_start { 5 } else { 3 }));
     let start = if has_start { parameter(a, 3, "start", 1)? } else { 1 };
     // 0 means all.
     let nth = if a.len() > 4 {
@@ -202,20 +226,28 @@ fn replace(a: &[Value], call: &Call<'_>) -> Result<Value> {
     } else {
         (!is_global).into()
     } as usize;
-    with_matches(subject(a), options, start, |mut all| {
+    with_matches(call, subject(a), &options, start, |mut all| {
         let (text, template, mut out, mut from) = (a[0].text(), a[2].text(), String::new(), 0);
         all.by_ref()
             .take(nth.saturating_sub(1))
             .try_for_each(|it| it.map(drop))?;
         while let Some(found) = all.next().transpose()? {
             out += &text[std::mem::replace(&mut from, found.end)..found.start];
-            let groups = if template.contains('\\') {
-                all.search.groups(found)?
-            } else {
-                Vec::new()
-            };
-            all.search.budget.spend(template.len())?;
-            expand(template, text, &groups, &mut out, call)?;
+            match &mut all.engine {
+                Engine::Postgres(search) => {
+                    let groups = if template.contains('\\') {
+                        search.groups(found)?
+                    } else {
+                        Vec::new()
+                    };
+                    search.budget.spend(template.len())?;
+                    expand(template, text, &groups, &mut out, call)?;
+                }
+                Engine::Rust(search) => {
+                    search.budget.spend(template.len())?;
+                    search.expand(template, &mut out, call.session)?;
+                }
+            }
             if nth > 0 {
                 break;
             }

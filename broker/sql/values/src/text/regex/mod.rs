@@ -8,16 +8,19 @@ mod class;
 mod compile;
 mod functions;
 mod parse;
+mod rust;
 mod search;
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
+use regex_automata::nfa::thompson::NFA;
+
 use compile::Program;
 pub(super) use functions::FUNCTIONS;
 
-use crate::{Error, Result};
+use crate::{Error, Result, Session};
 
 const MAX_PATTERN_BYTES: usize = 32 << 10;
 /// The compiled patterns that each thread keeps.
@@ -35,16 +38,11 @@ struct Options {
 
 impl Options {
     fn parse(flags: &str) -> Result<Self> {
-        match Options::parse_global(flags)? {
-            (options, false) => Ok(options),
-            _ => Err(Error::invalid("this function does not support the \"global\" option")),
+        if flags.contains('g') {
+            return Err(Error::invalid("this function does not support the \"global\" option"));
         }
-    }
-
-    /// Also returns whether there is a `g`.
-    fn parse_global(flags: &str) -> Result<(Self, bool)> {
         let mut options = Options::default();
-        for letter in flags.chars().filter(|it| *it != 'g') {
+        for letter in flags.chars() {
             options.set(letter, || {
                 Error::invalid(format!("invalid regular expression option: \"{letter}\""))
             })?;
@@ -55,7 +53,7 @@ impl Options {
                 "invalid regular expression: invalid argument to regex function",
             ));
         }
-        Ok((options, flags.contains('g')))
+        Ok(options)
     }
 
     fn set(&mut self, letter: char, invalid: impl Fn() -> Error) -> Result<()> {
@@ -78,19 +76,31 @@ impl Options {
     }
 }
 
-fn compiled(pattern: &str, options: Options) -> Result<Rc<Program>> {
-    thread_local!(static CACHE: RefCell<VecDeque<(String, Options, Rc<Program>)>> = RefCell::default());
+enum Pattern {
+    Postgres(Program),
+    Rust(NFA),
+}
+
+fn compiled(pattern: &str, flags: &str, session: &Session) -> Result<Rc<Pattern>> {
+    thread_local!(static CACHE: RefCell<VecDeque<(String, String, Rc<Pattern>)>> = RefCell::default());
     CACHE.with_borrow_mut(|cache| {
-        if let Some((.., program)) = cache.iter().find(|it| it.0 == pattern && it.1 == options) {
-            return Ok(program.clone());
-        } else if pattern.len() > MAX_PATTERN_BYTES {
+        if let Some((.., compiled)) = cache.iter().find(|it| it.0 == pattern && it.1 == flags) {
+            return Ok(compiled.clone());
+        } else if pattern.len().max(flags.len()) > MAX_PATTERN_BYTES {
             return Err(too_complex());
         }
-        let (tree, groups) = parse::parse(pattern, options)?;
-        let program = Rc::new(Program::new(&tree, groups)?);
+        let compiled = Rc::new(
+            match Options::parse(flags).and_then(|options| parse::parse(pattern, options, session)) {
+                Ok((tree, groups)) => Pattern::Postgres(Program::new(&tree, groups)?),
+                Err(error) if error.code.starts_with("22") && session.objects.options().accepts_extensions => {
+                    Pattern::Rust(rust::compile(pattern, flags).ok_or(error)?)
+                }
+                Err(error) => return Err(error),
+            },
+        );
         cache.truncate(MAX_CACHED - 1);
-        cache.push_front((pattern.to_owned(), options, program.clone()));
-        Ok(program)
+        cache.push_front((pattern.to_owned(), flags.to_owned(), compiled.clone()));
+        Ok(compiled)
     })
 }
 

@@ -6,7 +6,7 @@ use super::class::{Class, Test};
 use super::{Options, too_complex};
 use crate::text::Budget;
 use crate::text::characters::{class, is_space, is_word, lower, upper};
-use crate::{Error, Result};
+use crate::{Error, Result, Session};
 
 const MAX_DEPTH: usize = 50;
 const MAX_COUNT: u32 = 255;
@@ -54,18 +54,18 @@ struct Parser<'a> {
     depth: usize,
     /// Parentheses in a lookahead or lookbehind do not capture.
     is_in_look: bool,
-    budget: Budget,
+    budget: Budget<'a>,
 }
 
 /// The tree, and the number of capturing groups.
-pub(super) fn parse(pattern: &str, options: Options) -> Result<(Node, usize)> {
+pub(super) fn parse(pattern: &str, options: Options, session: &Session) -> Result<(Node, usize)> {
     let mut parser = Parser {
         rest: pattern,
         options,
         groups: 0,
         depth: 0,
         is_in_look: false,
-        budget: Budget::new(0),
+        budget: Budget::new(0, session),
     };
     parser.prefixes()?;
     if parser.options.is_literal {

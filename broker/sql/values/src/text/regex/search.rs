@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::compile::{Part, Program, Shape, State};
-use crate::Result;
 use crate::text::Budget;
+use crate::{Result, Session};
 
 /// The whole match, and then each group that took part in it.
 pub(super) type Groups = Vec<Option<Range<usize>>>;
@@ -18,18 +18,18 @@ pub(super) struct Search<'a> {
     step: usize,
     /// For each lookbehind that was needed, all positions at which it matches.
     behind: BTreeMap<usize, Vec<usize>>,
-    pub(super) budget: Budget,
+    pub(super) budget: Budget<'a>,
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(program: &'a Program, text: &'a str) -> Self {
+    pub(super) fn new(program: &'a Program, text: &'a str, session: &'a Session) -> Self {
         Search {
             program,
             text,
             seen: vec![0; program.states.len()],
             step: 0,
             behind: BTreeMap::new(),
-            budget: Budget::new(text.len()),
+            budget: Budget::new(text.len(), session),
         }
     }
 

@@ -1,12 +1,15 @@
 //! Inputs that are too deep, too large or truncated get an error. These tests do not need PostgreSQL.
 
 use values::Type::{Array, Int4, Json, Jsonb, Numeric, Text};
-use values::{Call, Result, Type, Value};
+use values::{Call, Objects, Options, Result, Session, Type, Value};
 
 use super::Generator;
 
 fn call(name: &str, arguments: &[(Type, &str)]) -> Result<Value> {
-    let mut session = Generator::new().session;
+    call_in(Generator::new().session, name, arguments)
+}
+
+fn call_in(mut session: Session, name: &str, arguments: &[(Type, &str)]) -> Result<Value> {
     session.max_value_bytes = 4 << 20;
     let types: Vec<_> = arguments.iter().map(|it| it.0).collect();
     let function = values::functions().find(|it| it.name == name && it.signature.arguments == types);
@@ -113,4 +116,41 @@ fn numerics_are_bounded() {
         Ok(values::Numeric::new(0, 16).into())
     );
     assert_eq!(compute("^", "1.00001", "1e9"), Err("0A000"));
+}
+
+#[test]
+fn pattern_matching_stops_after_a_cancellation() {
+    struct Canceled;
+    impl Objects for Canceled {
+        fn oid(&self, _: Type, _: &str) -> Result<i64> {
+            Ok(0)
+        }
+
+        fn name(&self, _: Type, _: i64) -> Option<String> {
+            None
+        }
+
+        fn options(&self) -> Options {
+            Options {
+                accepts_extensions: true,
+                ..Options::default()
+            }
+        }
+
+        fn is_canceled(&self) -> bool {
+            true
+        }
+    }
+    let session = Session {
+        objects: std::sync::Arc::new(Canceled),
+        ..Generator::new().session
+    };
+    for (operator, pattern) in [("~~", "%____b"), ("~~*", "%____b"), ("~", "a+b"), ("~", r"\pL+b")] {
+        let result = call_in(
+            session.clone(),
+            operator,
+            &[(Text, &"a".repeat(10_000)), (Text, pattern)],
+        );
+        assert_eq!(result.unwrap_err().code, "57014", "{pattern}");
+    }
 }

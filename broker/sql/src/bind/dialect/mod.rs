@@ -1,0 +1,33 @@
+//! DataFusion's dialect, which releases have accepted.
+//!
+//! Invariant: a query is bound in it only if PostgreSQL's rules reject the query, or its 32-bit arithmetic overflows. The result is
+//! the same kind of tree, so ACLs, limits and the meaning of PostgreSQL's functions and casts do not depend on the dialect.
+
+mod aggregates;
+mod conversions;
+mod functions;
+mod types;
+
+pub(super) use aggregates::PERCENTILES;
+pub(super) use functions::with_positional_arguments;
+pub(super) use types::unsigned_type;
+
+use crate::Error;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Dialect {
+    Postgres,
+    /// Integer literals have 64 bits, more conversions are implicit, and there are more functions.
+    DataFusion,
+}
+
+/// Whether 64-bit literals may avoid this error.
+pub(crate) fn is_overflow(error: &Error) -> bool {
+    error.code == "22003" && error.message.starts_with("integer out of range")
+}
+
+impl super::Binder<'_> {
+    pub(super) fn is_datafusion(&self) -> bool {
+        self.dialect == Dialect::DataFusion
+    }
+}

@@ -1,0 +1,192 @@
+//! Bounds the memory that DataFusion's operators use without counting it.
+//!
+//! They size batches in rows, so a join or a set-returning function can copy one long value thousands of times. A guard on each of
+//! their inputs first reserves memory for a batch of the widest row. If that is much, it also lowers the batch size for a restart.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use datafusion::arrow::array::{Array, ArrayRef, AsArray, RecordBatch, UInt32Array};
+use datafusion::arrow::compute::take_record_batch;
+use datafusion::arrow::datatypes::DataType;
+use datafusion::common::tree_node::{Transformed, TreeNode, TreeNodeRecursion};
+use datafusion::error::Result as Planned;
+use datafusion::execution::{SendableRecordBatchStream, TaskContext};
+use datafusion::physical_expr::PhysicalExpr;
+use datafusion::physical_plan::coop::make_cooperative;
+use datafusion::physical_plan::filter::FilterExec;
+use datafusion::physical_plan::stream::RecordBatchStreamAdapter;
+use datafusion::physical_plan::{DisplayAs, DisplayFormatType, ExecutionPlan, PlanProperties};
+use futures_util::{StreamExt, TryStreamExt, stream};
+
+use super::Runtime;
+use crate::tree::Shared;
+
+/// The initial batch size of operators that copy values of variable length.
+pub(crate) const COPY_BATCH_ROWS: usize = 256;
+/// The factor by which a restart lowers it.
+const BATCH_REDUCTION: usize = 16;
+
+type Step = Arc<dyn ExecutionPlan>;
+
+#[derive(Debug, Clone, Copy)]
+enum Role {
+    /// Runs its operator with this batch size.
+    Output(Option<usize>),
+    /// Each row may be copied into a batch of this size.
+    Copied { rows: usize, splits_batches: bool },
+    /// A window may keep all rows.
+    Kept,
+}
+
+/// Every guard also checks for cancellation, and yields to other queries.
+#[derive(Debug, Clone)]
+struct Guard {
+    input: Step,
+    role: Role,
+    runtime: Shared<Runtime>,
+}
+
+pub(super) fn add(plan: Step, runtime: &Arc<Runtime>) -> Planned<Step> {
+    let guard = |input, role| {
+        let runtime = Shared(runtime.clone());
+        Ok(Transformed::yes(Arc::new(Guard { input, role, runtime }) as Step))
+    };
+    let guarded = plan.transform_up(|step| {
+        // It would collect thousands of rows, whatever their size.
+        if let Some(filter) = step.downcast_ref::<FilterExec>() {
+            return Ok(Transformed::yes(Arc::new(filter.with_batch_size(1)?) as Step));
+        } else if step.name().ends_with("WindowAggExec") {
+            return step.map_children(|input| guard(input, Role::Kept));
+        } else if !step.name().ends_with("JoinExec") && step.name() != "UnnestExec" {
+            return Ok(Transformed::no(step));
+        } else if !step.children().into_iter().any(has_variable_width) {
+            return guard(step, Role::Output(None));
+        }
+        let rows = runtime.copy_batch_rows.load(Ordering::Relaxed);
+        // The other joins pair a left row with a whole right batch.
+        let mut splits = [false, step.name() != "HashJoinExec"].into_iter();
+        let step = step.map_children(|input| {
+            let splits_batches = splits.next() == Some(true);
+            guard(input, Role::Copied { rows, splits_batches })
+        })?;
+        guard(step.data, Role::Output(Some(rows)))
+    });
+    Ok(guarded?.data)
+}
+
+impl DisplayAs for Guard {
+    fn fmt_as(&self, _: DisplayFormatType, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl ExecutionPlan for Guard {
+    fn name(&self) -> &str {
+        "Guard"
+    }
+
+    fn properties(&self) -> &Arc<PlanProperties> {
+        self.input.properties()
+    }
+
+    fn children(&self) -> Vec<&Step> {
+        vec![&self.input]
+    }
+
+    fn apply_expressions(
+        &self,
+        _: &mut dyn FnMut(&Arc<dyn PhysicalExpr>) -> Planned<TreeNodeRecursion>,
+    ) -> Planned<TreeNodeRecursion> {
+        Ok(TreeNodeRecursion::Continue)
+    }
+
+    fn with_new_children(self: Arc<Self>, mut children: Vec<Step>) -> Planned<Step> {
+        let input = children.remove(0);
+        Ok(Arc::new(Guard {
+            input,
+            ..(*self).clone()
+        }))
+    }
+
+    fn execute(&self, partition: usize, _: Arc<TaskContext>) -> Planned<SendableRecordBatchStream> {
+        let (role, runtime, memory) = (self.role, self.runtime.clone(), self.runtime.reservation());
+        let context = runtime.context(if let Role::Output(rows) = role { rows } else { None });
+        let batches = self.input.execute(partition, context)?.map(move |batch| -> Planned<_> {
+            let (batch, mut max_rows) = (batch?, usize::MAX);
+            runtime.cancellation.check()?;
+            match role {
+                Role::Output(_) => {}
+                // Each row also gets a result, even one without columns.
+                Role::Kept => {
+                    memory.try_grow(
+                        batch.num_rows() * size_of::<u64>() + batch.columns().iter().map(size).sum::<usize>(),
+                    )?;
+                }
+                Role::Copied { rows, splits_batches } => {
+                    let bytes = copied_bytes(&batch, rows);
+                    if bytes > runtime.session.max_value_bytes / BATCH_REDUCTION {
+                        runtime
+                            .copy_batch_rows
+                            .fetch_min(rows.div_ceil(BATCH_REDUCTION), Ordering::Relaxed);
+                    }
+                    memory.try_resize(bytes.max(memory.size()))?;
+                    max_rows = if splits_batches { rows } else { max_rows };
+                }
+            }
+            Ok(stream::iter(split(batch, max_rows)))
+        });
+        Ok(make_cooperative(Box::pin(RecordBatchStreamAdapter::new(
+            self.schema(),
+            batches.try_flatten(),
+        ))))
+    }
+}
+
+fn has_variable_width(step: &Step) -> bool {
+    (step.schema().fields().iter()).any(|it| matches!(it.data_type(), DataType::Utf8 | DataType::Binary))
+}
+
+/// An upper bound for what an output batch of this size copies from these rows.
+fn copied_bytes(batch: &RecordBatch, rows: usize) -> usize {
+    let (mut widths, mut copies) = (vec![0; batch.num_rows()], vec![rows; batch.num_rows()]);
+    for column in batch.columns() {
+        let (sums, offsets) = match column.data_type() {
+            DataType::Utf8 => (&mut widths, column.as_string::<i32>().offsets()),
+            DataType::Binary => (&mut widths, column.as_binary::<i32>().offsets()),
+            // The set of one row is expanded at once.
+            DataType::List(_) => (&mut copies, column.as_list::<i32>().offsets()),
+            _ => continue,
+        };
+        sums.iter_mut()
+            .zip(offsets.lengths())
+            .for_each(|(sum, length)| *sum += length);
+    }
+    widths
+        .iter()
+        .zip(copies)
+        .map(|(width, copies)| width * copies)
+        .max()
+        .unwrap_or(0)
+}
+
+/// The parts are copies, because DataFusion would count the whole batch for each slice.
+fn split(batch: RecordBatch, max_rows: usize) -> impl Iterator<Item = Planned<RecordBatch>> {
+    (0..batch.num_rows()).step_by(max_rows).map(move |start| {
+        let rows = max_rows.min(batch.num_rows() - start);
+        Ok(match rows == batch.num_rows() || batch.num_columns() == 0 {
+            true => batch.slice(start, rows),
+            false => take_record_batch(
+                &batch,
+                &UInt32Array::from_iter_values(start as u32..(start + rows) as u32),
+            )?,
+        })
+    })
+}
+
+/// The bytes of a column, without those of others that it shares its buffers with.
+fn size(column: &ArrayRef) -> usize {
+    let own = column.to_data().get_slice_memory_size();
+    own.unwrap_or_else(|_| column.get_array_memory_size())
+}
