@@ -3,10 +3,12 @@
 //! Invariant: whatever is asked ends by the deadline of [`Options::timeout`], and is asked again only where nothing can have
 //! been done by the first time, or where doing it twice is doing it once ([`Effect`]).
 
+pub(crate) mod hung;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -109,6 +111,7 @@ pub trait Way: std::fmt::Debug + Send + Sync {
 /// A cluster.
 #[derive(Debug)]
 pub struct Cluster {
+    this: Weak<Cluster>,
     options: Options,
     way: Option<Arc<dyn Way>>,
     state: tokio::sync::Mutex<State>,
@@ -121,6 +124,8 @@ struct State {
     /// The connection to whichever address answered first.
     bootstrap: Option<Arc<Connection>>,
     connections: BTreeMap<i32, Arc<Connection>>,
+    /// Held while a broker is dialled, so that it gets one connection and delays no other broker.
+    dialling: BTreeMap<i32, Arc<tokio::sync::Mutex<()>>>,
     nodes: BTreeMap<i32, Node>,
     /// Who told the nodes.
     told_by: String,
@@ -139,14 +144,15 @@ impl Cluster {
 
     /// The same by another way than addresses, if there is one: then these only name brokers in messages.
     pub async fn connect_by(options: Options, way: Option<Arc<dyn Way>>) -> Result<Arc<Self>, ClientError> {
-        let cluster = Cluster {
+        let cluster = Arc::new_cyclic(|this| Cluster {
+            this: this.clone(),
             options,
             way,
             state: tokio::sync::Mutex::default(),
             told: Mutex::default(),
-        };
+        });
         cluster.any().await?;
-        Ok(Arc::new(cluster))
+        Ok(cluster)
     }
 
     /// How long anything may take.
@@ -172,17 +178,10 @@ impl Cluster {
         let known = state.nodes.values().map(|node| &node.address);
         let known = known.filter(|address| !self.options.bootstrap.contains(address));
         let addresses: Vec<HostPort> = self.options.bootstrap.iter().chain(known).cloned().collect();
-        let mut reasons = Vec::with_capacity(addresses.len());
-        for address in &addresses {
-            match self.open(None, address, address.to_string()).await? {
-                Ok(connection) => {
-                    let connection = Arc::new(connection);
-                    state.bootstrap = Some(connection.clone());
-                    return Ok(connection);
-                }
-                Err(found) => reasons.push((address, found.reason)),
-            }
-        }
+        let reasons: Vec<_> = match self.open_first(&addresses).await? {
+            Ok(connection) => return Ok(state.bootstrap.insert(Arc::new(connection)).clone()),
+            Err(reasons) => addresses.iter().zip(reasons).collect(),
+        };
         let list = self.options.bootstrap.iter().map(HostPort::to_string);
         Err(ClientError::NoBroker {
             addresses: list.collect::<Vec<_>>().join(", "),
@@ -199,7 +198,9 @@ impl Cluster {
 
     /// A connection to the broker with an id.
     pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, ClientError> {
-        let mut state = self.state.lock().await;
+        let dialling = self.state.lock().await.dialling.entry(id).or_default().clone();
+        let _dialling = dialling.lock().await;
+        let state = self.state.lock().await;
         if let Some(connection) = state.connections.get(&id).filter(|it| !it.is_closed()) {
             return Ok(connection.clone());
         }
@@ -209,22 +210,33 @@ impl Cluster {
             });
         };
         let name = format!("{id} at {}", node.address);
+        let (told_by, cluster_id) = (state.told_by.clone(), state.cluster_id.clone());
+        drop(state);
         let unreachable = |reason, is_wrong| ClientError::Connect {
             broker: name.clone(),
             reason,
-            told_by: state.told_by.clone(),
+            told_by: told_by.clone(),
             is_wrong: is_wrong && !self.options.bootstrap.contains(&node.address),
         };
-        let opening = self.open(Some(id), &node.address, name.clone()).await?;
-        let connection =
-            opening.map_err(|found| unreachable(found.reason, state.is_wrong(&node, found.is_unknown_name)))?;
-        if state.is_foreign(&connection).await? {
+        let opened = tokio::select! {
+            opened = self.open(Some(id), &node.address, name.clone()) => opened?,
+            () = self.unlisted(Some(id), &node.address) => return Err(unreachable(hung::HUNG.to_owned(), false)),
+        };
+        let connection = match opened {
+            Ok(connection) => connection.watched_by(self.watchdog(Some(id), &node.address)),
+            Err(found) => {
+                let is_wrong = self.state.lock().await.is_wrong(&node, found.is_unknown_name);
+                return Err(unreachable(found.reason, is_wrong));
+            }
+        };
+        if is_foreign(&connection, cluster_id).await? {
             return Err(unreachable(
                 "the broker at that address belongs to another cluster".to_owned(),
                 true,
             ));
         }
         let connection = Arc::new(connection);
+        let mut state = self.state.lock().await;
         state.reached.insert(id);
         state.connections.insert(id, connection.clone());
         Ok(connection)
@@ -479,16 +491,19 @@ impl State {
         let answers_elsewhere = || self.nodes.len() == 1 && self.bootstrap.as_ref().is_some_and(|it| !it.is_closed());
         !self.reached.contains(&node.id) && (is_unknown_name || answers_elsewhere())
     }
+}
 
-    /// Whether a broker is one of another cluster: an advertised address may lead to what had it before.
-    async fn is_foreign(&self, connection: &Connection) -> Result<bool, ClientError> {
-        let Some(ours) = &self.cluster_id else { return Ok(false) };
-        let no_topics = MetadataRequest::default()
-            .with_topics(Some(Vec::new()))
-            .with_allow_auto_topic_creation(false);
-        let theirs = connection.call(&no_topics).await?.cluster_id;
-        Ok(theirs.is_some_and(|theirs| theirs != *ours))
-    }
+/// Whether a broker is one of another cluster: an advertised address may lead to what had it before.
+async fn is_foreign(connection: &Connection, cluster_id: Option<StrBytes>) -> Result<bool, ClientError> {
+    let Some(ours) = cluster_id else { return Ok(false) };
+    let theirs = connection.call(&brokers_only()).await?.cluster_id;
+    Ok(theirs.is_some_and(|theirs| theirs != ours))
+}
+
+fn brokers_only() -> MetadataRequest {
+    MetadataRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_allow_auto_topic_creation(false)
 }
 
 fn may_repeat(problem: &ClientError, effect: Effect) -> bool {

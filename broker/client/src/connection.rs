@@ -23,6 +23,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::address::in_words;
+use super::cluster::hung::{HUNG, Watchdog};
 use super::error::{ClientError, check_code};
 use super::reader::DecodeError;
 use super::text;
@@ -52,6 +53,7 @@ pub struct Connection {
     next_correlation: AtomicI32,
     in_flight: Semaphore,
     reader: JoinHandle<()>,
+    watchdog: Option<Watchdog>,
 }
 
 #[derive(Debug)]
@@ -101,6 +103,7 @@ impl Connection {
             next_correlation: AtomicI32::new(0),
             in_flight: Semaphore::new(MAX_IN_FLIGHT),
             reader: tokio::spawn(read_answers(reader, waiting)),
+            watchdog: None,
         };
         connection.versions = connection.ask_versions().await?;
         let logging_in = async { connection.log_in(&mut *connection.writer.lock().await).await };
@@ -108,6 +111,11 @@ impl Connection {
             Ok(logged_in) => logged_in.map(|()| connection),
             Err(_) => Err(connection.too_late(ApiKey::SaslAuthenticate as i16, timeout)),
         }
+    }
+
+    pub(crate) fn watched_by(mut self, watchdog: Option<Watchdog>) -> Self {
+        self.watchdog = watchdog;
+        self
     }
 
     /// The broker's address, for messages.
@@ -195,7 +203,16 @@ impl Connection {
             self.write(&frame).await?;
             receiver.await.map_err(|_| self.why_closed())
         });
-        answered.await.map_err(|_| self.too_late(R::KEY, limit))?
+        let hung = async {
+            self.watchdog.as_ref()?.hung(held).await;
+            self.waiting.lock().close(HUNG.to_owned());
+            Some(self.why_closed())
+        };
+        tokio::select! {
+            biased;
+            answered = answered => answered.map_err(|_| self.too_late(R::KEY, limit))?,
+            Some(lost) = hung => Err(lost),
+        }
     }
 
     /// Where the answer of this number will come.

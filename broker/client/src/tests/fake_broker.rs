@@ -128,7 +128,7 @@ messages!(
     Metadata(MetadataRequest, MetadataResponse)
 );
 
-async fn serve(mut stream: TcpStream, answer: impl Fn(&RequestKind) -> ResponseKind) -> std::io::Result<()> {
+pub(super) async fn serve(mut stream: TcpStream, answer: impl Fn(&RequestKind) -> ResponseKind) -> std::io::Result<()> {
     loop {
         let length = stream.read_i32().await?;
         let mut frame = vec![0; usize::try_from(length).unwrap()];
@@ -169,7 +169,7 @@ fn versions(code: i16) -> ApiVersionsResponse {
         .with_api_keys(SERVED.into_iter().map(api).collect())
 }
 
-fn metadata(topic: &str, partitions: i32, port: u16) -> MetadataResponse {
+pub(super) fn metadata(topic: &str, partitions: i32, port: u16) -> MetadataResponse {
     let id = BrokerId(1);
     let broker = MetadataResponseBroker::default()
         .with_node_id(id)

@@ -1,6 +1,7 @@
 //! The client against a broker that answers as it is told: what no broker does on purpose.
 
 mod fake_broker;
+mod hung;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};

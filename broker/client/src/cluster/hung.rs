@@ -1,0 +1,128 @@
+//! Brokers that accept connections but do not respond, such as a paused process.
+//!
+//! A slow response is no reason to give up, because the request may still take effect. The client stops waiting only if a broker
+//! completes no handshake, and another one does and no longer lists it.
+
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Weak;
+use std::task::Poll;
+use std::time::Duration;
+
+use node::config::HostPort;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::{Cluster, brokers_only};
+use crate::connection::Connection;
+use crate::error::ClientError;
+
+/// How long the client waits before it tries, or asks, another broker.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a probe may take.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(crate) const HUNG: &str = "it does not respond, although other brokers do";
+
+/// Tells the requests on one connection when its broker hangs.
+#[derive(Debug)]
+pub(crate) struct Watchdog {
+    cluster: Weak<Cluster>,
+    /// Unknown for a bootstrap address, whose requests any broker can answer.
+    id: Option<i32>,
+    address: HostPort,
+    /// One request probes for all.
+    probing: tokio::sync::Mutex<()>,
+}
+
+impl Watchdog {
+    /// Returns when the broker hangs. `held` is how long it may rightly delay its response. Boxed, because probes are requests too.
+    pub(crate) fn hung(&self, held: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+        Box::pin(async move {
+            sleep(held.min(PROBE_TIMEOUT) + INTERVAL).await;
+            let _probing = self.probing.lock().await;
+            while let Some(cluster) = self.cluster.upgrade() {
+                cluster.unlisted(self.id, &self.address).await;
+                let handshake = cluster.open(self.id, &self.address, self.address.to_string());
+                if timeout(PROBE_TIMEOUT, handshake).await.is_err() {
+                    return;
+                }
+            }
+            std::future::pending().await
+        })
+    }
+}
+
+impl Cluster {
+    pub(super) fn watchdog(&self, id: Option<i32>, address: &HostPort) -> Option<Watchdog> {
+        // A `Way` would lead to the same bootstrap broker again.
+        (id.is_some() || self.way.is_none()).then(|| Watchdog {
+            cluster: self.this.clone(),
+            id,
+            address: address.clone(),
+            probing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    /// Returns when a broker at another address responds, and does not list broker `id`.
+    pub(super) async fn unlisted(&self, id: Option<i32>, address: &HostPort) {
+        // A connection of its own, because a shared one may be busy with a long poll.
+        let mut witness = None;
+        for turn in 0.. {
+            sleep(INTERVAL).await;
+            let mut others = self.nodes().await;
+            // The only broker may be the bootstrap broker under another name.
+            let is_alone = id.is_none() && others.len() == 1;
+            others.retain(|it| !is_alone && Some(it.id) != id && it.address != *address);
+            let Some(other) = others.get(turn % others.len().max(1)) else {
+                continue;
+            };
+            let ask = async {
+                let connection = match witness.take() {
+                    Some(connection) => connection,
+                    None => self
+                        .open(Some(other.id), &other.address, other.address.to_string())
+                        .await
+                        .ok()?
+                        .ok()?,
+                };
+                let response = connection.call(&brokers_only()).await.ok()?;
+                witness = Some(connection);
+                Some(response.brokers.iter().any(|it| Some(it.node_id.0) == id))
+            };
+            if timeout(PROBE_TIMEOUT, ask).await == Ok(Some(false)) {
+                return;
+            }
+        }
+    }
+
+    /// Connects to the first address that responds, or returns the reason for each. The next is tried as soon as one fails or is slow.
+    pub(super) async fn open_first(
+        &self,
+        addresses: &[HostPort],
+    ) -> Result<Result<Connection, Vec<String>>, ClientError> {
+        let (mut untried, mut attempts) = (addresses.iter().enumerate(), Vec::new());
+        let (mut reasons, mut next) = (vec![String::new(); addresses.len()], pin!(sleep(INTERVAL)));
+        loop {
+            match untried.next() {
+                Some((index, it)) => attempts.push((index, Box::pin(self.open(None, it, it.to_string())))),
+                None if attempts.is_empty() => return Ok(Err(reasons)),
+                None => {}
+            }
+            next.as_mut().reset(Instant::now() + INTERVAL);
+            let first = poll_fn(|context| {
+                for (index, attempt) in &mut attempts {
+                    if let Poll::Ready(opened) = attempt.as_mut().poll(context) {
+                        return Poll::Ready(Some((*index, opened)));
+                    }
+                }
+                next.as_mut().poll(context).map(|()| None)
+            });
+            let Some((index, opened)) = first.await else { continue };
+            attempts.retain(|it| it.0 != index);
+            match opened? {
+                Ok(connection) => return Ok(Ok(connection.watched_by(self.watchdog(None, &addresses[index])))),
+                Err(found) => reasons[index] = found.reason,
+            }
+        }
+    }
+}
