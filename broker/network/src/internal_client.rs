@@ -56,6 +56,15 @@ impl InternalClient {
         client::Cluster::connect_by(options(name, timeout), Some(way)).await
     }
 
+    /// Returns when a connection that has just been made to another node is to be closed, because the link hangs.
+    #[doc(hidden)]
+    pub async fn stalled(&self, node_id: i32) -> io::Error {
+        match &self.cluster {
+            Some(cluster) => cluster.stalled(node_id).await,
+            None => std::future::pending().await,
+        }
+    }
+
     /// A connection to this node.
     pub async fn here(&self) -> io::Result<Stream> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;

@@ -135,7 +135,10 @@ impl Forwarder {
     async fn connect(&self, node: i32, within: Duration) -> io::Result<SendRequest<Body>> {
         let stream = timeout(within, self.peers.reach(Some(node))).await??;
         let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        tokio::spawn(connection);
+        let peers = self.peers.clone();
+        tokio::spawn(async move {
+            tokio::select! { _ = connection => {}, _ = peers.stalled(node) => {} }
+        });
         Ok(sender)
     }
 

@@ -75,6 +75,14 @@ impl Cluster {
     }
 }
 
+impl Brokers {
+    pub(super) fn close_idle(&self, node_id: i32) {
+        for (_, pool) in self.0.lock().iter().filter(|((id, _), _)| *id == node_id) {
+            pool.idle.lock().clear();
+        }
+    }
+}
+
 impl Pool {
     async fn exchange(&self, mut stream: BufReader<Stream>, frame: &[u8]) -> io::Result<Bytes> {
         stream.write_all(frame).await?;

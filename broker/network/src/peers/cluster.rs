@@ -39,7 +39,7 @@ use super::handshake::Identity;
 use super::listen::Streams;
 use super::relay::Relayed;
 use super::secret::{self, SecretError};
-use super::{ForwardedRequests, brokers, client_forwarding, dial, file_transfer, listen};
+use super::{ForwardedRequests, brokers, client_forwarding, dial, file_transfer, listen, stalls};
 
 pub(super) use roles::DeclaredSettings;
 
@@ -149,6 +149,7 @@ pub struct Cluster {
     /// What is served to clients, whom other nodes' clients are like.
     pub(super) served: client_forwarding::Served,
     pub(super) brokers: brokers::Brokers,
+    pub(super) stalls: stalls::Stalls,
     ending: AtomicBool,
     ended: (Mutex<()>, Condvar),
 }
@@ -193,6 +194,7 @@ impl Cluster {
             runtime: Handle::current(),
             served: client_forwarding::Served::default(),
             brokers: brokers::Brokers::default(),
+            stalls: stalls::Stalls::default(),
             ending: AtomicBool::new(false),
             ended: (Mutex::new(()), Condvar::new()),
             config: config.clone(),

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::cluster::Cluster;
 use super::handshake::Purpose;
 use super::socket::Wire;
+use super::stalls::{self, KEEPALIVE_INTERVAL};
 use sender::PeerSender;
 
 const LOG_TARGET: &str = "broker::peers::dial";
@@ -67,7 +68,7 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 let ended = match relay {
                     None => {
                         tracing::info!(target: LOG_TARGET, peer, %address, tls = stream.plain().is_none(), "connected to another node");
-                        send(cluster, stream, &outbox)
+                        send(cluster, stream, &outbox, peer)
                     }
                     Some(through) => {
                         tracing::warn!(target: LOG_TARGET, peer, %address, through, "no direct link to another node: relaying through \
@@ -90,7 +91,11 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 if std::mem::replace(&mut was_brief, is_brief) && is_brief {
                     cluster.pause(PAUSE);
                 }
-                continue;
+                // After a stall a relay is tried first: a direct handshake would only time out.
+                if !cluster.has_stalled_since(peer, begun) {
+                    continue;
+                }
+                relay = None;
             }
             // This says nothing about the node: it may be the relay that is gone.
             Err(error) if relay.is_some() => {
@@ -152,7 +157,7 @@ fn warning(error: &io::Error, down_for: Duration) -> Option<String> {
     Some(cause + ": check that the node has started and that --cluster has its peer address")
 }
 
-fn is_timeout(error: &io::Error) -> bool {
+pub(super) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
 }
 
@@ -195,18 +200,29 @@ fn send_relayed(cluster: &Cluster, stream: Wire, outbox: &Outbox, relay: i32, pe
     scope(|scope| {
         let thread = Builder::new().name("weir-route".to_owned());
         thread.spawn_scoped(scope, watch_route)?;
-        let ended = send(cluster, stream, outbox);
+        let ended = send(cluster, stream, outbox, peer);
         drop(sending);
         ended
     })
 }
 
-fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox) -> io::Result<()> {
+fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox, peer: i32) -> io::Result<()> {
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), UNACKNOWLEDGED_MS)?;
     let line = Arc::new(PeerSender::new(stream));
     outbox.set_courier(line.clone());
+    let connected = Instant::now();
+    let mut checked = connected;
     while !cluster.is_ending() && outbox.wait(Duration::from_millis(500)) {
+        if checked.elapsed() >= KEEPALIVE_INTERVAL {
+            checked = Instant::now();
+            if cluster.has_stalled_since(peer, connected) {
+                return Err(stalls::error());
+            }
+            if let Some(node) = cluster.node() {
+                node.push_keepalive(outbox);
+            }
+        }
         line.send(outbox)?;
     }
     Ok(())

@@ -21,6 +21,7 @@ use super::cluster::Cluster;
 use super::file_transfer;
 use super::handshake::{Identity, Purpose};
 use super::socket::Wire;
+use super::stalls::{MAX_GAP, STALL_TIMEOUT};
 use buffer_pool::BufferPool;
 use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
@@ -159,6 +160,7 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
     let Some(node) = cluster.node() else {
         return Err(io::Error::other("the node is not ready for replication yet"));
     };
+    stream.socket().set_read_timeout(Some(STALL_TIMEOUT))?;
     let incoming = Arc::new(Incoming {
         stream: stream.socket().try_clone()?,
         life: peer.life,
@@ -178,6 +180,10 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
         node.peers().leaders().forget_node(peer.node_id);
     }
     if let Some(older) = older {
+        // The other node may have noticed a stall first.
+        if let Some(heard) = older.heard.lock().filter(|heard| heard.elapsed() >= MAX_GAP) {
+            cluster.note_stall(peer.node_id, heard);
+        }
         // In this order, or its reader would take the end for a sign that the node is gone.
         *older.turn.lock() = false;
         _ = older.stream.shutdown(Shutdown::Both);
@@ -189,9 +195,11 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
     };
     // The list of streams keeps the socket open, and nobody reads it any more.
     _ = incoming.stream.shutdown(Shutdown::Both);
-    *incoming.heard.lock() = None;
+    let heard = incoming.heard.lock().take();
     let is_newest = *incoming.turn.lock();
-    if is_newest {
+    if let Some(heard) = heard.filter(|_| ended.as_ref().is_err_and(super::dial::is_timeout)) {
+        cluster.note_stall(peer.node_id, heard);
+    } else if is_newest {
         // It may be gone: who sends to it finds out at once.
         node.doubt_peer(peer.node_id);
     }
@@ -201,7 +209,14 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
 fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) -> io::Result<()> {
     let mut stream = BufReader::with_capacity(READ_BYTES, stream);
     let (mut frames, mut spares) = (Vec::new(), BufferPool::default());
-    while !stream.fill_buf()?.is_empty() {
+    loop {
+        match stream.fill_buf() {
+            Ok([]) => break,
+            Ok(_) => {}
+            // A read with a timeout is not restarted after a signal.
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => return Err(error),
+        }
         frames.push(read_frame(&mut stream, &mut spares)?);
         while has_frame(stream.buffer()) {
             frames.push(read_frame(&mut stream, &mut spares)?);

@@ -21,6 +21,7 @@ mod listen;
 mod relay;
 mod secret;
 mod socket;
+mod stalls;
 mod table_rpc;
 mod view_rpc;
 

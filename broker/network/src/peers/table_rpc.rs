@@ -176,7 +176,10 @@ async fn answer_all(
 async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver<PendingRequest>) {
     while let Some(first) = asked.recv().await {
         let ended = match cluster.reach(node).await {
-            Ok(stream) => ask_all(stream, first, &mut asked).await,
+            Ok(stream) => tokio::select! {
+                ended = ask_all(stream, first, &mut asked) => ended,
+                error = cluster.stalled(node) => Err(error),
+            },
             Err(error) => {
                 let waiting = std::iter::from_fn(|| asked.try_recv().ok()).chain([first]);
                 waiting.for_each(|(_, tell)| _ = tell.send(Err(RpcError::NotAsked)));

@@ -46,7 +46,7 @@ impl Cluster {
             match rpc.exchange(node, stream, request).await {
                 Ok(response) => return Ok(response),
                 // The other node has restarted, so the other idle connections are closed too.
-                Err(_) => drop(rpc.idle.lock().remove(&node)),
+                Err(_) => rpc.close_idle(node),
             }
         }
         let mut stream = self.reach(node).await?;
@@ -56,6 +56,10 @@ impl Cluster {
 }
 
 impl ViewRpc {
+    pub(super) fn close_idle(&self, node: i32) {
+        self.idle.lock().remove(&node);
+    }
+
     async fn exchange(&self, node: i32, mut stream: Stream, request: &[u8]) -> io::Result<Bytes> {
         write(&mut stream, request).await?;
         let response = read(&mut stream).await?;

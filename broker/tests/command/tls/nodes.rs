@@ -2,7 +2,8 @@
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use tempfile::TempDir;
@@ -177,6 +178,67 @@ fn a_third_node_relays_for_one_whose_connections_are_refused() {
     for key in 0..24 {
         assert_eq!(client.ask(&format!("INCR key-{key}")), ":1");
     }
+}
+
+#[test]
+fn a_third_node_relays_for_a_link_that_hangs_without_closing() {
+    static HANGS: AtomicBool = AtomicBool::new(false);
+    let nodes = &Nodes::new(204);
+    let mut brokers = thread::scope(|scope| {
+        let starting = [0, 1, 2].map(|node| scope.spawn(move || nodes.start(node, tempfile::tempdir().unwrap(), &[])));
+        starting.map(|broker| broker.join().unwrap())
+    });
+    brokers[0].ok(&["topic", "create", "t", "-p", "3", "-r", "3"], "");
+    // The first two nodes reach each other through proxies.
+    for (node, other) in [(0, 1), (1, 0)] {
+        let mut addresses = nodes.hosts.clone().map(|host| format!("{host}:9392"));
+        addresses[other] = proxy(addresses[other].clone(), &HANGS);
+        let [one, two, three] = addresses;
+        brokers[node].stop();
+        let data = std::mem::replace(&mut brokers[node].data, tempfile::tempdir().unwrap());
+        brokers[node] = nodes.start(
+            node,
+            data,
+            &[format!("controller.quorum.voters=1@{one},2@{two},3@{three}")],
+        );
+    }
+    for hangs in [false, true] {
+        HANGS.store(hangs, Ordering::Relaxed);
+        await_that("both directions take the route that works", || {
+            brokers.iter().zip([2, 1]).all(|(broker, peer)| {
+                let metrics = broker.metrics();
+                metrics.contains(&format!(r#"weir_peer_connected{{node="{peer}"}} 1"#))
+                    && metrics.contains(&format!(r#"weir_peer_relayed{{node="{peer}"}} {}"#, u8::from(hangs)))
+            })
+        });
+        await_that("all replicas are in sync", || is_whole(&brokers[0]));
+    }
+}
+
+/// The address of a proxy to `target`. While it hangs, it accepts connections and bytes but passes nothing on, not even a close.
+fn proxy(target: String, hangs: &'static AtomicBool) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let copy = move |mut from: TcpStream, mut to: TcpStream| {
+        let mut bytes = [0; 4096];
+        while let Ok(count @ 1..) = from.read(&mut bytes) {
+            if !hangs.load(Ordering::Relaxed) {
+                _ = to.write_all(&bytes[..count]);
+            }
+        }
+        if !hangs.load(Ordering::Relaxed) {
+            _ = to.shutdown(Shutdown::Both);
+        }
+    };
+    thread::spawn(move || {
+        for near in listener.incoming().map_while(Result::ok) {
+            let Ok(far) = TcpStream::connect(&target) else { continue };
+            for (from, to) in [(far.try_clone().unwrap(), near.try_clone().unwrap()), (near, far)] {
+                thread::spawn(move || copy(from, to));
+            }
+        }
+    });
+    address
 }
 
 fn is_whole(broker: &Weir) -> bool {

@@ -198,6 +198,12 @@ impl Node {
         self.peers.each(|_, outbox| self.push_alive(outbox));
     }
 
+    /// Queues a frame that shows that a connection works. Unlike a heartbeat, it does not keep this node from being fenced.
+    #[doc(hidden)]
+    pub fn push_keepalive(&self, outbox: &Outbox) {
+        outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
+    }
+
     fn push_alive(&self, outbox: &Outbox) {
         // First, or this node would be taken for a release that reports no time.
         outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
