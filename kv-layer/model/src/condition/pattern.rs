@@ -1,9 +1,14 @@
 //! The patterns of `like`, as in PostgreSQL: `%` matches any characters, `_` matches one, and a backslash escapes the next one.
 //!
-//! The segments between the `%` are matched at their leftmost positions, without backtracking. That takes linear time, or at most
-//! pattern × text steps if a segment between two `%` has a `_`.
+//! The segments between the `%` are matched at their leftmost positions, without backtracking. That takes linear time. A segment
+//! between two `%` that has a `_` after a literal takes one step per character of the text and 64 characters of the segment.
+
+use std::collections::BTreeMap;
 
 use crate::Result;
+
+/// Up to this length, trying each position is faster than [`ShiftAnd`].
+const SHORT_SEGMENT: usize = 8;
 
 /// A compiled `like` pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,16 +28,29 @@ struct Segment {
     /// What follows each `_`.
     others: Vec<String>,
     chars: usize,
+    search: Option<ShiftAnd>,
+}
+
+/// A bit-parallel search. Bit `n` of a character's mask is set if it matches position `n` of the segment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct ShiftAnd {
+    masks: BTreeMap<char, Vec<u64>>,
+    /// The mask of all other characters.
+    wildcards: Vec<u64>,
 }
 
 impl Pattern {
     /// Compiles a pattern. Fails if it ends with an unescaped backslash.
     pub fn new(text: &str) -> Result<Self> {
-        let (mut first, mut others) = (Segment::default(), Vec::new());
+        let (mut first, mut others) = (Segment::default(), Vec::<Segment>::new());
         let mut chars = text.chars();
         while let Some(char) = chars.next() {
-            let segment = others.last_mut().unwrap_or(&mut first);
+            let follows_percent = others.last().is_some_and(|segment| segment.chars == 0);
+            // `%_` equals `_%`, which needs no search.
+            let back = usize::from(follows_percent && char == '_');
+            let segment = others.iter_mut().nth_back(back).unwrap_or(&mut first);
             match char {
+                '%' if follows_percent => {}
                 '%' => others.push(Segment::default()),
                 '_' => segment.push(None),
                 '\\' => match chars.next() {
@@ -40,6 +58,11 @@ impl Pattern {
                     escaped => segment.push(escaped),
                 },
                 literal => segment.push(Some(literal)),
+            }
+        }
+        for segment in others.iter_mut().rev().skip(1) {
+            if segment.chars > SHORT_SEGMENT && !segment.others.is_empty() {
+                segment.search = Some(ShiftAnd::new(segment));
             }
         }
         let text = text.to_owned();
@@ -91,9 +114,11 @@ impl Segment {
 
     /// The rest of `text` after its leftmost match.
     fn find<'t>(&self, text: &'t str) -> Option<&'t str> {
-        match self.others.is_empty() {
-            true => text.split_once(&self.literal).map(|(_, rest)| rest),
-            false => text.char_indices().find_map(|(start, _)| self.strip(&text[start..])),
+        match &self.search {
+            _ if text.len() < self.chars => None,
+            Some(search) => search.find(text, self.chars),
+            None if self.others.is_empty() => text.split_once(&self.literal).map(|(_, rest)| rest),
+            None => text.char_indices().find_map(|(start, _)| self.strip(&text[start..])),
         }
     }
 
@@ -101,6 +126,37 @@ impl Segment {
     fn ends(&self, text: &str) -> bool {
         let start = text.char_indices().rev().take(self.chars).last();
         start.map_or(self.chars == 0, |(start, _)| self.strip(&text[start..]).is_some())
+    }
+}
+
+impl ShiftAnd {
+    fn new(segment: &Segment) -> Self {
+        let others = segment
+            .others
+            .iter()
+            .flat_map(|literal| std::iter::once(None).chain(literal.chars().map(Some)));
+        let positions = segment.literal.chars().map(Some).chain(others).enumerate();
+        let (mut masks, mut wildcards) = (BTreeMap::new(), vec![0; segment.chars.div_ceil(64)]);
+        for (at, _) in positions.clone().filter(|(_, char)| char.is_none()) {
+            wildcards[at / 64] |= 1 << (at % 64);
+        }
+        for (at, char) in positions.filter_map(|(at, char)| Some((at, char?))) {
+            masks.entry(char).or_insert_with(|| wildcards.clone())[at / 64] |= 1 << (at % 64);
+        }
+        ShiftAnd { masks, wildcards }
+    }
+
+    fn find<'t>(&self, text: &'t str, chars: usize) -> Option<&'t str> {
+        // Bit `n` is set if the text so far ends with a match of positions 0 to `n`.
+        let (mut state, last) = (vec![0_u64; self.wildcards.len()], chars - 1);
+        let mut rest = text.chars();
+        while state[last / 64] & 1 << (last % 64) == 0 {
+            let (mask, mut carry) = (self.masks.get(&rest.next()?).unwrap_or(&self.wildcards), 1);
+            for (word, mask) in state.iter_mut().zip(mask) {
+                (*word, carry) = ((*word << 1 | carry) & mask, *word >> 63);
+            }
+        }
+        Some(rest.as_str())
     }
 }
 
@@ -128,6 +184,29 @@ mod tests {
         for unit in ["%a", "%a_"] {
             assert!(Pattern::new(&unit.repeat(500)).unwrap().matches(&text));
             assert!(!Pattern::new(&(unit.repeat(500) + "b%")).unwrap().matches(&text));
+        }
+    }
+
+    /// Trying each position would take billions of steps.
+    #[test]
+    fn thousands_of_underscores_are_cheap() {
+        for (start, len) in [("%", 1_000_000), ("%a", 30_000)] {
+            let pattern = Pattern::new(&format!("{start}{}b%", "_".repeat(8_000))).unwrap();
+            assert!(
+                pattern
+                    .others
+                    .iter()
+                    .all(|segment| segment.others.is_empty() || segment.search.is_some())
+            );
+            assert!(!pattern.matches(&"a".repeat(len)) && pattern.matches(&("a".repeat(len) + "b")));
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn long_segments_follow_the_definition(pattern in "%([aé]_{0,50}){1,4}%[aé]?", text in "[aé]{0,170}") {
+            let expected = by_definition(&Vec::from_iter(pattern.chars()), &Vec::from_iter(text.chars()));
+            prop_assert_eq!(Pattern::new(&pattern).unwrap().matches(&text), expected);
         }
     }
 
