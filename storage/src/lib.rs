@@ -19,6 +19,8 @@ pub mod host;
 pub mod journal;
 pub mod leader_epochs;
 pub mod log;
+#[doc(hidden)]
+pub mod memory;
 pub mod offset_index;
 pub mod planted;
 pub mod producer_state;

@@ -20,6 +20,7 @@ use super::{
     ConfigError, HostPort, InvalidValue, NodeConfig, controller_listener, node_id, overridden, roles, standalone,
 };
 use node::metadata::image::Overrides;
+use storage::memory::Budget;
 use weir_coordinator::group::{ConsumerConfig, ShareGroupConfig, StreamsConfig};
 use weir_coordinator::transaction::TransactionConfig;
 
@@ -301,7 +302,7 @@ impl BrokerConfig {
                 console: settings.text("weir.console").unwrap_or_default(),
                 postgres: settings.list("weir.doors").iter().any(|door| door == "postgres"),
                 sql_max_queries: settings.count("weir.sql.max.queries"),
-                sql_memory_bytes: settings.count("weir.sql.memory.bytes"),
+                sql_memory_bytes: settings.memory(Budget::Sql),
                 sql_timeout_ms: settings.long("weir.sql.timeout.ms").unsigned_abs(),
                 allowed_hosts: settings.list("weir.http.allowed.hosts"),
                 allowed_origins: settings.list("weir.http.allowed.origins"),
@@ -314,7 +315,7 @@ impl BrokerConfig {
                 auto_create_topics_enable: settings.bool("auto.create.topics.enable"),
                 delete_topic_enable: settings.bool("delete.topic.enable"),
                 max_partitions: settings.count("weir.max.partitions"),
-                max_config_bytes: settings.count("weir.max.config.bytes"),
+                max_config_bytes: settings.memory(Budget::Configs),
                 max_client_metrics_subscriptions: settings.count("weir.max.client.metrics.subscriptions"),
                 defaults,
             },
@@ -328,8 +329,8 @@ impl BrokerConfig {
                 streams: super::streams_groups::read(&settings, node_id)?,
                 max_groups: settings.count("weir.max.groups"),
                 max_member_metadata_bytes: settings.count("weir.max.member.metadata.bytes"),
-                max_offsets_bytes: settings.count("weir.max.offsets.bytes"),
-                max_memory_bytes: settings.count("weir.max.group.memory.bytes"),
+                max_offsets_bytes: settings.memory(Budget::Offsets),
+                max_memory_bytes: settings.memory(Budget::Groups),
             },
             offsets: OffsetsConfig {
                 topic_num_partitions: settings.int("offsets.topic.num.partitions"),
@@ -460,7 +461,7 @@ impl TransactionsConfig {
                 max_timeout_ms: settings.int("transaction.max.timeout.ms"),
                 id_expiration_ms: unsigned(settings, "transactional.id.expiration.ms"),
                 grace_ms: unsigned(settings, "transaction.abort.timed.out.transaction.cleanup.interval.ms"),
-                max_memory_bytes: settings.count("weir.max.transaction.memory.bytes"),
+                max_memory_bytes: settings.memory(Budget::Transactions),
             },
             verifies_partitions: settings.bool("transaction.partition.verification.enable"),
             topic_replication_factor: i16::try_from(settings.long("transaction.state.log.replication.factor"))
@@ -479,10 +480,10 @@ impl NetworkConfig {
             socket_send_buffer_bytes: buffer("socket.send.buffer.bytes"),
             socket_request_max_bytes,
             max_request_bytes: settings.count("weir.max.request.bytes").min(socket_request_max_bytes),
-            queued_max_request_bytes: buffer("queued.max.request.bytes"),
+            queued_max_request_bytes: Some(settings.memory(Budget::Requests)).filter(|bytes| *bytes > 0),
             max_pipelined_requests: settings.count("weir.max.pipelined.requests"),
             max_connection_response_bytes: settings.count("weir.max.connection.response.bytes"),
-            max_response_bytes: settings.count("weir.max.response.bytes"),
+            max_response_bytes: settings.memory(Budget::Responses),
             frame_timeout_ms: unsigned(settings, "weir.frame.timeout.ms"),
             max_cold_reads: settings.count("weir.max.cold.reads"),
             max_connections: settings.count("max.connections"),

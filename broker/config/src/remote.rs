@@ -3,6 +3,7 @@
 use node::config::check_local_retention;
 use node::metadata::image::Overrides;
 use node::tiering::RemoteSettings;
+use storage::memory::Budget;
 
 use super::error::conflict;
 use super::settings::Settings;
@@ -92,11 +93,14 @@ fn node_settings(settings: &Settings) -> RemoteSettings {
     remote.interval_ms = unsigned("remote.log.manager.task.interval.ms");
     remote.max_uploads = settings.count("remote.log.manager.copier.thread.pool.size");
     remote.max_rounds = remote.max_uploads + settings.count("remote.log.manager.expiration.thread.pool.size");
+    if settings.origin("remote.log.manager.copier.thread.pool.size") == node::config::Origin::Default {
+        remote.max_uploads = (settings.memory(Budget::RemoteUploads) / remote.segment_bytes).max(1);
+    }
     remote.copy_bytes_per_second = unsigned("remote.log.manager.copy.max.bytes.per.second");
-    remote.reader.cache_bytes = settings.count("weir.remote.cache.bytes");
+    remote.reader.cache_bytes = settings.memory(Budget::RemoteCache);
     remote.reader.max_requests = REQUESTS_PER_READER_THREAD * settings.count("remote.log.reader.threads");
     remote.reader.bytes_per_second = unsigned("remote.log.manager.fetch.max.bytes.per.second");
     remote.skips_uploaded_segments = settings.bool("follower.fetch.last.tiered.offset.enable");
-    remote.compaction_map_bytes = settings.count("log.cleaner.dedupe.buffer.size");
+    remote.compaction_map_bytes = settings.memory(Budget::RemoteCleaner);
     remote
 }

@@ -19,7 +19,7 @@ pub(super) fn read(settings: &Settings) -> Result<ShareConfig, ConfigError> {
             ..Rules::default()
         },
         max_sessions: settings.count("group.share.max.share.sessions"),
-        max_state_bytes: settings.count("weir.max.share.state.bytes"),
+        max_state_bytes: settings.memory(storage::memory::Budget::ShareGroups),
         topic_replication_factor: short(settings.int("share.coordinator.state.topic.replication.factor")),
     })
 }

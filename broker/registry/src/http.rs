@@ -24,8 +24,6 @@ const TYPES: [&str; 4] = [
     "application/json",
     "application/octet-stream",
 ];
-/// Bytes of the bodies of all requests that are under way; further ones wait.
-const BODIES_BYTES: usize = 64 << 20;
 /// So long a body may take to come.
 const SENT_WITHIN: Duration = Duration::from_secs(30);
 
@@ -39,7 +37,7 @@ struct HttpState {
 /// The paths. A request has its [`Caller`] among its extensions where the port has a login or rules. `is_open`: one without may
 /// do anything, as he could at a listener for clients.
 pub fn router(registry: Arc<Registry>, guard: Guard, is_open: bool) -> Router {
-    let bodies = Semaphore::new(BODIES_BYTES);
+    let bodies = Semaphore::new(storage::memory::Budget::RegistryRequests.bytes().max(MAX_BODY_BYTES));
     let paths = ROOTS
         .iter()
         .flat_map(|root| [format!("/{root}"), format!("/{root}/"), format!("/{root}/{{*rest}}")]);

@@ -85,6 +85,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
         },
         problem,
     })?;
+    storage::memory::set_total(storage::memory::process_limit());
     let wanted = args.ephemeral.as_ref();
     let mut folder = wanted.map(|dir| Folder::make(dir.as_deref())).transpose()?;
     let config = match &folder {
@@ -105,6 +106,7 @@ pub fn run(args: &ServeArgs) -> Result<(), ServeError> {
     if !storage::host::IS_LINUX {
         tracing::info!("on this system the broker is for development only: use Linux in production");
     }
+    process::divide_memory(config.settings());
     process::raise_descriptor_limit();
     process::refuse_huge_pages();
     let workers = process::start_workers(config.cluster.is_some() || !config.further_dirs.is_empty())?;

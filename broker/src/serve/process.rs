@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use node::config::Settings;
 use storage::host::usable_descriptors;
+use storage::memory::{self, Budget};
 use weir_network::server::Workers;
 
 use super::ServeError;
@@ -19,6 +21,22 @@ pub(super) fn start_workers(outlasts_hung_disk: bool) -> Result<Workers, ServeEr
         Workers::start
     };
     start(count.max(MIN_WORKERS)).map_err(ServeError::Threads)
+}
+
+/// Fixes the total from which the memory budgets are derived, and warns if explicit settings exceed it.
+pub(super) fn divide_memory(settings: &Settings) {
+    let total = settings.total_memory().unwrap_or_else(memory::process_limit);
+    memory::set_total(total);
+    let budgets = Vec::from_iter(Budget::ALL.iter().map(|budget| (budget, settings.memory(*budget))));
+    tracing::debug!(total, ?budgets, "memory budgets in bytes");
+    let sum = budgets.iter().map(|(_, bytes)| *bytes).fold(0, usize::saturating_add);
+    if sum > total && budgets.iter().any(|(budget, bytes)| *bytes > budget.bytes()) {
+        tracing::warn!(
+            sum,
+            total,
+            "the configured memory limits add up to more than the broker has (weir.memory.bytes)"
+        );
+    }
 }
 
 /// The number of threads for all that is not a connection: accepting, timers, housekeeping, the admin listener, and the markers of

@@ -95,7 +95,7 @@ impl TableAdmin {
             },
             delete_topic_enable: true,
             max_partitions: settings.count("weir.max.partitions"),
-            max_config_bytes: settings.count("weir.max.config.bytes"),
+            max_config_bytes: settings.memory(storage::memory::Budget::Configs),
             max_client_metrics_subscriptions: 0,
             offsets_topic: internal,
             transaction_topic: internal,

@@ -21,8 +21,6 @@ const READERS: usize = 2;
 const OTHER_REQUESTS: usize = 4;
 /// Requests that are worked on or wait.
 const MAX_REQUESTS: usize = 128;
-/// Bytes of answers that browsers have not taken yet.
-const MAX_UNSENT: usize = 128 << 20;
 /// How long a request may take, with its wait.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long one question to a node may take.
@@ -53,7 +51,7 @@ impl Default for WorkerPool {
             requests: Semaphore::new(MAX_REQUESTS),
             readers: Arc::new(Semaphore::new(READERS)),
             others: Arc::new(Semaphore::new(OTHER_REQUESTS)),
-            unsent: Arc::new(Semaphore::new(MAX_UNSENT)),
+            unsent: Arc::new(Semaphore::new(storage::memory::Budget::Console.bytes())),
             clients: Mutex::default(),
         }
     }

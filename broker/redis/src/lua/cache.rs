@@ -14,9 +14,8 @@ use crate::reply::Replies;
 use crate::rows::Done;
 use crate::server_commands::{ServerContext, unknown_sub};
 
-/// Bytes of one script, of all, and what each takes beside its own.
+/// Bytes of one script, and what each takes beside its own.
 pub(super) const LONGEST: usize = 1 << 20;
-const MAX_BYTES: usize = 32 << 20;
 const FRAME: usize = 256;
 
 /// Scripts by their digests.
@@ -52,7 +51,7 @@ impl Scripts {
             known.by_age.push_back(name.clone());
             known.bytes += source.len() + FRAME;
         }
-        while known.bytes > MAX_BYTES
+        while known.bytes > storage::memory::Budget::RedisScripts.bytes()
             && let Some(oldest) = known.by_age.pop_front()
         {
             known.bytes -= known.sources.remove(&oldest).map_or(0, |source| source.len() + FRAME);

@@ -11,8 +11,6 @@ use crate::schema::Fingerprints;
 use crate::validation_error::clipped;
 use crate::{Invalid, Schema, Source};
 
-/// What parsed schemas take in memory together, about.
-const KEPT_BYTES: usize = 256 << 20;
 /// Schemas that one refers to, also by way of others; how long such a way is; and their bytes together.
 const MAX_REFERENCES: usize = 256;
 const MAX_REFERENCE_DEPTH: usize = 32;
@@ -59,7 +57,7 @@ impl SchemaCache {
         let (schema, bytes) = parse(state, &version.stored.definition)?;
         version.stored.fingerprints.get_or_init(|| schema.fingerprints());
         let (schema, entries) = (Arc::new(schema), &mut *self.0.lock());
-        if entries.bytes + bytes > KEPT_BYTES {
+        if entries.bytes + bytes > storage::memory::Budget::SchemaCache.bytes() {
             // The older half goes at once, so that this is seldom.
             let mut uses: Vec<_> = entries.by_id.values().map(|item| item.last_use).collect();
             uses.sort_unstable();

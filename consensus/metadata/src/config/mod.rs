@@ -9,6 +9,7 @@ mod error;
 pub mod hint;
 pub mod host_limits;
 mod host_port;
+mod memory;
 mod metadata_log;
 mod node;
 mod partition_settings;

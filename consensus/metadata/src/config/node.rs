@@ -96,7 +96,7 @@ impl NodeConfig {
                 enable: settings.bool("log.cleaner.enable"),
                 threads: settings.count("log.cleaner.threads"),
                 backoff_ms: unsigned(&settings, "log.cleaner.backoff.ms"),
-                dedupe_buffer_size: settings.count("log.cleaner.dedupe.buffer.size"),
+                dedupe_buffer_size: settings.memory(storage::memory::Budget::Cleaner),
                 io_buffer_size: settings.count("log.cleaner.io.buffer.size"),
                 io_buffer_load_factor: settings.double("log.cleaner.io.buffer.load.factor"),
                 io_max_bytes_per_second: settings.double("log.cleaner.io.max.bytes.per.second"),

@@ -5,9 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-
-/// Bytes that may wait, but for the last message.
-const MAX_BYTES: usize = 256 << 20;
+use storage::memory::Budget;
 
 /// How many bytes wait.
 #[derive(Debug, Default)]
@@ -22,7 +20,7 @@ struct Counted {
 impl Backlog {
     /// Counts these batches until they are dropped; `false` where there is no room for any.
     pub(crate) fn admit(&self, batches: &mut [Bytes]) -> bool {
-        if !batches.is_empty() && self.0.load(Ordering::Relaxed) >= MAX_BYTES {
+        if !batches.is_empty() && self.0.load(Ordering::Relaxed) >= Budget::PeerInbox.bytes() {
             return false;
         }
         for batch in batches {
@@ -55,7 +53,7 @@ mod tests {
     #[test]
     fn batches_are_refused_while_too_many_wait() {
         let (backlog, batch) = (Backlog::default(), Bytes::from(vec![7; 1 << 20]));
-        let mut waiting = vec![batch.clone(); MAX_BYTES >> 20];
+        let mut waiting = vec![batch.clone(); Budget::PeerInbox.bytes() >> 20];
         assert!(backlog.admit(&mut waiting) && waiting[0] == batch);
         assert!(!backlog.admit(&mut [batch.clone()]));
         assert!(backlog.admit(&mut []), "heartbeats and votes take no room");

@@ -21,8 +21,6 @@ use super::frame::OutboundFrame;
 const MAX_WAITING: usize = 4_096;
 /// Other messages that may wait: some of each partition.
 const MAX_QUICK: usize = 400_000;
-/// Bytes of batches that may wait, but for one message that has more.
-const MAX_BYTES: usize = 64 << 20;
 /// Bytes of coalesced heartbeats that may wait.
 const MAX_HEARTBEAT_BYTES: usize = 16 << 20;
 /// Bytes that are sent at once.
@@ -112,7 +110,7 @@ impl Outbox {
         let mut queue = self.queue.lock();
         // Appends that pile up must not keep heartbeats and votes of other groups back.
         let is_full = match outbound.is_append() {
-            true => queue.bytes >= MAX_BYTES || queue.waiting >= MAX_WAITING,
+            true => queue.bytes >= storage::memory::Budget::PeerOutbox.bytes() || queue.waiting >= MAX_WAITING,
             false => queue.quick.len() >= MAX_QUICK,
         };
         if queue.is_closed || is_full {

@@ -1,6 +1,6 @@
 //! Validates expensive batches: those that decompress to a large size, and those that are recompressed.
 //!
-//! They run on separate threads, not on those that serve connections, within a budget of [`POOL_BYTES`]. Invariant: a connection has at
+//! They run on separate threads, not on those that serve connections, within a budget of [`pool_bytes`]. Invariant: a connection has at
 //! most one request in the pool, and none runs on the connection's task while another is in the pool or queued for it, so its batches
 //! are appended in order.
 
@@ -27,8 +27,6 @@ const INLINE_BYTES: usize = 1 << 20;
 /// Most bytes of records that are compressed anew there.
 const INLINE_RECOMPRESSED_BYTES: usize = 64 << 10;
 
-/// What the batches in the pool may take together, about.
-const POOL_BYTES: usize = 128 << 20;
 /// A batch counts for at least so much, which also bounds the threads.
 const LEAST_WEIGHT: usize = 32 << 20;
 /// The unit in which the pool is given out.
@@ -36,6 +34,11 @@ const UNIT: usize = 1 << 20;
 /// Bytes of requests that wait for the pool or are in it. Open connections cannot have that many
 /// (`queued.max.request.bytes`); closed ones leave theirs behind.
 const QUEUE_BYTES: usize = 128 << 20;
+
+/// The approximate memory of all batches that are being checked.
+fn pool_bytes() -> usize {
+    storage::memory::Budget::Validation.bytes().max(LEAST_WEIGHT)
+}
 
 /// `max.decompressed.message.bytes` of a topic.
 pub(super) fn max_record_bytes(context: &crate::api::Context, topic: &str) -> usize {
@@ -154,7 +157,7 @@ pub(super) struct QueuePermit(usize);
 impl Default for ValidationPool {
     fn default() -> Self {
         ValidationPool {
-            units: Semaphore::new(POOL_BYTES / UNIT),
+            units: Semaphore::new(pool_bytes() / UNIT),
             is_closed: AtomicBool::new(false),
             beside: RwLock::default(),
             queued_bytes: AtomicUsize::new(0),
@@ -261,7 +264,7 @@ impl ValidationPool {
     ) -> Result<Option<W>, JoinError> {
         loop {
             let place = weight.map_or(ValidationSite::Connection, |_| ValidationSite::Pool);
-            let units = weight.unwrap_or(0).clamp(LEAST_WEIGHT, POOL_BYTES).div_ceil(UNIT);
+            let units = weight.unwrap_or(0).clamp(LEAST_WEIGHT, pool_bytes()).div_ceil(UNIT);
             let permit = self.units.acquire_many(units as u32).await;
             if self.is_closed.load(Ordering::SeqCst) {
                 return Ok(None);
@@ -281,7 +284,7 @@ impl ValidationPool {
     /// Takes no more batches, and waits for those that are being checked: after this the pool appends nothing.
     pub(in crate::api) async fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
-        let all = self.units.acquire_many((POOL_BYTES / UNIT) as u32).await;
+        let all = self.units.acquire_many((pool_bytes() / UNIT) as u32).await;
         drop((all, self.beside.write()));
     }
 

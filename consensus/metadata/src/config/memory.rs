@@ -1,0 +1,56 @@
+//! Applies the settings to the memory budgets: an explicit value overrides a budget's share of the total.
+
+use storage::memory::{self, Budget};
+
+use super::{Origin, Settings};
+
+#[doc(hidden)]
+impl Settings {
+    /// `weir.memory.bytes`, or else the total of this process.
+    pub fn total_memory(&self) -> Option<usize> {
+        let explicit = self.optional_int("weir.memory.bytes");
+        explicit
+            .and_then(|bytes| usize::try_from(bytes).ok())
+            .or_else(memory::total)
+    }
+
+    /// The bytes of a budget. A negative setting gives 0.
+    pub fn memory(&self, budget: Budget) -> usize {
+        let name = budget.setting().filter(|name| self.origin(name) != Origin::Default);
+        match name.and_then(|name| self.optional_int(name)) {
+            Some(bytes) => usize::try_from(bytes.max(0)).unwrap_or(usize::MAX),
+            None => budget.of(self.total_memory()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::Assignment;
+
+    fn settings(values: &[(&str, usize)]) -> Settings {
+        let assignments = values.iter().map(|(name, value)| Assignment {
+            name: name.to_string(),
+            value: value.to_string(),
+            origin: Origin::Set,
+        });
+        Settings::new(assignments).unwrap()
+    }
+
+    #[test]
+    fn budgets_follow_the_total_unless_they_are_set() {
+        let [small, large] = [1 << 30, 16 << 30].map(|bytes| ("weir.memory.bytes", bytes));
+        for budget in Budget::ALL.iter().copied() {
+            let full = settings(&[large]).memory(budget);
+            assert!(settings(&[small]).memory(budget) < full, "{budget:?}");
+            let Some(name) = budget.setting() else { continue };
+            assert_eq!(
+                Settings::default().optional_int(name).unwrap_or(8 << 30),
+                full as i64,
+                "{name}"
+            );
+            assert_eq!(settings(&[small, (name, full)]).memory(budget), full, "{name}");
+        }
+    }
+}

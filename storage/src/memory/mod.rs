@@ -1,0 +1,139 @@
+//! Divides one total among all memory budgets of a process. Internal to Weir.
+//!
+//! Invariant: from 1 GiB on, the budgets add up to at most 15/16 of the total. The rest is for connections, partitions and stacks.
+//!
+//! Only a broker sets the total. Without one, as in simulations, no budget but that of the tables depends on the machine.
+
+mod limit;
+
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+
+pub use limit::process_limit;
+
+const MIB: usize = 1 << 20;
+/// Below this total in MiB only the tables' budget shrinks further: the others must hold a single request or batch.
+const SMALL_MIB: usize = 512;
+/// From this total in MiB on, every budget has its maximum.
+const LARGE_MIB: usize = 15 << 10;
+
+/// 0 until it is set.
+static TOTAL: AtomicUsize = AtomicUsize::new(0);
+
+/// Sets the total of this process. To be called before anything that has a budget is created.
+pub fn set_total(bytes: usize) {
+    TOTAL.store(bytes, Relaxed);
+}
+
+/// The total of this process, if it was set.
+pub fn total() -> Option<usize> {
+    Some(TOTAL.load(Relaxed)).filter(|bytes| *bytes > 0)
+}
+
+macro_rules! budgets {
+    ($(#[$doc:meta] $name:ident: $share:literal, $max:expr, $setting:expr;)*) => {
+        /// A part of the total.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum Budget {
+            $(#[$doc] $name,)*
+        }
+
+        impl Budget {
+            /// Every budget.
+            pub const ALL: &[Budget] = &[$(Budget::$name,)*];
+
+            fn definition(self) -> (usize, usize, Option<&'static str>) {
+                match self {
+                    $(Budget::$name => ($share, $max, $setting),)*
+                }
+            }
+        }
+    };
+}
+
+// MiB per GiB of the total, the maximum in MiB, and the setting that overrides both.
+budgets! {
+    /// Keys, indexes and caches of tables, and the state of views.
+    Tables: 512, usize::MAX, Some("weir.tables.memory.bytes");
+    /// Requests of all connections.
+    Requests: 24, 64, Some("queued.max.request.bytes");
+    /// Responses that are not sent yet.
+    Responses: 24, 64, Some("weir.max.response.bytes");
+    /// Produced batches while they are decompressed and checked.
+    Validation: 32, 128, None;
+    /// Batches from leaders that are not written yet.
+    PeerInbox: 24, 256, None;
+    /// Batches that wait for a follower. Followers that keep up share the same buffers.
+    PeerOutbox: 24, 64, None;
+    /// The key map of local compaction.
+    Cleaner: 8, 128, Some("log.cleaner.dedupe.buffer.size");
+    /// The key map of remote compaction.
+    RemoteCleaner: 8, 128, Some("log.cleaner.dedupe.buffer.size");
+    /// Remote reads.
+    RemoteCache: 32, 256, Some("weir.remote.cache.bytes");
+    /// Segments that are being uploaded.
+    RemoteUploads: 32, 320, None;
+    /// Members of groups.
+    Groups: 8, 64, Some("weir.max.group.memory.bytes");
+    /// Committed offsets.
+    Offsets: 8, 32, Some("weir.max.offsets.bytes");
+    /// Transactional ids.
+    Transactions: 8, 256, Some("weir.max.transaction.memory.bytes");
+    /// The state of share groups.
+    ShareGroups: 8, 256, Some("weir.max.share.state.bytes");
+    /// Dynamic configuration.
+    Configs: 8, 64, Some("weir.max.config.bytes");
+    /// Table queries and large multi-gets.
+    Queries: 32, 128, None;
+    /// SQL queries.
+    Sql: 48, 512, Some("weir.sql.memory.bytes");
+    /// Working sets and replies of Redis commands.
+    Redis: 64, 2048, None;
+    /// Cached Lua scripts.
+    RedisScripts: 4, 32, None;
+    /// Source records that views share.
+    ViewCache: 8, 64, None;
+    /// Parsed schemas.
+    SchemaCache: 16, 256, None;
+    /// Request bodies of the schema registry.
+    RegistryRequests: 8, 64, None;
+    /// Responses of the console.
+    Console: 16, 128, None;
+}
+
+impl Budget {
+    /// Its bytes in this process, regardless of its [setting](Budget::setting).
+    pub fn bytes(self) -> usize {
+        self.of(total())
+    }
+
+    /// Its bytes, given the total.
+    pub fn of(self, total: Option<usize>) -> usize {
+        let (share, max, _) = self.definition();
+        match total.map(|bytes| bytes / MIB) {
+            _ if self == Budget::Tables => total.unwrap_or_else(process_limit) / 1024 * share,
+            Some(mib @ ..LARGE_MIB) => (mib.max(SMALL_MIB) * share / 1024).min(max) * MIB,
+            _ => max * MIB,
+        }
+    }
+
+    /// The setting that replaces it, in bytes.
+    pub fn setting(self) -> Option<&'static str> {
+        self.definition().2
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_budgets_fit_into_the_total() {
+        for total in (1 << 10..64 << 10).step_by(64).map(|mib| mib * MIB) {
+            let sum: usize = Budget::ALL.iter().map(|budget| budget.of(Some(total))).sum();
+            assert!(sum <= total - total / 16, "{sum} of {total}");
+            assert_eq!(Budget::Tables.of(Some(total)), total / 2);
+        }
+        assert!(Budget::ALL.iter().all(|budget| budget.of(Some(64 * MIB)) >= 2 * MIB));
+    }
+}
