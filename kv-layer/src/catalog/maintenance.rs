@@ -8,7 +8,7 @@ use node::metadata::image::ResourceType;
 
 use super::Tables;
 use super::unique::PAUSE;
-use crate::store::TTL;
+use crate::store::{CachePriority, TTL};
 use crate::table::Table;
 
 /// So long the deletion of ended rows may take for one table before others have their turn.
@@ -27,6 +27,7 @@ impl Tables {
     /// forgotten that can no longer be lost, segments that lack one get a list of their keys, and indexes are saved that have
     /// changed much. To be called about once a second.
     pub fn housekeep(&self) {
+        self.memory.make_room(0, CachePriority::Required);
         self.open_ending();
         self.count_unloaded();
         self.prepare(LISTING_TIME, Table::time_some);

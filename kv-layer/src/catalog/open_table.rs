@@ -114,6 +114,7 @@ impl Table {
         table.begin_ttl();
         table.load()?;
         table.check_memory()?;
+        table.memory().register(Arc::<Table>::downgrade(&table));
         table.is_made.store(true, Ordering::Release);
         table.catch_up.ask();
         Ok(table)

@@ -28,7 +28,7 @@ impl Tables {
         let records = batch.next_offset().abs_diff(batch.base_offset) as usize;
         // The sum lags after a start, and on a new leader.
         let keys = self.unloaded_offsets.load(Relaxed).max(offsets(partition)) + records;
-        if self.memory.used().saturating_add(Keydir::size_of(keys)) <= self.memory.bound() {
+        if self.memory.required().saturating_add(Keydir::size_of(keys)) <= self.memory.bound() {
             self.unloaded_offsets.fetch_add(records, Relaxed);
             return Ok(());
         }

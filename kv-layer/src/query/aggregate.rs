@@ -4,6 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use model::{AsStored, Find, Groups, KvRow, Matcher, Result, Sample, Summary};
 
+use super::Pace;
 use super::plan::Plan;
 use crate::runtime::yield_now;
 use crate::topic::{Blocks, Topic};
@@ -22,7 +23,14 @@ impl Topic {
         if let Some(mut blocks) = self.blocks_for(&find.as_set(), &shape).await? {
             let mut groups = Groups::filtered(summary, &find.condition);
             while let Some((_, block)) = blocks.next_block()? {
-                groups.add_valid(block.iter().map(|row| (row.key, row.value)))?;
+                let (mut rows, mut pace) = (block.rows(), Pace::default());
+                while rows.len() > 0 {
+                    pace.yield_if_due().await;
+                    groups.add_valid(std::iter::from_fn(|| match pace.is_due() {
+                        true => None,
+                        false => rows.next().inspect(|(_, value)| pace.add_row(value.len())),
+                    }))?;
+                }
                 yield_now().await;
             }
             return Ok(groups);

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 use model::{Error, Find, KvRow, Matcher, Result, Shape};
 
-use super::ROWS_AT_ONCE;
+use super::Pace;
 use crate::runtime::yield_now;
 use crate::store::{RowBlock, RowRef};
 use crate::topic::{Blocks, Rows};
@@ -30,7 +30,8 @@ pub struct Matches<M> {
     skip_invalid: bool,
     /// Why the first row was left out that does not have its shape.
     left_out: Option<Error>,
-    read: usize,
+    has_started: bool,
+    pace: Pace,
 }
 
 impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
@@ -45,7 +46,8 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
             prefix: find.prefix.clone(),
             skip_invalid: find.skip_invalid,
             left_out: None,
-            read: 0,
+            has_started: false,
+            pace: Pace::default(),
         }
     }
 
@@ -69,7 +71,7 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
     /// The candidates, before any is read, if they come in blocks. They are not filtered.
     pub fn blocks(&mut self) -> Option<&mut Blocks> {
         match &mut self.candidates {
-            Candidates::Blocks(blocks) if self.read == 0 => Some(blocks),
+            Candidates::Blocks(blocks) if !self.has_started => Some(blocks),
             _ => None,
         }
     }
@@ -89,19 +91,21 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
         of_row: impl Fn(KvRow) -> T,
         of_block: impl Fn(i32, RowRef<'_>, Cow<'_, [u8]>) -> T,
     ) -> Result<Option<T>> {
+        self.has_started = true;
         loop {
-            self.read += 1;
-            if self.read.is_multiple_of(ROWS_AT_ONCE) {
-                yield_now().await;
-            }
+            self.pace.yield_if_due().await;
             let found = match (&mut self.candidates, self.block.get(self.next_row)) {
-                (Candidates::Rows(rows), _) => match rows.next() {
+                (Candidates::Rows(rows), _) => match rows
+                    .next()
+                    .inspect(|row| self.pace.add_row(row.as_ref().map_or(0, |row| row.value.len())))
+                {
                     None => return Ok(None),
                     Some(Ok(row)) if !row.key.starts_with(&self.prefix) => continue,
                     Some(row) => row.and_then(|row| Ok(self.matcher.complete(row)?.map(&of_row))),
                 },
                 (Candidates::Blocks(_), Some(row)) => {
                     self.next_row += 1;
+                    self.pace.add_row(row.value.len());
                     let json = self.matcher.look_valid(row.key, row.value);
                     json.map(|json| json.map(|json| of_block(self.partition, row, json)))
                 }

@@ -2,10 +2,9 @@
 
 use model::{Error, Find, Matcher, Rank, Ranking, Result, Shape, encode};
 
-use super::ROWS_AT_ONCE;
+use super::Pace;
 use super::plan::IndexOrder;
 use super::top_n::TopN;
-use crate::runtime::yield_now;
 use crate::table::value_range;
 use crate::topic::Topic;
 
@@ -34,16 +33,14 @@ impl Topic {
         for table in self.tables_released().await?.iter() {
             let part = (way.lookup.known, part.clone());
             let mut search = table.search_in_order(&way.index, part, way.descending).await?;
-            let mut read = 0_usize;
+            let mut pace = Pace::default();
             while let Some(row) = search.next() {
                 let row = match row {
                     Err(Error::Decode { .. }) if find.skip_invalid => continue,
                     row => row?,
                 };
-                read += 1;
-                if read.is_multiple_of(ROWS_AT_ONCE) {
-                    yield_now().await;
-                }
+                pace.add_row(row.value.len());
+                pace.yield_if_due().await;
                 let is_in_place = search.is_in_place(&row);
                 let row = table.shown(row).of(table.number());
                 let row = match row.key.starts_with(&find.prefix) {

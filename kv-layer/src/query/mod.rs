@@ -20,6 +20,8 @@ use std::ops::Deref;
 
 use model::{Condition, Find, Matcher, Page, QuerySnapshot, Ranking, Relevance, Result, Shape};
 
+use crate::runtime::yield_now;
+use crate::store::IndexKind;
 use crate::topic::Topic;
 use plan::Plan;
 use top_n::TopN;
@@ -30,6 +32,29 @@ pub use key_scan::Keys;
 
 /// Rows read between two yields to other tasks.
 const ROWS_AT_ONCE: usize = 256;
+/// The same in bytes. A condition's cost grows with the size of a row, and a query can be cancelled only when it yields.
+const BYTES_AT_ONCE: usize = 64 << 10;
+
+/// The work of a query since it last yielded.
+#[derive(Default)]
+struct Pace(usize);
+
+impl Pace {
+    fn add_row(&mut self, bytes: usize) {
+        self.0 += bytes.max(BYTES_AT_ONCE / ROWS_AT_ONCE);
+    }
+
+    fn is_due(&self) -> bool {
+        self.0 >= BYTES_AT_ONCE
+    }
+
+    async fn yield_if_due(&mut self) {
+        if self.is_due() {
+            self.0 = 0;
+            yield_now().await;
+        }
+    }
+}
 
 impl Topic {
     /// The rows. Without an order, and a place to begin behind, they come in no particular one, but for all: these come by their
@@ -133,6 +158,14 @@ impl Topic {
     async fn way(&self, find: &Find, is_page: bool) -> Result<Plan> {
         let way = Plan::choose(find, self, is_page);
         way.check_size(find, self).await?;
+        // Without the key index, a walk to the first matches could take many scans. One is enough to sort them.
+        if matches!(way, Plan::Keys) && way.is_limited_by_size(find) && self.past().is_none() {
+            for table in self.tables().await?.unwrap_or_default().iter() {
+                if !table.try_index(&IndexKind::Keys).await? {
+                    return Ok(Plan::All);
+                }
+            }
+        }
         Ok(way)
     }
 }

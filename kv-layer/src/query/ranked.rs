@@ -4,10 +4,9 @@ use std::collections::BinaryHeap;
 
 use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape, TermStatistics};
 
-use super::ROWS_AT_ONCE;
+use super::Pace;
 use super::full_text::{TextPlan, UNKNOWN};
 use super::top_n::TopN;
-use crate::runtime::yield_now;
 use crate::topic::Topic;
 
 impl Topic {
@@ -36,11 +35,11 @@ impl Topic {
         hits.retain(|hit| hit.score <= best || hit.score == UNKNOWN);
         let mut hits = BinaryHeap::from(hits);
         let mut sorted = TopN::new(&ranking, find.limit.unwrap_or(usize::MAX), find.most_bytes);
+        let mut pace = Pace::default();
         while let Some(hit) = hits.pop() {
-            if hits.len().is_multiple_of(ROWS_AT_ONCE) {
-                yield_now().await;
-            }
+            pace.yield_if_due().await;
             let row = partitions[hit.partition as usize].read(&hit)?;
+            pace.add_row(row.as_ref().map_or(0, |row| row.value.len()));
             let Some(row) = row.filter(|row| row.key.starts_with(&find.prefix)) else {
                 continue;
             };

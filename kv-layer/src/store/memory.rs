@@ -2,37 +2,68 @@
 //!
 //! What is committed comes into its table whatever the bound says, for the log is the truth. So the bound is kept at the gates:
 //! no new key gets in while the memory is full. Rows can still be written anew and deleted.
+//!
+//! Invariant: a *cache*, which is anything that only speeds up reads, never makes the memory full. Caches use what keys, unique indexes
+//! and views leave free, and are evicted when those grow.
 
-use std::fs;
-use std::path::Path;
+use std::cmp::Reverse;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use model::{Error, Result};
+use parking_lot::Mutex;
+use storage::memory::Budget;
 
 use super::BatchCache;
 
-/// Half of the memory, where nobody has set a bound and the system does not say how much there is.
-const HALF_OF_UNKNOWN: usize = 2 << 30;
+/// A cache that was used within this time is not evicted for another of its kind. Otherwise two could keep evicting each other.
+const IN_USE_MS: u64 = 60_000;
 /// What is made of the log may take this part more than the bound.
 const SLACK: usize = 8;
 
 /// The memory of a node's tables.
 pub struct Memory {
     bound: usize,
-    used: AtomicUsize,
-    /// Not part of `used`: it shrinks when keys and indexes need the memory.
+    required: AtomicUsize,
+    cached: AtomicUsize,
+    holders: Mutex<Vec<Weak<dyn CacheHolder>>>,
+    /// Not part of [`Memory::used`]: it shrinks when keys and indexes need the memory.
     batches: BatchCache,
     /// Is told each time that something finds no room.
     on_full: OnceLock<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// Something that has caches.
+pub(crate) trait CacheHolder: Send + Sync {
+    fn caches(self: Arc<Self>) -> Vec<Cache>;
+}
+
+/// A candidate for eviction.
+pub(crate) struct Cache {
+    pub(crate) priority: CachePriority,
+    pub(crate) idle_ms: u64,
+    pub(crate) evict: Box<dyn FnOnce()>,
+}
+
+/// The lowest is evicted first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum CachePriority {
+    /// Key indexes and histories, which any read can build.
+    Implicit,
+    /// Indexes that a table declares.
+    Declared,
+    /// Never evicted.
+    Required,
 }
 
 impl Memory {
     /// With this bound in bytes; without one half of what the machine has, or the process's group of it.
     pub fn new(bound: Option<usize>) -> Self {
         Memory {
-            bound: bound.unwrap_or_else(half_of_all),
-            used: AtomicUsize::new(0),
+            bound: bound.unwrap_or_else(|| Budget::Tables.bytes()),
+            required: AtomicUsize::new(0),
+            cached: AtomicUsize::new(0),
+            holders: Mutex::default(),
             batches: BatchCache::default(),
             on_full: OnceLock::new(),
         }
@@ -45,7 +76,36 @@ impl Memory {
 
     /// Bytes that it takes.
     pub fn used(&self) -> usize {
-        self.used.load(Ordering::Relaxed)
+        self.required().saturating_add(self.cached.load(Ordering::Relaxed))
+    }
+
+    /// The bytes that cannot be evicted.
+    pub(crate) fn required(&self) -> usize {
+        self.required.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn register(&self, holder: Weak<dyn CacheHolder>) {
+        let mut holders = self.holders.lock();
+        if holders.len() == holders.capacity() {
+            holders.retain(|holder| holder.strong_count() > 0);
+        }
+        holders.push(holder);
+    }
+
+    /// Evicts caches until `bytes` more of this priority fit, and returns whether they do. The caller must hold no lock of a loaded table.
+    pub(crate) fn make_room(&self, bytes: usize, priority: CachePriority) -> bool {
+        let fits = || self.used().saturating_add(bytes) <= self.bound;
+        if !fits() && self.cached.load(Ordering::Relaxed) > 0 {
+            let holders = self.holders.lock().clone();
+            let mut caches = Vec::from_iter(holders.iter().filter_map(Weak::upgrade).flat_map(CacheHolder::caches));
+            caches.retain(|cache| cache.priority < priority || cache.priority == priority && cache.idle_ms > IN_USE_MS);
+            caches.sort_by_key(|cache| (cache.priority, Reverse(cache.idle_ms)));
+            caches
+                .into_iter()
+                .take_while(|_| !fits())
+                .for_each(|cache| (cache.evict)());
+        }
+        fits()
     }
 
     /// The decompressed batches of all tables.
@@ -65,12 +125,13 @@ impl Memory {
 
     /// Whether no new key may get in.
     pub fn is_full(&self) -> bool {
-        self.used() >= self.bound
+        self.required() >= self.bound
     }
 
     /// Refuses what is made of the log while the memory is more than full. Up to there it is let in: else a table that had filled
     /// the memory would not fit any more after a start.
     pub(crate) fn check(&self) -> Result<()> {
+        self.make_room(0, CachePriority::Required);
         match self.has_room(0) {
             true => Ok(()),
             false => Err(self.refusal()),
@@ -79,7 +140,7 @@ impl Memory {
 
     /// Whether so many bytes more may be made of the log.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        self.used().saturating_add(bytes) <= self.bound.saturating_add(self.bound / SLACK)
+        self.required().saturating_add(bytes) <= self.bound.saturating_add(self.bound / SLACK)
     }
 
     /// Why something new finds no room.
@@ -105,6 +166,7 @@ impl std::fmt::Debug for Memory {
 pub(crate) struct Reservation {
     memory: Arc<Memory>,
     bytes: AtomicUsize,
+    cached: AtomicUsize,
 }
 
 impl Reservation {
@@ -112,23 +174,32 @@ impl Reservation {
         Reservation {
             memory: memory.clone(),
             bytes: AtomicUsize::new(0),
+            cached: AtomicUsize::new(0),
         }
     }
 
-    /// He takes so many bytes now.
+    /// Sets the bytes that cannot be evicted.
     pub(crate) fn set(&self, bytes: usize) {
-        if self.bytes.load(Ordering::Relaxed) != bytes {
-            let before = self.bytes.swap(bytes, Ordering::Relaxed);
-            self.memory
-                .used
-                .fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
+        self.update(&self.bytes, &self.memory.required, bytes);
+    }
+
+    /// Sets the bytes of caches.
+    pub(crate) fn set_cached(&self, bytes: usize) {
+        self.update(&self.cached, &self.memory.cached, bytes);
+    }
+
+    fn update(&self, own: &AtomicUsize, sum: &AtomicUsize, bytes: usize) {
+        if own.load(Ordering::Relaxed) != bytes {
+            let before = own.swap(bytes, Ordering::Relaxed);
+            sum.fetch_add(bytes.wrapping_sub(before), Ordering::Relaxed);
             self.memory.batches.shrink_to(self.memory.batch_capacity());
         }
     }
 
-    /// What he takes, in bytes.
+    /// Its bytes, without those of caches that may be about to be evicted.
     pub(crate) fn taken(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
+        let excess = self.memory.used().saturating_sub(self.memory.bound);
+        self.bytes.load(Ordering::Relaxed) + self.cached.load(Ordering::Relaxed).saturating_sub(excess)
     }
 
     /// The memory that it is a part of.
@@ -140,48 +211,8 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.set(0);
+        self.set_cached(0);
     }
-}
-
-fn half_of_all() -> usize {
-    let read = |path| storage::host::IS_LINUX.then(|| fs::read_to_string(path).ok()).flatten();
-    // The file comes first because LXC reports a container's share there.
-    let machine = read("/proc/meminfo").and_then(|text| total(&text));
-    let machine = machine.or_else(storage::host::memory_bytes);
-    let group = read("/proc/self/cgroup").and_then(|groups| limit_of_group(&groups, Path::new("/sys/fs/cgroup")));
-    let all = machine.into_iter().chain(group).min();
-    all.map_or(HALF_OF_UNKNOWN, |all| usize::try_from(all / 2).unwrap_or(usize::MAX))
-}
-
-/// The machine's memory in bytes, from `/proc/meminfo`.
-fn total(meminfo: &str) -> Option<u64> {
-    let line = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-    kib.checked_mul(1024)
-}
-
-/// The least limit of the process's control groups, which are named in `/proc/self/cgroup`, and lie one in the other. The first
-/// version has a tree for memory alone. In a container the names may be those that the host sees: then its root is what counts.
-fn limit_of_group(groups: &str, root: &Path) -> Option<u64> {
-    let mut limits = Vec::new();
-    for group in groups.lines() {
-        let mut fields = group.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(path)) = (fields.next(), fields.next()) else {
-            continue;
-        };
-        let (tree, file) = match controllers {
-            "" => (root.to_owned(), "memory.max"),
-            _ if controllers.split(',').any(|it| it == "memory") => (root.join("memory"), "memory.limit_in_bytes"),
-            _ => continue,
-        };
-        let own = tree.join(path.trim_start_matches('/'));
-        for folder in own.ancestors().take_while(|folder| folder.starts_with(&tree)) {
-            // "max" is none.
-            let limit = fs::read_to_string(folder.join(file)).ok();
-            limits.extend(limit.and_then(|text| text.trim().parse::<u64>().ok()));
-        }
-    }
-    limits.into_iter().min()
 }
 
 #[cfg(test)]
@@ -210,25 +241,5 @@ mod tests {
         });
         assert!(memory.refusal().to_string().contains("weir.tables.memory.bytes=100"));
         assert_eq!(told.load(Ordering::Relaxed), 1);
-    }
-
-    #[test]
-    fn the_least_limit_counts() {
-        assert_eq!(total("MemFree: 1 kB\nMemTotal:       16 kB\n"), Some(16 << 10));
-        let root = tempfile::tempdir().unwrap();
-        let write = |file: &str, text: &str| {
-            let file = root.path().join(file);
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, text).unwrap();
-        };
-        write("a/b/memory.max", "max\n");
-        write("a/memory.max", "5000\n");
-        write("memory/x/memory.limit_in_bytes", "9000\n");
-        write("memory/memory.limit_in_bytes", "9223372036854771712\n");
-        let limit = |groups: &str| limit_of_group(groups, root.path());
-        assert_eq!(limit("0::/a/b\n"), Some(5000));
-        assert_eq!(limit("0::/\n"), None);
-        assert_eq!(limit("7:cpu:/\n5:hugetlb,memory:/x\n"), Some(9000));
-        assert_eq!(limit("5:memory:/of/the/host\n"), Some(9223372036854771712));
     }
 }

@@ -49,7 +49,7 @@ pub use layout::{Layout, check_change};
 pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;
-pub(crate) use memory::Reservation;
+pub(crate) use memory::{Cache, CacheHolder, CachePriority, Reservation};
 pub(crate) use mutation::{Blocked, FRAME_BYTES, MAX_BATCH_BYTES, MAX_TOGETHER, check_total_size};
 pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, ReadSet, Write};
 pub(crate) use pending::{PendingRecord, PendingRecords, Replaced};

@@ -208,13 +208,10 @@ impl Table {
 
     /// Counts the memory that it takes now.
     pub(crate) fn count_memory(&self) {
-        self.memory.set(
-            self.keydir.size()
-                + self.ledgers.size()
-                + self.ends.size()
-                + self.indexes.size()
-                + self.indexes.texts.size(),
-        );
+        let (unique, cached) = self.index_sizes();
+        self.memory
+            .set(self.keydir.size() + self.ledgers.size() + self.ends.size() + unique);
+        self.memory.set_cached(cached + self.indexes.texts.size());
     }
 
     /// Where that is counted.

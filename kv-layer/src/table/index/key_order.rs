@@ -1,16 +1,25 @@
 //! Iterates over rows in key order.
 
+use std::collections::BinaryHeap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use model::{Result, encode};
 
+use super::IndexDefinition;
+use crate::runtime::yield_now;
 use crate::store::{IndexKind, KeyHash, Row};
-use crate::table::Table;
+use crate::table::{Scan, Table};
+
+/// Without an index, one scan sorts at least this many bytes of keys, and at most this fraction of the tables' memory.
+const MIN_PASS_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
+const PASS_FRACTION: usize = 64;
 
 /// Reads rows in the order of their keys while others write: a key that stays is seen exactly once.
 ///
-/// It rests on an index over the keys, where an entry never moves.
+/// It rests on an index over the keys, where an entry never moves. If there is no memory for that, each scan of the table finds
+/// the next keys.
 pub struct Walk {
     table: Arc<Table>,
     /// What is still to be looked at; `None` behind the last one.
@@ -24,16 +33,98 @@ impl Table {
     /// The rows whose keys, as they are shown, begin with `prefix`, from the one behind the key `behind` on. The first walk through a table waits
     /// until its keys are sorted.
     pub async fn walk(self: &Arc<Self>, prefix: &[u8], behind: Option<&[u8]>) -> Result<Walk> {
-        self.build_index(&IndexKind::Keys).await?;
+        let is_indexed = self.try_index(&IndexKind::Keys).await?;
         self.apply_to(self.reader.high_watermark().offset)?;
         let keys = &self.layout.keys;
         let behind = behind.map(|behind| keys.place(behind));
-        Ok(Walk {
+        let mut walk = Walk {
             table: self.clone(),
             prefix: (!keys.is_plain() && !prefix.is_empty()).then(|| prefix.to_vec()),
             rest: Some(encode::keys(&keys.place_of_prefix(prefix), behind.as_deref())),
             found: Vec::new().into_iter(),
+        };
+        if let Some(range) = walk.rest.take_if(|_| !is_indexed) {
+            let mut pass = Pass::new(self, range, MIN_PASS_BYTES)?;
+            while pass.step()? {
+                yield_now().await;
+            }
+            pass.finish(&mut walk);
+        }
+        Ok(walk)
+    }
+}
+
+impl Walk {
+    fn find_next(&mut self, range: Range<Vec<u8>>) -> Result<()> {
+        if let Ok(found) = self.table.look_up(&IndexKind::Keys, &mut self.rest, false) {
+            self.found = found.into_iter();
+            return Ok(());
+        }
+        let bytes = self.table.memory().bound() / PASS_FRACTION / self.table.layout.partitions.max(1) as usize;
+        let mut pass = Pass::new(&self.table, range, bytes.max(MIN_PASS_BYTES))?;
+        while pass.step()? {}
+        pass.finish(self);
+        Ok(())
+    }
+}
+
+/// A scan that finds the first entries which the key index would have in a range.
+struct Pass {
+    scan: Scan,
+    range: Range<Vec<u8>>,
+    /// The lowest entry that did not fit.
+    cut: Option<Vec<u8>>,
+    lowest: BinaryHeap<Entry>,
+    bytes: usize,
+    max_bytes: usize,
+}
+
+type Entry = (Vec<u8>, (KeyHash, i64));
+
+impl Pass {
+    fn new(table: &Arc<Table>, range: Range<Vec<u8>>, max_bytes: usize) -> Result<Self> {
+        Ok(Pass {
+            scan: table.scan()?.with_ended(),
+            range,
+            cut: None,
+            lowest: BinaryHeap::new(),
+            bytes: 0,
+            max_bytes,
         })
+    }
+
+    /// Reads the next block, and returns whether there was one.
+    fn step(&mut self) -> Result<bool> {
+        let Some(block) = self.scan.next_block()? else {
+            return Ok(false);
+        };
+        let (table, definition) = (self.scan.table(), IndexDefinition::new(&IndexKind::Keys));
+        for row in block.iter() {
+            let hash = table.keydir.hash(row.key);
+            for entry in definition.entries(&table.layout.keys, hash, &Bytes::copy_from_slice(row.key), &[]) {
+                if self.range.contains(&entry) && self.cut.as_ref().is_none_or(|cut| entry < *cut) {
+                    self.bytes += entry.capacity() + size_of::<Entry>();
+                    self.lowest.push((entry, (hash, row.offset)));
+                }
+            }
+            while self.bytes > self.max_bytes
+                && self.lowest.len() > 1
+                && let Some((entry, _)) = self.lowest.pop()
+            {
+                self.bytes -= entry.capacity() + size_of::<Entry>();
+                self.cut = Some(entry);
+            }
+        }
+        Ok(true)
+    }
+
+    fn finish(self, walk: &mut Walk) {
+        let mut sorted = self.lowest.into_sorted_vec();
+        // A scan can return a key twice if it is deleted and written again meanwhile.
+        sorted.dedup_by(|one, other| one.0 == other.0);
+        sorted.pop_if(|(entry, _)| Some(&*entry) == self.cut.as_ref());
+        walk.found = Vec::from_iter(sorted.iter().map(|(_, row)| *row)).into_iter();
+        walk.rest = self.cut.map(|cut| cut..self.range.end);
     }
 }
 
@@ -56,10 +147,8 @@ impl Iterator for Walk {
                     _ => return Some(row),
                 }
             }
-            self.rest.as_ref()?;
-            match self.table.look_up(&IndexKind::Keys, &mut self.rest, false) {
-                Ok(found) => self.found = found.into_iter(),
-                Err(error) => return Some(Err(error)),
+            if let Err(error) = self.find_next(self.rest.clone()?) {
+                return Some(Err(error));
             }
         }
     }

@@ -8,8 +8,8 @@ use model::{Lookup, Result};
 
 use super::{catch_all_range, list_range};
 use crate::store::{IndexKind, KeyHash, Row};
-use crate::table::Table;
 use crate::table::multi_get::AT_ONCE;
+use crate::table::{Scan, Table};
 
 /// Rows that can meet a condition, each once, read while others write. Whether they meet it is still to be looked at.
 ///
@@ -33,6 +33,8 @@ pub struct Search {
     began_at: Option<i64>,
     /// The record of the last row's entry, where rows come in the order of the last part.
     in_place: Option<i64>,
+    /// Returns the remaining rows if the index is not in memory.
+    scan: Option<Scan>,
 }
 
 impl Table {
@@ -61,9 +63,15 @@ impl Table {
         backwards: bool,
     ) -> Result<Search> {
         let over = IndexKind::fields(over);
-        self.build_index(&over).await?;
+        let mut is_indexed = self.try_index(&over).await?;
         self.apply_to(self.reader.high_watermark().offset)?;
-        self.place_late(&over).await?;
+        if is_indexed && let Err(error) = self.place_late(&over).await {
+            // It may have been evicted meanwhile.
+            is_indexed = self.check_rebuild(&over).is_ok();
+            if is_indexed {
+                return Err(error);
+            }
+        }
         Ok(Search {
             table: self.clone(),
             over,
@@ -75,6 +83,7 @@ impl Table {
             seen: HashSet::new(),
             began_at: Some(self.applied()),
             in_place: None,
+            scan: (!is_indexed).then(|| self.scan()).transpose()?,
         })
     }
 }
@@ -98,6 +107,10 @@ impl Iterator for Search {
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
+            if let Some(scan) = &mut self.scan {
+                let is_seen = |row: &Row| self.seen.contains(&self.table.keydir.hash(&row.key));
+                return scan.find(|row| !row.as_ref().is_ok_and(is_seen));
+            }
             if self.fetched == 0 {
                 let next = self.found.as_slice();
                 self.fetched = next.len().min(AT_ONCE);
@@ -118,7 +131,12 @@ impl Iterator for Search {
             let found = match &self.rest {
                 Some(_) => {
                     let backwards = self.backwards && self.ranges.is_empty();
-                    self.table.look_up(&self.over, &mut self.rest, backwards)
+                    self.table
+                        .look_up(&self.over, &mut self.rest, backwards)
+                        .or_else(|_evicted| {
+                            (self.scan, self.in_place) = (Some(self.table.scan()?), None);
+                            Ok(Vec::new())
+                        })
                 }
                 None => self.table.written_since(self.began_at.take()?).map(|written| {
                     let unplaced = written.into_iter().map(|hash| (hash, i64::MAX));

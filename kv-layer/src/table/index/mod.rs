@@ -6,6 +6,7 @@
 
 mod blocks;
 pub(super) mod duplicates;
+mod eviction;
 pub(super) mod key_order;
 pub(super) mod lookup;
 mod missing_schema;
@@ -18,7 +19,7 @@ pub(super) mod text;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use model::{Error, Found, KeyFormat, Picker, Result, encode};
@@ -55,6 +56,8 @@ pub(crate) struct Indexes {
     saves: Mutex<SavedIndexes>,
     /// Memory that one takes which is being read from its file.
     loading: AtomicUsize,
+    /// Those that recently did not fit into memory, and when, by the monotonic clock.
+    evicted: Mutex<Vec<(IndexKind, u64)>>,
     pub(crate) texts: TextIndexes,
 }
 
@@ -73,6 +76,8 @@ struct IndexDefinition {
     picker: Picker,
     /// Rows of its filling that it has by now.
     filled: AtomicUsize,
+    /// When it was last used, by the monotonic clock.
+    used_ms: AtomicU64,
     by_schema: Option<SchemaCodec>,
 }
 
@@ -85,6 +90,7 @@ impl IndexDefinition {
                 IndexKind::Fields(index) => index.picker(),
             },
             filled: AtomicUsize::new(0),
+            used_ms: AtomicU64::new(0),
             by_schema: None,
         }
     }
@@ -134,17 +140,6 @@ impl Indexes {
     fn is_unlisted(&self, over: &IndexKind) -> bool {
         let listed = self.listed.lock();
         *over != IndexKind::Keys && listed.as_ref().is_some_and(|listed| !listed.contains(over))
-    }
-
-    /// The memory that they take, about, in bytes.
-    pub(crate) fn size(&self) -> usize {
-        match self.are_there() {
-            true => {
-                let there = self.list.read().iter().map(|index| index.blocks.size()).sum::<usize>();
-                there + self.loading.load(Ordering::Relaxed)
-            }
-            false => 0,
-        }
     }
 
     fn definitions(&self) -> Vec<Arc<IndexDefinition>> {
@@ -321,11 +316,13 @@ impl Table {
         if self.indexes.is_unlisted(over) && !is_there() {
             return Err(taken_away(over));
         }
+        self.check_rebuild(over)?;
         let (tell, built) = watch::channel(None);
         let definition = Arc::new(IndexDefinition {
             by_schema: self.by_schema().filter(|_| *over != IndexKind::Keys),
             ..IndexDefinition::new(over)
         });
+        self.touch(&definition.used_ms);
         list.push(Index {
             definition: definition.clone(),
             blocks: Blocks::default(),
@@ -337,15 +334,31 @@ impl Table {
 
     /// Tells who waits for an index how its filling went; one that failed is taken away, to be tried again.
     fn finish_index(&self, definition: &Arc<IndexDefinition>, result: Result<()>) {
+        if result.is_err() {
+            return self.remove_index(definition, || result.err());
+        }
         let _nothing_is_applied = self.applying.lock();
+        let list = self.indexes.list.write();
+        if let Some(index) = list.iter().find(|index| Arc::ptr_eq(&index.definition, definition)) {
+            index.built.send_replace(Some(Ok(())));
+        }
+    }
+
+    /// Removes an index and releases its memory if `reason`, which runs under the lock of the list, returns an error for its waiters.
+    fn remove_index(&self, definition: &Arc<IndexDefinition>, reason: impl FnOnce() -> Option<Error>) {
+        let nothing_is_applied = self.applying.lock();
         let mut list = self.indexes.list.write();
         let place = list.iter().position(|index| Arc::ptr_eq(&index.definition, definition));
         let Some(place) = place else { return };
-        list[place].built.send_replace(Some(result.clone()));
-        if result.is_err() {
-            list.remove(place);
-            self.indexes.are_there.store(!list.is_empty(), Ordering::Release);
-        }
+        let Some(error) = reason() else { return };
+        let Index { blocks, built, .. } = list.remove(place);
+        self.indexes.are_there.store(!list.is_empty(), Ordering::Release);
+        drop(list);
+        self.count_memory();
+        // Writes do not wait for the deallocation.
+        drop(nothing_is_applied);
+        drop(blocks);
+        built.send_replace(Some(Err(error)));
     }
 
     /// Adds the rows that there are.
@@ -364,7 +377,8 @@ impl Table {
         definition: &Arc<IndexDefinition>,
         rows: &mut dyn Iterator<Item = Result<Row>>,
     ) -> Result<bool> {
-        self.check_memory()?;
+        self.touch(&definition.used_ms);
+        self.check_index_memory(&definition.over)?;
         let mut entering = Vec::with_capacity(BUILT_AT_ONCE);
         for row in rows.take(BUILT_AT_ONCE) {
             let row = row?;
@@ -404,6 +418,7 @@ impl Table {
         // One that was taken away may be on its way again.
         let index = index.filter(|index| matches!(*index.built.borrow(), Some(Ok(()))));
         let index = index.ok_or_else(|| taken_away(over))?;
+        self.touch(&index.definition.used_ms);
         let see = |entry: &[u8], offset| {
             let hash = entry.last_chunk::<HASH_LEN>().map(KeyHash::from_bytes);
             named.extend(hash.map(|hash| (hash, offset)));

@@ -119,13 +119,17 @@ impl History {
             keys.next = header.next_offset();
             Ok(())
         })?;
-        self.memory.set(keys.bytes);
+        self.memory.set_cached(keys.bytes);
         Ok(true)
     }
 
     fn check_memory(&self, table: &Table) -> Result<()> {
-        let (used, bound) = (self.memory.of().used(), self.memory.of().bound());
-        match used < bound - bound / LEFT_FREE {
+        let bound = self.memory.of().bound();
+        match self
+            .memory
+            .of()
+            .make_room(bound / LEFT_FREE, crate::store::CachePriority::Implicit)
+        {
             true => Ok(()),
             false => Err(Error::Unavailable(format!(
                 "not enough memory for the history of {}: raise weir.tables.memory.bytes ({bound}) or lower min.compaction.lag.ms",

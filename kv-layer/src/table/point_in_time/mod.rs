@@ -19,7 +19,7 @@ use storage::record_batch::BatchHeader;
 
 use super::Table;
 use crate::runtime::yield_now;
-use crate::store::{Memory, Row, read_up_to, unavailable};
+use crate::store::{Cache, CachePriority, Memory, Row, read_up_to, unavailable};
 use history::History;
 
 /// So far a time may lie ahead of this node's clock, in milliseconds: who means the present may have another.
@@ -130,6 +130,21 @@ impl Table {
         })
     }
 
+    /// Readers keep an evicted history until they finish.
+    pub(crate) fn history_cache(self: &Arc<Self>) -> Option<Cache> {
+        let (table, used_ms) = (self.clone(), self.past.history.lock().as_ref()?.1);
+        Some(Cache {
+            priority: CachePriority::Implicit,
+            idle_ms: self.node.clock().monotonic_ms().saturating_sub(used_ms),
+            evict: Box::new(move || table.discard_history()),
+        })
+    }
+
+    fn discard_history(&self) {
+        let discarded = self.past.history.lock().take();
+        drop(discarded);
+    }
+
     /// Lets go of a history that nobody asks, or that keeps files on the disk which the cleaner has replaced.
     pub(crate) fn evict_history(&self) {
         let is_over = |(history, asked_ms): &mut (Arc<History>, u64)| {
@@ -179,7 +194,10 @@ impl TableAsOf {
                 history.clone()
             };
             // Who gives up leaves what he has read to the next.
-            while history.read_on(table, self.until).inspect_err(|_| self.discard())? {
+            while history
+                .read_on(table, self.until)
+                .inspect_err(|_| table.discard_history())?
+            {
                 yield_now().await;
             }
             // Else a deletion may have left the log between the reading of its row and its own.
@@ -188,11 +206,6 @@ impl TableAsOf {
             }
         }
         Err(self.cleaned_meanwhile())
-    }
-
-    fn discard(&self) {
-        let discarded = self.table.past.history.lock().take();
-        drop(discarded);
     }
 
     fn cleaned_meanwhile(&self) -> Error {

@@ -26,7 +26,7 @@ use storage::planted::{Bug, is_planted};
 use twox_hash::XxHash3_128;
 
 use super::IndexDefinition;
-use crate::store::{IndexKind, LastBatch, Row};
+use crate::store::{CachePriority, IndexKind, LastBatch, Row};
 use crate::table::Table;
 use file::{Checkpoint, Identity, IndexFile};
 use rows_since::RowsSince;
@@ -193,7 +193,8 @@ impl Table {
         let read = saved.read(|bytes| {
             self.indexes.loading.store(bytes, Ordering::Relaxed);
             self.count_memory();
-            self.memory().has_room(0)
+            let priority = self.priority(&definition.over);
+            self.memory().make_room(0, priority) || priority == CachePriority::Required && self.memory().has_room(bytes)
         });
         self.indexes.loading.store(0, Ordering::Relaxed);
         let blocks = read.inspect_err(|reason| unusable(reason)).ok()?;

@@ -24,7 +24,10 @@ impl Table {
         }
         let (mut segments, mut piece, mut position) = (Vec::new(), Vec::new(), 0);
         while position < saved.len {
-            let has_room = |_, end: u64| self.memory().has_room(end as usize);
+            let has_room = |_, end: u64| {
+                self.memory()
+                    .make_room(end as usize, crate::store::CachePriority::Declared)
+            };
             let read = saved.piece(&mut position, usize::MAX, has_room, &mut piece);
             read.inspect_err(|reason| unusable(reason)).ok()?;
             let segment = Segment::from_bytes(&piece);

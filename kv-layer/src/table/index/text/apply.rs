@@ -4,7 +4,7 @@ use model::{Found, Picker, Result};
 use text::{Builder, Mark};
 
 use super::{State, TextIndex};
-use crate::store::{KeyHash, each_key, for_each_batch, read_log, unavailable};
+use crate::store::{IndexKind, KeyHash, each_key, for_each_batch, read_log, unavailable};
 use crate::table::Table;
 
 /// So many pieces of the log become one segment. Then other indexes have their turn.
@@ -31,7 +31,8 @@ impl TextIndex {
             state.saved_to = Some(state.upto);
         }
         if !state.is_built {
-            table.check_memory()?;
+            table.touch(&self.used_ms);
+            table.check_index_memory(&IndexKind::fields(&self.index))?;
         }
         let end = table.applied();
         self.take_in(table, &mut state, end)?;

@@ -9,7 +9,7 @@ mod search;
 mod tests;
 mod worker;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use model::{Error, Index, Result};
@@ -18,7 +18,7 @@ use text::Shelf;
 use tokio::sync::watch;
 
 use super::taken_away;
-use crate::store::{IndexKind, indexes_of};
+use crate::store::{Cache, CachePriority, IndexKind, indexes_of};
 use crate::table::Table;
 
 pub(crate) use search::TextMatches;
@@ -43,6 +43,8 @@ struct TextIndex {
     state: watch::Sender<State>,
     /// It waits for its turn at the worker.
     is_asked: AtomicBool,
+    /// When it was last used, by the monotonic clock.
+    used_ms: AtomicU64,
 }
 
 /// How far an index has come.
@@ -122,6 +124,24 @@ impl Table {
         self.indexes.texts.list.read().iter().filter_map(part).collect()
     }
 
+    pub(super) fn text_caches(self: &Arc<Self>) -> Vec<Cache> {
+        let cache = |text: &Arc<TextIndex>| {
+            let (table, text) = (self.clone(), text.clone());
+            Cache {
+                priority: CachePriority::Declared,
+                idle_ms: self.idle_ms(&text.used_ms),
+                evict: Box::new(move || {
+                    table
+                        .indexes
+                        .texts
+                        .end(&text, table.note_evicted(&IndexKind::fields(&text.index)));
+                    table.count_memory();
+                }),
+            }
+        };
+        self.indexes.texts.list.read().iter().map(cache).collect()
+    }
+
     /// A text index, which is begun without rows if the table has none.
     fn text(self: &Arc<Self>, index: &Index) -> Result<Arc<TextIndex>> {
         let texts = &self.indexes.texts;
@@ -138,11 +158,13 @@ impl Table {
         if self.indexes.is_unlisted(&over) && !indexes_of(&self.node.image(), &self.partition.topic).contains(index) {
             return Err(taken_away(&over));
         }
+        self.check_rebuild(&over)?;
         let text = Arc::new(TextIndex {
             index: index.clone(),
             table: Arc::downgrade(self),
             state: watch::Sender::new(State::default()),
             is_asked: AtomicBool::new(false),
+            used_ms: AtomicU64::new(self.node.clock().monotonic_ms()),
         });
         list.push(text.clone());
         texts.are_there.store(true, Ordering::Release);

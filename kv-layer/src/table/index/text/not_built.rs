@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use model::{Error, Index, Result, SearchTerms, TermStatistics, Weights};
 
-use crate::store::KeyHash;
+use crate::store::{Cache, KeyHash};
 use crate::table::Table;
 
 /// Whether this program has text indexes.
@@ -36,6 +36,10 @@ impl TextMatches {
 
 impl Table {
     pub(crate) fn list_texts(&self, _: &[Index]) {}
+
+    pub(super) fn text_caches(&self) -> Vec<Cache> {
+        Vec::new()
+    }
 
     pub(crate) fn texts_building(&self) -> Vec<(String, u8)> {
         Vec::new()

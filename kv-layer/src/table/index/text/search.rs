@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use model::{Counts, Index, Result, SearchTerms, TermStatistics, Weights};
+use model::{Counts, Error, Index, Result, SearchTerms, TermStatistics, Weights};
 use text::Shelf;
 
 use super::apply::field;
@@ -31,7 +31,11 @@ impl Table {
     /// Has a text index built, unless the table has it, and waits until little is missing.
     pub(crate) async fn await_text(self: &Arc<Self>, index: &Index) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)?;
-        let (text, end) = (self.text(index)?, self.applied());
+        let (text, end) = match self.text(index) {
+            Err(Error::Full(_)) => return Ok(()),
+            text => (text?, self.applied()),
+        };
+        self.touch(&text.used_ms);
         let mut state = text.state.subscribe();
         let lacks = |state: &State, records: i64| !state.is_built || end - state.upto >= records;
         if lacks(&state.borrow(), FEW_BEHIND) {
@@ -39,7 +43,9 @@ impl Table {
         }
         let ready = state.wait_for(|state| state.ended.is_some() || !lacks(state, MAX_BEHIND));
         let ended = ready.await.map_err(unavailable)?.ended.clone();
-        ended.map_or(Ok(()), Err)
+        ended
+            .filter(|error| !matches!(error, Error::Full(_)))
+            .map_or(Ok(()), Err)
     }
 
     /// Looks for words, and adds what it learns of them to a census. After [`Table::await_text`].
@@ -49,7 +55,11 @@ impl Table {
         sought: &SearchTerms,
         census: &mut TermStatistics,
     ) -> Result<TextMatches> {
-        let State { shelf, mut upto, .. } = self.text(index)?.state.borrow().clone();
+        let State { shelf, mut upto, .. } = match self.text(index) {
+            // Without memory for the index, all records count as not indexed yet.
+            Err(Error::Full(_)) => State::default(),
+            text => text?.state.borrow().clone(),
+        };
         // Only now: a row that the shelf has left out for a later record has that below the end.
         self.apply_to(self.reader.high_watermark().offset)?;
         let (end, picker) = (self.applied(), index.picker());

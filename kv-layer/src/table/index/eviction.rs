@@ -1,0 +1,122 @@
+//! Evicts indexes when memory is short. Queries then scan the table, with the same results.
+//!
+//! Invariant: an index that enforces a unique constraint is never evicted. A constraint is added before it asks for its index, and
+//! eviction checks for one under the lock of the index list. So either the index stays, or the constraint builds it again.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use model::{Error, Result};
+
+use super::IndexDefinition;
+use crate::store::{Cache, CacheHolder, CachePriority, IndexKind};
+use crate::table::Table;
+
+const LOG_TARGET: &str = "tables::index::eviction";
+
+/// An index that did not fit is not built again for this long.
+const REBUILD_DELAY_MS: u64 = 60_000;
+
+impl CacheHolder for Table {
+    fn caches(self: Arc<Self>) -> Vec<Cache> {
+        // An index may have become unique, or ceased to be, since the last write.
+        self.count_memory();
+        let mut caches = self.text_caches();
+        caches.extend(self.history_cache());
+        for definition in self.indexes.definitions() {
+            let (table, priority) = (self.clone(), self.priority(&definition.over));
+            if priority < CachePriority::Required {
+                caches.push(Cache {
+                    priority,
+                    idle_ms: self.idle_ms(&definition.used_ms),
+                    evict: Box::new(move || table.evict_index(&definition)),
+                });
+            }
+        }
+        caches
+    }
+}
+
+impl Table {
+    /// Builds an index if necessary, and returns `false` if there is no memory for it.
+    pub(crate) async fn try_index(self: &Arc<Self>, over: &IndexKind) -> Result<bool> {
+        match self.build_index(over).await {
+            Err(Error::Full(_)) => Ok(false),
+            built => built.map(|()| true),
+        }
+    }
+
+    /// The approximate bytes of the unique indexes, and of the others.
+    pub(crate) fn index_sizes(&self) -> (usize, usize) {
+        if !self.indexes.are_there() {
+            return (0, 0);
+        }
+        let (mut unique, mut cached) = (0, self.indexes.loading.load(Relaxed));
+        for index in self.indexes.list.read().iter() {
+            match self.priority(&index.definition.over) {
+                CachePriority::Required => unique += index.blocks.size(),
+                _ => cached += index.blocks.size(),
+            }
+        }
+        (unique, cached)
+    }
+
+    /// Fails if an index that is being built may not grow further.
+    pub(super) fn check_index_memory(&self, over: &IndexKind) -> Result<()> {
+        self.count_memory();
+        match self.priority(over) {
+            CachePriority::Required => self.memory().check(),
+            priority if self.memory().make_room(0, priority) => Ok(()),
+            _ => Err(self.note_evicted(over)),
+        }
+    }
+
+    /// Fails if it is too early to build an evicted index again.
+    pub(super) fn check_rebuild(&self, over: &IndexKind) -> Result<()> {
+        let mut evicted = self.indexes.evicted.lock();
+        evicted.retain(|(_, at_ms)| self.node.clock().monotonic_ms() < at_ms + REBUILD_DELAY_MS);
+        match evicted.iter().any(|(other, _)| other == over) && self.priority(over) < CachePriority::Required {
+            true => Err(no_memory(over)),
+            false => Ok(()),
+        }
+    }
+
+    /// Delays the next build, and returns the error for those who wait for the current one.
+    pub(super) fn note_evicted(&self, over: &IndexKind) -> Error {
+        self.indexes
+            .evicted
+            .lock()
+            .push((over.clone(), self.node.clock().monotonic_ms()));
+        tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %over,
+            "no memory for an index, so its queries scan the table; raise weir.tables.memory.bytes");
+        no_memory(over)
+    }
+
+    /// Records a use of an index.
+    pub(super) fn touch(&self, used_ms: &AtomicU64) {
+        used_ms.store(self.node.clock().monotonic_ms(), Relaxed);
+    }
+
+    pub(super) fn idle_ms(&self, used_ms: &AtomicU64) -> u64 {
+        self.node.clock().monotonic_ms().saturating_sub(used_ms.load(Relaxed))
+    }
+
+    pub(super) fn priority(&self, over: &IndexKind) -> CachePriority {
+        match over {
+            IndexKind::Keys => CachePriority::Implicit,
+            _ if self.uniques.0.load().iter().any(|rule| rule.over == *over) => CachePriority::Required,
+            IndexKind::Fields(_) => CachePriority::Declared,
+        }
+    }
+
+    fn evict_index(&self, definition: &Arc<IndexDefinition>) {
+        let over = &definition.over;
+        self.remove_index(definition, || {
+            (self.priority(over) < CachePriority::Required).then(|| self.note_evicted(over))
+        });
+    }
+}
+
+fn no_memory(over: &IndexKind) -> Error {
+    Error::Full(format!("index {over} does not fit weir.tables.memory.bytes"))
+}
