@@ -10,6 +10,7 @@ use crate::collection::Collection;
 use crate::commands::OnRows;
 use crate::layout;
 use crate::lua::{Deadline, Scripts, TOO_SLOW};
+use crate::memory::Charge;
 use crate::reply::Replies;
 use crate::rows::{CANNOT_LIST, Done, Halt, Read, Rows};
 use crate::staging::{self, Staged};
@@ -27,6 +28,9 @@ const FRAME: usize = 64;
 /// Bytes of the keys that a script or a transaction has read. They are kept until the commit, outside Lua's memory.
 const MAX_READ_KEY_BYTES: usize = 48 << 20;
 const TOO_MANY_KEYS: &str = "ERR a script or transaction can read at most 48 MiB of keys";
+
+/// The memory that a batch takes for each key that it has read or pinned, in addition to the key.
+const READ_OVERHEAD: usize = 128;
 
 /// A batch that would be larger is staged. The rest is room for heads and owner records.
 const MAX_UNSTAGED: usize = tables::MAX_BYTES_TOGETHER - (512 << 10);
@@ -73,6 +77,9 @@ pub struct BatchRows<'t> {
     mark: Option<Option<Row>>,
     published: usize,
     read_key_bytes: usize,
+    /// The memory of the keys that the current unit has read, and its charge including the writes.
+    read_memory: usize,
+    charge: Charge,
     deadline: Option<Deadline>,
     began: Instant,
 }
@@ -100,6 +107,8 @@ impl<'t> BatchRows<'t> {
             mark: None,
             published: 0,
             read_key_bytes: 0,
+            read_memory: 0,
+            charge: Charge::default(),
             deadline: None,
             began: Instant::now(),
         }
@@ -107,6 +116,8 @@ impl<'t> BatchRows<'t> {
 
     /// Runs a read-only command whose arguments are all keys. It sees one state of them if they are in one partition.
     pub fn read_atomically(&mut self, does: OnRows, words: &[Bytes], out: &mut Replies) -> Done {
+        // Each key can have a string and a head.
+        let _pinned = Charge::of(2 * words.len() * READ_OVERHEAD)?;
         let done = self.pin(&words[1..]).and_then(|()| self.attempt(does, words, out));
         self.turn.unpin();
         done
@@ -115,6 +126,9 @@ impl<'t> BatchRows<'t> {
     /// Runs `work` as a unit: if it fails, nothing of it is written. Its writes enter the batch when the outermost unit ends.
     pub fn atomically(&mut self, work: impl FnOnce(&mut Self) -> Done) -> Done {
         let (mark, messages) = (self.turn.mark(), self.effects.messages.len());
+        if self.buffer.depth() == 0 {
+            self.read_memory = 0;
+        }
         self.buffer.begin();
         let done = match (work(self), self.buffer.depth()) {
             (Ok(()), 1) => self.flush(),
@@ -220,6 +234,11 @@ impl<'t> BatchRows<'t> {
         Ok(())
     }
 
+    fn charge(&self) -> Done {
+        self.charge
+            .resize(self.read_memory + self.buffer.bytes() + self.turn.bytes())
+    }
+
     fn along(&mut self, key: &Bytes) -> Result<Option<Row>, Halt> {
         let mark = self.turn.mark();
         let row = self.turn.get_to_write(key)?;
@@ -241,6 +260,8 @@ impl<'t> BatchRows<'t> {
                 return Err(TOO_MANY_KEYS.into());
             }
         }
+        self.read_memory += key.len() + READ_OVERHEAD;
+        self.charge()?;
         let row = self.turn.get_to_write(key)?;
         if self.holds_still {
             self.rests_on.insert(key.clone(), offset(&row));
@@ -276,7 +297,8 @@ impl Rows for BatchRows<'_> {
             self.effects.heads.push(key.clone());
         }
         if !self.is_buffered(key) {
-            return Ok(self.turn.write(key, value, ends_ms)?);
+            self.turn.write(key, value, ends_ms)?;
+            return self.charge();
         }
         // The table checks the write now, so that an error is that of the right command.
         let mark = self.turn.mark();
@@ -293,7 +315,7 @@ impl Rows for BatchRows<'_> {
         self.buffer.put(key, value, ends_ms);
         match self.buffer.bytes() > MAX_BUFFERED {
             true => Err(TOO_LARGE.into()),
-            false => Ok(()),
+            false => self.charge(),
         }
     }
 

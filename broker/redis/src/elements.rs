@@ -7,7 +7,8 @@ use bytes::Bytes;
 use crate::blocking::seconds;
 use crate::collection::{Collection, Kind, MAX_READ, TOO_MANY, name_of, number_of};
 use crate::expiry::NO_NUMBER;
-use crate::glob::matches;
+use crate::glob::Matcher;
+use crate::memory::Charge;
 use crate::number::whole;
 use crate::reply::{MAX_BYTES, Replies};
 use crate::rows::{Done, Halt, Rows};
@@ -21,11 +22,20 @@ pub(crate) const NEGATIVE_LIMIT: &str = "ERR LIMIT can't be negative";
 #[derive(Default)]
 pub(crate) struct Budget {
     bytes: usize,
+    kept: usize,
+    charge: Charge,
 }
 
 impl Budget {
     const MAX_BYTES: usize = 1 << 30;
     const PER_ELEMENT: usize = 64;
+
+    /// Charges an element that stays in memory until this is dropped.
+    pub(crate) fn keep(&mut self, bytes: usize) -> Done {
+        // Vectors and hash tables can be half empty.
+        self.kept += bytes + 2 * Self::PER_ELEMENT;
+        self.charge.resize(self.kept)
+    }
 
     pub(crate) fn spend(&mut self, element: &[u8]) -> Done {
         self.spend_bytes(element.len() + Self::PER_ELEMENT)
@@ -159,7 +169,8 @@ pub(crate) fn random(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, ki
         return Err("ERR value is out of range".into());
     }
     let mut collection = Collection::open(rows, &words[1], kind)?;
-    let entries = by_chance(rows, &collection, count.unwrap_or(1))?;
+    let mut budget = Budget::default();
+    let entries = by_chance(rows, &collection, count.unwrap_or(1), &mut budget)?;
     match count {
         None if entries.is_empty() => out.null(),
         None => {}
@@ -178,7 +189,12 @@ pub(crate) fn random(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, ki
 }
 
 /// Entries by chance: so many different ones, or if that is negative so many that may be the same.
-fn by_chance(rows: &mut dyn Rows, collection: &Collection, count: i64) -> Result<Vec<Bytes>, Halt> {
+fn by_chance(
+    rows: &mut dyn Rows,
+    collection: &Collection,
+    count: i64,
+    budget: &mut Budget,
+) -> Result<Vec<Bytes>, Halt> {
     let len = collection.len();
     if len == 0 || count >= len as i64 {
         return collection.entries(rows, 0..len);
@@ -197,6 +213,7 @@ fn by_chance(rows: &mut dyn Rows, collection: &Collection, count: i64) -> Result
         if bytes > MAX_BYTES {
             return Err(TOO_MANY.into());
         }
+        budget.keep(entry.len())?;
         // It is not to keep its page in memory.
         found.push(Bytes::copy_from_slice(&entry));
     }
@@ -226,7 +243,14 @@ pub(crate) fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies, kind
     if kind == Kind::Set {
         order_integers(&mut entries, |entry| name_of(entry));
     }
-    entries.retain(|entry| asked.pattern.as_ref().is_none_or(|it| matches(it, name_of(entry))));
+    let mut matcher = Matcher::default();
+    entries.retain(|entry| {
+        asked
+            .pattern
+            .as_ref()
+            .is_none_or(|it| matcher.matches(it, name_of(entry)))
+    });
+    matcher.check()?;
     out.array(2);
     out.bulk(next.to_string().as_bytes());
     out.array(entries.len() * if kind == Kind::Set { 1 } else { 2 });

@@ -1,20 +1,57 @@
 //! Patterns of keys: `*`, `?`, `[a-c]`, `[^x]`, and `\` before a byte that is meant as it is.
 
+/// The steps that one command may take, and those that each byte of a text adds.
+const MAX_STEPS: usize = if cfg!(test) { 1_000_000 } else { 100_000_000 };
+const STEPS_PER_BYTE: usize = 4;
+
+/// Matches the patterns of one command, in a time that is linear in the texts. Once it is out of steps, nothing matches.
+#[doc(hidden)]
+pub struct Matcher(Option<usize>);
+
+impl Default for Matcher {
+    fn default() -> Self {
+        Matcher(Some(MAX_STEPS))
+    }
+}
+
+impl Matcher {
+    /// The result counts only if [`Matcher::check`] succeeds afterwards.
+    pub fn matches(&mut self, pattern: &[u8], text: &[u8]) -> bool {
+        let Some(steps) = &mut self.0 else { return false };
+        *steps += STEPS_PER_BYTE * text.len();
+        let found = matches_within(pattern, text, steps);
+        self.0 = found.and(self.0);
+        found == Some(true)
+    }
+
+    /// Fails if it ran out of steps.
+    pub fn check(&self) -> Result<(), &'static str> {
+        self.0
+            .map(drop)
+            .ok_or("ERR the pattern takes too long to match; use a shorter one")
+    }
+}
+
 /// Whether a text is of a pattern. It takes as many steps as both are long, multiplied, at most.
 pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut pattern, mut text) = (pattern, text);
+    matches_within(pattern, text, &mut { usize::MAX }) == Some(true)
+}
+
+/// `None` if the steps run out.
+fn matches_within(mut pattern: &[u8], mut text: &[u8], steps: &mut usize) -> Option<bool> {
     // Where to go on if the last `*` has to stand for one byte more.
     let mut again: Option<(&[u8], &[u8])> = None;
     loop {
+        *steps = steps.checked_sub(1)?;
         if let [b'*', rest @ ..] = pattern {
             again = Some((rest, text));
             pattern = rest;
             continue;
         }
         match (text, pattern) {
-            ([], []) => return true,
+            ([], []) => return Some(true),
             ([first, others @ ..], [_, ..]) => {
-                if let Some(rest) = one(pattern, *first) {
+                if let Some(rest) = one(pattern, *first, steps) {
                     (pattern, text) = (rest, others);
                     continue;
                 }
@@ -27,17 +64,18 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
                 pattern = rest;
                 again = Some((pattern, text));
             }
-            _ => return false,
+            _ => return Some(false),
         }
     }
 }
 
 /// What follows in the pattern if its beginning stands for this byte.
-fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+fn one<'p>(pattern: &'p [u8], byte: u8, steps: &mut usize) -> Option<&'p [u8]> {
     match pattern {
         [b'?', rest @ ..] => Some(rest),
         [b'[', class @ ..] => {
             let (has_it, rest) = of_class(class, byte);
+            *steps = steps.saturating_sub(class.len() - rest.len());
             has_it.then_some(rest)
         }
         [b'\\', meant, rest @ ..] | [meant, rest @ ..] => (*meant == byte).then_some(rest),
@@ -73,7 +111,21 @@ fn of_class(class: &[u8], byte: u8) -> (bool, &[u8]) {
 
 #[cfg(test)]
 mod tests {
-    use super::matches;
+    use super::*;
+
+    #[test]
+    fn only_patterns_that_take_more_than_linear_time_are_refused() {
+        let (text, long) = ([b'a'; 16_000], "?".repeat(8_000));
+        for (pattern, is_cheap) in [
+            ("*b*".to_owned(), true),
+            (format!("*{long}b"), false),
+            (format!("*[{long}]"), false),
+        ] {
+            let mut matcher = Matcher::default();
+            assert!((0..100).all(|_| !matcher.matches(pattern.as_bytes(), &text)));
+            assert_eq!(matcher.check().is_ok(), is_cheap);
+        }
+    }
 
     #[test]
     fn patterns_are_redis_own() {

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use crate::collection::type_name;
 use crate::commands::{KeyspaceCommand, OnRows};
 use crate::elements::is;
-use crate::glob::matches;
+use crate::glob::Matcher;
 use crate::layout::shown;
-use crate::reply::{MAX_BYTES, Replies};
+use crate::reply::Replies;
 use crate::rows::{Done, Found, Halt, Read, Rows};
 use crate::scan::{LARGEST_PAGE, Scan};
 
@@ -46,14 +46,16 @@ fn each_page(rows: &mut dyn Rows, mut visit: impl FnMut(Vec<Bytes>) -> bool) -> 
 
 fn keys(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let (mut found, mut count) = (Replies::default(), 0);
+    let (mut matcher, mut checked) = (Matcher::default(), Ok(()));
     each_page(rows, |keys| {
-        for key in keys.iter().filter(|key| matches(&words[1], key)) {
+        for key in keys.iter().filter(|key| matcher.matches(&words[1], key)) {
             found.bulk(key);
             count += 1;
         }
-        found.len() <= MAX_BYTES
+        checked = found.check_length(0).and_then(|()| Ok(matcher.check()?));
+        checked.is_ok()
     })?;
-    found.check_length(0)?;
+    checked?;
     out.array(count);
     out.append(found.bytes());
     Ok(())
@@ -72,10 +74,10 @@ fn size(rows: &mut dyn Rows, _: &[Bytes], out: &mut Replies) -> Done {
 fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
     let asked = Scan::read(&words[1..])?;
     let (listed, next) = page(rows, asked.cursor, asked.count)?;
-    let mut keys = Vec::new();
+    let (mut keys, mut matcher) = (Vec::new(), Matcher::default());
     for key in listed
         .into_iter()
-        .filter(|key| asked.pattern.as_ref().is_none_or(|it| matches(it, key)))
+        .filter(|key| asked.pattern.as_ref().is_none_or(|it| matcher.matches(it, key)))
     {
         let has_type = match &asked.kind {
             None => true,
@@ -87,6 +89,7 @@ fn scan(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
         };
         keys.extend(has_type.then_some(key));
     }
+    matcher.check()?;
     out.array(2);
     out.bulk(next.to_string().as_bytes());
     out.array(keys.len());

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use crate::elements::{integer, is};
+use crate::memory::Charge;
 use crate::reply::Replies;
 use crate::rows::{Done, Found, Halt, Read, Rows};
 use crate::strings::SYNTAX;
@@ -36,6 +37,7 @@ pub(crate) fn lcs(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Do
     if (first.len() + 1).saturating_mul(second.len() + 1) > MAX_CELLS {
         return Err("ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len".into());
     }
+    let _table = Charge::of((first.len() + 1) * (second.len() + 1) * size_of::<u16>())?;
     let mut runs = runs(&first, &second);
     let len = runs.iter().map(|run| run.len as i64).sum();
     if gives_len {

@@ -23,6 +23,8 @@ mod lcs;
 mod lists;
 mod long_double;
 pub mod lua;
+#[doc(hidden)]
+pub mod memory;
 pub mod number;
 pub mod reply;
 pub mod rows;

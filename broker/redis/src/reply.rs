@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use crate::memory::{Charge, OUT_OF_MEMORY, SMALL, is_exhausted};
 use crate::rows::Done;
 use crate::score;
 
@@ -14,6 +15,7 @@ pub use MAX_BYTES as MOST_BYTES;
 #[derive(Debug, Default)]
 pub struct Replies {
     bytes: Vec<u8>,
+    charge: Charge,
     /// Version 3, which has maps, nulls and numbers with a point.
     pub is_3: bool,
 }
@@ -34,22 +36,30 @@ impl Replies {
         self.bytes.is_empty()
     }
 
-    /// Refuses an answer, from `begin` on, that is too long.
+    /// Refuses an answer, from `begin` on, that is too long, or for which there is no memory.
     pub fn check_length(&self, begin: usize) -> Done {
-        match self.len() - begin <= MAX_BYTES {
-            true => Ok(()),
-            false => Err("ERR the reply would exceed 32 MiB; request less data".into()),
+        self.charge.set(self.len());
+        match self.len() - begin {
+            len if len > MAX_BYTES => Err("ERR the reply would exceed 32 MiB; request less data".into()),
+            len if len > SMALL && is_exhausted() => Err(OUT_OF_MEMORY.into()),
+            _ => Ok(()),
         }
     }
 
     /// Forgets all behind a place.
     pub fn truncate(&mut self, len: usize) {
+        let removed = self.len().saturating_sub(len);
         self.bytes.truncate(len);
+        if removed > SMALL {
+            self.bytes = self.bytes.clone();
+        }
+        self.charge.set(self.len());
     }
 
     /// Has been sent. A buffer that was large is given back.
     pub fn clear(&mut self) {
         const KEPT: usize = 64 << 10;
+        self.charge.set(0);
         match self.bytes.capacity() > KEPT {
             true => self.bytes = Vec::new(),
             false => self.bytes.clear(),
@@ -64,6 +74,7 @@ impl Replies {
     /// Puts an answer behind the others that has its form.
     pub fn append(&mut self, answer: &[u8]) {
         self.bytes.extend_from_slice(answer);
+        self.charge.set(self.len());
     }
 
     /// `+OK`.

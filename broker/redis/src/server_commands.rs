@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 
 use super::commands::{COMMANDS, Command, Handler, wrong_number};
-use super::glob::matches;
+use super::glob::Matcher;
 use super::lua::Scripts;
 use super::number::whole;
 use super::reply::Replies;
@@ -248,11 +248,11 @@ const SETTINGS: [(&str, &str); 6] = [
 pub(super) fn config(_: &mut ServerContext<'_>, words: &[Bytes], out: &mut Replies) -> Done {
     match words[1].to_ascii_uppercase().as_slice() {
         b"GET" if words.len() > 2 => {
-            let is_asked = |name: &str| {
-                let asked = |pattern: &Bytes| matches(&pattern.to_ascii_lowercase(), name.as_bytes());
-                words[2..].iter().any(asked)
-            };
+            let patterns = Vec::from_iter(words[2..].iter().map(|pattern| pattern.to_ascii_lowercase()));
+            let mut matcher = Matcher::default();
+            let mut is_asked = |name: &str| patterns.iter().any(|it| matcher.matches(it, name.as_bytes()));
             let found: Vec<_> = SETTINGS.iter().filter(|(name, _)| is_asked(name)).collect();
+            matcher.check()?;
             out.map(found.len());
             for (name, value) in found {
                 out.bulk(name.as_bytes());

@@ -78,10 +78,19 @@ pub(crate) fn smove(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> 
 }
 
 /// The members of the result; the first `limit` that are found.
-fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8, limit: u64) -> Result<BTreeSet<Bytes>, Halt> {
+fn together(
+    rows: &mut dyn Rows,
+    keys: &[Bytes],
+    how: u8,
+    limit: u64,
+    budget: &mut Budget,
+) -> Result<BTreeSet<Bytes>, Halt> {
     let other_keys: BTreeSet<_> = keys.iter().filter(|key| **key != keys[0]).collect();
     let distinct = std::iter::once(&keys[0]).chain(other_keys);
-    let sets = distinct.map(|key| Collection::open(rows, key, Set));
+    let sets = distinct.map(|key| {
+        let set = Collection::open(rows, key, Set)?;
+        budget.keep(size_of_val(&set) + set.root_bytes()).map(|()| set)
+    });
     let mut sets = sets.collect::<Result<Vec<_>, _>>()?;
     let mut members = BTreeSet::new();
     match how {
@@ -90,7 +99,6 @@ fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8, limit: u64) -> Result<
         _ => {}
     }
     let mut others = sets.split_off(if how == UNION { sets.len() } else { 1 });
-    let mut budget = Budget::default();
     for set in sets {
         set.each(rows, 0..set.len(), |rows, entry| {
             let member = name_of(&entry);
@@ -101,7 +109,9 @@ fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8, limit: u64) -> Result<
                     return Ok(true);
                 }
             }
-            members.insert(Bytes::copy_from_slice(member));
+            if members.insert(Bytes::copy_from_slice(member)) {
+                budget.keep(member.len())?;
+            }
             Ok((members.len() as u64) < limit)
         })?;
     }
@@ -110,7 +120,8 @@ fn together(rows: &mut dyn Rows, keys: &[Bytes], how: u8, limit: u64) -> Result<
 
 /// `SUNION`, `SINTER`, `SDIFF`.
 pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let mut members = Vec::from_iter(together(rows, &words[1..], HOW, MAX_READ + 1)?);
+    let mut budget = Budget::default();
+    let mut members = Vec::from_iter(together(rows, &words[1..], HOW, MAX_READ + 1, &mut budget)?);
     if members.len() as u64 > MAX_READ || members.iter().map(Bytes::len).sum::<usize>() > MAX_BYTES {
         return Err(TOO_MANY.into());
     }
@@ -130,13 +141,15 @@ pub(crate) fn sintercard(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies
             _ => return Err(SYNTAX.into()),
         }
     }
-    out.number(together(rows, keys, COMMON, if limit == 0 { u64::MAX } else { limit })?.len() as i64);
+    let limit = if limit == 0 { u64::MAX } else { limit };
+    out.number(together(rows, keys, COMMON, limit, &mut Budget::default())?.len() as i64);
     Ok(())
 }
 
 /// The same with `STORE`.
 pub(crate) fn store<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let members = together(rows, &words[2..], HOW, u64::MAX)?;
+    let mut budget = Budget::default();
+    let members = together(rows, &words[2..], HOW, u64::MAX, &mut budget)?;
     let mut set = Collection::replace(rows, &words[1], Set)?;
     for member in &members {
         let number = set.number();

@@ -11,6 +11,9 @@ use crate::rows::{Done, Found, Halt, Read, Rows};
 use crate::strings::SYNTAX;
 use crate::{lists, score};
 
+/// The least that an element adds to a reply.
+const MIN_REPLY_BYTES: usize = 3;
+
 #[derive(Default)]
 pub(crate) struct Options<'w> {
     is_descending: bool,
@@ -64,6 +67,8 @@ impl<'w> Options<'w> {
             .by
             .map_or(Ok(Some(element.clone())), |pattern| look_up(rows, pattern, element))?;
         budget.spend(text.as_deref().unwrap_or_default())?;
+        let kept = text.as_ref().filter(|_| self.is_alpha && self.by.is_some());
+        budget.keep(kept.map_or(0, Bytes::len))?;
         match text
             .as_ref()
             .map_or(Some((0.0, true)), |text| score::read_leniently(text))
@@ -115,11 +120,18 @@ pub(crate) fn sort<const MAY_STORE: bool>(rows: &mut dyn Rows, words: &[Bytes], 
         // A set has no order, so Redis gives it one where the result can be stored.
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
-    let (mut values, mut budget) = (Vec::new(), Budget::default());
+    let (mut values, mut bytes, mut budget) = (Vec::new(), 0, Budget::default());
+    let max_bytes = options.destination.map_or(MAX_BYTES, |_| usize::MAX);
     for element in options.select(rows, &source, &mut budget)? {
         for pattern in &options.gets {
             let value = look_up(rows, pattern, &element)?;
             budget.spend(value.as_deref().unwrap_or_default())?;
+            let len = value.as_ref().map_or(0, Bytes::len);
+            bytes += len + MIN_REPLY_BYTES;
+            if bytes > max_bytes {
+                return Err(TOO_MANY.into());
+            }
+            budget.keep(len)?;
             values.push(value);
         }
         values.extend(options.gets.is_empty().then_some(Some(element)));
@@ -144,6 +156,7 @@ fn read(rows: &mut dyn Rows, source: &Collection, ranks: Range<u64>, budget: &mu
             _ => entry.slice_ref(name_of(&entry)),
         };
         budget.spend(&element)?;
+        budget.keep(element.len())?;
         elements.push(element);
         Ok(true)
     })?;

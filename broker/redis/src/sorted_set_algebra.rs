@@ -1,6 +1,6 @@
 //! Unions, intersections and differences of sorted sets. A plain set counts as one whose scores are all 1.
 
-use std::collections::HashMap;
+use std::collections::hash_map::{Entry, HashMap};
 
 use bytes::Bytes;
 
@@ -32,11 +32,13 @@ struct Query {
     with_scores: bool,
     /// 0 is no limit.
     limit: u64,
+    /// Also covers the result.
+    budget: Budget,
 }
 
 /// `ZUNION`, `ZINTER`, `ZDIFF`.
 pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let query = Query::parse(rows, &words[0], &words[1..], HOW, Output::Reply)?;
+    let mut query = Query::parse(rows, &words[0], &words[1..], HOW, Output::Reply)?;
     let (with_scores, members) = (query.with_scores, query.run(rows)?);
     if members.len() as u64 > MAX_READ || members.iter().map(|(_, name)| name.len()).sum::<usize>() > MAX_BYTES {
         return Err(TOO_MANY.into());
@@ -54,7 +56,8 @@ pub(crate) fn combine<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: 
 
 /// The same with `STORE`.
 pub(crate) fn store<const HOW: u8>(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> Done {
-    let members = Query::parse(rows, &words[0], &words[2..], HOW, Output::Store)?.run(rows)?;
+    let mut query = Query::parse(rows, &words[0], &words[2..], HOW, Output::Store)?;
+    let members = query.run(rows)?;
     sorted_sets::store(rows, &words[1], &members, out)
 }
 
@@ -80,11 +83,12 @@ impl Query {
             aggregate: sum,
             with_scores: false,
             limit: 0,
+            budget: Budget::default(),
         };
-        let mut budget = Budget::default();
         for key in keys {
             let set = Collection::open_any(rows, key, &[Kind::Sorted, Kind::Set])?;
-            budget.spend_bytes(set.root_bytes())?;
+            query.budget.spend_bytes(set.root_bytes())?;
+            query.budget.keep(size_of::<Source>() + set.root_bytes())?;
             query.sources.push(Source { set, weight: 1.0 });
         }
         let has_weights = how != DIFFERENCE && output != Output::Count;
@@ -120,7 +124,7 @@ impl Query {
     }
 
     /// The members of the result, in order.
-    fn run(mut self, rows: &mut dyn Rows) -> Result<Vec<(f64, Bytes)>, Halt> {
+    fn run(&mut self, rows: &mut dyn Rows) -> Result<Vec<(f64, Bytes)>, Halt> {
         if self.how != DIFFERENCE {
             // Redis adds the scores in this order, and rounding depends on it.
             self.sources.sort_by_key(|source| source.set.len());
@@ -128,7 +132,7 @@ impl Query {
         let mut others = self
             .sources
             .split_off(if self.how == UNION { self.sources.len() } else { 1 });
-        let (mut scores, mut budget) = (HashMap::<Bytes, f64>::new(), Budget::default());
+        let (mut scores, budget) = (HashMap::<Bytes, f64>::new(), &mut self.budget);
         for source in &self.sources {
             source.set.each(rows, 0..source.set.len(), |rows, entry| {
                 let member = name_of(&entry);
@@ -144,10 +148,13 @@ impl Query {
                         _ => return Ok(true),
                     }
                 }
-                let known = scores.entry(Bytes::copy_from_slice(member));
-                known
-                    .and_modify(|known| *known = (self.aggregate)(*known, score))
-                    .or_insert(score);
+                match scores.entry(Bytes::copy_from_slice(member)) {
+                    Entry::Occupied(mut known) => *known.get_mut() = (self.aggregate)(*known.get(), score),
+                    Entry::Vacant(new) => {
+                        budget.keep(member.len())?;
+                        new.insert(score);
+                    }
+                }
                 Ok(scores.len() as u64 != self.limit)
             })?;
         }

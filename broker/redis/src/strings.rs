@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::expiry::{NO_NUMBER, Unit};
 use super::number::{Sum, sum, whole};
-use super::reply::{MAX_BYTES, Replies};
+use super::reply::Replies;
 use super::rows::{Done, Found, Halt, Read, Rows};
 
 pub(super) const SYNTAX: &str = "ERR syntax error";
@@ -24,10 +24,7 @@ pub(super) fn mget(rows: &mut dyn Rows, words: &[Bytes], out: &mut Replies) -> D
             Some(Found::String(row)) => out.bulk(&row.value),
             _ => out.null(),
         }
-        if out.len() - begin > MAX_BYTES {
-            // Who runs it says so.
-            break;
-        }
+        out.check_length(begin)?;
     }
     Ok(())
 }

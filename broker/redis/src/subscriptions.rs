@@ -8,6 +8,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
 use crate::glob::matches;
+use crate::memory::Charge;
 use crate::reply::Replies;
 use crate::rows::Done;
 
@@ -72,6 +73,7 @@ struct Unread {
     /// Each with the pattern that it came by.
     messages: Vec<(Option<Bytes>, Message)>,
     bytes: usize,
+    charge: Charge,
 }
 
 /// Who listens to what in one table. An inbox is known by its address.
@@ -109,8 +111,13 @@ impl Subscriptions {
             let mut unread = inbox.unread.lock();
             let bytes = message.channel.len() + message.text.len() + pattern.map_or(0, Bytes::len) + FRAME;
             unread.bytes = unread.bytes.saturating_add(bytes);
-            match unread.bytes > MAX_UNREAD {
-                true => unread.messages = Vec::new(),
+            match unread.bytes > MAX_UNREAD || unread.charge.resize(unread.bytes).is_err() {
+                true => {
+                    *unread = Unread {
+                        bytes: usize::MAX,
+                        ..Unread::default()
+                    }
+                }
                 false => unread.messages.push((pattern.cloned(), message.clone())),
             }
             inbox.bell.notify_one();

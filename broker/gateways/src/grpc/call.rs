@@ -59,9 +59,11 @@ impl Channel {
                 (Answer::Lines(lines), Outcome::Stream(stream)) => return self.stream(stream, lines, sender).await,
                 _ => return Err(status(unexpected_reply())),
             };
+            let rows = client.charge(reply.size());
             let (messages, page) = offload(reply.size(), move || encoder.encode(reply))
                 .await
                 .map_err(status)??;
+            drop(rows);
             sender.send(messages, client).await?;
             let Some(page) = page else { return Ok(()) };
             self.throttle(&caller).await;

@@ -27,7 +27,10 @@ pub(super) async fn encode(outcome: Outcome, headers: &HeaderMap, client: &Arc<C
             response.headers_mut().insert(header::ETAG, etag(revision));
             response
         }
-        Outcome::Reply(reply) => json(client.response_body(offload(reply.size(), || reply.into_json()).await?.into())),
+        Outcome::Reply(reply) => {
+            let _rows = client.charge(reply.size());
+            json(client.response_body(offload(reply.size(), || reply.into_json()).await?.into()))
+        }
     })
 }
 

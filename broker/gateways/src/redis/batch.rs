@@ -8,6 +8,7 @@ use model::{Error, Result};
 use node::metadata::features::has_level_2;
 use redis_commands::batch_rows::{BatchRows, Effects};
 use redis_commands::layout::{self, stored};
+use redis_commands::memory::{Charge, OUT_OF_MEMORY};
 use redis_commands::waiters::{Claim, Serving, Waiter};
 use tables::{BatchPause, CommandBatch, Topic, yield_now};
 use weir_network::audit::Ending;
@@ -120,6 +121,14 @@ impl Runner {
             if begun.is_none() {
                 turn.share_batch();
             }
+            // The writes stay in memory until they are appended.
+            let (writes, staged) = (Charge::default(), effects.staged.records.iter());
+            writes.set(
+                turn.bytes()
+                    + staged
+                        .map(|it| size_of_val(it) + it.0.len() + it.1.len())
+                        .sum::<usize>(),
+            );
             let decided = match std::mem::take(&mut effects.staged) {
                 records if records.is_empty() => self.timer.limit(pin!(turn.decide())).await,
                 records => {
@@ -382,10 +391,19 @@ fn exec(
     out.array(queue.commands.len());
     let done = rows.atomically(|rows| {
         for (command, words) in &queue.commands {
+            let reply = out.len();
             one(rows, command, words, context, out).map_err(Halt::Pause)?;
+            // Which part of a transaction is applied must not depend on other clients.
+            if out.bytes()[reply..]
+                .strip_prefix(b"-")
+                .is_some_and(|error| error.starts_with(OUT_OF_MEMORY.as_bytes()))
+            {
+                return Err(OUT_OF_MEMORY.into());
+            }
             if out.len() - begin > MAX_BYTES {
                 return Err("ERR transaction not applied: its replies would exceed 32 MiB; split it up".into());
             }
+            out.check_length(begin)?;
         }
         Ok(())
     });

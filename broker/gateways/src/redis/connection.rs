@@ -36,7 +36,7 @@ const READ_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 4 << 10;
 /// After so long others have their turn.
 const TURN: Duration = Duration::from_millis(2);
-/// Answers are sent in pieces of so many bytes, so that what the client has not read stays counted.
+/// Answers are sent in pieces of so many bytes, so that no further buffer holds what the client has not read.
 const PIECE: usize = 64 << 10;
 /// Of a command that cannot be taken so much is read and forgotten, for so long, so that the client sees why.
 const PASSED_OVER: (usize, Duration) = (64 << 20, Duration::from_secs(5));
@@ -91,10 +91,13 @@ impl Connection {
     fn new(inner: Arc<Inner>, stream: HandedOver) -> Self {
         let id = inner.next_id.fetch_add(1, Relaxed);
         let client = Client::new(id, stream.address, "0".to_owned());
+        let answers = ResponseShare::new(stream.memory.answers.clone(), stream.address);
+        let mut runner = Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone());
+        runner.responses = Some(answers.room());
         Connection {
-            access: AccessControl::new(&stream.guest, &inner.authorizer),
-            answers: ResponseShare::new(stream.memory.answers.clone(), stream.address),
-            runner: Runner::new(inner, client, stream.guest.as_it_comes(), stream.toll.clone()),
+            access: AccessControl::new(&stream.guest, &runner.inner.authorizer),
+            answers,
+            runner,
             stream,
             buffer: BytesMut::new(),
             parser: Parser::default(),
@@ -183,6 +186,8 @@ impl Connection {
         let Some(listener) = &self.runner.session.listener else {
             return Ok(());
         };
+        // Each subscriber gets its own copy of a message.
+        self.answers.room().free().await;
         if !listener.tell(&mut self.out) {
             return Err(CloseReason::SubscriberDropped);
         }
@@ -338,8 +343,9 @@ impl Connection {
             self.out.clear();
             return Ok(self.stream.flush().await?);
         }
+        // The buffer is freed only as a whole.
+        self.answers.set(rest.len() as u64);
         while !rest.is_empty() {
-            self.answers.set(rest.len() as u64);
             let (piece, others) = rest.split_at(rest.len().min(PIECE));
             self.stream.write_all(piece).await?;
             rest = others;

@@ -15,11 +15,13 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::future::join_all;
 use node::Node;
+use redis_commands::memory::{Charge, OUT_OF_MEMORY, SMALL};
 use security::client::Stream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 use weir_network::peers::Cluster;
 
+use super::commands::Command;
 use super::rows::Halt;
 
 /// Says whose commands follow.
@@ -62,6 +64,26 @@ pub(super) struct ForwardOutcome {
     pub(super) answers: Vec<Bytes>,
     /// The others may have been done. Else none of them was.
     pub(super) is_in_doubt: bool,
+    /// The memory of the answers.
+    charge: Charge,
+}
+
+impl ForwardOutcome {
+    /// Gives up the commands whose answers do not fit into memory. Reads are forwarded again after the client has the earlier answers.
+    fn out_of_memory(&mut self, commands: &[&[Bytes]]) {
+        let only_reads = |words: &&[Bytes]| Command::of(words).is_ok_and(|command| command.flags.contains(&"readonly"));
+        let (count, doubt) = match commands[self.answers.len()..].iter().all(only_reads) {
+            true => (self.answers.len().max(1), ""),
+            false if self.is_in_doubt => (
+                commands.len(),
+                "; the data may have been written, so check before retrying",
+            ),
+            false => (commands.len(), ""),
+        };
+        self.answers
+            .resize(count, format!("-{OUT_OF_MEMORY}{doubt}\r\n").into());
+        self.is_in_doubt = false;
+    }
 }
 
 impl Forwarder {
@@ -149,7 +171,7 @@ impl Forwarder {
 
 impl Connection {
     pub(super) async fn next_reply(&mut self) -> io::Result<Bytes> {
-        next(&mut self.stream, &mut self.read).await
+        next(&mut self.stream, &mut self.read, |_| true).await
     }
 
     /// Whether nothing has arrived that nobody has asked for, such as its end.
@@ -170,6 +192,11 @@ impl Connection {
             let words = [FOR, database.as_bytes(), version.as_bytes()].map(Bytes::copy_from_slice);
             write(&words, &mut sent);
         }
+        // This can be far more than the client has sent, because each `EVALSHA` has become its script.
+        let Ok(_sent) = Charge::of(commands.iter().copied().flatten().map(Bytes::len).sum()) else {
+            asked.out_of_memory(commands);
+            return Some(self);
+        };
         commands.iter().for_each(|words| write(words, &mut sent));
         asked.is_in_doubt = true;
         let (mut reader, mut writer) = tokio::io::split(&mut self.stream);
@@ -181,16 +208,31 @@ impl Connection {
         };
         let reading = async {
             if !is_said {
-                next(&mut reader, &mut self.read).await.ok()?;
+                next(&mut reader, &mut self.read, |_| true).await.ok()?;
                 self.said = Some((database.to_owned(), is_3));
             }
+            let mut bytes = 0;
             for _ in commands {
-                let answer = next(&mut reader, &mut self.read).await.ok()?;
+                // The answers are copied once more for the client.
+                let has_room = |buffered: usize| asked.charge.resize(2 * (bytes + buffered)).is_ok();
+                let answer = next(&mut reader, &mut self.read, has_room).await;
+                if answer
+                    .as_ref()
+                    .is_err_and(|error| error.kind() == io::ErrorKind::OutOfMemory)
+                {
+                    asked.out_of_memory(commands);
+                }
+                let answer = answer.ok()?;
+                bytes += answer.len();
                 if is_elsewhere(&answer) {
                     asked.is_in_doubt = false;
                     return None;
                 }
                 asked.answers.push(answer);
+            }
+            if bytes > SMALL {
+                // An idle connection must not keep the large buffer.
+                self.read = BytesMut::from(&self.read[..]);
             }
             asked.is_in_doubt = false;
             Some(())
@@ -201,10 +243,17 @@ impl Connection {
 }
 
 /// The next answer, of which `read` may have a part.
-async fn next(reader: &mut (impl AsyncRead + Unpin), read: &mut BytesMut) -> io::Result<Bytes> {
+async fn next(
+    reader: &mut (impl AsyncRead + Unpin),
+    read: &mut BytesMut,
+    has_room: impl Fn(usize) -> bool,
+) -> io::Result<Bytes> {
     loop {
         if let Some(end) = end_of_first(read) {
             return Ok(read.split_to(end).freeze());
+        }
+        if !has_room(read.len()) {
+            return Err(io::ErrorKind::OutOfMemory.into());
         }
         read.reserve(READ_BYTES);
         if reader.read_buf(read).await? == 0 {

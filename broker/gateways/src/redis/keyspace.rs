@@ -5,8 +5,9 @@ use std::cell::OnceCell;
 use bytes::Bytes;
 use model::{Error, Result};
 use redis_commands::collection::type_name;
-use redis_commands::glob::matches;
+use redis_commands::glob::Matcher;
 use redis_commands::layout::{MARK, is_head, shown};
+use redis_commands::memory::{Charge, OUT_OF_MEMORY};
 use redis_commands::scan::{LARGEST_PAGE, Scan};
 use tables::{Keys, Topic, Values};
 
@@ -39,6 +40,7 @@ impl Query {
     /// Appends nothing if it fails.
     pub(super) async fn answer(self, topic: Topic, out: &mut Replies) -> Result<()> {
         let topic = topic.as_of_now().await?;
+        let begin = out.len();
         let keys = match self {
             Query::Size => {
                 out.number(blocking(async move { size(&topic).await }).await? as i64);
@@ -46,7 +48,7 @@ impl Query {
             }
             Query::Keys(pattern) => blocking(async move { all(&topic, &pattern).await }).await?,
             Query::Scan(asked) => {
-                let page = blocking(async move { scan(&topic, asked).await }).await?;
+                let page = blocking(async move { scan(&topic, asked, &mut Matcher::default()).await }).await?;
                 out.array(2);
                 out.bulk(page.next.to_string().as_bytes());
                 page.keys
@@ -54,7 +56,10 @@ impl Query {
         };
         out.array(keys.len());
         keys.iter().for_each(|key| out.bulk(key));
-        Ok(())
+        out.check_length(begin).map_err(|_| {
+            out.truncate(begin);
+            refused(OUT_OF_MEMORY)
+        })
     }
 }
 
@@ -92,6 +97,11 @@ pub(super) fn halt(error: Error) -> Halt {
     }
 }
 
+/// Removes the code of a Redis error, because [`told`] adds one.
+fn refused(error: &str) -> Error {
+    Error::invalid(error.split_once(' ').map_or(error, |(_, text)| text))
+}
+
 /// Whether a table may have records that are no keys.
 pub(super) async fn has_collections(topic: &Topic) -> Result<bool> {
     let is_plain = topic.exists().await? && topic.key_format().await?.is_plain();
@@ -113,11 +123,16 @@ async fn size(topic: &Topic) -> Result<u64> {
     }
 }
 
-async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
+async fn scan(topic: &Topic, asked: Scan, matcher: &mut Matcher) -> Result<Keys> {
     let mut page = topic.keys(asked.cursor, asked.count).await?;
     let escapes = topic.values() == Values::Bytes;
     for stored in std::mem::take(&mut page.keys) {
-        let fits = |key: &Bytes| asked.pattern.as_ref().is_none_or(|pattern| matches(pattern, key));
+        let fits = |key: &Bytes| {
+            asked
+                .pattern
+                .as_ref()
+                .is_none_or(|pattern| matcher.matches(pattern, key))
+        };
         let Some(key) = shown(stored.clone(), escapes).filter(fits) else {
             continue;
         };
@@ -132,6 +147,7 @@ async fn scan(topic: &Topic, asked: Scan) -> Result<Keys> {
         }
         page.keys.push(key);
     }
+    matcher.check().map_err(refused)?;
     Ok(page)
 }
 
@@ -140,6 +156,7 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
         return Err(Error::invalid(TOO_MANY_KEYS));
     }
     let (mut found, mut bytes, mut cursor) = (Vec::new(), 0, 0);
+    let (mut matcher, charge) = (Matcher::default(), Charge::default());
     loop {
         let asked = Scan {
             cursor,
@@ -147,11 +164,12 @@ async fn all(topic: &Topic, pattern: &Bytes) -> Result<Vec<Bytes>> {
             pattern: Some(pattern.clone()),
             kind: None,
         };
-        let page = scan(topic, asked).await?;
+        let page = scan(topic, asked, &mut matcher).await?;
         bytes += page.keys.iter().map(|key| key.len() + 16).sum::<usize>();
         if bytes > MAX_BYTES {
             return Err(Error::invalid(TOO_MANY_BYTES));
         }
+        charge.resize(bytes).map_err(|_| refused(OUT_OF_MEMORY))?;
         found.extend(page.keys);
         if page.next == 0 {
             return Ok(found);

@@ -15,6 +15,7 @@ use redis_commands::subscriptions::Message;
 use redis_commands::waiters::Claim;
 use tables::{LedPartitions, Settling};
 use weir_network::authentication::Caller;
+use weir_network::connection::response_memory::ResponseReservation;
 use weir_network::quotas::ByteThrottle;
 
 use super::blocked::BlockedCommand;
@@ -65,6 +66,8 @@ pub(super) struct Runner {
     pub(super) visitor: Option<Caller>,
     pub(super) toll: Arc<ByteThrottle>,
     pub(super) timer: Timer,
+    /// The response memory of the connection.
+    pub(super) responses: Option<ResponseReservation>,
 }
 
 /// The replies to a batch that is not committed yet.
@@ -123,6 +126,7 @@ impl Runner {
             published: PendingMessages::default(),
             swept: String::new(),
             timer: Timer::new(TIME_ALLOWED),
+            responses: None,
         }
     }
 

@@ -12,6 +12,7 @@ use super::rows::Done;
 use super::runner::{BatchInput, Runner};
 use super::server_commands::Client;
 use crate::authorizer::Permission;
+use crate::service::acquire_with_room;
 
 /// Permits for concurrent scripts: one per core, and at least two. Read-only users have a separate set of the same size, so they cannot
 /// delay scripts that write.
@@ -61,7 +62,7 @@ impl Runner {
         let (inner, mut client) = (self.inner.clone(), self.session.client.clone());
         let mut answers = Replies::default();
         answers.is_3 = out.is_3;
-        let place = self.script_pool(writes).acquire_owned().await;
+        let place = acquire_with_room(&self.script_pool(writes), self.responses.as_ref()).await;
         let working = tokio::task::spawn_blocking(move || {
             let done = work(&inner, &mut client, &mut answers);
             drop(place);
@@ -70,7 +71,10 @@ impl Runner {
         match working.await {
             Ok((done, client, answers)) => {
                 self.session.client = client;
-                out.append(answers.bytes());
+                match out.is_empty() && out.is_3 == answers.is_3 {
+                    true => *out = answers,
+                    false => out.append(answers.bytes()),
+                }
                 done
             }
             Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),

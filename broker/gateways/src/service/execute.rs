@@ -40,14 +40,16 @@ impl TableService {
                 context.wait_for_memory().await?;
                 // Waiting for a table to open needs no thread.
                 let exists = self.in_time(topic.exists()).await?;
-                let row = self.off_thread(context, row::get(topic, key.clone())).await;
+                let row = self
+                    .read_by_key(context, 1, |_| row::get(topic.clone(), key.clone()))
+                    .await;
                 row.map_err(|error| row::name_missing_table(error, &table.name, exists))?
             }
             Operation::Get { keys, written } => {
                 self.in_time(topic.exists()).await?;
                 context.wait_for_memory().await?;
-                self.off_thread(context, row::get_many(topic, keys.clone(), *written))
-                    .await?
+                let read = |max_bytes| row::get_many(topic.clone(), keys.clone(), *written, max_bytes);
+                self.read_by_key(context, keys.len(), read).await?
             }
             Operation::WriteRow(write) => {
                 match write.change {

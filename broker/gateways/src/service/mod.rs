@@ -44,6 +44,7 @@ use forward::Forwarder;
 use groups::WatchGroups;
 pub(crate) use route::Retry;
 use search::SearchSlots;
+pub(crate) use search::acquire_with_room;
 pub(crate) use stream::ReplyStream;
 pub(crate) use view::VIEW_PARAMS;
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::{Error, KvRow, Precondition};
-use table_api::{ApiError, Change, PAGE_BYTES, Reply, RowChange};
+use table_api::{ApiError, Change, Reply, RowChange};
 use tables::Topic;
 
 use super::Result;
@@ -12,7 +12,7 @@ pub(super) async fn get(topic: Topic, key: Bytes) -> Result<Reply> {
     Ok(Reply::Row(row, topic.values()))
 }
 
-pub(super) async fn get_many(topic: Topic, keys: Vec<Bytes>, written: bool) -> Result<Reply> {
+pub(super) async fn get_many(topic: Topic, keys: Vec<Bytes>, written: bool, max_bytes: usize) -> Result<Reply> {
     let topic = topic.as_of_now().await?;
     let (mut rows, mut bytes) = (Vec::with_capacity(keys.len()), 0);
     for key in &keys {
@@ -39,7 +39,7 @@ pub(super) async fn get_many(topic: Topic, keys: Vec<Bytes>, written: bool) -> R
         };
         bytes += row.as_ref().map_or(0, |(row, _)| row.key.len() + row.value.len());
         rows.push(row);
-        if bytes >= PAGE_BYTES {
+        if bytes >= max_bytes {
             break;
         }
     }

@@ -2,28 +2,35 @@
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use model::{AsStored, Find, Page, Sample};
 use serde_json::{Map, Value, json};
-use table_api::{ApiError, Output, Reply, Search, check_has_fields};
+use storage::memory::Budget;
+use table_api::{ApiError, Output, PAGE_BYTES, Reply, Search, check_has_fields};
 use tables::Topic;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use weir_network::connection::response_memory::ResponseReservation;
 
 use super::gather::{PartOptions, Step};
 use super::stream::{self, Source};
-use super::{Outcome, RequestContext, Result, TableService};
+use super::{LARGE_BYTES, Outcome, RequestContext, Result, TableService};
 
 /// Concurrent queries. Full scans have slots of their own, so that they cannot starve the others.
 pub(super) struct SearchSlots {
     indexed: Arc<Semaphore>,
     scans: Arc<Semaphore>,
+    large_reads: Arc<Semaphore>,
     queue: Semaphore,
 }
 
 impl Default for SearchSlots {
     fn default() -> Self {
+        // One page for each query and each large read.
+        let count = Budget::Queries.bytes() / (2 * PAGE_BYTES);
         SearchSlots {
-            indexed: Arc::new(Semaphore::new(16)),
+            indexed: Arc::new(Semaphore::new(count)),
             scans: Arc::new(Semaphore::new(2)),
+            large_reads: Arc::new(Semaphore::new(count)),
             queue: Semaphore::new(256),
         }
     }
@@ -35,15 +42,68 @@ impl SearchSlots {
         slots?.indexed.clone().acquire_owned().await.ok()
     }
 
-    pub(super) async fn acquire(&self, find: &Find) -> Result<Option<OwnedSemaphorePermit>> {
+    pub(super) async fn acquire(
+        &self,
+        is_scan: bool,
+        context: RequestContext<'_>,
+    ) -> Result<Option<OwnedSemaphorePermit>> {
         let full = |_| ApiError::unavailable("too many queries are waiting: try again");
         let _queued = self.queue.try_acquire().map_err(full)?;
-        let slots = if find.scan { &self.scans } else { &self.indexed };
-        Ok(slots.clone().acquire_owned().await.ok())
+        let slots = if is_scan { &self.scans } else { &self.indexed };
+        Ok(acquire_with_room(slots, context.connection.map(|(memory, _)| memory)).await)
     }
 }
 
+/// Takes a slot at a time when there is response memory. The requests ahead in the queue may have used it up, and the holder of a slot
+/// must not wait for a client.
+pub(crate) async fn acquire_with_room(
+    slots: &Arc<Semaphore>,
+    memory: Option<&ResponseReservation>,
+) -> Option<OwnedSemaphorePermit> {
+    loop {
+        let slot = slots.clone().acquire_owned().await.ok();
+        let Some(memory) = memory.filter(|memory| !has_room(memory)) else {
+            return slot;
+        };
+        drop(slot);
+        memory.free().await;
+    }
+}
+
+fn has_room(memory: &ResponseReservation) -> bool {
+    memory.free().now_or_never().is_some()
+}
+
 impl TableService {
+    /// Runs a read of `keys` rows, which stops at the size that it is given. Any number of small reads run at once. One that turns out to
+    /// be large is repeated in a slot.
+    pub(super) async fn read_by_key<F>(
+        &self,
+        context: RequestContext<'_>,
+        keys: usize,
+        read: impl Fn(usize) -> F,
+    ) -> Result<Reply>
+    where
+        F: Future<Output = Result<Reply>> + Send + 'static,
+    {
+        let (Some(slots), Some((memory, _))) = (&self.slots, context.connection) else {
+            return self.off_thread(context, read(PAGE_BYTES)).await;
+        };
+        let reply = self.off_thread(context, read(LARGE_BYTES)).await?;
+        let (is_complete, bytes) = match &reply {
+            Reply::Rows(rows, _) => (rows.len() == keys, reply.size()),
+            Reply::Row(row, _) => (true, row.value.len()),
+            _ => (true, 0),
+        };
+        if is_complete && (bytes < LARGE_BYTES || has_room(memory)) {
+            return Ok(reply);
+        }
+        drop(reply);
+        let slot = acquire_with_room(&slots.large_reads, Some(memory));
+        let _slot = self.in_time(slot.map(Ok::<_, ApiError>)).await?;
+        self.off_thread(context, read(PAGE_BYTES)).await
+    }
+
     pub(super) async fn search(
         &self,
         context: RequestContext<'_>,
@@ -56,7 +116,7 @@ impl TableService {
         // The holder of a slot must not wait for anything that a client controls.
         context.wait_for_memory().await?;
         let slot = match &self.slots {
-            Some(slots) => self.in_time(slots.acquire(&search.find)).await?,
+            Some(slots) => self.in_time(slots.acquire(search.find.scan, context)).await?,
             None => None,
         };
         let (read, search) = (topic.clone(), search.clone());

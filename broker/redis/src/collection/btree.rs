@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::DAMAGED;
 use super::page::{Item, Page};
 use crate::layout::{self, Id};
+use crate::memory::Charge;
 use crate::rows::{Done, Halt, Read, Rows};
 
 /// The most entries that are read at once, and their bytes.
@@ -27,12 +28,19 @@ pub(super) struct Pages {
     pub(super) next: u64,
     /// Those that are to be written, or deleted.
     changed: BTreeMap<u64, Option<Page>>,
+    /// The entries of the last range that was read.
+    listed: Charge,
 }
 
 impl Pages {
     pub(super) fn new(id: Id, next: u64) -> Self {
         let changed = BTreeMap::new();
-        Pages { id, next, changed }
+        Pages {
+            id,
+            next,
+            changed,
+            listed: Charge::default(),
+        }
     }
 
     pub(super) fn number(&mut self) -> u64 {
@@ -113,6 +121,7 @@ impl Pages {
             if found.1 > MAX_READ_BYTES {
                 return Err(TOO_MANY.into());
             }
+            self.listed.resize(found.1 + found.0.len() * size_of::<Bytes>())?;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ use bytes::{Buf, BufMut, Bytes};
 use tables::Row;
 
 use crate::layout::{self, Id, stored};
+use crate::memory::Charge;
 use crate::rows::{Done, Found, Halt, Read, Rows, WRONG_TYPE};
 pub(crate) use btree::{MAX_READ, TOO_MANY};
 use btree::{MAX_READ_BYTES, Pages};
@@ -99,6 +100,7 @@ pub(crate) struct Collection {
     has_garbage: Option<bool>,
     /// Bytes of the elements that were read to be kept.
     read: usize,
+    charge: Charge,
 }
 
 impl Collection {
@@ -141,6 +143,7 @@ impl Collection {
             has_garbage: Some(false),
             has_changed: false,
             read: 0,
+            charge: Charge::default(),
         }
     }
 
@@ -165,6 +168,7 @@ impl Collection {
             has_garbage: None,
             has_changed: false,
             read: 0,
+            charge: Charge::default(),
         })
     }
 
@@ -297,7 +301,7 @@ impl Collection {
         self.read += value.len();
         match self.read > MAX_READ_BYTES {
             true => Err(TOO_MANY.into()),
-            false => Ok(()),
+            false => self.charge.resize(self.read),
         }
     }
 

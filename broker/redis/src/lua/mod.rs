@@ -12,6 +12,7 @@ mod pattern;
 mod shebang;
 
 use std::cell::{Cell, RefCell};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use tables::BatchPause;
 
 use crate::commands::{Command, Handler, unsupported, wrong_number};
 use crate::elements::{integer, is};
+use crate::memory::{Charge, OUT_OF_MEMORY};
 use crate::reply::Replies;
 use crate::rows::{Done, Halt, Rows};
 use crate::{keyspace, score, server_commands};
@@ -98,6 +100,7 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
         failed_line: Cell::new(None),
         end,
         pause: RefCell::new(None),
+        memory: Rc::default(),
     };
     let ran = host.run(&lua, function, arguments, out);
     let rows = host.rows.into_inner();
@@ -105,6 +108,7 @@ pub(crate) fn eval<const BY_DIGEST: bool, const WRITES: bool>(
     rows.set_deadline(None);
     match (host.pause.into_inner(), ran) {
         (Some(pause), _) => Err(Halt::Pause(pause)),
+        _ if host.memory.has_failed.get() => Err(OUT_OF_MEMORY.into()),
         (_, Ok(Ok(()))) => Ok(()),
         _ if end.has_passed() => Err(TOO_SLOW.into()),
         (_, Ok(Err(halt))) => Err(located(halt, &source, host.failed_line.get())),
@@ -222,6 +226,24 @@ struct Host<'h> {
     end: Deadline,
     /// Why it is to be run again.
     pause: RefCell<Option<BatchPause>>,
+    memory: Rc<ScriptMemory>,
+}
+
+/// A script's part of the memory of all commands. A script cannot catch a failure, because that depends on other clients.
+#[derive(Default)]
+struct ScriptMemory {
+    charge: Charge,
+    has_failed: Cell<bool>,
+}
+
+impl ScriptMemory {
+    fn resize(&self, bytes: usize) -> mlua::Result<()> {
+        if self.has_failed.get() || self.charge.resize(bytes).is_err() {
+            self.has_failed.set(true);
+            return refusal(OUT_OF_MEMORY);
+        }
+        Ok(())
+    }
 }
 
 impl Host<'_> {
@@ -261,7 +283,7 @@ impl Host<'_> {
         host.raw_set("seed", rand::random_range(1..i32::MAX))?;
         host.raw_set("null", Value::NULL)?;
         lua.scope(|scope| {
-            host.raw_set("check", scope.create_function(|_, ()| self.check())?)?;
+            host.raw_set("check", scope.create_function(|lua, ()| self.check(lua))?)?;
             host.raw_set(
                 "call",
                 scope.create_function(|lua, (words, count, version)| self.call(lua, &words, count, version))?,
@@ -273,7 +295,9 @@ impl Host<'_> {
             host.raw_set("locate", scope.create_function(locate)?)?;
             let protect: Function = lua.load(include_str!("prelude.lua")).set_name("@weir").call(host)?;
             lua.gc_restart();
-            lua.set_hook(HookTriggers::new().every_nth_instruction(STEPS), move |_, _| {
+            let memory = self.memory.clone();
+            lua.set_hook(HookTriggers::new().every_nth_instruction(STEPS), move |lua, _| {
+                memory.resize(lua.used_memory())?;
                 end.check().map(|()| VmState::Continue)
             })?;
             let (has_ended, value, uses_3): (bool, Value, bool) = protect.call(script)?;
@@ -285,7 +309,8 @@ impl Host<'_> {
     }
 
     /// Fails if the script has to end.
-    fn check(&self) -> mlua::Result<()> {
+    fn check(&self, lua: &Lua) -> mlua::Result<()> {
+        self.memory.resize(lua.used_memory())?;
         match self.pause.borrow().is_some() || self.end.has_passed() {
             true => refusal("the script was aborted"),
             false => Ok(()),
@@ -294,7 +319,7 @@ impl Host<'_> {
 
     /// `redis.pcall`.
     fn call(&self, lua: &Lua, given: &Table, count: usize, version: u8) -> mlua::Result<Value> {
-        self.check()?;
+        self.check(lua)?;
         let (mut words, mut bytes, mut out) = (Vec::new(), 0, Replies::default());
         out.is_3 = version == 3;
         for place in 1..=count {
@@ -311,14 +336,16 @@ impl Host<'_> {
             if bytes > MAX_MEMORY {
                 return refusal("a command called from a script cannot exceed 64 MiB");
             }
+            self.memory.resize(lua.used_memory() + bytes)?;
             words.push(word);
         }
         match self.ask(&words, &mut out) {
             Ok(()) => {}
+            Err(Halt::Error(error)) if error == OUT_OF_MEMORY => self.memory.has_failed.set(true),
             Err(Halt::Error(error)) => out.error(&error),
             Err(Halt::Pause(pause)) => *self.pause.borrow_mut() = Some(pause),
         }
-        self.check()?;
+        self.check(lua)?;
         convert::read(lua, &mut out.bytes(), self.end)
     }
 

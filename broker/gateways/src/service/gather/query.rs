@@ -22,7 +22,7 @@ impl Gather<'_> {
         let _slot = match &self.service.slots {
             Some(_) => {
                 self.service
-                    .in_time(self.service.gather_slots.acquire(&search.find))
+                    .in_time(self.service.gather_slots.acquire(search.find.scan, self.context))
                     .await?
             }
             None => None,

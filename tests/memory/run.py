@@ -1,0 +1,222 @@
+#!/usr/bin/env python3
+"""Checks that a broker stays within its memory: `run.py WEIR [SCENARIO...]`. Needs Linux.
+
+The total is set with weir.memory.bytes, which needs no privileges. Memory is the anonymous part of the resident set:
+the kernel can reclaim the mapped segments.
+"""
+
+import contextlib
+import http.client
+import json
+import re
+import socket
+import subprocess
+import sys
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+from pathlib import Path
+
+MIB = 1 << 20
+TIMEOUT = 900
+VALUE = "x" * 1_000_000
+TABLE = "-c cleanup.policy=compact -c kv.enable=true"
+# Each is a pipeline whose working set or reply is far larger than the request.
+AMPLIFIERS = [
+    ["SORT_RO m GET w*"],
+    ["SORT_RO m BY w* ALPHA"],
+    ["SORT m GET w* STORE copy"],
+    ["MGET" + " w1" * 30],
+    ["HMGET h" + " f" * 2000],
+    ["HRANDFIELD h -2000 WITHVALUES"],
+    ["SRANDMEMBER s -2000"],
+    ["LCS a a"],
+    ["MULTI", "SET k v", "MGET" + " w1" * 30, "EXEC"],
+    ["EVAL for\ti=1,900\tdo\tredis.call('rpush','l',redis.call('get','w1'))end 0"],
+    ["EVAL local\tt={}for\ti=1,900\tdo\tt[i]=i..redis.call('get','w1')end 0"],
+]
+
+
+class Broker:
+    def __init__(self, process: subprocess.Popen[str]) -> None:
+        self.process, self.port, self.peak = process, 0, 0
+        threading.Thread(target=self.watch, daemon=True).start()
+
+    def watch(self) -> None:
+        with contextlib.suppress(OSError):
+            while found := re.search(r"RssAnon:\s+(\d+)", Path(f"/proc/{self.process.pid}/status").read_text()):
+                self.peak = max(self.peak, int(found[1]) >> 10)
+                if self.peak > 2048:
+                    self.process.kill()
+                time.sleep(0.01)
+
+    def await_ready(self) -> None:
+        assert self.process.stdout
+        found = re.search(r"kafka=127.0.0.1:(\d+)", self.process.stdout.readline())
+        assert found, "the broker did not start"
+        self.port = int(found[1])
+
+    def cli(self, command: str, text: str = "") -> int:
+        words = [sys.argv[1], *command.split(), "-b", f"127.0.0.1:{self.port}"]
+        done = subprocess.run(words, input=text, text=True, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, timeout=TIMEOUT)
+        assert done.returncode == 0, f"{command}: {done.stderr}"
+        return done.returncode
+
+    def http(self, method: str, path: str, body: str = "", pause: float = 0) -> int:
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT)) as connection:
+            connection.request(method, path, body)
+            time.sleep(pause)
+            response = connection.getresponse()
+            while response.read(MIB):
+                pass
+            return response.status
+
+    def redis(self, commands: list[str], pause: float = 0) -> list[str]:
+        """The first line of each reply."""
+        with socket.create_connection(("127.0.0.1", self.port), TIMEOUT) as connection, connection.makefile("rb") as replies:
+
+            def reply() -> str:
+                line = replies.readline().decode().strip()
+                assert line, "the broker closed the connection"
+                if line[0] == "$" and line != "$-1":
+                    replies.read(int(line[1:]) + 2)
+                for _ in range(int(line[1:]) if line[0] == "*" else 0):
+                    reply()
+                return line
+
+            split = [command.split(" ") for command in commands]
+            connection.sendall("".join(f"*{len(it)}\r\n" + "".join(f"${len(w)}\r\n{w}\r\n" for w in it) for it in split).encode())
+            time.sleep(pause)
+            return [reply() for _ in commands]
+
+
+@contextlib.contextmanager
+def serve(max_mib: int, *options: str) -> Iterator[Broker]:
+    with tempfile.TemporaryDirectory() as data:
+        words = [sys.argv[1], "serve", "--data-dir", data, "--listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"]
+        words += ["--log", "error", f"--set=weir.memory.bytes={1024 * MIB}", *options]
+        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True) as process:
+            broker = Broker(process)
+            try:
+                yield broker
+            finally:
+                process.kill()
+                print(f"  peak {broker.peak} MiB, allowed {max_mib}")
+        assert broker.peak <= max_mib
+
+
+def at_once(*tasks: Callable[[], object]) -> list[object]:
+    with ThreadPoolExecutor(len(tasks)) as pool:
+        return list(pool.map(lambda task: task(), tasks))
+
+
+def fill_redis(broker: Broker) -> None:
+    commands = [
+        f"SET w1 {VALUE}",
+        "RPUSH m" + " 1" * 2000,
+        f"HSET h f {VALUE}",
+        f"SADD s {VALUE[:100_000]}",
+        f"SET a {VALUE[:11_000]}",
+    ]
+    assert broker.redis(commands) == ["+OK", ":2000", ":1", ":1", "+OK"]
+
+
+def amplify(broker: Broker, commands: list[str]) -> str:
+    reply = broker.redis(commands, pause=0.05)[-1]
+    assert reply[0] != "-" or re.search("memory|MiB|5 seconds", reply), reply
+    return reply.split()[0]
+
+
+def redis() -> None:
+    with serve(300) as broker:
+        broker.await_ready()
+        fill_redis(broker)
+        at_once(*[partial(amplify, broker, commands) for commands in AMPLIFIERS * 3])
+        for commands in (
+            ["MULTI", "SET lost 1", "LCS a a", "EXEC"],
+            ["EVAL redis.call('set','lost',1)redis.pcall('lcs','a','a') 0"],
+        ):
+            assert (amplify(broker, commands), broker.redis(["GET lost"])) == ("-OOM", ["$-1"]), "nothing is applied"
+        assert broker.redis(["MGET" + " w1" * 30]) == ["*30"], "the memory is released"
+
+
+def multi_get() -> None:
+    with serve(300) as broker:
+        broker.await_ready()
+        assert broker.http("PUT", "/kv/t/k", json.dumps({"v": VALUE[:200_000]})) == 200
+        get = partial(broker.http, "POST", "/kv/t", json.dumps({"get": ["k"] * 100}), pause=1)
+        assert set(at_once(*[get] * 100)) == {200}
+
+
+def forwarding() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as one, socket.create_server(("127.0.0.1", 0)) as two:
+        options = [f"--cluster=1@127.0.0.1:{one.getsockname()[1]},2@127.0.0.1:{two.getsockname()[1]}"]
+    with serve(300, "--node-id=1", *options) as first, serve(300, "--node-id=2", *options) as second:
+        at_once(first.await_ready, second.await_ready)
+        first.cli(f"topic create redis -p 1 -r 1 {TABLE} -c kv.value=bytes")
+        fill_redis(first)
+        for broker in (first, second):
+            assert set(broker.redis(["GET w1"] * 250)) == {"$1000000"}
+
+
+def everything() -> None:
+    """Tiering, compaction, groups, views, indexes, history, Redis and SQL, while keys fill the memory of the tables."""
+    settings = ["remote.log.storage.system.enable=true", "remote.log.manager.task.interval.ms=200", "log.cleaner.backoff.ms=200"]
+    settings += ["log.retention.check.interval.ms=200", "log.segment.delete.delay.ms=200", f"log.segment.bytes={32 * MIB}"]
+    with (
+        tempfile.TemporaryDirectory() as store,
+        serve(1024, *[f"--set={it}" for it in [*settings, f"weir.remote.store={store}"]]) as broker,
+    ):
+        broker.await_ready()
+        fill_redis(broker)
+        tiered = "-c remote.storage.enable=true -c local.retention.bytes=1"
+        broker.cli(f"topic create tiered -p 4 {tiered}")
+        broker.cli(f"topic create compacted -p 1 {tiered} -c cleanup.policy=compact")
+        broker.cli(f"topic create orders -p 1 {TABLE} -c min.compaction.lag.ms=3600000")
+        broker.cli(f"topic create keys -p 1 {TABLE} -c kv.value=bytes -c min.compaction.lag.ms=3600000")
+        broker.cli("topic create events -p 1")
+        orders = "".join(f'{n}:{{"shop":{n % 1000},"cents":{n},"body":"w{n}"}}\n' for n in range(20_000))
+        for topic in ("orders", "events"):
+            broker.cli(f"produce {topic} -K :", orders)
+        for index in ("shop", "cents:unique", "body:text"):
+            broker.cli(f"kv add-index orders {index}")
+        broker.cli("view create sales --from events --group-by shop --sum cents")
+        broker.cli("view wait sales")
+        for million in range(9):
+            broker.cli("produce keys -K :", "".join(f"{million}{n}:1\n" for n in range(1_000_000)))
+        while broker.http("GET", "/kv/keys?count") in (503, 504):
+            time.sleep(1)
+        print(f"  {broker.peak} MiB with 9 million keys")
+        large = "".join(f"{n}:{VALUE[:100_000]}\n" for n in range(1000))
+        reads = ["orders?limit=1", "orders?where=shop=7", "orders?where=body+matches+'w7'", "orders?group=cents", "sales?limit=9"]
+        required: list[Callable[[], object]] = [partial(broker.http, "GET", f"/kv/{read}") for read in reads]
+        required += [partial(broker.http, "POST", "/kv/redis", json.dumps({"get": ["w1"] * 9}), pause=1)] * 8
+        others: list[Callable[[], object]] = [
+            partial(broker.cli, "produce tiered -K :", large),
+            partial(broker.cli, "produce compacted -K :", large),
+            partial(broker.cli, "consume tiered --exit"),
+            partial(broker.cli, "consume compacted --exit --group g"),
+            partial(broker.http, "GET", "/kv/keys?count&as_of=0:8000000"),
+            partial(broker.http, "POST", "/sql", "SELECT a.body FROM orders a, orders b ORDER BY a.cents * b.cents"),
+            *[partial(amplify, broker, commands) for commands in AMPLIFIERS * 2],
+        ]
+        for number in range(3):
+            results = at_once(
+                *required,
+                partial(broker.http, "PUT", f"/kv/orders/new{number}", json.dumps({"shop": 1, "cents": ~number})),
+                *others,
+            )
+            print(" ", dict(Counter(results)))
+            assert set(results[: len(required) + 1]) == {200}, results
+        assert sum(file.stat().st_size for file in Path(store).rglob("*")) > 100 * MIB, "segments were uploaded"
+
+
+if __name__ == "__main__":
+    scenarios = {scenario.__name__: scenario for scenario in (redis, multi_get, forwarding, everything)}
+    for name in sys.argv[2:] or scenarios:
+        print(name, flush=True)
+        scenarios[name]()
