@@ -68,6 +68,8 @@ part_sql_build() {
     strip -o "$sql_binary" target/debug/weir
 }
 
+part_memory() { tests/memory/run.py "$sql_binary" everything; }
+
 part_sql() {
     need psql:postgresql-client
     RUSTC_WORKSPACE_WRAPPER=$root/tests/rustc-with-clippy \

@@ -19,6 +19,7 @@ part_lint() {
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
     MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/tiered.py bench/runner/{tiered_*,raw_clients,s3_mock}.py
     MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
+    check mypy tests/memory/run.py
     check lint_shell
     check format_go
     check lint_go

@@ -67,7 +67,10 @@ part_crash() {
     WEIR_BIN=$weir cargo_test --test self_test --test crash -- --test-threads=3
 }
 
-part_hostile() { WEIR_BIN=$weir cargo_test --test hostile -- --test-threads=2 --skip attacks::; }
+part_hostile() {
+    WEIR_BIN=$weir check cargo_test --test hostile -- --test-threads=2 --skip attacks::
+    check tests/memory/run.py "$weir" redis multi_get forwarding
+}
 
 # These assert on latency under overload, which needs an optimized binary.
 part_attacks() { WEIR_BIN=$optimized_weir cargo_test --test hostile -- --test-threads=1 attacks::; }

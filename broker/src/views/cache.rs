@@ -4,11 +4,11 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use storage::memory::Budget;
 use uuid::Uuid;
 use weir_view::MappedBatch;
 
 const MIN_BYTES: usize = 2 << 20;
-const MAX_BYTES: usize = 64 << 20;
 const READ_LOCKS: usize = 64;
 
 /// The view's id, the source partition, and the batch's base offset and CRC.
@@ -32,7 +32,7 @@ impl BatchCache {
     /// `table_bytes` is the limit of the tables' memory.
     pub(super) fn new(table_bytes: usize) -> Self {
         BatchCache {
-            capacity: (table_bytes / 16).clamp(MIN_BYTES, MAX_BYTES),
+            capacity: Budget::ViewCache.bytes().min((table_bytes / 16).max(MIN_BYTES)),
             entries: Mutex::default(),
             read_locks: std::array::from_fn(|_| Mutex::default()),
         }
