@@ -94,7 +94,7 @@ fn repair_all(target: &Target) -> Result<(), String> {
     }
     if repaired > 0 && partitions.iter().any(|it| it.name.starts_with("__transaction_state-")) {
         say(
-            "a transaction whose marker was discarded hangs: run `weir transaction find-hanging` before its producer continues",
+            "after the start, run `weir transaction find-hanging`: a transaction can hang if its state or all its local records were lost",
         );
     }
     say(&match repaired {
@@ -187,7 +187,10 @@ pub(super) fn line(name: &str, plan: &RepairPlan, had_damaged_ring: bool) -> Str
         1 => format!("offset {from} is lost ({lost_bytes} bytes)"),
         _ => format!("offsets {from} to {} are lost ({lost_bytes} bytes)", end - 1),
     };
-    format!("{name}: {reason}; {lost}, new records begin at offset {end}")
+    let aborted = plan.aborted.iter().map(|producer| {
+        format!("\n{name}: aborted the transaction of producer {producer}, which had no marker before offset {from}")
+    });
+    format!("{name}: {reason}; {lost}, new records begin at offset {end}") + &String::from_iter(aborted)
 }
 
 /// The last records may be lost without a trace: their offsets are given again, and who has read them would skip the new ones.

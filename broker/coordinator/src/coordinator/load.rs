@@ -98,11 +98,16 @@ impl<M: Machine> Loading<M> {
         self.next = self.next.max(reader.start_offset());
         let limit = reader.high_watermark();
         while self.next < limit.offset {
-            let Some(slice) = reader.read(self.next, limit, READ_BYTES)? else {
+            let Some(fetched) = reader.fetch_checked(self.next, limit, READ_BYTES)? else {
                 break;
             };
             let offset = self.next;
-            let mut bytes = Bytes::from(slice.read().map_err(|source| LoadError::Read { offset, source })?);
+            let mut bytes = Bytes::from(
+                fetched
+                    .slice
+                    .read()
+                    .map_err(|source| LoadError::Read { offset, source })?,
+            );
             // After the read: where the cleaner has been meanwhile, what was read may still be whole.
             let gaps_below = reader.first_uncleaned();
             while !bytes.is_empty() {

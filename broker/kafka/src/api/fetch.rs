@@ -316,7 +316,7 @@ impl Fetch {
                 .here()
                 .is_some_and(|partition| {
                     let from = asked.fetch_offset;
-                    let may_wait = partition.fetch_may_wait(from)
+                    let may_wait = partition.fetch_may_wait_for(from, asked.max_bytes.max(0) as u64)
                         || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from);
                     may_wait && from >= partition.first_local_read()
                 })
