@@ -16,4 +16,6 @@ pub mod peers;
 pub mod quotas;
 pub mod rate_limit;
 pub mod server;
+#[doc(hidden)]
+pub mod table_conversion;
 pub mod traces;

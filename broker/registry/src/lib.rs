@@ -102,6 +102,12 @@ impl Registry {
         })
     }
 
+    /// The broker's client of its own cluster.
+    #[doc(hidden)]
+    pub fn internal_client(&self) -> &Arc<InternalClient> {
+        &self.topic.inside
+    }
+
     /// The response body of a `GET` of one of the API's paths, under the caller's ACLs.
     pub async fn get(self: &Arc<Self>, path: &str, caller: Caller) -> Result<String, ApiError> {
         self.clone()

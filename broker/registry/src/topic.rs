@@ -73,7 +73,7 @@ impl From<ClientError> for TopicError {
 
 pub(super) struct Topic {
     node: Arc<Node>,
-    inside: Arc<InternalClient>,
+    pub(super) inside: Arc<InternalClient>,
     /// It is made with so many, where there are so many brokers.
     replicas: i16,
     client: OnceCell<Arc<Cluster>>,

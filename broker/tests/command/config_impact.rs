@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use client::admin::{ConfigChange, Resource};
 use serde_json::json;
 
 use crate::starter::{Said, Weir};
@@ -178,6 +179,57 @@ fn skipped_and_rejected_records_are_logged_counted_and_fail_exports() {
     weir.stop();
     weir = Weir::open(std::mem::replace(&mut weir.data, tempfile::tempdir().unwrap()), &[]);
     assert_eq!(weir.json(&["kv", "stats", "t"])["skipped"], stats["skipped"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_api_makes_a_table_that_deletes_existing_records() {
+    let weir = start(&[]);
+    let options = client::Options {
+        bootstrap: vec![weir.kafka.parse().unwrap()],
+        timeout: Duration::from_secs(60),
+        client_id: "app".to_owned(),
+        security: Default::default(),
+        on_delay: None,
+    };
+    let cluster = client::Cluster::connect(options).await.unwrap();
+    let enable = [ConfigChange::Set("kv.enable".to_owned(), "true".to_owned())];
+    for (topic, settings, expires, is_refused) in [
+        ("past", "", "1700000000000", true),
+        ("future", "", "9700000000000", true),
+        ("seconds", "", "1700000000", false),
+        ("disabled", " -c kv.enable=false", "9700000000000", false),
+    ] {
+        check(
+            &weir,
+            &format!("topic create {topic} -c cleanup.policy=compact{settings}"),
+            0,
+            &[],
+        );
+        weir.ok(
+            &["produce", topic, "-k", "k", "-H", &format!("expires={expires}")],
+            "{}\n",
+        );
+        weir.ok(&["produce", topic, "-k", "other"], &"{}\n".repeat(200));
+        let resource = Resource::topic(topic);
+        if is_refused {
+            let error = cluster.alter_configs(&resource, &enable, false).await.unwrap_err();
+            assert!(error.to_string().contains("have an `expires` header"), "{error}");
+            let body = r#"{"settings":{"kv.enable":"true"}}"#;
+            assert_eq!(ask(&weir, &format!("POST /kv/{topic}"), &[], body).status, 400);
+            weir.ok(&["produce", topic, "-k", "k"], "{}\n");
+        }
+        cluster.alter_configs(&resource, &enable, false).await.unwrap();
+        weir.ok(&["kv", "get", topic, "k"], "");
+    }
+}
+
+#[test]
+fn a_multi_get_fails_on_a_missing_table_unless_it_declares_the_table() {
+    let weir = start(&[]);
+    let get = |body| ask(&weir, "POST /kv/missing", &[], body);
+    let missing = get(r#"{"get":["k"]}"#);
+    assert_eq!((missing.status, &missing.json()["topic"]), (404, &json!("missing")));
+    assert_eq!(get(r#"{"get":["k"],"values":"json"}"#).json()["rows"], json!([null]));
 }
 
 #[test]

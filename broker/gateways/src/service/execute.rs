@@ -6,6 +6,7 @@ use model::{Error, Index, Values};
 use serde_json::json;
 use table_api::{ApiError, Change, Operation, Reply, Request, Table, Transaction};
 use tables::{DeclaredIndexes, Topic, WriteId};
+use weir_network::table_conversion;
 
 use super::forward::HttpForm;
 use super::{Outcome, RequestContext, Result, Served, TableService, idempotency, row, stream};
@@ -46,7 +47,9 @@ impl TableService {
                 row.map_err(|error| row::name_missing_table(error, &table.name, exists))?
             }
             Operation::Get { keys, written } => {
-                self.in_time(topic.exists()).await?;
+                if !self.in_time(topic.exists()).await? && requires_table(context) {
+                    return Err(ApiError::no_table(&table.name));
+                }
                 context.wait_for_memory().await?;
                 let read = |max_bytes| row::get_many(topic.clone(), keys.clone(), *written, max_bytes);
                 self.read_by_key(context, keys.len(), read).await?
@@ -87,6 +90,14 @@ impl TableService {
             }
             Operation::Alter(settings) => {
                 let settings: Vec<_> = settings.iter().map(|(name, value)| (&**name, &**value)).collect();
+                let (node, names) = (&self.authorizer.node, std::slice::from_ref(&table.name));
+                if settings
+                    .iter()
+                    .any(|(name, value)| table_conversion::converts(node, &table.name, name, value))
+                    && let Some(problem) = table_conversion::problem(node, &self.peers, names).await
+                {
+                    return Err(Error::invalid(problem).into());
+                }
                 self.in_time(topic.alter(&settings)).await?;
                 Reply::Document(json!({ "settings": settings.len() }))
             }
@@ -169,4 +180,17 @@ impl TableService {
         );
         Err(ApiError::new(404, "not_found", message))
     }
+}
+
+/// Whether a multi-get fails on a missing table. The client libraries read a table as empty until their first write creates it: they use
+/// gRPC, or declare the table with `values`.
+fn requires_table(context: RequestContext<'_>) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Body {
+        values: Option<serde::de::IgnoredAny>,
+    }
+    let body = context
+        .original
+        .and_then(|(_, body)| serde_json::from_slice::<Body>(body).ok());
+    body.is_some_and(|body| body.values.is_none())
 }

@@ -1,6 +1,6 @@
 //! A request that changes the TLS or SASL of a broker's listeners is tried by that broker, where the files are, before the controller stores
 //! it. One that cannot be put in force, or has come to another broker, is refused as a whole. One that cordons some of a broker's several
-//! directories is checked there too.
+//! directories is checked there too. So is one that makes a topic a table ([`table_conversion`]).
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use kafka_protocol::protocol::StrBytes;
 use node::metadata::image::{CORDONED, Overrides, ResourceType};
 use weir_network::authorization::{self, CLUSTER, Operation};
 use weir_network::connection::{Outcome, Request};
+use weir_network::table_conversion;
 
 use super::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
 use super::{Context, Handler, answer, forward};
@@ -22,6 +23,10 @@ pub(super) struct Change {
     /// Else what it does not name is taken back.
     is_incremental: bool,
     resources: Vec<Resource>,
+    /// Whether its broker settings are to be tried.
+    is_tried: bool,
+    /// The topics to check before they become tables.
+    new_tables: Vec<String>,
 }
 
 struct Resource {
@@ -34,7 +39,7 @@ struct Resource {
 /// The request, if it is such a one, and of somebody who may send it: others are not told which files there are.
 pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change> {
     // What another broker passes on it has tried.
-    let change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
+    let mut change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
     let cluster = authorization::ResourceType::Cluster;
     let may = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
     let is_of_listeners = change.brokers().next().is_some();
@@ -42,13 +47,23 @@ pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change>
     let is_tried = (is_of_listeners || change.cordons(context).next().is_some())
         && may()
         && (is_of_listeners || change.wrong_cordon(context).is_some());
-    is_tried.then_some(change)
+    (change.is_tried, change.new_tables) = (is_tried, change.conversions(context, request));
+    (is_tried || !change.new_tables.is_empty()).then_some(change)
 }
 
 /// Refuses the request, or has it go on.
 pub(super) fn try_out(context: &Arc<Context>, request: Request, change: Change, handler: Handler) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
+        if let Some(registry) = context.registry.get()
+            && let Some(problem) =
+                table_conversion::problem(&context.node, registry.internal_client(), &change.new_tables).await
+        {
+            return change.refuse(&request, &problem);
+        }
+        if !change.is_tried {
+            return forward::where_it_belongs(&context, request, handler);
+        }
         let trying = context.clone();
         match tokio::task::spawn_blocking(move || (change.problem(&trying), change)).await {
             Ok((None, _)) => forward::where_it_belongs(&context, request, handler),
@@ -82,7 +97,35 @@ impl Change {
         Some(Change {
             is_incremental,
             resources,
+            is_tried: false,
+            new_tables: Vec::new(),
         })
+    }
+
+    /// The topics that it makes tables, among those that its sender may change.
+    fn conversions(&self, context: &Context, request: &Request) -> Vec<String> {
+        // The command makes its own check and can prompt, and a link copies the setting of a table. This is not access control.
+        if matches!(request.header.client_id.as_deref(), Some("weir" | "weir-link")) {
+            return Vec::new();
+        }
+        let (connection, kind) = (&request.connection, authorization::ResourceType::Topic);
+        let topics = self.resources.iter().filter(|it| it.kind == ResourceType::Topic.code());
+        let converted = topics.filter(|topic| {
+            let converts = topic.settings.iter().any(|(name, operation, value)| {
+                *operation == SET
+                    && table_conversion::converts(
+                        &context.node,
+                        &topic.name,
+                        name,
+                        value.as_deref().unwrap_or_default(),
+                    )
+            });
+            converts
+                && context
+                    .access
+                    .may(connection, Operation::AlterConfigs, kind, &topic.name)
+        });
+        converted.map(|topic| topic.name.to_string()).collect()
     }
 
     /// The brokers whose listeners it changes, each with its id.
