@@ -70,12 +70,11 @@ impl Input {
     /// Reads standard input to its end. What comes back says whether that went well; it is told when the records end.
     pub(super) fn start(
         options: InputOptions,
-        limit: RecordLimit,
         sender: mpsc::Sender<Vec<NewRecord>>,
     ) -> oneshot::Receiver<Result<Notes, String>> {
         let (done, result) = oneshot::channel();
         std::thread::spawn(move || {
-            let outcome = Input::new(options, limit).read(io::stdin().lock(), &sender);
+            let outcome = Input::new(options, RecordLimit::default()).read(io::stdin().lock(), &sender);
             // Before the records end, so that it is there when they have.
             let _ = done.send(outcome);
             drop(sender);

@@ -2,7 +2,6 @@
 
 mod input;
 mod key_fields;
-mod limit;
 mod summary;
 
 use std::io::IsTerminal;
@@ -235,11 +234,10 @@ pub(super) fn run(args: &ProduceArgs) -> Result<(), ToolError> {
             None if topic.partitions.len() > 1 => place(&cluster, &args.topic).await,
             _ => partition_of,
         };
-        let limit = limit::for_topic(&cluster, &args.topic, args.compression != CodecName::None).await;
         let key_fields = KeyFields::for_topic(&cluster, &args.topic, &args.key_fields).await?;
         let mut producer = Producer::new(cluster, &topic, args.producer_options(place)).await?;
         let (sender, mut records) = mpsc::channel(INPUT_QUEUE);
-        let reader = Input::start(args.input_options(key_fields), limit, sender);
+        let reader = Input::start(args.input_options(key_fields), sender);
         let progress = Progress::records(None, !args.quiet && !std::io::stdin().is_terminal());
         let sent = producer
             .run(&mut records, |sent| progress.set(sent.records, sent.bytes))
