@@ -198,6 +198,11 @@ impl Registry {
 
     fn done(self: &Arc<Self>, permit: &Permit, change: &Change, answer: String) -> String {
         permit.note(change, Ending::Done);
+        // Serializers that register a schema do not show the response.
+        let response: serde_json::Value = serde_json::from_str(&answer).unwrap_or_default();
+        if let Some(warnings) = response.get("warnings") {
+            tracing::warn!(target: "broker::registry", subject = change.subject, %warnings, "registered a schema change that may be unsafe");
+        }
         self.outdate();
         answer
     }
