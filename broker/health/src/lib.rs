@@ -9,6 +9,7 @@ mod facts;
 mod findings;
 mod group_lag;
 pub mod remote;
+mod stalls;
 pub mod status;
 mod tables;
 
@@ -17,6 +18,8 @@ pub use balance::balance_finding;
 pub use facts::{Facts, facts_of};
 pub use findings::{Finding, Severity, cluster_findings, group_by_cause};
 pub use group_lag::{GroupOffset, GroupProgress, lag_of};
+#[doc(hidden)]
+pub use stalls::stall_findings;
 pub use status::{NodeStatus, Status};
 pub use tables::table_findings;
 

@@ -74,10 +74,7 @@ fn view_finding(broker: i32, view: &str, is_stopped: bool, reason: &str) -> Find
         }
         false => {
             let step = "fix the cause; the view then continues by itself";
-            Finding {
-                severity: Severity::Warning,
-                ..broker_problem("view_paused", broker, format!("the view is paused: {reason}"), step)
-            }
+            broker_problem("view_paused", broker, format!("the view is paused: {reason}"), step)
         }
     };
     finding.topic = Some(view.to_owned());

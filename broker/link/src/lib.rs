@@ -14,6 +14,7 @@ mod copy;
 pub mod definition;
 mod links;
 mod patterns;
+mod pending_work;
 mod reconciler;
 mod report;
 mod status;

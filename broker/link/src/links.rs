@@ -44,6 +44,8 @@ pub(crate) struct Link {
     pub(crate) report: Mutex<Report>,
     /// The reconciler's, and when that round began.
     pub(crate) survey: Mutex<Option<(Survey, Instant)>>,
+    /// The survey of a dedicated controller, on the broker that reports its stalls.
+    pub(crate) relayed: Mutex<Option<Survey>>,
     /// Somebody wants to know how it stands now.
     pub(crate) asked: Notify,
     pub(crate) copied_bytes: AtomicU64,
@@ -56,7 +58,7 @@ impl Link {
         connected.map_err(|problem| problem.to_string())
     }
 
-    fn report(&self) -> Report {
+    pub(crate) fn report(&self) -> Report {
         let survey = self.survey.lock().clone().map(|(survey, began)| Survey {
             age_ms: began.elapsed().as_millis() as u64,
             ..survey
@@ -175,6 +177,16 @@ impl Links {
         self.running.lock().iter().map(one).collect()
     }
 
+    /// The work that the links have pending on this node.
+    #[doc(hidden)]
+    pub fn pending_work(&self) -> Vec<node::watchdog::Pending> {
+        self.running
+            .lock()
+            .values()
+            .flat_map(|it| it.link.pending_work())
+            .collect()
+    }
+
     fn defined(&self) -> Vec<Definition> {
         let image = self.node.image();
         let links = image.resources(ResourceType::Link);
@@ -204,6 +216,7 @@ impl Links {
                 home: self.home.clone(),
                 report: Mutex::default(),
                 survey: Mutex::default(),
+                relayed: Mutex::default(),
                 asked: Notify::new(),
                 copied_bytes: AtomicU64::new(0),
             };

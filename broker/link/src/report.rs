@@ -39,6 +39,9 @@ pub(crate) struct MirrorProgress {
     pub(crate) problem: Option<String>,
     /// Offsets that are known to be missing.
     pub(crate) lag: i64,
+    /// The partitions that lag or fail: index, end offset, and whether it fails.
+    #[serde(skip)]
+    pub(crate) unfinished: Vec<(i32, i64, bool)>,
 }
 
 /// What the reconciler has found in one round.
@@ -53,6 +56,7 @@ pub(crate) struct Survey {
     /// For how long the source's topics have had no new record.
     pub(crate) quiet_ms: u64,
     pub(crate) groups: usize,
+    pub(crate) has_failed_groups: bool,
     pub(crate) rules: usize,
     /// What speaks against a promotion, beside the topics.
     pub(crate) obstacles: Vec<String>,

@@ -37,6 +37,14 @@ pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), Str
     }
 }
 
+/// Whether a topic with these settings is known to be this link's copy of `origin`, and has not been stopped.
+pub(crate) fn is_mirror(settings: &Overrides, link: &str, origin: &str) -> bool {
+    settings.get(LINK).is_some_and(|name| name == link)
+        && check_origin(settings, origin).is_ok()
+        && !settings.contains_key(STOPPED)
+        && !is_unproven(settings)
+}
+
 /// Whether a topic was taken over, and is not known yet to have the source's records. Nothing of it is deleted before.
 pub(crate) fn is_unproven(settings: &Overrides) -> bool {
     settings.get(SOURCE).is_some_and(|origin| origin.ends_with(UNPROVEN))

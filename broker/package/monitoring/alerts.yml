@@ -109,6 +109,13 @@ groups:
         annotations:
           summary: "A transaction has been open for {{ $value | humanizeDuration }} on {{ $labels.instance }}"
           description: It blocks read_committed consumers. Run `weir transaction list`.
+      - alert: WeirWorkStalled
+        expr: weir_stalls > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Pending work on {{ $labels.instance }} does not advance"
+          description: Run `weir cluster health` to see which work has stalled.
       - alert: WeirGroupFallsBehind
         expr: sum by (job, group, topic) (deriv(weir_group_lag[15m])) > 1
         for: 30m

@@ -31,6 +31,7 @@ mod signals;
 mod sockets;
 mod systemd;
 mod tiering;
+mod watchdog;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -265,6 +266,7 @@ async fn serve(
     let links = links::Running::start(&context, doors.inside(), &metrics);
     let remote_state = remote_state::Running::start(&context, doors.inside());
     let views = Views::start(&context, &tables, &metrics);
+    watchdog::start(&context, &tables, &metrics);
     for listener in listeners {
         listener.serve(&server, &entrances);
     }

@@ -39,6 +39,7 @@ mod secured;
 mod serve;
 #[path = "../../../kv-layer/weir/tests/shared/mod.rs"]
 mod shared;
+mod stalls;
 mod starter;
 mod table_admin;
 mod table_service;

@@ -88,6 +88,13 @@ pub mod tiering {
     pub use remote;
 }
 
+/// Detection of work that does not advance.
+#[doc(hidden)]
+pub mod watchdog {
+    pub use crate::base::watchdog::{Pending, Stall, Task, Watchdog, Work};
+    pub use crate::node::pending_work::Delays;
+}
+
 /// The other nodes of the cluster: the frames exchanged with them, and their status.
 pub mod peers {
     pub use crate::node::cluster::{

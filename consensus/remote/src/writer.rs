@@ -55,6 +55,12 @@ impl UploadSlots {
         }
     }
 
+    /// The slots that are not in use.
+    #[doc(hidden)]
+    pub fn available(&self) -> usize {
+        self.slots.available_permits()
+    }
+
     /// Frees the memory of earlier uploads if none has ended since the last call.
     pub fn release_idle(&self) {
         self.buffers.release_idle();

@@ -1,4 +1,4 @@
-//! Partitions whose table cannot be loaded, for health checks. Their logs are in service, so nothing else reports them.
+//! Partitions whose table cannot be loaded or lags, for health checks. Their logs are in service, so nothing else reports them.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use model::Result;
 use node::Partition;
 use node::metadata::decide::is_table;
+use node::watchdog::{Pending, Work};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
@@ -53,7 +54,29 @@ impl LoadFailures {
     }
 }
 
+const APPLY: Work = Work {
+    kind: "table_stalled",
+    symptom: "the table is not applying committed records",
+    advice: "check the broker's log",
+};
+
 impl Tables {
+    /// The loaded tables that lag behind their logs, or wait for the rows of a commit.
+    #[doc(hidden)]
+    pub fn pending_work(&self) -> Vec<Pending> {
+        let lagging = self
+            .open_tables()
+            .into_iter()
+            .filter(|it| it.applied() < it.stable().offset || !it.is_open());
+        lagging
+            .map(|it| {
+                APPLY
+                    .at(it.applied())
+                    .of(&it.partition.topic, it.partition.id.partition)
+            })
+            .collect()
+    }
+
     /// The partitions on this node whose log is in service and whose table cannot be loaded.
     pub fn closed(&self) -> Vec<ClosedTable> {
         let (failures, image) = (self.failures.0.lock().clone(), self.node.image().clone());

@@ -25,7 +25,7 @@ SECTIONS = {
     "Requests, limits and quotas": r"weir_(request|response|fetch|limit|quota)",
     "Connections": r"weir_(connection|accept|network)",
     "Security": r"weir_(handshakes|logins|tls|audit)",
-    "Partitions": r"weir_(partitions|log_)",
+    "Partitions": r"weir_(partitions|log_|stalls)",
     "Disks": r"weir_(disk|log_dir|flush|fsyncs|sync|ring|scrub)",
     "Compaction": r"weir_cleaner",
     "Tiered storage": r"weir_(remote|log_local)",

@@ -147,6 +147,7 @@ async fn look(cluster: &Cluster, place: &ClusterArgs) -> Result<Health, ToolErro
     let facts = facts(cluster, place).await?;
     let mut findings = cluster_findings(&facts);
     findings.extend(table_findings(cluster, &facts).await);
+    findings.extend(weir_health::stall_findings(cluster, &facts).await);
     findings.extend(weir_health::balance_finding(cluster, &facts).await);
     findings.extend(crate::remote::report::findings(cluster, place, &facts).await);
     findings.sort();

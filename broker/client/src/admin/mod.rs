@@ -12,6 +12,7 @@ mod quotas;
 mod rebalance;
 mod remote_repair;
 mod share_groups;
+mod stalls;
 mod streams_groups;
 mod tables;
 mod target_replicas;
@@ -30,6 +31,8 @@ pub use quotas::QuotaEntity;
 pub use rebalance::REBALANCE_TAG;
 pub use remote_repair::REMOTE_REPAIR_TAG;
 pub use share_groups::ShareOffset;
+#[doc(hidden)]
+pub use stalls::{STALLS_TAG, StallReport};
 pub use tables::{TABLES_TAG, TableProblem};
 pub use tie_breakers::{TIE_BREAKER_TAG, TieBreakerChange, TieBreakerState};
 pub use topics::{CreatedTopic, NewTopic, Partition, Topic};

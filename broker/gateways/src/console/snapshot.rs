@@ -113,6 +113,7 @@ async fn take(console: &Console, client: &Cluster, before: Option<Arc<Snapshot>>
     facts.status = judged;
     let mut findings = cluster_findings(&facts);
     findings.extend(table_findings(client, &facts).await);
+    findings.extend(weir_health::stall_findings(client, &facts).await);
     let remote = remote_report::of_cluster(console.context.node(), &console.inside).await;
     findings.extend(remote_findings(&remote));
     findings.sort();

@@ -32,7 +32,7 @@ pub enum FaultKind {
     NotConfigured,
     /// The store holds another history than the partition's log.
     Diverged,
-    /// An object is missing or corrupt.
+    /// An object is missing, corrupt or archived.
     Damaged,
     /// The controller cannot save what a restore from the store needs.
     StateNotSaved,
@@ -55,7 +55,12 @@ impl FaultKind {
         let begins = |text| message.starts_with(text);
         let is_damaged = message.ends_with(" is missing from the remote store")
             || message.contains(" in the remote store is corrupt: ");
+        // The store responds, but will not return this segment, however long one waits.
+        let is_refused = message.contains(".segment: ") && message.contains("403 Forbidden");
+        let is_unreadable = is_refused || message.contains(": the object is archived");
         match () {
+            () if is_unreadable && begins("the remote store failed to get owner") => FaultKind::StoreMisconfigured,
+            () if is_unreadable && begins("the remote store failed to get ") => FaultKind::Damaged,
             () if begins("the remote store failed to ") => FaultKind::StoreUnavailable,
             () if begins("the remote log does not match ") => FaultKind::Diverged,
             () if begins("the controller has not claimed ") => FaultKind::StoreUnclaimed,
@@ -65,6 +70,27 @@ impl FaultKind {
             // The owner belongs to no partition.
             () if is_damaged && !begins("owner ") => FaultKind::Damaged,
             () => FaultKind::StoreMisconfigured,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FaultKind::{self, Damaged, StoreMisconfigured, StoreUnavailable};
+
+    #[test]
+    fn an_object_that_the_store_refuses_to_return_is_not_an_outage() {
+        for (request, kind) in [
+            ("get t/0/1.segment: the object is archived: 409 Conflict", Damaged),
+            ("get t/0/1.segment: access denied: 403 Forbidden", Damaged),
+            ("get owner: the object is archived: 403 Forbidden", StoreMisconfigured),
+            ("get t/0/1.segment: 503 Service Unavailable", StoreUnavailable),
+        ] {
+            assert_eq!(
+                FaultKind::of(&format!("the remote store failed to {request}")),
+                kind,
+                "{request}"
+            );
         }
     }
 }

@@ -109,7 +109,7 @@ fn of_faults(faults: &[&RemoteFault]) -> Finding {
         FaultKind::Damaged => of_topic(
             "remote_damaged",
             format!(
-                "run `weir remote verify {topic} --deep`, then restore the objects or run `weir remote repair {topic} --deep`; \
+                "run `weir remote verify {topic} --deep`, then make the objects readable or run `weir remote repair {topic} --deep`; \
                  consumers wait at the damaged offsets"
             ),
         ),

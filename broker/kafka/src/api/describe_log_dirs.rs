@@ -4,13 +4,13 @@
 //! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the first directory has
 //! that field for the metadata log. Unlike Kafka's, a directory that is offline lists its partitions. The lag of a copy is counted in
 //! whole segments. A tie-breaker is listed only while it leads, or if the request has [`TIE_BREAKER_TAG`].
-//! Another tagged field of the first directory lists the tables that cannot be loaded ([`TABLES_TAG`]).
+//! Other tagged fields of the first directory list the tables that cannot be loaded ([`TABLES_TAG`]) and stalled work ([`STALLS_TAG`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use client::admin::{TABLES_TAG, TIE_BREAKER_TAG, TableProblem};
+use client::admin::{STALLS_TAG, StallReport, TABLES_TAG, TIE_BREAKER_TAG, TableProblem};
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -58,6 +58,12 @@ fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -
     if let Some(first) = results.first_mut().filter(|_| !problems.is_empty()) {
         let tagged = TableProblem::encode(&problems);
         first.unknown_tagged_fields.insert(TABLES_TAG, tagged);
+    }
+    let stalls = context.stalls.load();
+    if let Some(first) = results.first_mut().filter(|_| !stalls.is_empty()) {
+        first
+            .unknown_tagged_fields
+            .insert(STALLS_TAG, StallReport::encode(&stalls));
     }
     let cordoned: Vec<bool> = node.log_dirs().iter().map(|dir| node.is_cordoned(dir)).collect();
     let failed = results.iter().any(|result| result.error_code != 0);

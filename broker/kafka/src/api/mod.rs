@@ -270,6 +270,9 @@ pub struct Context {
     pub registry: OnceLock<Arc<Registry>>,
     /// The links from other clusters, once they run.
     pub links: OnceLock<Arc<link::Links>>,
+    /// What the watchdog found in its last sample.
+    #[doc(hidden)]
+    pub stalls: ArcSwap<Vec<client::admin::StallReport>>,
     /// The tables, once the doors are open.
     pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
     /// The name of the controller listener, if the node can have one.
@@ -328,6 +331,7 @@ impl Context {
             entrances: OnceLock::new(),
             registry: OnceLock::new(),
             links: OnceLock::new(),
+            stalls: ArcSwap::default(),
             tables: OnceLock::new(),
             patience: FetchInterrupter::default(),
             producer_ids: ProducerIds::default(),

@@ -153,6 +153,11 @@ impl Copier {
             topic.settled.extend(is_settled.then_some(key.1));
             let missing = one.source.end.saturating_sub(reader.committed().max(one.source.start));
             topic.lag = topic.lag.saturating_add(missing.max(0));
+            if missing > 0 || one.problem.is_some() {
+                topic
+                    .unfinished
+                    .push((key.1, reader.committed(), one.problem.is_some()));
+            }
             if let Some(problem) = &one.problem {
                 topic.failing += 1;
                 (topic.problem).get_or_insert_with(|| format!("partition {}: {problem}", key.1));

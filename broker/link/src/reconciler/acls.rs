@@ -101,13 +101,21 @@ pub(super) async fn follow(
         survey.obstacles.extend((count > 0).then_some(open));
         return Ok(());
     }
-    for rules in plan.create.chunks(AT_A_TIME) {
-        let notes = rules.iter().map(|rule| ConfigChange::Set(note_of(rule), String::new()));
-        here.alter_configs(&resource(name), &notes.collect::<Vec<_>>(), false)
-            .await?;
-        here.create_rules(rules).await?;
-    }
+    let create = async {
+        for rules in plan.create.chunks(AT_A_TIME) {
+            let notes = rules.iter().map(|rule| ConfigChange::Set(note_of(rule), String::new()));
+            here.alter_configs(&resource(name), &notes.collect::<Vec<_>>(), false)
+                .await?;
+            here.create_rules(rules).await?;
+        }
+        Ok::<_, ClientError>(())
+    };
+    let created = create.await;
+    // A permission is revoked even if new rules were refused.
+    plan.delete
+        .retain(|rule| created.is_ok() || rule.permission == Permission::Allow);
     here.delete_rules(&plan.delete).await?;
+    created?;
     for notes in plan.forget.chunks(AT_A_TIME) {
         let notes: Vec<_> = notes.iter().cloned().map(ConfigChange::Unset).collect();
         here.alter_configs(&resource(name), &notes, false).await?;

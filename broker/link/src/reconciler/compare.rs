@@ -23,6 +23,7 @@ use crate::topic_settings;
 pub(super) async fn topics(
     link: &Link,
     (source, here): (&Cluster, &Cluster),
+    may_add: bool,
     survey: &mut Survey,
 ) -> Result<Vec<TopicPartition>, String> {
     let all = async || source.metadata(None, false).await;
@@ -51,14 +52,37 @@ pub(super) async fn topics(
     // Only a new mirror needs the source's replication factor.
     let has_new = wanted.iter().any(|(name, _)| link.node.image().topic(name).is_none());
     let factors = match has_new {
-        true => replication_factors(source).await.map_err(|it| it.to_string())?,
-        false => BTreeMap::new(),
+        true => replication_factors(source).await,
+        false => Ok(BTreeMap::new()),
     };
+    // The partition count of a topic that is a mirror already.
+    let mirrored = |name: &str, topic: &MetadataResponseTopic| {
+        let (image, origin) = (link.node.image(), topic_settings::origin(cluster_id, topic.topic_id));
+        let is_mirror = topic_settings::is_mirror(
+            image.overrides(ResourceType::Topic, name),
+            &link.definition.name,
+            &origin,
+        );
+        image.topic(name).filter(|_| is_mirror).map(|it| it.partitions.len())
+    };
+    let of_source = |error: &ClientError| format!("source: {error}");
     let follow = async |name: &str, topic: &MetadataResponseTopic| {
-        let mut theirs = described(source, name, topic, cluster_id)
+        let mut theirs = described(name, topic, cluster_id).map_err(|it| of_source(&it))?;
+        // Asked once: a source that has gone is not waited for with each topic.
+        let settings = async { source.any().await?.configs(&Resource::topic(name), false).await };
+        let has_settings = settings
             .await
-            .map_err(|it| format!("source: {it}"))?;
-        theirs.replicas = factors.get(name).copied().unwrap_or(theirs.replicas);
+            .map(|it| theirs.settings = it)
+            .map_err(|it| of_source(&it));
+        if mirrored(name, topic).is_none() {
+            has_settings.clone()?;
+            may_add.then_some(()).ok_or("waiting for the source's ACLs")?;
+            theirs.replicas = *factors
+                .as_ref()
+                .map_err(of_source)?
+                .get(name)
+                .unwrap_or(&theirs.replicas);
+        }
         let plan = {
             let image = link.node.image();
             let ours = image.topic(name).map(|it| it.partitions.len());
@@ -68,7 +92,7 @@ pub(super) async fn topics(
         carry_out(here, name, &plan)
             .await
             .map_err(|it| format!("this cluster: {it}"))?;
-        Ok::<_, String>(plan.left_out)
+        has_settings.map(|()| plan.left_out)
     };
     let each = stream::iter(wanted.iter().map(|(name, topic)| follow(name, topic)));
     let outcomes: Vec<_> = each.buffered(AT_ONCE).collect().await;
@@ -79,9 +103,13 @@ pub(super) async fn topics(
             partitions: topic.partitions.len(),
             ..TopicSurvey::default()
         };
+        let count = match outcome {
+            Ok(_) => found.partitions,
+            Err(_) => mirrored(name, topic).unwrap_or(0).min(found.partitions),
+        };
+        followed.extend((0..count as i32).map(|index| (name.to_owned(), index)));
         match outcome {
             Ok(settings) => {
-                followed.extend((0..found.partitions as i32).map(|index| (name.to_owned(), index)));
                 settings
                     .into_iter()
                     .for_each(|it| left_out.entry(it).or_default().push(name));
@@ -139,12 +167,8 @@ async fn replication_factors(source: &Cluster) -> Result<BTreeMap<String, usize>
         .collect())
 }
 
-async fn described(
-    source: &Cluster,
-    name: &str,
-    topic: &MetadataResponseTopic,
-    cluster_id: &str,
-) -> Result<SourceTopic, ClientError> {
+/// The topic without its settings.
+fn described(name: &str, topic: &MetadataResponseTopic, cluster_id: &str) -> Result<SourceTopic, ClientError> {
     let Some(first) = topic.partitions.first().filter(|_| topic.error_code == 0) else {
         let code = Some(topic.error_code).filter(|code| *code != 0);
         return Err(ClientError::Refused {
@@ -158,8 +182,7 @@ async fn described(
         origin: topic_settings::origin(cluster_id, topic.topic_id),
         partitions: topic.partitions.len(),
         replicas: first.replica_nodes.len(),
-        // Asked once: a source that has gone is not waited for with each topic.
-        settings: source.any().await?.configs(&Resource::topic(name), false).await?,
+        settings: Vec::new(),
     })
 }
 
@@ -167,12 +190,19 @@ async fn carry_out(here: &Cluster, name: &str, plan: &Plan) -> Result<(), Client
     if let Some(topic) = &plan.create {
         here.create_topic(topic, false).await?;
     }
+    let (topic, mut altered) = (Resource::topic(name), Ok(()));
     if !plan.changes.is_empty() {
-        here.alter_configs(&Resource::topic(name), &plan.changes, false).await?;
+        altered = here.alter_configs(&topic, &plan.changes, false).await;
+    }
+    if altered.as_ref().is_err_and(|it| it.code().is_some()) {
+        for changes in topics::independent(&plan.changes) {
+            // The first refusal is reported.
+            _ = here.alter_configs(&topic, &changes, false).await;
+        }
     }
     match plan.grow_to {
-        Some(count) => here.create_partitions(name, count, false).await,
-        None => Ok(()),
+        Some(count) => altered.and(here.create_partitions(name, count, false).await),
+        None => altered,
     }
 }
 

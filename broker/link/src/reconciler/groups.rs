@@ -87,6 +87,7 @@ impl Groups {
             busy.extend(has_members(&group).then(|| group.name.clone()));
             self.0.insert(group.name, placed);
         }
+        survey.has_failed_groups = !failed.is_empty();
         let shared: Vec<_> = shared.into_iter().map(|group| group.name).collect();
         let said = |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", some_of(names)));
         survey

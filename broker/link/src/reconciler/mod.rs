@@ -1,6 +1,6 @@
 //! The reconciler: runs in rounds on the controller. It compares both clusters, updates this one to match, and reports the result.
 //!
-//! It changes this cluster as a client does, and nothing at the source.
+//! It changes this cluster as a client does, and nothing at the source. A step that is refused holds up only what is unsafe without it.
 
 pub(crate) mod acls;
 mod compare;
@@ -16,14 +16,14 @@ use client::Cluster;
 use tokio::time::sleep;
 
 use crate::links::Link;
-use crate::report::Survey;
+use crate::report::{Survey, reports};
 use groups::{Groups, Offsets};
 use tombstones::Tombstones;
 
 const LOG_TARGET: &str = "link::steward";
 
 /// Between two rounds, unless somebody asks.
-const INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
 /// The same at least, and between two looks whether this node is the controller.
 const LEAST_PAUSE: Duration = Duration::from_millis(100);
 /// After a round that took long the pause is so many times as long, up to [`LONGEST_PAUSE`].
@@ -45,6 +45,27 @@ struct Reconciler {
 
 /// Does its rounds while this node is the controller, until it is dropped.
 pub(crate) async fn run(link: Arc<Link>) {
+    tokio::join!(reconcile(&link), relay_survey(&link));
+}
+
+/// Health checks reach only brokers, so the first broker fetches the survey of a dedicated controller.
+async fn relay_survey(link: &Link) {
+    loop {
+        sleep(INTERVAL).await;
+        let (image, controller) = (link.node.image().clone(), link.node.metadata_partition().known_leader());
+        let mut survey = None;
+        if controller.is_some_and(|(id, _)| !image.hosts_replicas(id))
+            && image.replica_hosts().map(|it| it.id).min() == Some(link.node.meta().node_id)
+            && let Ok(here) = link.home.client().await
+            && let Ok(reports) = reports(&here, &link.definition.name).await
+        {
+            survey = reports.into_iter().find_map(|it| it.survey);
+        }
+        *link.relayed.lock() = survey;
+    }
+}
+
+async fn reconcile(link: &Link) {
     let mut reconciler = Reconciler::default();
     loop {
         sleep(LEAST_PAUSE).await;
@@ -53,7 +74,7 @@ pub(crate) async fn run(link: Arc<Link>) {
             continue;
         }
         let (began, mut survey) = (Instant::now(), Survey::default());
-        survey.failure = reconciler.round(&link, &mut survey).await.err();
+        survey.failure = reconciler.round(link, &mut survey).await.err();
         let failed_before = link.survey.lock().as_ref().is_some_and(|(it, _)| it.failure.is_some());
         match &survey.failure {
             Some(problem) if !failed_before => {
@@ -90,18 +111,19 @@ impl Reconciler {
             None => self.source.insert(link.source().await.map_err(of_source)?).clone(),
         };
         let both = (&*source, &*here);
-        // No copy is made before the rules that deny it to somebody.
-        if link.definition.has_rules {
-            acls::follow(link, both, survey)
-                .await
-                .map_err(|problem| match problem.code() {
-                    Some(_) => format!(
-                        "{problem}: allow the link to describe the source cluster, or skip ACLs with --acls false"
-                    ),
-                    None => of_source(problem.to_string()),
-                })?;
+        let mut acls = Ok(());
+        if link.definition.has_rules
+            && let Err(problem) = acls::follow(link, both, survey).await
+        {
+            problem.code().ok_or_else(|| of_source(problem.to_string()))?;
+            acls = Err(format!(
+                "{problem}: allow the link to describe the source cluster, or skip ACLs with --acls false"
+            ));
         }
-        let followed = compare::topics(link, both, survey).await.map_err(of_source)?;
+        // No mirror is created before the ACLs that deny access to it.
+        let followed = compare::topics(link, both, acls.is_ok(), survey)
+            .await
+            .map_err(of_source)?;
         let (asked_at, asked_ms) = (Instant::now(), link.node.clock().wall_ms());
         let (theirs, ours) = compare::ends(&followed, both, survey).await.map_err(of_source)?;
         let ends = (&theirs, &ours, asked_ms);
@@ -113,11 +135,12 @@ impl Reconciler {
         if !link.definition.groups.is_empty()
             && let Err(problem) = self.groups.follow(&link.definition, both, &ours, survey).await
         {
+            survey.has_failed_groups = true;
             survey.obstacles.push(format!("cannot mirror groups: {problem}"));
         }
         if link.definition.groups.is_empty() {
             (survey.differences).push("no group offsets are mirrored: select groups with --groups".to_owned());
         }
-        Ok(())
+        acls
     }
 }

@@ -3,7 +3,7 @@
 use client::admin::{ConfigChange, ConfigEntry, ConfigSource, NewTopic};
 use node::config::settings::checked_property;
 use node::config::topic::{Effective, TopicKind};
-use node::config::{Origin, Settings, properties};
+use node::config::{Origin, Settings, Value, check_tiering, properties, says_tiered};
 use node::metadata::image::Overrides;
 
 use crate::{Definition, Report, status, topic_settings};
@@ -35,6 +35,18 @@ const OWN: [&str; 9] = [
     // A view is copied as a plain table.
     "weir.view",
 ];
+/// Settings with one of these in their names change together or not at all: a part could delete records that the source keeps.
+const COUPLED: [&str; 6] = [
+    "cleanup.policy",
+    "retention.",
+    "compaction.",
+    "remote.",
+    "kv.",
+    "weir.link",
+];
+/// Special values of retention settings.
+const UNLIMITED: i64 = -1;
+const SAME_AS_TOTAL: i64 = -2;
 
 /// A topic of the source.
 #[derive(Debug, Clone)]
@@ -133,12 +145,66 @@ pub(crate) fn plan(
     }
     plan.grow_to = (partitions < theirs.partitions).then_some(theirs.partitions as i32);
     wanted.retain(|(name, value)| settings.get(name) != value.as_ref());
+    wanted.extend(fit_local_retention(&theirs.name, settings, &wanted, here.settings));
     let change = |(name, value)| match value {
         Some(value) => ConfigChange::Set(name, value),
         None => ConfigChange::Unset(name),
     };
     plan.changes = wanted.into_iter().map(change).collect();
     Ok(plan)
+}
+
+/// Splits changes that were refused together into those that are safe alone.
+pub(crate) fn independent(changes: &[ConfigChange]) -> Vec<Vec<ConfigChange>> {
+    let is_coupled = |change: &ConfigChange| COUPLED.iter().any(|it| change.name().contains(it));
+    let (coupled, others): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(is_coupled);
+    let parts = others.into_iter().map(|it| vec![it]).chain([coupled]);
+    parts.filter(|it| (1..changes.len()).contains(&it.len())).collect()
+}
+
+/// Lowers a tiered mirror's local retention and upload lag to the source's retention, if `changes` are invalid without that.
+fn fit_local_retention(
+    topic: &str,
+    current: &Overrides,
+    changes: &[(String, Option<String>)],
+    broker: &Settings,
+) -> Vec<(String, Option<String>)> {
+    let (mut overrides, mut fitted) = (current.clone(), Vec::new());
+    for (name, value) in changes {
+        overrides.remove(name);
+        overrides.extend(value.clone().map(|value| (name.clone(), value)));
+    }
+    if changes.is_empty() || !says_tiered(current) || check_tiering(broker, topic, &overrides, current).is_ok() {
+        return fitted;
+    }
+    let values = Effective {
+        broker,
+        overrides: &overrides,
+        kind: TopicKind::User,
+    };
+    let value = |name: &str| {
+        properties::topic_property(name).map(|it| values.overridden(it).unwrap_or_else(|| values.inherited(it)))
+    };
+    let number = |name: &str| match value(name) {
+        Some(Value::Int(number)) => number,
+        _ => UNLIMITED,
+    };
+    let is_copy_disabled = value("remote.log.copy.disable") == Some(Value::Bool(true));
+    for unit in ["ms", "bytes"] {
+        let [total, local, lag] = ["retention", "local.retention", "remote.copy.lag"].map(|it| format!("{it}.{unit}"));
+        let total = number(&total);
+        let exceeds = |name| total != UNLIMITED && number(name) > total;
+        if is_copy_disabled || (total != UNLIMITED && number(&local) == UNLIMITED) {
+            fitted.push((local.clone(), Some(SAME_AS_TOTAL.to_string())));
+        } else if exceeds(&local) {
+            // An explicit limit, so that the disks do not fill if the source raises its retention again.
+            fitted.push((local.clone(), Some(total.to_string())));
+        }
+        if exceeds(&lag) {
+            fitted.push((lag.clone(), Some(total.to_string())));
+        }
+    }
+    fitted
 }
 
 /// The settings that are followed, each with the value that is to be set, if any. Those that the source does not know are free here.

@@ -119,6 +119,7 @@ pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane
 /// Whether the leader has offered files.
 fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<bool, InstallError> {
     let Some((manifest, stream)) = ask_for_manifest(cluster, group, leader)? else {
+        node.note_transfer_activity();
         return Ok(false);
     };
     let mut leader = Leader {
@@ -251,6 +252,7 @@ pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::
             (segment, SegmentRequest::Range { position, len }) => {
                 let len = cluster.transfers.sent.allow(cluster, group, len)?;
                 cluster.transfers.sent.count(cluster, group, len);
+                cluster.node().inspect(|node| node.note_transfer_activity());
                 send_range(stream, range_of(&offer, segment, position, len)?)?;
             }
             (segment, SegmentRequest::Doubt) => offer.doubt(segment),

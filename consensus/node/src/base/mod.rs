@@ -5,6 +5,7 @@ pub(crate) mod log;
 pub(crate) mod log_limiter;
 pub(crate) mod metadata_lease;
 pub mod topic_id;
+pub(crate) mod watchdog;
 
 /// Name of the topic that holds the cluster metadata.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";

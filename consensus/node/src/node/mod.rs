@@ -4,6 +4,7 @@ pub(crate) mod cluster;
 pub(crate) mod dirs;
 mod journal_wait;
 pub(crate) mod metadata_log;
+pub(crate) mod pending_work;
 pub(crate) mod tiering;
 
 use std::collections::BTreeSet;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -79,6 +80,8 @@ impl From<LogError> for InstallError {
 pub(crate) struct Installs {
     state: Mutex<State>,
     wanted: Condvar,
+    /// See [`Node::note_transfer_activity`].
+    pub(crate) activity: AtomicU64,
 }
 
 /// Transfers go by the directory that they write to: a topic that is made anew has that of the one before.
@@ -121,6 +124,12 @@ impl Node {
             .extract_if(.., |(_, group), (leader, _)| takes(*group, *leader));
         let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !state.pending_io.contains(dir))?;
         Some((group, leader))
+    }
+
+    /// Tells the watchdog that a file transfer has advanced, or is queued at the leader.
+    #[doc(hidden)]
+    pub fn note_transfer_activity(&self) {
+        self.installs.activity.fetch_add(1, Relaxed);
     }
 
     /// Waits so long, or until a replica lacks files where none did.
@@ -291,6 +300,7 @@ impl Node {
             let len = source.read(place, position, piece)?;
             incoming.write(&piece[..len])?;
             self.space.of(partition).take(len);
+            self.note_transfer_activity();
             position += len as u64;
             *bytes += len as u64;
         }

@@ -7,6 +7,7 @@ mod backfill;
 mod expiry;
 mod leader;
 mod ownership;
+mod pending_work;
 mod purge;
 mod read;
 mod reconcile;

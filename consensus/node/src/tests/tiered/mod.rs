@@ -3,6 +3,7 @@
 
 mod journal_wait;
 mod lag;
+mod pending_work;
 mod recovery;
 mod repair;
 

@@ -1,0 +1,64 @@
+//! Lists a link's pending work for the watchdog. Error texts stay in the link's status, which needs more permissions than health.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use node::watchdog::{Pending, Work};
+
+use crate::links::Link;
+
+const COPY: Work = work("link LINK is not copying records");
+const ROUND: Work = work("link LINK cannot synchronize with its source");
+const TOPIC: Work = work("link LINK cannot keep the topic the same as at the source");
+const GROUPS: Work = work("link LINK cannot copy group offsets");
+
+/// A round over many topics and groups, with the pause after it, may take this long.
+const ROUND_MS: u64 = 120_000;
+/// A step that fails once, for example during an election, succeeds in the next round.
+const RETRY_MS: u64 = crate::reconciler::INTERVAL.as_millis() as u64;
+/// With `max.rate`, the copier pauses after a batch, which may be about this large.
+const BATCH_BYTES: u64 = 1 << 20;
+
+const fn work(symptom: &'static str) -> Work {
+    Work {
+        kind: "link_stalled",
+        symptom,
+        advice: "run `weir link status LINK` for the cause",
+    }
+}
+
+impl Link {
+    pub(crate) fn pending_work(&self) -> Vec<Pending> {
+        let (report, mut all) = (self.report(), Vec::new());
+        let mut add = |mut pending: Pending, topic: Option<&String>| {
+            (pending.task.link, pending.task.topic) = (Some(self.definition.name.clone()), topic.cloned());
+            all.push(pending);
+        };
+        for (topic, progress) in &report.topics {
+            for &(index, end, is_failing) in &progress.unfinished {
+                let pending = COPY.at(end).of(topic, index);
+                let pending = match self.definition.max_rate {
+                    _ if is_failing => pending.failing(),
+                    Some(rate) => pending
+                        .after(BATCH_BYTES * 1000 / rate.max(1))
+                        .queued(self.copied_bytes.load(Relaxed)),
+                    None => pending.queued(self.copied_bytes.load(Relaxed)),
+                };
+                add(pending, Some(topic));
+            }
+        }
+        let survey = report
+            .survey
+            .or_else(|| self.relayed.lock().clone())
+            .unwrap_or_default();
+        if survey.failure.is_some() || survey.age_ms > ROUND_MS {
+            add(ROUND.at(0).failing(), None);
+        }
+        if survey.has_failed_groups {
+            add(GROUPS.at(0).after(RETRY_MS).failing(), None);
+        }
+        for (topic, _) in survey.topics.iter().filter(|(_, it)| it.problem.is_some()) {
+            add(TOPIC.at(0).after(RETRY_MS).failing(), Some(topic));
+        }
+        all
+    }
+}

@@ -1,0 +1,108 @@
+//! Samples the broker's pending work, and publishes what has stalled for health checks and metrics.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::admin::StallReport;
+use node::Node;
+use node::watchdog::{Delays, Pending, Stall, Watchdog, Work};
+use tables::Tables;
+use weir_kafka::api::Context;
+use weir_metrics::{Collector, Limit, Metrics, TextWriter};
+
+/// Samples in each `weir.health.stall.timeout.ms`.
+const SAMPLES: u64 = 10;
+/// A smaller clock skew is a warning, because NTP may still correct it.
+const MAX_SKEW_MS: u64 = 60_000;
+
+const TABLE_MEMORY: Work = Work {
+    kind: "writes_rejected",
+    symptom: "tables reject requests for lack of memory",
+    advice: "raise weir.tables.memory.bytes and restart the broker, or delete rows, indexes or tables",
+};
+
+/// Runs until the process ends.
+pub(super) fn start(context: &Arc<Context>, tables: &Arc<Tables>, metrics: &Metrics) {
+    metrics.register(Arc::new(StallMetrics(context.clone())));
+    tokio::spawn(run(context.clone(), tables.clone()));
+}
+
+async fn run(context: Arc<Context>, tables: Arc<Tables>) {
+    let timeout_ms = context.config.load().settings().count("weir.health.stall.timeout.ms") as u64;
+    let (interval_ms, mut watchdog) = (timeout_ms / SAMPLES, Watchdog::default());
+    // The counter at the latest samples. A single rejection leaves this window before it is overdue.
+    let mut rejections = [0; SAMPLES as usize];
+    loop {
+        tokio::time::sleep(Duration::from_millis(interval_ms)).await;
+        let sources = (context.clone(), tables.clone());
+        let Ok(mut sample) = tokio::task::spawn_blocking(move || pending_work(&sources.0, &sources.1)).await else {
+            continue;
+        };
+        rejections.rotate_right(1);
+        rejections[0] = context.limits.get(Limit::TablesMemoryBytes);
+        sample.extend((rejections.first() != rejections.last()).then(|| TABLE_MEMORY.at(0).failing()));
+        // The nominal interval: if the whole process was suspended, its work had no chance to advance.
+        let stalls = watchdog.observe(sample, interval_ms, timeout_ms);
+        let mut reports = reports(&stalls);
+        reports.extend(clock_report(&context.node));
+        context.stalls.store(Arc::new(reports));
+    }
+}
+
+fn pending_work(context: &Context, tables: &Tables) -> Vec<Pending> {
+    let config = context.config.load_full();
+    let cleaner = &config.node.cleaner;
+    let mut all = context.node.pending_work(Delays {
+        retention_ms: config.settings().long("log.retention.check.interval.ms") as u64,
+        // Its first look may only start a sync.
+        cleaner_ms: (cleaner.enable && cleaner.threads > 0).then_some(cleaner.backoff_ms.saturating_mul(2)),
+        transaction_ms: config.settings().count("transaction.max.timeout.ms") as u64,
+    });
+    all.extend(tables.pending_work());
+    all.extend(context.links.get().into_iter().flat_map(|links| links.pending_work()));
+    all
+}
+
+/// One report for the partitions of a topic.
+fn reports(stalls: &[Stall]) -> Vec<StallReport> {
+    let report = |alike: &[Stall]| {
+        let task = &alike[0].task;
+        let with_link = |text: &str| text.replace("LINK", task.link.as_deref().unwrap_or_default());
+        StallReport {
+            is_problem: alike.iter().any(|it| it.is_overdue),
+            kind: task.work.kind.to_owned(),
+            topic: task.topic.clone(),
+            partitions: alike.iter().filter_map(|it| it.task.partition).collect(),
+            symptom: with_link(task.work.symptom),
+            advice: with_link(task.work.advice),
+        }
+    };
+    let is_alike = |Stall { task: a, .. }: &Stall, Stall { task: b, .. }: &Stall| {
+        (a.work, &a.link, &a.topic) == (b.work, &b.link, &b.topic)
+    };
+    stalls.chunk_by(is_alike).map(report).collect()
+}
+
+fn clock_report(node: &Node) -> Option<StallReport> {
+    Some(StallReport {
+        symptom: node.clock_problem()?,
+        is_problem: node.clock().agreed_wall_ms().is_none() || node.clock_skew_ms().unsigned_abs() >= MAX_SKEW_MS,
+        kind: "clock_skew".to_owned(),
+        topic: None,
+        partitions: Vec::new(),
+        advice: "see docs/operating/clocks.md".to_owned(),
+    })
+}
+
+struct StallMetrics(Arc<Context>);
+
+impl Collector for StallMetrics {
+    fn collect(&self, out: &mut TextWriter) {
+        let count = self.0.stalls.load().iter().filter(|it| it.is_problem).count();
+        out.gauge(
+            "weir_stalls",
+            "Health problems about work on this node that is pending and does not advance.",
+            count,
+        );
+    }
+}
