@@ -49,7 +49,7 @@ impl Reconciler {
 
     /// Removes the replicas that this node is not to have any more: others have all that was in them. Those that get company are
     /// told.
-    pub(super) fn remove_left(&self, image: &Image) {
+    pub(crate) fn remove_left(&self, image: &Image) {
         if image.brokers().nth(1).is_none() {
             return;
         }
@@ -100,7 +100,9 @@ impl Reconciler {
             // The next replica here is another member. Before its directory has this name nothing is left of this one.
             let gone = self.context.journal.append(&[(partition.id, Record::GroupRemoved)]);
             if let Err(error) = gone.and_then(|_| self.context.journal.sync()) {
-                log::warn!(%partition, %error, "cannot record the replica's removal in the journal");
+                // The journal may still describe this log after a restart, and would then count its files as lost.
+                log::warn!(%partition, %error, "cannot record the replica's removal in the journal; its files stay until the next start");
+                return;
             }
         }
         if is_there && !is_left_out && self.is_partitions_own(partition, &dir) {

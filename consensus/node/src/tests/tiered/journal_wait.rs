@@ -1,8 +1,10 @@
-//! Appends that arrive before an entry in the journal is synced.
+//! Appends and removals that depend on a sync of the journal.
 
 use consensus::AppendError;
+use storage::disk::simulated::Fault;
 
 use super::*;
+use crate::metadata::record::{PartitionChangeRecord, RegisterBrokerRecord};
 
 #[test]
 fn an_append_waits_for_the_sync_of_a_new_log_start_offset() {
@@ -35,4 +37,42 @@ fn an_append_that_is_not_ready_for_another_reason_is_retried_once() {
         Err(AppendError::NotReady)
     });
     assert!(matches!((appended, attempts), (Err(AppendError::NotReady), 1)));
+}
+
+#[test]
+fn a_reassigned_replica_keeps_its_files_until_the_journal_has_its_removal() {
+    for fault in [None, Some(Fault::SyncDataError), Some(Fault::NoSpace)] {
+        let rig = Rig::with(STREAM, &HISTORY[..1]);
+        let broker = |broker_id| {
+            Record::RegisterBroker(RegisterBrokerRecord {
+                broker_id,
+                incarnation_id: Uuid::nil(),
+                broker_epoch: 1,
+                endpoints: Vec::new(),
+                rack: None,
+                fenced: false,
+                directory: None,
+                further_dirs: 0,
+            })
+        };
+        let moved = Record::PartitionChange(PartitionChangeRecord {
+            topic_id: GROUP.topic_id,
+            replicas: Some(vec![8]),
+            ..PartitionChangeRecord::default()
+        });
+        let image = rig
+            .node
+            .image()
+            .after(&[broker(8), broker(9), moved], 1_000, 1)
+            .unwrap();
+        if let Some(fault) = fault {
+            rig.disk.fail_next(fault, Path::new("/data/journal"), 10);
+        }
+        rig.node.reconciler.remove_left(&image);
+        assert_eq!(
+            rig.disk.list(Path::new("/data/t-0")).is_ok(),
+            fault.is_some(),
+            "{fault:?}"
+        );
+    }
 }
