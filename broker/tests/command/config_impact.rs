@@ -215,7 +215,8 @@ async fn no_api_makes_a_table_that_deletes_existing_records() {
             let error = cluster.alter_configs(&resource, &enable, false).await.unwrap_err();
             assert!(error.to_string().contains("have an `expires` header"), "{error}");
             let body = r#"{"settings":{"kv.enable":"true"}}"#;
-            assert_eq!(ask(&weir, &format!("POST /kv/{topic}"), &[], body).status, 400);
+            let refusal = ask(&weir, &format!("POST /kv/{topic}"), &[], body).body;
+            assert!(refusal.contains("have an `expires` header"), "{refusal}");
             weir.ok(&["produce", topic, "-k", "k"], "{}\n");
         }
         cluster.alter_configs(&resource, &enable, false).await.unwrap();

@@ -94,7 +94,8 @@ impl TableService {
                 if settings
                     .iter()
                     .any(|(name, value)| table_conversion::converts(node, &table.name, name, value))
-                    && let Some(problem) = table_conversion::problem(node, &self.peers, names).await
+                    && let Some(client) = self.groups.inside.get()
+                    && let Some(problem) = table_conversion::problem(node, client, names).await
                 {
                     return Err(Error::invalid(problem).into());
                 }

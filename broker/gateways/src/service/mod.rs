@@ -68,7 +68,6 @@ pub(crate) struct TableService {
     pub(crate) groups: Arc<WatchGroups>,
     /// `None` outside a cluster.
     forwarder: Option<Forwarder>,
-    peers: Arc<InternalClient>,
 }
 
 /// Who makes a request, and how it arrived.
@@ -104,8 +103,7 @@ impl TableService {
         peers: Arc<InternalClient>,
     ) -> Self {
         TableService {
-            forwarder: tables.is_clustered().then(|| Forwarder::new(peers.clone())),
-            peers,
+            forwarder: tables.is_clustered().then(|| Forwarder::new(peers)),
             tables,
             authorizer,
             auto_create,
