@@ -58,7 +58,11 @@ impl Task {
             return Ok(());
         };
         let checkpoint = self.state.checkpoint().map_err(|it| it.to_string())?;
-        let mut writer = Writer::new(checkpoint, metadata.source.partitions.len(), views.now_ms());
+        let mut writer = Writer::new(
+            checkpoint,
+            metadata.source.partitions.len(),
+            self.agreed_ms().map_err(|it| it.to_string())?,
+        );
         if epoch >= FIRST_RECOVERY_EPOCH {
             writer.require_whole_source();
         }
@@ -105,7 +109,7 @@ impl Task {
             Ok(row) => Ok(row.map(|row| row.value)),
             Err(error) => Err(Paused(error.to_string())),
         };
-        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.views.now_ms());
+        let (mut builder, now_ms) = (BatchBuilder::new(Codec::None), self.agreed_ms()?);
         let mut emit = |record: ViewRecord<'_>| {
             let header = record.header.map(|state| (STATE_HEADER, Some(state)));
             builder.push(now_ms, Some(record.key), record.value, header.as_slice());
@@ -122,6 +126,12 @@ impl Task {
             is_awaited: self.replica.waiting.load(Ordering::Acquire) > 0,
         };
         Ok(writer.fold(context, &mut emit)?.map(|batch| (builder.build(), batch)))
+    }
+
+    /// The times in a checkpoint expire windows and tombstones and never go back, so they must not come from one wrong clock.
+    fn agreed_ms(&self) -> Result<i64, Paused> {
+        let agreed = self.views.node.clock().agreed_wall_ms();
+        agreed.ok_or_else(|| Paused("the nodes do not agree on the time".to_owned()))
     }
 
     /// Appends a batch unless the log has changed since it was folded, and waits for its commit.
