@@ -3,6 +3,7 @@
 mod access;
 mod cluster;
 mod copies;
+mod restores;
 
 use std::io::{BufRead, BufReader, Write};
 use std::time::{Duration, Instant};
