@@ -58,10 +58,14 @@ impl World {
         if self.options.rebalances {
             self.await_balance()?;
         }
-        self.settle_until(|world| {
-            for node in world.members.iter().filter(|it| it.is_damaged).flat_map(|it| &it.node) {
+        // Fetches leave the checksums of recent batches to the client, so the scrubber has to find the flipped bits.
+        for member in self.members.iter().filter(|it| it.is_damaged) {
+            member.disk.drop_cache();
+            for node in member.node.iter().cycle().take(50) {
                 node.scrubber().run(1 << 20, 0);
             }
+        }
+        self.settle_until(|world| {
             world.has_settings(is_enabled)?;
             world.has_caught_up(is_enabled)
         })?;
