@@ -9,7 +9,7 @@ use node::Clock;
 use node::tiering::RemoteStorage;
 use remote::encryption::MasterKeys;
 use remote::simulated::{SimulatedRuntime, SimulatedStore};
-use remote::{Cipher, Keys, Listed, RemoteError, Reply, Store};
+use remote::{Cipher, Keys, Listed, Owner, RemoteError, Reply, Store};
 use storage::disk::encrypted::{Entropy, KEY_LEN, MasterKey};
 
 use super::readers::Readers;
@@ -123,6 +123,10 @@ impl Mount {
 impl Store for Mount {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
         self.store().put(name, bytes)
+    }
+
+    fn replace_owner(&self, expected: Option<Owner>, new: Owner) -> Reply<()> {
+        self.store().replace_owner(expected, new)
     }
 
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes> {
