@@ -14,6 +14,8 @@ use crate::split::RecordLimit;
 
 /// A page may be this many times the limit for a record: DuckDB writes pages of 100 MiB, and pyarrow of at least 1,024 values.
 const PAGE_FACTOR: usize = 16;
+/// It may also take a quarter of the memory, up to 1,024 values of the default `max.message.bytes`.
+const MAX_AFFORDABLE_BYTES: usize = 1 << 30;
 
 /// The limit for pages, shared by the readers of one file.
 #[derive(Debug)]
@@ -32,7 +34,9 @@ impl Budget {
     }
 
     pub(super) fn set(&self, limit: RecordLimit) {
-        self.page_bytes.store(limit.bytes() * PAGE_FACTOR, Relaxed);
+        let affordable = (storage::memory::process_limit() / 4).min(MAX_AFFORDABLE_BYTES);
+        self.page_bytes
+            .store(affordable.max(limit.bytes() * PAGE_FACTOR), Relaxed);
     }
 
     /// Fails if a page needs more than the limit.

@@ -1,5 +1,7 @@
 //! How much of one input record is buffered before it is refused.
 
+use bytes::BytesMut;
+
 /// The limit for a topic with the default `max.message.bytes`, or a smaller one.
 const MIN_BYTES: usize = 16 << 20;
 /// The limit for any topic.
@@ -20,6 +22,16 @@ impl RecordLimit {
     /// The limit in bytes.
     pub fn bytes(self) -> usize {
         self.0
+    }
+
+    /// Appends to a partial record. A large one gets room for the whole limit at once: doubling would take four times the limit.
+    #[doc(hidden)]
+    pub fn append(self, record: &mut BytesMut, bytes: &[u8]) {
+        if record.len() > MIN_BYTES && record.len() + bytes.len() > record.capacity() {
+            let partial = std::mem::replace(record, BytesMut::with_capacity(self.0 + MIN_BYTES));
+            record.extend_from_slice(&partial);
+        }
+        record.extend_from_slice(bytes);
     }
 
     /// The error message for a `record` that exceeds the limit. `advice` addresses the likely cause.

@@ -84,7 +84,7 @@ impl Objects {
                 let record = format!("the object at line {} of {}", self.lines_before + 1, self.source);
                 return Err(self.limit.exceeded(&record, "check for an unclosed brace or quote"));
             }
-            self.object.extend_from_slice(&bytes[begin..]);
+            self.limit.append(&mut self.object, &bytes[begin..]);
         }
         if bytes.is_empty() {
             if self.state != State::Between {

@@ -42,13 +42,16 @@ fn duplicate_columns_are_refused_and_nan_is_noted() {
 fn an_oversized_value_or_page_is_refused() {
     let mut file = file::<ByteArrayType>("required binary id (STRING);", &[vec![b'x'; 17 << 20].into()]);
     let problem = lines(&file, &reading(&["id"])).unwrap_err();
-    assert!(problem.starts_with("row 1: "), "{problem}");
-    // The first page now declares 1 GiB, which takes a byte more. Its data is never reached.
+    assert!(
+        problem.starts_with("row 1: ") && !problem.contains("16777216"),
+        "{problem}"
+    );
+    // The first page now declares 1.5 GiB, which takes a byte more. Its data is never reached.
     assert_eq!(file[4..7], [0x15, 0, 0x15]);
-    file[7..12].copy_from_slice(&[0x80, 0x80, 0x80, 0x80, 0x08]);
+    file[7..12].copy_from_slice(&[0x80, 0x80, 0x80, 0x80, 0x0c]);
     let problem = lines(&file, &reading(&["id"])).unwrap_err();
     assert!(
-        problem.starts_with("row 1: a page") && problem.contains("268435456 bytes"),
+        problem.starts_with("row 1: a page") && problem.contains("exceeds the limit"),
         "{problem}"
     );
 }

@@ -40,7 +40,7 @@ impl Delimited {
                 .limit
                 .exceeded(&record, "set the correct delimiter with --delimiter"));
         }
-        self.buffer.extend_from_slice(bytes);
+        self.limit.append(&mut self.buffer, bytes);
         let mut pieces = Vec::new();
         while let Some(end) = self.delimiter.find(&self.buffer, self.searched) {
             let piece = self.buffer.split_to(end).freeze();
