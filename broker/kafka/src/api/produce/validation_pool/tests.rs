@@ -61,7 +61,7 @@ async fn what_follows_a_heavy_batch_stays_behind_it() {
     let heavy = &node.context.validation_pool;
     assert!(!heavy.is_busy(0));
     assert_eq!(heavy.queued_bytes.load(Ordering::Relaxed), 0);
-    assert_eq!(heavy.units.available_permits(), POOL_BYTES / UNIT);
+    assert_eq!(heavy.units.available_permits(), pool_bytes() / UNIT);
 }
 
 #[tokio::test]
