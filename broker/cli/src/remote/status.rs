@@ -53,6 +53,9 @@ struct Topic {
     not_uploaded_offsets: Option<u64>,
     /// Partitions with an error on any node.
     failing: usize,
+    /// The setting is off, and the remote log stays until every replica has its records.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    disabling: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     partitions: Vec<Partition>,
 }
@@ -98,8 +101,17 @@ pub(super) async fn run(args: &Args) -> Result<(), ToolError> {
     }
     let with_partitions = args.partitions || args.topic.is_some();
     let offsets = not_uploaded_offsets(&cluster, &report).await;
-    let topics = report.topics.iter();
-    let topics = topics.map(|(name, it)| topic(&report, name, it, &offsets, with_partitions));
+    let names: Vec<_> = report.topics.keys().map(String::as_str).collect();
+    let enabled = cluster
+        .setting_of_topics(&names, report::ENABLE)
+        .await
+        .unwrap_or_default();
+    let topics = report.topics.iter().map(|(name, it)| Topic {
+        disabling: enabled
+            .get(name)
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("false")),
+        ..topic(&report, name, it, &offsets, with_partitions)
+    });
     let mut findings = remote_findings(&report);
     findings.sort();
     output.show(&Status {
@@ -157,6 +169,7 @@ fn topic(
         not_uploaded_bytes: topic.sum(not_uploaded_bytes),
         not_uploaded_offsets: (0..).take(topic.partitions).map(offsets).sum(),
         failing: failing.len(),
+        disabling: false,
         partitions: (0..).take(shown).map(partition).collect(),
     }
 }
@@ -173,6 +186,7 @@ impl Report for Status {
             })
             .column(">upload lag", |it| lag(it.upload_lag_bytes.zip(it.upload_lag_seconds)))
             .column("state", |it| match (it.failing, it.remote_bytes) {
+                (0, Some(_)) if it.disabling => Cell::strong("disabling"),
                 (0, Some(_)) => Cell::good("ok"),
                 (0, None) => Cell::bad("a leader did not report"),
                 (count, _) => Cell::bad(format!("{count} failing")),
@@ -182,7 +196,11 @@ impl Report for Status {
             page.heading(&format!("topic {}", topic.name));
             draw_partitions(&topic.partitions, page);
         }
-        if self.topics.iter().any(|it| it.not_uploaded_bytes > Some(0)) {
+        if self
+            .topics
+            .iter()
+            .any(|it| it.not_uploaded_bytes > Some(0) && !it.disabling)
+        {
             page.line(Cell::plain(
                 "A restore from the store would lose what is not uploaded. To bound that: weir topic alter TOPIC --set segment.ms=300000",
             ));
