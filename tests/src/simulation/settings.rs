@@ -68,7 +68,7 @@ impl TopicSettings for SimulatedSettings {
             } else {
                 Durability::Synced
             },
-            flush_ms: 100,
+            flush_ms: number("write.caching.flush.ms", 100) as u64,
             flush_messages: u64::MAX,
             followers_serve: is_internal,
             in_sync: node::InSyncRules {

@@ -10,7 +10,7 @@ use storage::planted::{Bug, Defect};
 use weir_coordinator::service::planted::ServiceBug;
 use weir_tests::cluster::{
     FIRST_COMBINED, FIRST_WITH_GROUPS, FIRST_WITH_PLOT, FIRST_WITH_TRANSACTIONS, Options, Plot, SEEDS_WITH_GROUPS,
-    run_from,
+    Workload, run_from,
 };
 use weir_tests::seeds::{Plantable, catch, number};
 use weir_tests::simulation;
@@ -96,6 +96,10 @@ fn with_tiering(defect: Defect, seed: u64) {
     combined(defect, seed, |it| it.tiered.is_some());
 }
 
+fn with_write_caching(defect: Defect, seed: u64) {
+    combined(defect, seed, |it| it.tiered == Some(Workload::Cached));
+}
+
 /// For those that chance would need hundreds of seeds for.
 fn in_a_plot(bug: impl Plantable, plot: Plot) {
     let seeds = (plot as u64..).step_by(Plot::ALL.len()).take(20);
@@ -158,9 +162,9 @@ caught! {
 
 caught! {
     with_tie_breakers, Defect:
-    acked_in_one_rack: AckedInOneRack in 0,
-    tie_breaker_keeps_leadership: TieBreakerKeepsLeadership in 0,
-    min_isr_requires_tie_breaker: MinIsrRequiresTieBreaker in 0,
+    acked_in_one_rack: AckedInOneRack in 43,
+    tie_breaker_keeps_leadership: TieBreakerKeepsLeadership in 67,
+    min_isr_requires_tie_breaker: MinIsrRequiresTieBreaker in 31,
 }
 
 caught! {
@@ -171,19 +175,19 @@ caught! {
 
 caught! {
     with_tie_breakers:
-    ack_before_sync_with_tie_breakers: AckBeforeSync in 1,
+    ack_before_sync_with_tie_breakers: AckBeforeSync in 7,
 }
 
 caught! {
     with_quorum, Defect:
-    substitute_keeps_vote: SubstituteKeepsVote in 0,
-    quorum_follows_own_list: QuorumFollowsOwnList in 5,
+    substitute_keeps_vote: SubstituteKeepsVote in 39,
+    quorum_follows_own_list: QuorumFollowsOwnList in 95,
 }
 
 caught! {
     with_snapshots, Defect:
-    trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 2,
-    snapshot_loses_deletions: SnapshotLosesDeletions in 1,
+    trimmed_before_snapshot_is_synced: TrimmedBeforeSnapshotIsSynced in 87,
+    snapshot_loses_deletions: SnapshotLosesDeletions in 3,
 }
 
 caught! {
@@ -191,10 +195,10 @@ caught! {
     late_end_hits_next: LateEndHitsNext in 5,
     abort_taken_for_repeat: AbortTakenForRepeat in 6,
     markers_not_resumed: MarkersNotResumed in 0,
-    failed_marker_counts: FailedMarkerCounts in 2,
+    failed_marker_counts: FailedMarkerCounts in 1,
     markers_name_next_id: MarkersNameNextId in 1,
     successor_shares_epoch: SuccessorSharesEpoch in 1,
-    successor_leaves_open: SuccessorLeavesOpen in 0,
+    successor_leaves_open: SuccessorLeavesOpen in 4,
     add_forgets_partitions: AddForgetsPartitions in 0,
     unlisted_vouched_for: UnlistedVouchedFor in 2,
     time_out_keeps_epoch: TimeOutKeepsEpoch in 6,
@@ -202,7 +206,7 @@ caught! {
     aborted_offsets_count: AbortedOffsetsCount in 1,
     pending_not_in_checkpoint: PendingNotInCheckpoint in 6,
     pending_taken_for_stable: PendingTakenForStable in 3,
-    guard_outlives_marker: GuardOutlivesMarker in 18,
+    guard_outlives_marker: GuardOutlivesMarker in 21,
     aborted_record_mapped: AbortedRecordMapped in 1,
     marker_dropped_early: MarkerDroppedEarly in 25,
 }
@@ -217,7 +221,7 @@ caught! {
     group_not_in_checkpoint: MembersNotInCheckpoint in 5,
     share_verdict_of_other_counts: VerdictOfOtherCounts in 24,
     share_renewal_in_vain: RenewalInVain in 2,
-    share_save_covers_later_changes: SaveCoversLaterChanges in 0,
+    share_save_covers_later_changes: SaveCoversLaterChanges in 4,
     share_held_saved_as_settled: HeldSavedAsSettled in 1,
     share_accepted_loaded_as_available: AcceptedLoadedAsAvailable in 0,
     share_aborted_record: AbortedRecordShared in 0,
@@ -229,7 +233,7 @@ caught! {
 
 caught! {
     with_transactions, ServiceBug:
-    marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 21,
+    marker_acknowledged_before_commit: MarkerAcknowledgedBeforeCommit in 33,
     remote_marker_error_ignored: RemoteMarkerErrorIgnored in 3,
     remote_verification_error_ignored: RemoteVerificationErrorIgnored in 0,
 }
@@ -243,45 +247,44 @@ caught! {
 
 caught! {
     with_rebalancing, Defect:
-    rebalance_overrides_reassignment: RebalanceOverridesReassignment in 1,
-    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 10,
+    rebalance_overrides_reassignment: RebalanceOverridesReassignment in 3,
+    rebalance_skips_grace_period: RebalanceSkipsGracePeriod in 25,
 }
 
 caught! {
     with_two_rings, Defect:
-    further_ring_not_replayed: FurtherRingNotReplayed in 8,
+    further_ring_not_replayed: FurtherRingNotReplayed in 271,
 }
 
 caught! {
     with_tiering, Defect:
     remote_round_before_established: RemoteRoundBeforeEstablished in 59,
-    remote_upload_above_watermark: RemoteUploadAboveWatermark in 0,
-    remote_upload_of_open_transaction: RemoteUploadOfOpenTransaction in 0,
-    remote_upload_unsynced: RemoteUploadUnsynced in 107,
-    remote_failed_put_counts: RemoteFailedPutCounts in 1,
-    remote_manifest_before_segments: RemoteManifestBeforeSegments in 0,
+    remote_upload_above_watermark: RemoteUploadAboveWatermark in 1,
+    remote_upload_of_open_transaction: RemoteUploadOfOpenTransaction in 1,
+    remote_failed_put_counts: RemoteFailedPutCounts in 42,
+    remote_manifest_before_segments: RemoteManifestBeforeSegments in 1,
     remote_name_without_round: RemoteNameWithoutRound in 0,
-    remote_aborts_by_marker_only: RemoteAbortsByMarkerOnly in 0,
+    remote_aborts_by_marker_only: RemoteAbortsByMarkerOnly in 1,
     remote_pointer_in_later_epoch: RemotePointerInLaterEpoch in 60,
     remote_proposal_times_out: RemoteProposalTimesOut in 59,
     remote_uncommitted_manifest_ignored: RemoteUncommittedManifestIgnored in 63,
     remote_disabled_on_unconfirmed_settings: RemoteDisabledOnUnconfirmedSettings in 61,
-    remote_owner_unchecked: RemoteOwnerUnchecked in 5,
+    remote_owner_unchecked: RemoteOwnerUnchecked in 0,
     remote_delete_before_commit: RemoteDeleteBeforeCommit in 0,
     remote_unknown_topic_swept: RemoteUnknownTopicSwept in 0,
     remote_removal_by_uncommitted_pointer: RemoteRemovalByUncommittedPointer in 60,
     remote_removal_by_base_offset: RemoteRemovalByBaseOffset in 1,
-    remote_retention_by_config: RemoteRetentionByConfig in 4,
-    remote_size_counted_twice: RemoteSizeCountedTwice in 2,
-    remote_pointer_not_journaled: RemotePointerNotJournaled in 54,
+    remote_retention_by_config: RemoteRetentionByConfig in 1,
+    remote_size_counted_twice: RemoteSizeCountedTwice in 4,
+    remote_pointer_not_journaled: RemotePointerNotJournaled in 0,
     remote_install_without_pointer: RemoteInstallWithoutPointer in 1,
-    remote_gap_ignored: RemoteGapIgnored in 4,
+    remote_gap_ignored: RemoteGapIgnored in 9,
     remote_full_follower_not_told: RemoteFullFollowerNotTold in 62,
     remote_error_as_out_of_range: RemoteErrorAsOutOfRange in 0,
-    remote_cleaner_above_end: RemoteCleanerAboveEnd in 14,
+    remote_cleaner_above_end: RemoteCleanerAboveEnd in 20,
     remote_first_upload_partial: RemoteFirstUploadPartial in 58,
-    remote_cleaned_read_locally: RemoteCleanedReadLocally in 249,
-    remote_compaction_skips_front: RemoteCompactionSkipsFront in 1,
+    remote_cleaned_read_locally: RemoteCleanedReadLocally in 0,
+    remote_compaction_skips_front: RemoteCompactionSkipsFront in 0,
 }
 
 caught! {
@@ -291,6 +294,11 @@ caught! {
     id_block_by_offset: IdBlockByOffset in Plot::LonelyController,
     deposed_coordinator_answers: DeposedCoordinatorAnswers in Plot::SleepingCoordinator,
     vote_before_sync: VoteBeforeSync in Plot::VoteInTheDark,
+}
+
+caught! {
+    with_write_caching, Defect:
+    remote_upload_unsynced: RemoteUploadUnsynced in 0,
 }
 
 #[test]

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! topic id 16 | partition i32 | the follower's member u64 | remote state
-//! topic id 16 | partition i32 | the sender's member u64 | full u8 | kept from i64 | high watermark i64 | metadata offset i64
+//! topic id 16 | partition i32 | the sender's member u64 | full u8 | kept from, lowest kept, high watermark, metadata offset: i64
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -27,6 +27,8 @@ pub(crate) struct DiskReport {
     pub(crate) is_full: bool,
     /// If the replica removes no uploaded segments any more, its first local offset; otherwise -1.
     pub(crate) kept_from: i64,
+    /// The lowest such offset that the sender has heard of, or -1. So a replica learns it again after a restart.
+    pub(crate) lowest_kept: i64,
     pub(crate) high_watermark: i64,
     /// Identifies the settings that the sender had.
     pub(crate) metadata_offset: i64,
@@ -34,7 +36,13 @@ pub(crate) struct DiskReport {
 
 impl DiskReport {
     pub(crate) fn encode(&self) -> Vec<u8> {
-        let offsets = [self.kept_from, self.high_watermark, self.metadata_offset].map(i64::to_be_bytes);
+        let offsets = [
+            self.kept_from,
+            self.lowest_kept,
+            self.high_watermark,
+            self.metadata_offset,
+        ]
+        .map(i64::to_be_bytes);
         [&[self.is_full.into()], offsets.as_flattened()].concat()
     }
 
@@ -42,6 +50,7 @@ impl DiskReport {
         let report = DiskReport {
             is_full: data.try_get_u8().ok()? != 0,
             kept_from: data.try_get_i64().ok()?,
+            lowest_kept: data.try_get_i64().ok()?,
             high_watermark: data.try_get_i64().ok()?,
             metadata_offset: data.try_get_i64().ok()?,
         };

@@ -58,6 +58,7 @@ impl World {
         if self.options.rebalances {
             self.await_balance()?;
         }
+        let patient_until = self.now + CALM_MS / 2;
         // Fetches leave the checksums of recent batches to the client, so the scrubber has to find the flipped bits.
         for member in self.members.iter().filter(|it| it.is_damaged) {
             member.disk.drop_cache();
@@ -67,6 +68,9 @@ impl World {
         }
         self.settle_until(|world| {
             world.has_settings(is_enabled)?;
+            if !is_enabled && world.now > patient_until {
+                world.give_up_remote_records();
+            }
             world.has_caught_up(is_enabled)
         })?;
         (1..=self.options.nodes).try_for_each(|id| self.serves_as_leader(id))?;
@@ -85,9 +89,11 @@ impl World {
         }
         self.settle_until(|world| {
             world.has_settings(true)?;
+            let (_, leader) = world.main_leader().ok_or("there is no leader")?;
+            let active = leader.reader().segments().last().map(|it| it.base_offset());
             require(
-                world.main_pointer().is_some_and(|it| it.is_enabled),
-                "tiering is not enabled",
+                leader.remote_pointer().map(|it| it.end()) >= active,
+                "a closed segment is not uploaded",
             )?;
             require(world.are_equal(), "the replicas differ")
         })?;
@@ -99,6 +105,7 @@ impl World {
         self.settle_until(|world| require(world.main_log().model.end() > goal, "an outage stops writes"))?;
         // Nodes measure their disks once a second, and must not write their whole reserve before.
         self.tiering().value_bytes = 0;
+        self.await_writes("an outage stops writes")?;
         for (node, replica) in self.replicas_of(self.plan().topic) {
             if let Some(free) = free_bytes(&replica, &mut self.random) {
                 let id = node.meta().node_id;

@@ -218,6 +218,18 @@ impl World {
         };
         let (start, end) = (partition.log_start_offset(), partition.reader().high_watermark().offset);
         let offset = end.min(start + self.random.below((end - start).max(0) as u64 * 5 / 4) as i64);
+        self.delete_below(node, partition, offset);
+    }
+
+    /// The operator's step if disabling stalls because no replica has the oldest records any more.
+    pub(super) fn give_up_remote_records(&mut self) {
+        if let Some((node, leader)) = self.main_leader().filter(|_| self.are_equal()) {
+            let offset = self.first_on_any_disk().min(leader.start_offset());
+            self.delete_below(node, leader, offset);
+        }
+    }
+
+    fn delete_below(&mut self, node: i32, partition: Arc<Partition>, offset: i64) {
         self.say(|| format!("node {node} is to delete the records below {offset}"));
         let log = self.tiering().log_of(partition.id, &partition.topic);
         log.max_start = log.max_start.max(offset);

@@ -162,7 +162,7 @@ impl World {
     }
 
     /// The lowest local start offset of the replicas that are assigned, in service and not behind the remote end.
-    fn first_on_any_disk(&self) -> i64 {
+    pub(super) fn first_on_any_disk(&self) -> i64 {
         let (replicas, newest) = (
             self.replicas_of(self.plan().topic),
             self.tiering.as_ref().map(|it| it.settings_offset),

@@ -125,6 +125,9 @@ impl Plan {
         if plot.is_none() && random.percent(20) {
             configs.push(("remote.copy.lag.ms", random.between(1, 1_000).to_string()));
         }
+        if policy.is_cached && random.percent(50) {
+            configs.push(("write.caching.flush.ms", 1_000.to_string()));
+        }
         if is_table {
             configs.extend([("kv.enable", true.to_string()), ("kv.value", "bytes".to_owned())]);
         }

@@ -9,10 +9,10 @@ use remote::{Manifest, Round};
 
 use super::calm::require;
 use super::faults::{HEALTHY, OUTAGE};
-use super::plan::LOCAL_BYTES;
+use super::plan::{ENABLE, LOCAL_BYTES};
 use crate::cluster::FIRST_COMBINED;
 use crate::cluster::world::World;
-use crate::simulation::Broken;
+use crate::simulation::{Broken, Random};
 
 const AHEAD: &str = "a leader does not change a store that is ahead of its log";
 /// Of so many seeds, the last ones play the plots.
@@ -38,6 +38,8 @@ pub(super) enum Plot {
     DisabledAfterEviction,
     /// Both followers drop batches while the store is down, and their disks stay as small.
     FullMajority,
+    /// While tiering is being disabled, the only replica that has the oldest records loses its disk.
+    BackfillSourceLost,
 }
 
 impl Plot {
@@ -53,6 +55,7 @@ impl Plot {
             Plot::CleanedLocally,
             Plot::DisabledAfterEviction,
             Plot::FullMajority,
+            Plot::BackfillSourceLost,
         ];
         all.get(from_end as usize).copied()
     }
@@ -83,6 +86,7 @@ impl World {
             Plot::FullMajority => {
                 self.fill_disks_during_outage(|it, _| it.leader_epoch().is_none().then_some(24_000))?
             }
+            Plot::BackfillSourceLost => self.lose_backfill_source()?,
             Plot::CleanedLocally => {
                 self.run_until(self.now + 1_000)?;
                 self.configure(LOCAL_BYTES, None);
@@ -129,13 +133,36 @@ impl World {
         })
     }
 
-    fn disable_after_eviction(&mut self) -> Result<(), Broken> {
+    /// Leaves the followers so little space that they remove uploaded segments. Returns the leader.
+    fn evict_on_followers(&mut self) -> Result<(i32, Arc<Partition>), Broken> {
         let (leader, partition) = self.main_leader().expect("it was just seen");
         self.configure(LOCAL_BYTES, None);
         for member in self.members.iter_mut().filter(|it| it.id != leader) {
             member.fill_disk(member.reserve_bytes() * 2);
         }
         self.run_until(self.now + 5_000)?;
+        Ok((leader, partition))
+    }
+
+    fn lose_backfill_source(&mut self) -> Result<(), Broken> {
+        let (leader, _) = self.evict_on_followers()?;
+        // So that they cannot copy the leader's log.
+        for member in self.members.iter_mut().filter(|it| it.id != leader) {
+            member.fill_disk(member.reserve_bytes() * 9 / 10);
+        }
+        self.configure(ENABLE, Some(false.to_string()));
+        self.run_until(self.now + 2_500)?;
+        let mut random = Random::new(self.random.next());
+        self.stop(leader, "lost its disk", |member, _| member.lose_disk(&mut random));
+        self.heal_all();
+        // `may_disable` is not set, so deleting the remote log fails the run.
+        self.run_until(self.now + 15_000)?;
+        self.tiering().may_disable = true;
+        Ok(())
+    }
+
+    fn disable_after_eviction(&mut self) -> Result<(), Broken> {
+        let (leader, partition) = self.evict_on_followers()?;
         self.heal_all();
         self.set_tiered(false);
         self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;

@@ -26,6 +26,7 @@ impl Node {
             let report = DiskReport {
                 is_full,
                 kept_from: kept_from.unwrap_or(-1),
+                lowest_kept: partition.peer_disks.lowest_kept.lock().unwrap_or(-1),
                 high_watermark: partition.reader().committed(),
                 metadata_offset: image.offset(),
             };
@@ -79,6 +80,14 @@ impl Node {
                     is_full: report.is_full,
                     kept_from: Some(report.kept_from).filter(|it| *it >= 0 && is_current),
                 };
+                if let Some(kept_from) = disk.kept_from {
+                    let mut lowest = partition.peer_disks.lowest_kept.lock();
+                    *lowest = [kept_from, report.lowest_kept]
+                        .into_iter()
+                        .chain(*lowest)
+                        .filter(|it| *it >= 0)
+                        .min();
+                }
                 partition
                     .peer_disks
                     .insert(member, disk, self.context.clock.monotonic_ms());

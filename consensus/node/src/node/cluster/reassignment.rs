@@ -160,6 +160,7 @@ impl Node {
         let mut target: Vec<u64> = wanted.target().filter_map(|node| wanted.member(node)).collect();
         target.sort_unstable();
         let epoch = wanted.partition_epoch;
+        let is_held = is_held || self.removes_backfill_source(partition, wanted);
         let is_settled = partition.maintain_members(&target, epoch, is_held, self.context.clock.monotonic_ms());
         if partition.wants_flush() {
             self.flusher.push(partition, Urgency::Now);

@@ -2,13 +2,15 @@
 //!
 //! Replicas of a tiered partition begin at different offsets: a new one may skip uploaded segments, and a full one removes them early.
 //! Once the settings disable tiering, each reports where it begins. One at a time, those that begin later install the files of the one
-//! that begins first. The leader disables tiering only when all report the same offset.
+//! that begins first. The leader disables tiering only when all report the lowest offset that any has reported. If the
+//! only replica with those records is lost meanwhile, the remote log therefore stays.
 //!
 //! Invariant: files replace a log only if they have every entry that it may have acknowledged. So after a first copy the replica drops
 //! batches, until a second one has brought what was committed meanwhile.
 
 use std::sync::atomic::Ordering::Relaxed;
 
+use crate::metadata::image::Partition as Assignment;
 use crate::node::Node;
 use crate::store::partition::Partition;
 
@@ -33,9 +35,19 @@ impl Node {
     /// The nodes that may lack records which the remote log and another replica have; `None` if tiering is not being disabled.
     pub(super) fn awaiting_backfill(&self, partition: &Partition) -> Option<Vec<i32>> {
         let starts = self.local_starts(partition)?;
-        let first = starts.iter().filter_map(|(_, start)| *start).min();
+        let (log_start, _) = partition.committed_start()?;
+        let lowest = partition.peer_disks.lowest_kept.lock().map(|it| it.max(log_start));
+        let first = starts.iter().filter_map(|(_, start)| *start).chain(lowest).min();
         let lacking = starts.iter().filter(|(_, start)| start.is_none() || *start != first);
         Some(lacking.map(|(node, _)| *node).collect())
+    }
+
+    /// Whether a reassignment would remove records that no replica of its target has yet.
+    pub(crate) fn removes_backfill_source(&self, partition: &Partition, wanted: &Assignment) -> bool {
+        let starts = self.local_starts(partition).unwrap_or_default().into_iter();
+        let known = starts.filter_map(|(node, start)| Some((start?, wanted.removing_replicas.contains(&node))));
+        // A table reports all the time, and its new replicas get the whole log anyway.
+        !partition.remote_rules().is_enabled && known.min().is_some_and(|(_, is_removed)| is_removed)
     }
 
     /// Keeps a replica's log from growing.

@@ -14,7 +14,8 @@ const ADVICE: &str = "run `weir remote status`, and check the broker's log";
 const SWITCH: Work = Work {
     kind: "tiering_stalled",
     symptom: "the change of remote.storage.enable is not taking effect",
-    advice: "check the broker's log; to disable tiering, every replica must be running and have disk space for all records",
+    advice: "check the broker's log; to disable tiering, every replica must be running and have disk space for all records; \
+        if the only replica that had them all was lost, enable tiering again",
 };
 const UPLOAD: Work = Work {
     kind: "upload_stalled",

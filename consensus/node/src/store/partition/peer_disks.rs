@@ -13,6 +13,8 @@ const VALID_MS: u64 = 2_500;
 pub(crate) struct PeerDisks {
     /// By member, with the time of receipt.
     reports: Mutex<BTreeMap<u64, (PeerDisk, u64)>>,
+    /// The lowest offset that any replica has reported since the settings changed, even if that replica is gone.
+    pub(crate) lowest_kept: Mutex<Option<i64>>,
     /// The replicas with free space are no majority.
     pub(crate) is_quorum_full: AtomicBool,
     /// This replica's last report said that its disk is full.
@@ -51,5 +53,6 @@ impl PeerDisks {
 
     pub(super) fn clear(&self) {
         self.reports.lock().clear();
+        *self.lowest_kept.lock() = None;
     }
 }
