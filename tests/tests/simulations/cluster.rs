@@ -50,13 +50,19 @@ fn every_plot_keeps_the_invariants() {
 }
 
 #[test]
+fn disabling_tiering_cancels_a_scheduled_eviction() {
+    run_from(FIRST_COMBINED)(969, false).expect("no record is lost");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [
         3,
         4,
         FIRST_WITH_TRANSACTIONS + 1,
         FIRST_WITH_GROUPS + 1,
-        FIRST_COMBINED + 1,
+        // Not a table, which writes a random secret to its disk.
+        FIRST_COMBINED + 63,
         FIRST_COMBINED + 3,
     ] {
         let options = Options {

@@ -298,7 +298,7 @@ caught! {
 
 caught! {
     with_write_caching, Defect:
-    remote_upload_unsynced: RemoteUploadUnsynced in 0,
+    remote_upload_unsynced: RemoteUploadUnsynced in 36,
 }
 
 #[test]

@@ -70,11 +70,15 @@ impl Retention {
         self.segments.expiry_ms()
     }
 
-    /// The first local offset once the scheduled removals are done; `None` while segments are being removed or replaced.
-    pub(crate) fn kept_from(&self, partition: &Partition) -> Option<i64> {
+    /// Cancels the scheduled removal of uploaded segments, and returns the first local offset. `None` while segments are being removed
+    /// or replaced.
+    pub(crate) fn keep_uploaded(&self, partition: &Partition) -> Option<i64> {
         let _no_removal = self.segments.try_change(partition.dir())?;
-        let scheduled = self.to_trim.lock().get(&partition.id).map_or(0, |(_, base)| *base);
-        Some(scheduled.max(partition.start_offset()))
+        let (start, mut to_trim) = (partition.start_offset(), self.to_trim.lock());
+        if to_trim.get(&partition.id).is_some_and(|(_, base)| *base > start) {
+            to_trim.remove(&partition.id);
+        }
+        Some(start)
     }
 
     /// The segments below `base` are to go. What was decided before for the partition is part of that.

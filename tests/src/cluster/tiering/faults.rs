@@ -229,7 +229,7 @@ impl World {
         }
     }
 
-    fn delete_below(&mut self, node: i32, partition: Arc<Partition>, offset: i64) {
+    pub(super) fn delete_below(&mut self, node: i32, partition: Arc<Partition>, offset: i64) {
         self.say(|| format!("node {node} is to delete the records below {offset}"));
         let log = self.tiering().log_of(partition.id, &partition.topic);
         log.max_start = log.max_start.max(offset);

@@ -105,6 +105,8 @@ impl World {
         let partition = self.make_leader(stale)?;
         self.tiering().store.set_faults(OUTAGE);
         self.run_until(self.now + 100)?;
+        // Otherwise the leader would also wait for the other replicas' reports.
+        self.delete_below(stale, partition.clone(), partition.reader().committed());
         self.set_tiered(false);
         self.step_until("the leader hears it", |_| !partition.remote_rules().is_enabled)?;
         let metadata = self.member(stale).node.as_ref().expect("it runs").metadata_partition();

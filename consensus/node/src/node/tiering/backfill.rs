@@ -67,7 +67,7 @@ impl Node {
         let start_of = |node| match node == self.meta.node_id {
             _ if log_start >= pointer.end() => Some(log_start),
             true if partition.out_of_service().is_some() => None,
-            true => self.retention.kept_from(partition),
+            true => self.retention.keep_uploaded(partition),
             false => partition.peer_disks.of(known.member(node)).kept_from,
         };
         let clamped = |start: i64| start.min(pointer.end()).max(log_start);
