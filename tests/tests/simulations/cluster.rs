@@ -55,6 +55,11 @@ fn disabling_tiering_cancels_a_scheduled_eviction() {
 }
 
 #[test]
+fn a_backfill_from_a_removed_replica_does_not_block_writes() {
+    run_from(FIRST_COMBINED)(1_165, false).expect("writes resume");
+}
+
+#[test]
 fn the_same_seed_gives_the_same_trace() {
     for seed in [
         3,

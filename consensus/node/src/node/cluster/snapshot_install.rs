@@ -186,9 +186,11 @@ impl Node {
         let (group, dir) = (partition.id, install_dir(&partition.reader().files().dir));
         let paused = self.installs.state.lock().paused.remove(&dir);
         let mut bytes = 0;
-        // A frozen replica stays so for the whole copy.
+        // A frozen replica stays so for the whole copy, but not beyond it: the source may lag, and commits may need this replica.
         let frozen_until_ms = &partition.peer_disks.frozen_until_ms;
-        _ = frozen_until_ms.fetch_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX));
+        let was_frozen = frozen_until_ms
+            .fetch_update(Relaxed, Relaxed, |until_ms| (until_ms > 0).then_some(u64::MAX))
+            .is_ok();
         let transferred = self.transfer(partition, manifest, source, paused, &mut bytes);
         match transferred.is_ok() && partition.needs_files_from(manifest.start_offset) {
             true => self.freeze_for_backfill(partition),
@@ -205,6 +207,9 @@ impl Node {
             },
             Err(error) => Err(error),
         };
+        if was_frozen {
+            frozen_until_ms.store(0, Relaxed);
+        }
         if matches!(outcome, Err(InstallError::Refused(_))) || !self.is_lacking(partition, manifest) {
             self.drop_incoming(&dir);
         } else {

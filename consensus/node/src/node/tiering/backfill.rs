@@ -71,12 +71,15 @@ impl Node {
             false => partition.peer_disks.of(known.member(node)).kept_from,
         };
         let clamped = |start: i64| start.min(pointer.end()).max(log_start);
-        Some(
-            known
-                .replicas
-                .iter()
-                .map(|&node| (node, start_of(node).map(clamped)))
-                .collect(),
-        )
+        // A replica that has left the group gets no more entries, so its files can replace no other log.
+        let has_left = |node: &i32| {
+            known.removing_replicas.contains(node) && {
+                let members = partition.members();
+                let mut voters = members.voters.iter().chain(&members.outgoing);
+                !voters.any(|it| Some(*it) == known.member(*node))
+            }
+        };
+        let nodes = known.replicas.iter().filter(|it| !has_left(it));
+        Some(nodes.map(|&node| (node, start_of(node).map(clamped))).collect())
     }
 }
