@@ -161,14 +161,17 @@ impl World {
         Ok(())
     }
 
-    /// The lowest local start offset of the replicas that are assigned, in service and not behind the remote end.
+    /// The lowest local start offset of the replicas that are members, in service and not behind the remote end.
     pub(super) fn first_on_any_disk(&self) -> i64 {
         let (replicas, newest) = (
             self.replicas_of(self.plan().topic),
             self.tiering.as_ref().map(|it| it.settings_offset),
         );
+        let members = self.main_leader().map(|(_, it)| it.members());
+        let members = members.map(|it| [it.voters, it.outgoing, it.learners].concat());
         let current = replicas.iter().filter(|(node, it)| {
             Some(node.image().offset()) == newest
+                && members.as_ref().is_none_or(|all| all.contains(&it.member()))
                 && it.out_of_service().is_none()
                 && it.reader().committed() >= self.main_pointer().map_or(0, |it| it.end())
         });
