@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::fetch::Piece;
 use super::topics::Topics;
-use super::{admin, fetch, metadata, produce, set_send_buffer};
+use super::{admin, fetch, metadata, produce, ring, set_send_buffer};
 use crate::wire::{Malformed, Reader};
 
 /// A longer frame closes the connection, bytes.
@@ -23,6 +23,9 @@ pub(super) enum ConnectionError {
     /// The client went away.
     #[error("{0}")]
     Io(#[from] io::Error),
+    /// A durable write failed.
+    #[error("cannot write to the ring: {0}")]
+    Ring(io::Error),
     /// Bytes that are no request.
     #[error("{0}")]
     Malformed(#[from] Malformed),
@@ -61,6 +64,8 @@ pub(super) struct Connection {
     pub(super) out: Vec<u8>,
     /// The file ranges of the fetch at hand.
     pub(super) pieces: Vec<Piece>,
+    /// Whether this round of requests includes a Produce.
+    has_produced: bool,
 }
 
 impl Connection {
@@ -73,14 +78,20 @@ impl Connection {
             topics,
             out: Vec::with_capacity(4096),
             pieces: Vec::new(),
+            has_produced: false,
         })
     }
 
     /// Answers until the client closes.
     pub(super) fn serve(mut self) -> Result<(), ConnectionError> {
-        let mut buffer = vec![0; READ_BYTES];
+        let (mut memory, start) = match self.topics.ring {
+            // It fits any frame, because growing would lose the alignment. Unused pages cost nothing.
+            Some(_) => ring::aligned(MAX_FRAME + ring::BLOCK),
+            None => (vec![0; READ_BYTES], 0),
+        };
         let mut filled = 0;
         loop {
+            let buffer = &mut memory[start..];
             let mut begin = 0;
             let mut needed = FRAME_LENGTH;
             while let Some(length) = buffer[begin..filled].first_chunk() {
@@ -97,13 +108,19 @@ impl Connection {
                 begin += needed;
                 needed = FRAME_LENGTH;
             }
+            if std::mem::take(&mut self.has_produced)
+                && let Some(ring) = &self.topics.ring
+            {
+                ring.write(&buffer[..begin.next_multiple_of(ring::BLOCK)])
+                    .map_err(ConnectionError::Ring)?;
+            }
             self.send()?;
             buffer.copy_within(begin..filled, 0);
             filled -= begin;
             if buffer.len() < needed {
-                buffer.resize(needed, 0);
+                memory.resize(start + needed, 0);
             }
-            match self.stream.read(&mut buffer[filled..])? {
+            match self.stream.read(&mut memory[start + filled..])? {
                 0 => return Ok(()),
                 read => filled += read,
             }
@@ -137,10 +154,11 @@ impl Connection {
             });
         }
         reader.nullable_string()?;
+        self.has_produced |= header.key == metadata::PRODUCE;
         let (topics, out) = (&*self.topics, &mut self.out);
         match header.key {
             metadata::PRODUCE => produce::produce(header, reader, topics, out)?,
-            metadata::FETCH => fetch::fetch(header, reader, self)?,
+            metadata::FETCH if topics.ring.is_none() => fetch::fetch(header, reader, self)?,
             metadata::LIST_OFFSETS => metadata::list_offsets(header, reader, topics, out)?,
             metadata::METADATA => metadata::metadata(header, reader, self)?,
             metadata::CREATE_TOPICS => admin::create_topics(header, reader, topics, out)?,

@@ -3,6 +3,9 @@
 //! writes it into one file per partition and answers; a fetch answers a small header and hands the file's range to
 //! `sendfile`. Nothing is synced, recovered, replicated, deduplicated or authorised: what a broker adds to these costs is
 //! its own. Files of an earlier run are overwritten.
+//!
+//! With `--durable` it measures the cost of durability instead: a connection writes all requests that have arrived to a
+//! [`ring`] with one synced write, and then responds. It writes nothing else, so it cannot serve fetches.
 
 mod admin;
 mod connection;
@@ -10,6 +13,7 @@ mod fetch;
 mod metadata;
 mod partition;
 mod produce;
+pub(crate) mod ring;
 mod topics;
 
 use std::error::Error;
@@ -20,6 +24,7 @@ use std::sync::{Arc, Once};
 use std::thread;
 
 use connection::{Connection, ConnectionError};
+use ring::Ring;
 use rustix::net::sockopt::set_socket_send_buffer_size;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use topics::Topics;
@@ -45,6 +50,9 @@ pub(crate) struct Options {
     /// Where partitions' files go; made if it is missing
     #[arg(long)]
     data_dir: PathBuf,
+    /// Respond after one direct, synced write per round of requests; write nothing else and serve no fetches
+    #[arg(long)]
+    durable: bool,
 }
 
 /// Serves until it is killed.
@@ -52,7 +60,14 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     raise_open_files()?;
     std::fs::create_dir_all(&options.data_dir)
         .map_err(|error| format!("cannot make {}: {error}", options.data_dir.display()))?;
-    let topics = Arc::new(Topics::new(options.data_dir.clone()));
+    let ring = options.durable.then(|| Ring::create(&options.data_dir)).transpose();
+    let ring = ring.map_err(|error| {
+        format!(
+            "cannot write with direct I/O in {}: {error}",
+            options.data_dir.display()
+        )
+    })?;
+    let topics = Arc::new(Topics::new(options.data_dir.clone(), ring));
     let listener =
         TcpListener::bind(&options.listen).map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
     writeln!(stdout(), "floor ready kafka={}", listener.local_addr()?)?;

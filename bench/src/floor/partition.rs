@@ -135,6 +135,18 @@ impl Partition {
         Ok(base_offset)
     }
 
+    /// Checks `records` and returns their first offset without storing them. The partition cannot be fetched afterwards.
+    pub(super) fn assign_offsets(&self, mut records: &[u8]) -> Result<i64, AppendError> {
+        check(records)?;
+        let mut log = self.log();
+        let base_offset = log.end_offset;
+        while !records.is_empty() {
+            log.end_offset += i64::from(number(records, LAST_OFFSET_DELTA)) + 1;
+            records = &records[size(records)..];
+        }
+        Ok(base_offset)
+    }
+
     /// Whole batches from the one with `offset` on, of at most `limit` bytes together; the first even beyond the limit if
     /// `at_least_one`.
     pub(super) fn find(&self, offset: i64, limit: usize, at_least_one: bool) -> Found {

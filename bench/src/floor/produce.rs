@@ -1,4 +1,4 @@
-//! Produce, versions 3 to 7. Any acks but 0 is answered as soon as the page cache has the batches.
+//! Produce, versions 3 to 7. Any acks but 0 is answered as soon as the page cache, or the ring, has the batches.
 
 use super::connection::Header;
 use super::partition::AppendError;
@@ -55,7 +55,11 @@ fn append(topics: &Topics, topic: &[u8], index: i32, records: &mut [u8]) -> (i16
         Ok(partition) => partition,
         Err(error) => return (error.code(), -1),
     };
-    match partition.append(records) {
+    let appended = match topics.ring {
+        Some(_) => partition.assign_offsets(records),
+        None => partition.append(records),
+    };
+    match appended {
         Ok(base_offset) => (0, base_offset),
         Err(AppendError::Corrupt) => (CORRUPT_MESSAGE, -1),
         Err(AppendError::Io(_)) => (STORAGE_ERROR, -1),

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use super::partition::Partition;
+use super::ring::Ring;
 
 /// A topic's partitions are numbered below this.
 const MAX_PARTITIONS: usize = 100_000;
@@ -48,6 +49,8 @@ type Partitions = Vec<Option<Arc<Partition>>>;
 /// All topics.
 #[derive(Debug)]
 pub(super) struct Topics {
+    /// If present, batches go here instead of the partitions' files.
+    pub(super) ring: Option<Ring>,
     directory: PathBuf,
     topics: RwLock<BTreeMap<Box<[u8]>, Partitions>>,
     next_producer_id: AtomicI64,
@@ -55,8 +58,9 @@ pub(super) struct Topics {
 
 impl Topics {
     /// None yet; partitions' files will be in `directory`.
-    pub(super) fn new(directory: PathBuf) -> Self {
+    pub(super) fn new(directory: PathBuf, ring: Option<Ring>) -> Self {
         Self {
+            ring,
             directory,
             topics: RwLock::default(),
             next_producer_id: AtomicI64::new(0),

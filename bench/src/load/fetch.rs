@@ -8,7 +8,7 @@ use super::dialogue::{Asked, Dialogue, Heard, Latencies, micros};
 use super::request::{begin_request, set_correlation, set_i64};
 use crate::wire::{Malformed, Put as _, Reader, end_frame};
 
-const FETCH: (i16, i16) = (1, 11);
+pub(super) const FETCH: (i16, i16) = (1, 11);
 /// Bytes of an answer's fields that are kept for a look: one topic, one partition, no aborted transactions.
 const FIELDS: usize = 256;
 /// Of a batch: base offset, length, and, behind epoch, magic, CRC and attributes, the delta of its last offset.

@@ -10,6 +10,7 @@ mod engine;
 mod failover;
 mod fetch;
 mod idle;
+mod keyed;
 mod layout;
 mod measure;
 mod noise;
@@ -42,6 +43,8 @@ pub(crate) enum Command {
     Fetch(steady::FetchOptions),
     /// Produces at a rate, and consumes: how long each record takes
     EndToEnd(end_to_end::Options),
+    /// Runs keyed producers and consumers over many partitions, and measures end-to-end latency
+    Keyed(keyed::Options),
     /// Holds connections on which nothing happens
     Idle(idle::Options),
     /// Opens and closes connections, well-behaved or not
@@ -94,6 +97,7 @@ pub(crate) fn run(command: Command) -> Result<(), Box<dyn Error>> {
         Command::Produce(options) => print(&options.run()?),
         Command::Fetch(options) => print(&options.run()?),
         Command::EndToEnd(options) => print(&options.run()?),
+        Command::Keyed(options) => print(&options.run()?),
         Command::Idle(options) => print(&options.run()?),
         Command::Noise(options) => print(&options.run()?),
         Command::Start(options) => print(&options.run()?),

@@ -13,10 +13,10 @@ use super::request::{begin_request, set_correlation, set_i32};
 use crate::wire::{Put as _, Reader, end_frame};
 
 /// The version: as old as it can be and still have everything that matters here.
-const PRODUCE: (i16, i16) = (0, 7);
+pub(super) const PRODUCE: (i16, i16) = (0, 7);
 /// Bytes of an answer that are looked at; it has one partition.
 const LOOKED_AT: usize = 256;
-const TIMEOUT_MS: i32 = 30_000;
+pub(super) const TIMEOUT_MS: i32 = 30_000;
 /// Bytes of a record beside its value: lengths, deltas, attributes.
 const RECORD_OVERHEAD: usize = 12;
 

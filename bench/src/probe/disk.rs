@@ -3,10 +3,13 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
+
+use crate::floor::ring::{Ring, aligned};
 
 /// Bytes of a write where bandwidth is measured.
 const PIECE: usize = 1_000_000;
@@ -75,14 +78,29 @@ pub(super) fn sync(file: &File, time: Duration) -> io::Result<Bandwidth> {
 /// Appends and syncs, one after the other.
 pub(super) fn fsync(file: &File, time: Duration) -> io::Result<Times> {
     let append = [0x5a; APPEND];
-    let mut times = Histogram::<u64>::new_with_max(LONGEST, 3).map_err(io::Error::other)?;
-    let (mut position, begun) = (0, Instant::now());
-    while begun.elapsed() < time {
-        let appended = Instant::now();
+    let mut position = 0;
+    timed(time, || {
         file.write_all_at(&append, position)?;
-        file.sync_data()?;
-        times.saturating_record(u64::try_from(appended.elapsed().as_nanos()).unwrap_or(u64::MAX));
         position += APPEND as u64;
+        file.sync_data()
+    })
+}
+
+/// Overwrites with `O_DIRECT | O_DSYNC`, one write after the other.
+pub(super) fn dsync(directory: &Path, time: Duration) -> io::Result<Times> {
+    let ring = Ring::create(directory)?;
+    let (mut memory, start) = aligned(APPEND);
+    memory.fill(0x5a);
+    timed(time, || ring.write(&memory[start..]))
+}
+
+fn timed(time: Duration, mut write: impl FnMut() -> io::Result<()>) -> io::Result<Times> {
+    let mut times = Histogram::<u64>::new_with_max(LONGEST, 3).map_err(io::Error::other)?;
+    let begun = Instant::now();
+    while begun.elapsed() < time {
+        let started = Instant::now();
+        write()?;
+        times.saturating_record(u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX));
     }
     let at = |quantile| times.value_at_quantile(quantile) as f64 / 1e6;
     Ok(Times {

@@ -38,6 +38,8 @@ enum What {
     Sync,
     /// How long an append of 16 KB and its sync take
     Fsync,
+    /// How long one direct, synced overwrite of 16 KB takes
+    Dsync,
 }
 
 /// Measures, and prints a line of JSON.
@@ -49,6 +51,7 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
         What::Loopback => print(&loopback::loopback(&file, time)?),
         What::Write => print(&disk::write(&file, time)?),
         What::Sync => print(&disk::sync(&file, time)?),
+        What::Dsync => print(&disk::dsync(&options.dir, time)?),
         What::Fsync => print(&disk::fsync(&file, time)?),
     }
 }

@@ -42,6 +42,20 @@ fn batches_get_offsets_one_after_the_other() {
 }
 
 #[test]
+fn assigning_offsets_checks_batches_and_stores_nothing() {
+    let (_directory, partition) = partition();
+    assert_eq!(
+        partition
+            .assign_offsets(&[batch(2, 80), batch(1, 61)].concat())
+            .unwrap(),
+        0
+    );
+    assert!(partition.assign_offsets(&batch(1, 100)[..99]).is_err());
+    assert_eq!(partition.assign_offsets(&batch(1, 100)).unwrap(), 3);
+    assert_eq!(partition.file.metadata().unwrap().len(), 0);
+}
+
+#[test]
 fn a_fetch_is_of_whole_batches() {
     let (_directory, partition) = partition();
     for _ in 0..3 {
