@@ -46,7 +46,7 @@ def main() -> int:
 
 def _run(options: argparse.Namespace) -> int:
     choice = Choice(_groups(options), options.servers, options.rounds, options.seconds, options.quick, options.cluster,
-                    options.minutes * 60, options.has_extra_rounds)
+                    options.minutes * 60)
     chosen = {name for group in choice.groups for row, name in choice.pairs(group, 0)}
     if not chosen:
         raise Failure("no row has these servers")
@@ -62,11 +62,11 @@ def _run(options: argparse.Namespace) -> int:
         session.run(lambda group, say: say(_shown(group, Summary(results.all), session.run_id)))
     finally:
         # It says what is missing, so a run that broke off has one too.
-        if options.for_cluster and results.all:
+        if options.for_cluster and results.all and not options.headline:
             publish.publish_cluster(options.out, options.is_trial or options.quick)
     of_this_run = Summary([result for result in results.all if result.run == session.run_id])
     if options.headline:
-        print(headlines.figures(of_this_run, {}))
+        print(headlines.figures(of_this_run))
     if options.other:
         print(beside.regressions(choice.groups, of_this_run))
     print(f"saved in {options.out}")
@@ -90,25 +90,26 @@ def _shown(group: Group, summary: Summary, run: str) -> str:
 def _groups(options: argparse.Namespace) -> list[Group]:
     """Groups by name, or rows by GROUP/ROW; a quick look and the published rows have their own."""
     wanted = [word for word in options.only.split(",") if word]
-    if options.published or options.headline:
-        wanted = list(headlines.ROWS if options.headline else published.CLUSTER_ROWS if options.cluster else published.ROWS)
+    if options.headline:
+        wanted = [headlines.CLUSTER_ROW] if options.cluster else list(headlines.ROWS)
+    elif options.published:
+        wanted = list(published.CLUSTER_ROWS if options.cluster else published.ROWS)
     names = {group.name for group in options.groups} | {group.id(row) for group in options.groups for row in group.rows}
     unknown = [word for word in wanted if word not in names]
     if unknown:
         raise Failure(f"there is no group or row {', '.join(unknown)}; --list names them")
-    chosen = groups(lambda group, row: group.name in wanted or group.id(row) in wanted if wanted
-                    else row.is_quick or not options.quick, options.groups)
-    return list(map(published.without_spare_floor, chosen)) if options.published else chosen
+    return groups(lambda group, row: group.name in wanted or group.id(row) in wanted if wanted
+                  else row.is_quick or not options.quick, options.groups)
 
 
 def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quick", action="store_true", help="a look in less than two minutes: few rows, one round")
     parser.add_argument("--headline", action="store_true",
-                        help="Kafka's perf tool with its defaults on the disk: what RESULTS.md begins with")
+                        help="Kafka's perf tools on the disk, like with like: what RESULTS.md begins with; --cluster for three brokers")
     parser.add_argument("--published", action="store_true",
                         help="the rows that RESULTS.md is published with, or with --cluster those of CLUSTER.md")
-    parser.add_argument("--cluster", action="store_true", help="three brokers of each kind; writes CLUSTER.md, and not RESULTS.md")
+    parser.add_argument("--cluster", action="store_true", help="three brokers of each kind; writes CLUSTER.md, and its part of the headline in RESULTS.md")
     parser.add_argument("--alone", type=Path, metavar="BINARY",
                         help="one broker beside this earlier build, in about two minutes; adds that to CLUSTER.md")
     parser.add_argument("--binaries", type=Path, nargs=2, metavar=("WEIR", "WEIR_BENCH"),
@@ -123,9 +124,10 @@ def _options() -> argparse.Namespace:
     parser.add_argument("--other", type=Path, metavar="BINARY",
                         help="another build of Weir, measured beside this one wherever Weir is: what did a change cost? "
                              "(a trial, as with --rounds)")
-    parser.add_argument("--rounds", type=int, help=f"rounds (default {ROUNDS}, and 5 for the headline)")
+    parser.add_argument("--rounds", type=int, help=f"rounds (default {ROUNDS})")
     parser.add_argument("--seconds", type=float,
-                        help=f"how long each native load is measured (default {SECONDS:g})")
+                        help=f"how long each native load is measured; other loads and warm-ups scale with it "
+                             f"(default {SECONDS:g}; {published.SECONDS:g} with --published and --headline)")
     parser.add_argument("--out", type=Path,
                         help="where measurements are saved (default target/bench/results; runs with other rounds or "
                              "seconds: target/bench/trial; --quick: target/bench/quick)")
@@ -136,8 +138,8 @@ def _options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.published and (options.only or options.quick or options.report):
         parser.error("--published names rows by itself: leave out --only, --quick and --report")
-    if options.headline and (options.published or options.only or options.report or options.cluster or options.alone):
-        parser.error("--headline names rows by itself: leave out --published, --only, --report, --cluster and --alone")
+    if options.headline and (options.published or options.only or options.report or options.alone):
+        parser.error("--headline names rows by itself: leave out --published, --only, --report and --alone")
     if options.alone and (options.cluster or options.published or options.other):
         parser.error("--alone does not go with --cluster, --published or --other")
     if options.commit and not options.binaries:
@@ -160,9 +162,9 @@ def _options() -> argparse.Namespace:
     options.other = options.other or options.alone
     usual = paths.QUICK if options.quick else paths.TRIALS if options.is_trial else paths.RESULTS
     options.out = options.out or (usual / paths.CLUSTER if options.for_cluster else usual)
-    options.has_extra_rounds = options.rounds is None and not options.quick
     options.rounds = options.rounds or (1 if options.quick else ROUNDS)
-    options.seconds = options.seconds or (1.0 if options.quick else ALONE_SECONDS if options.alone else SECONDS)
+    seconds = published.SECONDS if options.published or options.headline else SECONDS
+    options.seconds = options.seconds or (1.0 if options.quick else ALONE_SECONDS if options.alone else seconds)
     default = rows.QUICK_SERVERS if options.quick else published.SERVERS if options.published or options.headline else EVERY
     options.servers = servers or default
     if options.other:

@@ -10,12 +10,13 @@ from . import media, paths, sampler, servers
 from .cluster import NODES, Cluster, is_running, members, pids
 from .media import Medium
 from .probes import Probes
+from .row import HOSTS
 from .warm import warm
+from .warm_client import WarmClient
 from harness.brokers import Broker
 from harness.process import Failure
 
-# Deleted topics go after a second; what is there then, up to a bound, is the server's own.
-SETTLE_SECONDS = 2
+# Deleted topics go after a second. A measurement starts when at most this much of them is left.
 KEPT = 500 * 10**6
 ROOM_SECONDS = 30
 # Less is no measurement.
@@ -41,13 +42,16 @@ class Arena:
     servers: dict[str, Broker | Cluster] = field(default_factory=dict)
     probes: Probes = None
     count: int = 0
-    _empty: dict[str, int] = field(default_factory=dict)
+    client: WarmClient = field(default_factory=WarmClient)
+    # The latest rate of each server and load from the warm client, which sizes the next run.
+    rates: dict[tuple, float] = field(default_factory=dict)
     rehearsed: set[tuple[str, str]] = field(default_factory=set)
     _exit: ExitStack = field(default_factory=ExitStack)
 
     def __enter__(self):
         self._exit.enter_context(self.medium.opened())
-        self.probes = Probes(self.medium, 0.5 if self.is_quick else 1)
+        self.probes = Probes(self.medium, min(1, self.seconds / 4))
+        self._exit.callback(self.client.close)
         return self
 
     def __exit__(self, *_) -> None:
@@ -55,27 +59,27 @@ class Arena:
             server.kill()
         self._exit.close()
 
-    def server(self, name: str, say=print) -> Broker | Cluster:
+    def server(self, name: str, say=print, needs_warming: bool = True) -> Broker | Cluster:
         """A running server; the first time it is started and warmed."""
+        name = HOSTS.get(name, name)
         if name not in self.servers:
             server = Cluster(name, self.directory(name)) if self.is_cluster else servers.make(name, self.directory(name), self.has_tls)
             server.start()
             self.servers[name] = server
-            say(f"{self.medium.name}: {warm(server, self.is_quick, self.medium.room())}")
+            if needs_warming:
+                say(f"{self.medium.name}: {warm(server, self.is_quick, self.medium.room(), self.seconds)}")
             self.settle(name)
         return self.servers[name]
 
     def settle(self, name: str) -> str:
         """Waits until what a server has deleted has given its room back; says so where it does not."""
+        name = HOSTS.get(name, name)
         if name not in self.servers:
             return ""
-        data = self.servers[name].data
-        if name not in self._empty:
-            # What it keeps for itself, such as a journal, is not counted.
-            time.sleep(SETTLE_SECONDS)
-            self._empty[name] = min(media.size(data), KEPT)
+        brokers = members(self.servers[name])
         end = time.monotonic() + ROOM_SECONDS
-        while (kept := media.size(data)) > self._empty[name] + KEPT:
+        # Only the loads' topics count, not what a server keeps for itself, such as a journal.
+        while (kept := sum(media.size(folder) for broker in brokers for folder in broker.data.glob("bench-*"))) > KEPT:
             if time.monotonic() > end:
                 return f"{name} still has {kept / media.GB:.1f} GB, {ROOM_SECONDS} s after its topic was deleted"
             time.sleep(0.1)
@@ -91,6 +95,7 @@ class Arena:
 
     def keep_logs(self, name: str) -> None:
         """Copies what a server has logged to where it outlives the run."""
+        name = HOSTS.get(name, name)
         for number, broker in enumerate(members(self.servers[name]) if name in self.servers else [], 1):
             shutil.copy(broker.log, paths.LOGS / f"{name}-{number}.log")
 
@@ -99,7 +104,6 @@ class Arena:
         server = self.servers.pop(name)
         server.kill()
         shutil.rmtree(server.data)
-        self._empty.pop(name, None)
 
     def restart_dead(self, say=print) -> None:
         """A server that has died under a load comes back for the next ones."""

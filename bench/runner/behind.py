@@ -2,11 +2,11 @@
 
 from . import published
 from .compare import COMPARED, Comparison, compare
-from .row import Group
+from .row import UNSYNCED_WEIR, Group
 from .summary import Summary
 
 TOLERANCE = 0.05
-SETTINGS = {"weir": "", "weir-caching": ", with `write.caching`"}
+SETTINGS = {"weir": "", "weir-caching": ", with `write.caching`", UNSYNCED_WEIR: ", both unsynced"}
 
 
 def comparisons(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], str]) -> list[Comparison]:

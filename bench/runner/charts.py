@@ -26,9 +26,9 @@ class Drawing:
     svg: str
 
 
-def draw(summary: Summary, machine: dict[str, str]) -> list[Drawing]:
+def draw(summary: Summary, machine: dict[str, str], headline: Summary) -> list[Drawing]:
     """Those that there are figures for."""
-    drawn = [Drawing("", headlines.CHART, headlines.TITLE, headlines.chart(summary, machine))]
+    drawn = [Drawing("", headlines.CHART, headlines.TITLE, headlines.chart(headline, machine))]
     drawn += [_growth(summary, group, GROWTH[group.name]) for group in rows.GROUPS if group.name in GROWTH]
     drawn += [_latency(summary, row) for row in LATENCY]
     return [drawing for drawing in drawn if drawing.svg]
@@ -53,7 +53,7 @@ def _growth(summary: Summary, group: Group, metric: str) -> Drawing:
 
 def _latency(summary: Summary, row: str) -> Drawing:
     series = {server: [summary.latency(row, server, name) for name in PERCENTILES] for server in COLOURS}
-    title = published.ROWS[row]
+    title = published.NAMES[row]
     svg = _lines(series, list(PERCENTILES.values()), title, "ms", is_log=True)
     return Drawing(row.partition("/")[0], f"latency-{row.replace('/', '-')}.svg", f"{title}, ms", svg)
 

@@ -6,16 +6,15 @@ from dataclasses import dataclass, replace
 
 from . import kinds, rows
 from .disks import SLOW, XFS
-from .row import ENCRYPTED, OPTIONAL, OTHER, REDIS, Group, Row
+from .row import HOSTS, Group, Row
+from .warm import JVMS_TIMES, MAX_TIMES
 
 MEDIA = ("disk", XFS, SLOW, "tmpfs")
 BALLAST_SECONDS = 35
 TEST_DISK_SECONDS = 15
-START_SECONDS = {"kafka": 80, "weir": 6, OTHER: 6, "weir-caching": 6, ENCRYPTED: 6, "floor": 6, REDIS: 2,
-                 **dict.fromkeys(OPTIONAL, 6)}
-KAFKA_CLUSTER_SECONDS = 275
+START_SECONDS, KAFKA_START_SECONDS, KAFKA_CLUSTER_START_SECONDS = 2, 8, 15
 QUICK_KAFKA_SECONDS = 20
-PROBE_SECONDS = 2.2
+PROBE_SECONDS = 1
 
 
 def groups(is_wanted: Callable[[Group, Row], bool], among: tuple[Group, ...] = rows.GROUPS) -> list[Group]:
@@ -37,12 +36,10 @@ class Choice:
     is_cluster: bool = False
     # Rounds after the first are left out where the run would take longer.
     most_seconds: float = math.inf
-    # Whether rows get their `extra_rounds`.
-    has_extra_rounds: bool = False
 
     def rounds_of(self, row: Row) -> int:
         """How many rounds a row has."""
-        return min(row.max_rounds, self.rounds + (row.extra_rounds if self.has_extra_rounds else 0))
+        return min(row.max_rounds, self.rounds)
 
     def group_rounds(self, group: Group) -> range:
         """The rounds in which any of a group's rows is measured."""
@@ -63,27 +60,35 @@ class Choice:
 
     def running(self, groups: list[Group]) -> list[str]:
         """The servers that must run for these groups."""
-        return list(dict.fromkeys(name for group in groups for row, name in self.pairs(group, 0)
+        return list(dict.fromkeys(HOSTS.get(name, name) for group in groups for row, name in self.pairs(group, 0)
                                   if row.kind not in kinds.OWN_SERVERS))
 
     def warms(self, medium: str) -> bool:
         """Whether the free memory is warmed for a medium: a quick look has no time for it."""
-        return medium == "tmpfs" and not self.is_quick
+        return medium == "tmpfs" and not self.is_quick and self.has_load(medium)
+
+    def has_load(self, medium: str) -> bool:
+        """Whether any row on a medium needs warm servers."""
+        return any(row.kind not in kinds.UNLOADED for group in self.on(medium) for row in group.rows)
 
     def cost(self, row: Row) -> float:
         """One measurement."""
-        return row.times * self.seconds + min(1, self.seconds / 2) + row.extra_seconds + self.seconds * len(row.probes)
+        return row.times * self.seconds + min(1, self.seconds / 3) + row.extra_seconds + self.seconds * len(row.probes)
 
     def start(self, name: str) -> float:
         """Starting and warming a server."""
         if name == "kafka" and self.is_quick:
             return QUICK_KAFKA_SECONDS * (3 if self.is_cluster else 1)
-        return KAFKA_CLUSTER_SECONDS if self.is_cluster and name == "kafka" else START_SECONDS[name]
+        if name != "kafka":
+            return START_SECONDS
+        if self.is_cluster:
+            return KAFKA_CLUSTER_START_SECONDS + JVMS_TIMES * self.seconds
+        return KAFKA_START_SECONDS + MAX_TIMES * self.seconds
 
     def has_time(self, group: Group, spent: float) -> bool:
         """Whether each group behind this one gets its first round in time, once so many seconds are spent."""
         later = self.groups[self.groups.index(group) + 1:]
-        once = replace(self, groups=later, rounds=1, has_extra_rounds=False)
+        once = replace(self, groups=later, rounds=1)
         setups = sum(once.setup(medium) for medium in MEDIA if medium != group.medium and once.on(medium))
         return spent + setups + sum(once.group(each) for each in later if once.pairs(each, 0)) <= self.most_seconds
 
@@ -93,6 +98,8 @@ class Choice:
 
     def setup(self, medium: str) -> float:
         """Preparing a medium and its servers."""
+        if not self.has_load(medium):
+            return KAFKA_CLUSTER_START_SECONDS
         return self.warming(medium) + sum(map(self.start, self.running(self.on(medium))))
 
     def group(self, group: Group) -> float:

@@ -1,6 +1,6 @@
 """bench/CLUSTER.md: the targets and what was found, each group with its method, and the machine."""
 
-from . import commits, method, metrics, published, report, table
+from . import commits, headlines, method, metrics, published, report, table
 from .cluster_rows import ALONE, GROUPS
 from .results import Result
 from .row import OTHER, Group
@@ -9,11 +9,14 @@ from .summary import Summary
 
 SETUP = """Three brokers of Apache Kafka {kafka} and three of Weir {weir}, on one machine with {cores} cores that they share with
 the load. Topics have three replicas and `min.insync.replicas=2`, and producers ask for acks=all. Kafka
-answers when all replicas in sync have a batch in the page cache; Weir when a majority has synced it. In the group `disk-perf` the
+answers when all replicas in sync have a batch in the page cache; Weir when a majority has synced it. In the groups on the disk the
 three brokers share one disk; in the others the data is on a tmpfs. There is no network in these figures: they say what replication
 costs in CPU and syncs, not what three machines do."""
 
 METHODS = {
+    "disk-warm": """Records of 1 KB to six partitions, as fast as the tool sends with its defaults, from one JVM that is kept for all
+        runs. Each run is sized by that cluster's previous rate. Synced Kafka has the topic setting `flush.messages=1`, and unsynced
+        Weir `write.caching=true`.""",
     "disk-perf": """Records of 100 B and 1 KB to six partitions, as fast as the tool sends with its defaults. Its JVM starts cold each
         time, and takes its share of the cores. The last column is bytes written to the device for each byte that a replica
         received, including what was still in the page cache when the load ended.""",
@@ -37,8 +40,8 @@ METHODS = {
 }
 
 METHOD = """The clusters run at the same time and take turns under the same load, in an order that is reversed each round. All figures
-of a row are of one run. Kafka has the flags of its start script, each node is broker and controller, and it is warmed for four
-minutes on each medium; its rates may not be steady even then, which favours Weir. Figures are medians over the rounds, with the lowest and the highest beside the rate. Unless said otherwise, CPU (user and
+of a row are of one run. Kafka has the flags of its start script, each node is broker and controller, and it is warmed for one to two
+minutes on each medium that has a load, and on the disk by 30 discarded runs of ProducerPerformance; its rates may still be rising then, which favours Weir. Figures are medians over the rounds, with the lowest and the highest beside the rate. Unless said otherwise, CPU (user and
 system) and memory (RssAnon) are sums over the brokers; MB are 10⁶ bytes of values, counted once. [README.md](README.md#a-cluster)
 says how to repeat it."""
 
@@ -50,12 +53,12 @@ def newest(results: list[Result]) -> list[Result]:
     return [result for result in results if result.run == runs[result.row]]
 
 
-def text(results: list[Result], machine: dict[str, str]) -> str:
+def text(results: list[Result], machine: dict[str, str], is_in_headline: bool = False) -> str:
     """The report on what `newest` has taken."""
     summary = Summary(results)
     setup = SETUP.format(kafka=machine.get("Apache Kafka", ""), weir=machine.get("Weir", ""), cores=machine.get("cores", "?"))
     parts = ["# A cluster of Weir beside one of Apache Kafka", report.filled(setup), "## Targets", targets(summary),
-             *(_group(group, results, summary, machine) for group in (*GROUPS, ALONE)),
+             *(_group(group, results, summary, machine, is_in_headline) for group in (*GROUPS, ALONE)),
              "## How it was measured", report.filled(METHOD), method.circumstances(results, summary, machine, (*GROUPS, ALONE))]
     return "\n\n".join(filter(None, parts)) + "\n"
 
@@ -81,12 +84,14 @@ def targets(summary: Summary) -> str:
     return table.render(header, [line[:len(header)] for line in lines])
 
 
-def _group(group: Group, results: list[Result], summary: Summary, machine: dict[str, str]) -> str:
+def _group(group: Group, results: list[Result], summary: Summary, machine: dict[str, str], is_in_headline: bool) -> str:
     own = [result for result in results if result.row in map(group.id, group.rows)]
     if not own:
         return ""
     how = METHODS[group.name].format(other=machine.get(OTHER, "another build"))
+    is_elsewhere = is_in_headline and any(row == own[0].row for row, _ in headlines.shown(summary))
+    figures = "See the first table of [RESULTS.md](RESULTS.md)." if is_elsewhere else table.group(group, summary, {})
     refused = [f"- `{result.row}`, {table.SERVERS[result.server]}, round {result.round}: {result.load['errors']:,} requests "
                f"were refused, the last with error {result.load['error_code']}" for result in own if result.load.get("errors")]
     return "\n\n".join(filter(None, [f"## {group.title}", report.filled(f"{how} Commit `{own[0].commit}`, {report.rounds(group, summary)}:"),
-                                     table.group(group, summary, {}), "\n".join(refused)]))
+                                     figures, "\n".join(refused)]))

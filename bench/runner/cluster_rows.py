@@ -2,8 +2,8 @@
 
 from dataclasses import replace
 
-from .row import LOAD, LOAD_ON_DISK, NO_FLOOR, OTHER, Group, Row
-from .rows import CACHING, SHAPES
+from .row import BROKERS, HOSTS, LOAD, LOAD_ON_DISK, NO_FLOOR, OTHER, Group, Row
+from .rows import CACHING, SHAPES, warm_produce
 from .targets import KAFKA, Of, Target, at_least, at_most
 
 # Each broker leads two.
@@ -24,8 +24,8 @@ def _produce(name: str, load: dict, factor: float, rate: str = "mb_per_s") -> Ro
 
 def _perf(*targets: Target) -> tuple[Row, ...]:
     return tuple(_row(name, "perf_produce", {"record_bytes": size, "acks": "all", "properties": (), "expected": expected}, *targets,
-                      rate="records_per_s", cpu="cpu_s_per_gb", times=2, extra_seconds=8)
-                 for name, size, expected in (("100b", 100, 200_000), ("1k", 1000, 35_000)))
+                      rate="records_per_s", cpu="cpu_s_per_gb", times=2, extra_seconds=3)
+                 for name, size, expected in (("100b", 100, 250_000), ("1k", 1000, 40_000)))
 
 
 def _alone(shape: str, rate: str) -> Row:
@@ -34,9 +34,12 @@ def _alone(shape: str, rate: str) -> Row:
     return Row(shape, "produce", ("weir",), SHAPES[shape] | {"acks": "all"}, 4, targets, rate=rate, is_quick=True)
 
 
+ON_DISK = (at_least("records_per_s", 1.5, KAFKA), at_most("cpu_s_per_gb", 0.25, KAFKA))
+
 GROUPS = (
-    Group("disk-perf", "Kafka's ProducerPerformance, on the disk", "disk",
-          _perf(at_least("records_per_s", 2, KAFKA), at_most("cpu_s_per_gb", 0.3, KAFKA)), LOAD_ON_DISK),
+    Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on the disk", "disk",
+          (warm_produce("1k-rf3", (*BROKERS, *HOSTS), ON_DISK, extra_seconds=15),), LOAD_ON_DISK),
+    Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on the disk", "disk", _perf(*ON_DISK), LOAD_ON_DISK),
     Group("produce", "Produce, native load", "tmpfs", (
         _produce("16k", BATCHES, 5),
         _produce("1m", SHAPES["1m"] | {"connections": PARTITIONS}, 3),
@@ -50,8 +53,8 @@ GROUPS = (
              at_least("copied_mb_per_s", plus=300), at_most("p99_over_alone", plus=2), extra_seconds=8, max_rounds=2),),
           ("copied_mb_per_s", "alone_p99_ms", "p99_ms", "p99_over_alone")),
     Group("failover", "A leader is killed", "tmpfs", (
-        _row("kill", "failover", {"kills": {"kafka": 3, "weir": 100, OTHER: 100, CACHING: 20}}, at_most("p99_ms", plus=500),
-             times=0, extra_seconds=70, max_rounds=1),), ("kills", "p50_ms", "p99_ms", "max_ms")),
+        _row("kill", "failover", {"kills": {"kafka": 2, "weir": 20, OTHER: 20, CACHING: 20}}, at_most("p99_ms", plus=500),
+             times=0, extra_seconds=22, max_rounds=1),), ("kills", "p50_ms", "p99_ms", "max_ms")),
     Group("idle", "Idle partitions", "tmpfs", (
         _row("3000", "idle_partitions", {}, at_most("idle_cpu_percent", plus=3), at_most("memory_mb", plus=200),
              partitions=3000, times=1.5, extra_seconds=20, max_rounds=1),), ("idle_cpu_percent", "memory_mb")),

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from . import table
-from .metrics import METRICS, show
+from .metrics import METRICS
 from .row import REDIS
 from .summary import Summary
 
@@ -39,7 +39,7 @@ class Comparison:
     metric: str
     kafka: float
     weir: float
-    # Follows Kafka's figure.
+    # Follows the load's name.
     mark: str = ""
 
     @property
@@ -51,20 +51,20 @@ class Comparison:
 def compare(summary: Summary, row: str, metric: str, load: str, server: str = "weir",
             mark: str = "") -> Comparison | None:
     """None where either figure is missing. In rows of its protocol, Redis takes Kafka's place."""
-    peer, mark = (REDIS, " (Redis)") if summary.has(row, REDIS) else ("kafka", mark)
+    peer, mark = (REDIS, " (against Redis)") if summary.has(row, REDIS) else ("kafka", mark)
     kafka, weir = summary.median(row, peer, metric), summary.median(row, server, metric)
-    return Comparison(load, metric, kafka, weir, mark) if kafka and weir else None
+    # A latency in whole milliseconds can be 0.
+    is_known = kafka or (kafka == 0 and not METRICS[metric].more_is_better)
+    return Comparison(load, metric, kafka, weir, mark) if is_known and weir else None
 
 
 def render(comparisons: list[Comparison]) -> str:
-    """A table of them."""
-    lines = []
+    """A line for each load, with its ratios. The figures are in the groups' tables."""
+    loads: dict[str, list[str]] = {}
     for each in comparisons:
         what, unit = COMPARED[each.metric]
-        kafka, weir = (f"{show(each.metric, value)} {unit}" for value in (each.kafka, each.weir))
-        lines.append([f"{each.load}: {what}" if what else each.load, kafka + each.mark, weir,
-                      f"{_digits(each.ratio)} ×"])
-    return table.render(["load", "Kafka", "Weir", "ratio"], lines, left=1)
+        loads.setdefault(each.load + each.mark, []).append(f"{what or unit} {_digits(each.ratio)} ×")
+    return table.render(["load", "ratios"], [[load, "; ".join(ratios)] for load, ratios in loads.items()])
 
 
 def _digits(ratio: float) -> str:

@@ -1,58 +1,73 @@
-"""What RESULTS.md begins with: Kafka's perf tool with its defaults on the disk, then the other main figures."""
+"""The table and chart that RESULTS.md begins with: Weir and Kafka in pairs with the same durability, and with their defaults."""
 
-from . import bars, compare, metrics, table
+from . import bars, metrics, table
+from .row import SYNCED_KAFKA, UNSYNCED_WEIR
 from .summary import Summary
 
-COMMAND = "bench/run.py --headline"
+COMMAND = "bench/run.py --headline\nbench/run.py --headline --cluster"
 CHART = "headline.svg"
-TITLE = "kafka-producer-perf-test with its defaults, on a disk"
-# By row: the size of its records.
-ROWS = {"disk-perf/100b-default-acks-all": "100 B", "disk-perf/1k-default-acks-all": "1 KB"}
-SERVERS = {"weir": "Weir", "kafka": "Kafka", "floor": "bare server"}
-METRICS = ("records_per_s", "cpu_s_per_gb", "p50_ms", "p99_ms")
-PANELS = {"records_per_s": "records/s (more is better)", "cpu_s_per_gb": "broker CPU s/GB (less is better)"}
+TITLE = "Kafka's perf tools on a disk, like with like"
+METHOD = """`kafka-producer-perf-test` and `kafka-consumer-perf-test` with their defaults (acks=all), records of 1 KB and six
+partitions, at full rate from a warm client JVM. *Both synced*: Kafka's topic has `flush.messages=1`. *Both unsynced*: Weir's topic
+has `write.caching=true`. *Both with defaults*: Weir syncs before it acknowledges and Kafka does not; this pair reuses one
+measurement from each of the other two. The [three brokers](CLUSTER.md) keep three replicas and share one machine and disk. The
+producer reports whole milliseconds, including the time in its own buffer; the consumer reports no latency."""
 
-# The second table: rows in order, each with the metric that counts.
-OTHERS = (
-    ("disk-produce/16k-1x5", "mb_per_s"),
-    ("disk-produce/16k-4x8", "mb_per_s"),
-    ("disk-end-to-end/1k", "p50_ms"),
-    ("disk-end-to-end/1k", "p99_ms"),
-    ("disk-transactions/begin-to-commit", "p50_ms"),
-    ("disk-redis/set-1", "requests_per_s"),
-    ("disk-redis/set-50", "requests_per_s"),
-    ("xfs/perf-1k", "records_per_s"),
-    ("slow-sync/perf-1k", "records_per_s"),
-    ("native-produce/16k-acks-all", "mb_per_s"),
-    ("native-produce/one-4x32-acks-all", "requests_per_s"),
-    ("start/empty", "ready_ms"),
-    ("memory/idle", "memory_mb"),
-)
+PRODUCE, CLUSTER_ROW, CACHED, UNCACHED = "disk-warm/1k", "disk-warm/1k-rf3", "disk-consume/cached", "disk-consume/uncached"
+ROWS = (PRODUCE, CACHED, UNCACHED)
+PAIRS = {"both synced": (SYNCED_KAFKA, "weir"), "both unsynced": ("kafka", UNSYNCED_WEIR), "both with defaults": ("kafka", "weir")}
+# For each load and pair: the row, Kafka's server and Weir's.
+LOADS = {
+    "Produce, one broker": {pair: (PRODUCE, *servers) for pair, servers in PAIRS.items()},
+    "Produce, three brokers": {pair: (CLUSTER_ROW, *servers) for pair, servers in PAIRS.items()},
+    "Consume, one broker": {"defaults, cached": (CACHED, "kafka", "weir"), "defaults, uncached": (UNCACHED, "kafka", "weir")},
+}
+RATE, CPU = "records_per_s", "cpu_s_per_gb"
 
 
-def figures(summary: Summary, marks: dict[tuple[str, str], str]) -> str:
-    """The first table; empty unless both brokers were measured."""
-    found = [compare.compare(summary, row, metric, f"Records of {size}", mark=marks.get((row, "kafka"), ""))
-             for row, size in ROWS.items() for metric in METRICS]
-    known = [each for each in found if each]
-    return compare.render(known) if known else ""
+def shown(summary: Summary) -> set[tuple[str, str]]:
+    """The rows and servers that the headline has, so that other tables need not repeat them."""
+    return {(row, server) for _, _, row, servers in _measured(summary) for server in servers}
+
+
+def figures(summary: Summary) -> str:
+    """The table; empty unless both servers of a pair were measured."""
+    lines = [[load, pair, *(_figure(summary, row, server, RATE) for server in servers), _ratio(summary, row, servers),
+              *(_latency(summary, row, server) for server in servers), *(_figure(summary, row, server, CPU) for server in servers)]
+             for load, pair, row, servers in _measured(summary)]
+    header = ["load", "pair", "Kafka records/s", "Weir records/s", "ratio", "Kafka p50 / p99 ms", "Weir p50 / p99 ms",
+              "Kafka CPU s/GB", "Weir CPU s/GB"]
+    return table.render(header, lines) if lines else ""
 
 
 def chart(summary: Summary, machine: dict[str, str]) -> str:
-    """SVG text; empty if nothing was measured."""
-    panels = {f"{size} records: {heading}": found for metric, heading in PANELS.items() for row, size in ROWS.items()
-              if (found := _bars(summary, row, metric))}
+    """SVG text; empty if the table is."""
+    panels: dict[str, list[bars.Pair]] = {}
+    for load, pair, row, servers in _measured(summary):
+        both = [bars.Bar(name, summary.values(row, server, RATE), (_latency(summary, row, server), _figure(summary, row, server, CPU)))
+                for name, server in zip(("Kafka", "Weir"), servers)]
+        panels.setdefault(load, []).append(bars.Pair(pair, _ratio(summary, row, servers), both))
     if not panels:
         return ""
-    rounds = min(filter(None, (summary.rounds(row, server) for row in ROWS for server in SERVERS)))
     return bars.chart(
-        TITLE, f"acks=all: Weir syncs before it acknowledges, Apache Kafka {machine.get('Apache Kafka', '')} does not. "
-               f"One broker, 6 partitions.", panels,
-        f"Median and range of {table.count(rounds, 'round')}. Client and broker share {machine.get('cores', '?')} cores. "
-        "The bare server only writes to the page cache.")
+        TITLE, "Synced Kafka has flush.messages=1, unsynced Weir write.caching=true. With defaults, Weir syncs and Kafka does not.", panels,
+        f"Apache Kafka {machine.get('Apache Kafka', '')}. 1 KB records, 6 partitions, acks=all, warm client. "
+        f"Client and brokers share {machine.get('cores', '?')} cores. Median and range.")
 
 
-def _bars(summary: Summary, row: str, metric: str) -> list[bars.Bar]:
-    return [bars.Bar(server, name, metrics.show(metric, median), median, min(values), max(values))
-            for server, name in SERVERS.items()
-            if (median := summary.median(row, server, metric)) and (values := summary.values(row, server, metric))]
+def _measured(summary: Summary) -> list[tuple[str, str, str, list[str]]]:
+    return [(load, pair, row, servers) for load, pairs in LOADS.items() for pair, (row, *servers) in pairs.items()
+            if all(summary.median(row, server, RATE) for server in servers)]
+
+
+def _figure(summary: Summary, row: str, server: str, metric: str) -> str:
+    return metrics.show(metric, summary.median(row, server, metric))
+
+
+def _ratio(summary: Summary, row: str, servers: list[str]) -> str:
+    kafka, weir = (summary.median(row, server, RATE) for server in servers)
+    return f"{weir / kafka:.2f} ×" if kafka and weir else ""
+
+
+def _latency(summary: Summary, row: str, server: str) -> str:
+    return " / ".join(f"{ms:,.0f}" for metric in ("p50_ms", "p99_ms") if (ms := summary.median(row, server, metric)) is not None)

@@ -23,7 +23,7 @@ def prepare(must_build: bool, servers: set[str], kinds: set[str], media: set[str
         if any(name.startswith("weir") for name in servers) or "compaction" in kinds:
             packages += ["-p", "weir-broker"]
         _build(packages)
-    if "kafka" in servers or kinds & {"perf_produce", "perf_consume"}:
+    if "kafka" in servers or kinds & {"perf_produce", "warm_produce", "perf_consume"}:
         java.binary("java")
         install.libs()
     if servers.intersection(OPTIONAL):

@@ -9,8 +9,10 @@ METHOD = """\
 ## How it was measured
 
 Servers take turns under the same load, round by round, and the order changes with each. Kafka runs from its published
-jars with the flags of its start script and its defaults, warmed until its rate is steady, for at most a minute. Data in
-memory is on a tmpfs. [README.md](README.md) says how to repeat it; `--only GROUP/ROW` names a single row.
+jars with the flags of its start script and its defaults, warmed on each medium for 9 to 12 times the length of a native
+load, and by discarded runs of the perf tools. Its rate may still be rising then, which favours Weir. With `--published` a
+native load is measured for 1.5 s, and end-to-end latency and ProducerPerformance for about 3 s; otherwise for twice as
+long. Data in memory is on a tmpfs. [README.md](README.md) says how to repeat it; `--only GROUP/ROW` names a single row.
 
 Figures are medians over the rounds, with the lowest and the highest beside the rate. CPU is the server's (user and
 system), per request or per 10⁹ bytes of values; MB are 10⁶ bytes; memory is RssAnon. Where client and broker together
@@ -27,6 +29,8 @@ SERVERS = {
     "weir-encrypted": "*Weir, encrypted* has `weir.encryption.key.file`: its files are encrypted, and a fetch cannot use `sendfile`.",
     "floor": "The *floor* is a bare server that checks, writes and answers and does nothing else: what this machine "
              "charges any broker. It never syncs.",
+    "floor-durable": "The *durable floor* is a bare server that checks the batches that have arrived, makes one `O_DIRECT | O_DSYNC` "
+                     "write into a pre-written file, and responds. It keeps no log and serves no reads.",
     "redis": "*Redis* has `appendonly yes` and `appendfsync always`: like Weir, it replies after the sync.",
 }
 MACHINE = ("processor", "cores", "memory", "kernel", "disk", "Java", "Redis")

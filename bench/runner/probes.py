@@ -7,7 +7,7 @@ from .load import call
 from .media import Medium
 
 # On a tmpfs there is nothing to sync to.
-OF_MEDIUM = {"tmpfs": ("loopback", "write"), "disk": ("sync", "fsync"), XFS: ("sync", "fsync"), SLOW: ("sync", "fsync")}
+OF_MEDIUM = {"tmpfs": ("loopback", "write"), "disk": ("sync", "fsync"), XFS: ("sync", "fsync"), SLOW: ("sync", "fsync", "dsync")}
 
 
 class Probes:

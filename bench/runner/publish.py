@@ -4,7 +4,7 @@ import shlex
 import sys
 from pathlib import Path
 
-from . import charts, cluster_report, commits, machine, paths, reached, report
+from . import charts, cluster_report, commits, headlines, machine, paths, reached, report
 from .results import Result, Results
 from .summary import Summary
 from harness.process import Failure
@@ -19,8 +19,10 @@ def publish(directory: Path) -> None:
     commit = taken[0].commit
     _say_what_is_left_out(results.all, taken, directory)
     summary = Summary(taken)
-    drawn = charts.draw(summary, results.machine)
-    text = report.text(taken, results.machine, drawn)
+    of_cluster = cluster_report.newest(Results(directory / paths.CLUSTER).all)
+    headline = Summary(taken + [each for each in of_cluster if (each.row, each.commit) == (headlines.CLUSTER_ROW, commit)])
+    drawn = charts.draw(summary, results.machine, headline)
+    text = report.text(taken, results.machine, drawn, headline)
     if commit.endswith(machine.CHANGES):
         print(text)
         print(reached.overview(summary))
@@ -39,7 +41,13 @@ def publish_cluster(directory: Path, is_trial: bool) -> None:
         raise Failure("there are no saved results")
     stays_aside = is_trial or any(result.commit.endswith(machine.CHANGES) for result in taken)
     file = directory / paths.CLUSTER_REPORT.name if stays_aside else paths.CLUSTER_REPORT
-    file.write_text(cluster_report.text(taken, results.machine))
+    # RESULTS.md has the cluster's headline row, if it is a report on the same commit.
+    single = Results(directory.parent).all if directory.name == paths.CLUSTER and not stays_aside else []
+    is_in_headline = bool(single and commits.newest(single)[0].commit == taken[0].commit and paths.REPORT.exists()
+                          and f"`{taken[0].commit}`" in paths.REPORT.read_text())
+    file.write_text(cluster_report.text(taken, results.machine, is_in_headline))
+    if is_in_headline:
+        publish(directory.parent)
     print(cluster_report.targets(Summary(taken)))
     print(f"wrote {file}")
 

@@ -1,18 +1,26 @@
 """What `bench/run.py --published` measures, and what the report calls it."""
 
-from dataclasses import replace
+from .row import BROKERS, DURABLE_FLOOR, HOSTS, REDIS, Group, Row
 
-from . import headlines
-from .row import BROKERS, REDIS, Group, Row
-
-SERVERS = (*BROKERS, "floor", REDIS)
+SERVERS = (*BROKERS, *HOSTS, DURABLE_FLOOR, REDIS)
+# The default of --seconds.
+SECONDS = 1.5
 
 # For RESULTS.md.
-ROWS = {
+NAMES = {
     "start/empty": "Start with one partition",
     "memory/idle": "Without any load",
-    "disk-perf/100b-default-acks-all": "Kafka's ProducerPerformance, records of 100 B, acks=all, on the disk",
-    "disk-perf/1k-default-acks-all": "Kafka's ProducerPerformance, records of 1 KB, acks=all, on the disk",
+    "disk-warm/1k": "Kafka's ProducerPerformance, records of 1 KB, warm client, on the disk",
+    "disk-warm/100b": "Kafka's ProducerPerformance, records of 100 B, warm client, on the disk",
+    "disk-perf/100b-default-acks-all": "Kafka's ProducerPerformance, records of 100 B, cold client, on the disk",
+    "disk-perf/1k-default-acks-all": "Kafka's ProducerPerformance, records of 1 KB, cold client, on the disk",
+    "disk-sustained/5gb": "Kafka's ProducerPerformance over 5 GB, on the disk",
+    "disk-consume/cached": "Kafka's ConsumerPerformance, cached",
+    "disk-consume/uncached": "Kafka's ConsumerPerformance, uncached",
+    "disk-tls/produce": "Kafka's ProducerPerformance over TLS, on the disk",
+    "disk-tls/consume": "Kafka's ConsumerPerformance over TLS, cached",
+    "disk-keyed/top": "50 keyed producers with consumers, at full rate, on the disk",
+    "disk-keyed/half": "50 keyed producers with consumers, at half of Kafka's top rate, on the disk",
     "disk-produce/16k-1x5": "Produce, one connection with five 16 KB requests in flight, on the disk",
     "disk-produce/16k-4x8": "Produce, four connections with eight 16 KB requests in flight, on the disk",
     "disk-end-to-end/1k": "From producer to consumer, 1,000 records a second, acks=all, on the disk",
@@ -29,19 +37,13 @@ ROWS = {
     "native-produce/one-4x32-acks-all": "Produce, one record a request, acks=all, in memory",
     "native-fetch/16k-8": "Fetch, 16 KB a request, in memory",
 }
+# Only a full run has time for the rows in memory. `start/empty` reports idle memory too.
+ROWS = tuple(row for row in NAMES if not row.startswith(("native-", "memory/")))
 
-# For CLUSTER.md.
-CLUSTER_ROWS = ("disk-perf/100b", "disk-perf/1k", "produce/16k", "produce/1m", "produce/one-64x1", "tenth/16k",
-                "failover/kill", "idle/3000")
+# For CLUSTER.md. The loads in memory are only in a full run: they need Kafka to be warmed a second time.
+CLUSTER_ROWS = ("disk-warm/1k-rf3", "disk-perf/100b", "disk-perf/1k", "failover/kill", "idle/3000")
 
 
 def name(group: Group, row: Row) -> str:
     """What a row is in plain words."""
-    return ROWS.get(group.id(row)) or f"{group.title} ({row.name})"
-
-
-def without_spare_floor(group: Group) -> Group:
-    """The bare server is published only in the headline, where it shows the client's limit."""
-    return replace(group, rows=tuple(
-        row if group.id(row) in headlines.ROWS else replace(row, servers=tuple(each for each in row.servers if each != "floor"))
-        for row in group.rows))
+    return NAMES.get(group.id(row)) or f"{group.title} ({row.name})"

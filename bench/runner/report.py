@@ -2,22 +2,22 @@
 
 import textwrap
 
-from . import behind, compare, disks, headlines, kinds, method, paths, published, reference, rows, table
+from . import behind, compare, disks, headlines, kinds, method, paths, reached, reference, rows, table
 from .charts import Drawing
 from .results import Result
 from .row import Group
 from .summary import Summary
 
 
-def text(results: list[Result], machine: dict[str, str], drawn: list[Drawing]) -> str:
-    """The report on the results of one commit, with these charts."""
+def text(results: list[Result], machine: dict[str, str], drawn: list[Drawing], headline: Summary) -> str:
+    """The report on the results of one commit, with these charts. `headline` includes the cluster's row."""
     summary = Summary(results)
     doubts = reference.doubts(summary)
     marks = dict.fromkeys(doubts, " †")
     groups = [group for group in rows.GROUPS if any(group.id(row) in summary.rows() for row in group.rows)]
     # Starts and memory are measured first, and are of the least interest.
     groups.sort(key=lambda group: group.rows[0].kind in kinds.OWN_SERVERS)
-    parts = ["# Weir beside Apache Kafka", _compared(results[0].commit, machine), _headline(summary, marks), _others(summary, marks),
+    parts = ["# Weir beside Apache Kafka", _compared(results[0].commit, machine), _headline(headline), _targets(groups, summary),
              _behind(groups, summary, marks), *(_group(group, summary, marks, drawn) for group in groups),
              method.text(results, summary, machine, doubts)]
     return "\n\n".join(part for part in parts if part) + "\n"
@@ -28,23 +28,24 @@ def _compared(commit: str, machine: dict[str, str]) -> str:
     kafka, weir = machine.get("Apache Kafka", ""), machine.get("Weir", "")
     cores, memory = machine.get("cores", "?"), machine.get("memory", "?")
     return filled(
-        f"Apache Kafka {kafka} and Weir {weir} (commit `{commit}`), one node each, under the same loads on one machine "
-        f"with {cores} cores and {memory} of memory. Weir answers acks=all when the data is on the disk, Kafka when it "
+        f"Apache Kafka {kafka} and Weir {weir} (commit `{commit}`) under the same loads on one machine "
+        f"with {cores} cores and {memory} of memory. Each is one node unless a row says otherwise. "
+        "By default Weir answers acks=all when the data is on the disk, Kafka when it "
         "is in the page cache. The ratio says how many times better Weir is; below 1, it is behind.")
 
 
-def _headline(summary: Summary, marks: dict[tuple[str, str], str]) -> str:
-    if not (figures := headlines.figures(summary, marks)):
+def _headline(summary: Summary) -> str:
+    if not (figures := headlines.figures(summary)):
         return ""
     return "\n\n".join([f"## {headlines.TITLE}", f"![{headlines.TITLE}]({paths.CHARTS.name}/{headlines.CHART})", figures,
-                        f"To repeat it:\n\n```\n{headlines.COMMAND}\n```"])
+                        filled(headlines.METHOD), f"To repeat it:\n\n```\n{headlines.COMMAND}\n```"])
 
 
-def _others(summary: Summary, marks: dict[tuple[str, str], str]) -> str:
-    found = [compare.compare(summary, row, metric, published.ROWS[row], mark=marks.get((row, "kafka"), ""))
-             for row, metric in headlines.OTHERS]
-    known = [each for each in found if each]
-    return f"## Other loads\n\n{compare.render(known)}" if known else ""
+def _targets(groups: list[Group], summary: Summary) -> str:
+    lines = [[group.id(row), *str(verdict).split(": ")] for group in groups for row, verdict in reached.verdicts(group, summary)]
+    note = filled("""Here each ratio is Weir's figure divided by the other. If the durable floor itself misses a rate target, the
+        target is relative to that floor.""")
+    return f"## Targets\n\n{note}\n\n{table.render(['row', 'target', 'Weir'], lines)}" if lines else ""
 
 
 def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], str]) -> str:
@@ -56,9 +57,12 @@ def _behind(groups: list[Group], summary: Summary, marks: dict[tuple[str, str], 
 
 def _group(group: Group, summary: Summary, marks: dict[tuple[str, str], str], drawn: list[Drawing]) -> str:
     charts = [f"![{each.title}]({paths.CHARTS.name}/{each.file})" for each in drawn if each.group == group.name]
-    return "\n\n".join(filter(None, [f"## {group.title}", filled(disks.DESCRIPTIONS.get(group.medium, "")),
-                                     f"`bench/run.py --only {group.name}`, {rounds(group, summary)}:",
-                                     table.group(group, summary, marks), *charts]))
+    above = headlines.shown(summary)
+    moved = ", ".join(f"`{row.name}`" for row in group.rows if (group.id(row), "weir") in above)
+    return "\n\n".join(filter(None, [f"## {group.title}", filled(group.method or disks.DESCRIPTIONS.get(group.medium, "")),
+                                     f"`bench/run.py --only {group.name}`, {rounds(group, summary)}"
+                                     + (f". The brokers' figures for {moved} are in the first table." if moved else ":"),
+                                     table.group(group, summary, marks, above), *charts]))
 
 
 def filled(paragraph: str) -> str:

@@ -11,7 +11,13 @@ OTHER = "weir-other"
 ENCRYPTED = "weir-encrypted"
 # Redis with a sync before each reply; only rows of its protocol have it.
 REDIS = "redis"
-EVERY = (*ALL, ENCRYPTED, REDIS)
+# The bare server with one synced write per round of requests. It serves no fetches.
+DURABLE_FLOOR = "floor-durable"
+# These are topic settings on another server, by its name. Only ProducerPerformance rows have them.
+SYNCED_KAFKA, UNSYNCED_WEIR = "kafka-synced", "weir-unsynced"
+HOSTS = {SYNCED_KAFKA: "kafka", UNSYNCED_WEIR: "weir"}
+TOPIC_SETTINGS = {SYNCED_KAFKA: {"flush_messages": "1"}, UNSYNCED_WEIR: {"write_caching": "true"}}
+EVERY = (*ALL, ENCRYPTED, REDIS, DURABLE_FLOOR, *HOSTS)
 # Nisshi on SQLite and in memory. They run only if --servers names them, and only in rows of these kinds and sizes.
 NISSHI, NISSHI_MEMORY = "nisshi", "nisshi-memory"
 OPTIONAL = (NISSHI, NISSHI_MEMORY)
@@ -37,8 +43,6 @@ class Row:
     is_quick: bool = False
     # At most so many rounds, where one takes minutes.
     max_rounds: int = 99
-    # Rounds in addition to the default number, for a noisy figure that matters.
-    extra_rounds: int = 0
     # Whether a first measurement is thrown away: something that warming does not reach.
     has_rehearsal: bool = False
     # What a measurement takes beside the measured time, and how often it takes that.
@@ -74,6 +78,8 @@ class Group:
     medium: str
     rows: tuple[Row, ...]
     columns: tuple[str, ...] = LOAD
+    # What RESULTS.md says above its table.
+    method: str = ""
 
     def id(self, row: Row) -> str:
         return f"{self.name}/{row.name}"

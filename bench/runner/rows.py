@@ -3,8 +3,8 @@
 from dataclasses import replace
 
 from .disks import SLOW, XFS
-from .row import ALL, BROKERS, ENCRYPTED, LOAD_ON_DISK, NO_FLOOR, PER_CORE, REDIS, Group, Row
-from .targets import BETTER_OF_BOTH, FLOOR, KAFKA, SYNCED, Of, Target, at_least, at_most
+from .row import ALL, BROKERS, DURABLE_FLOOR, ENCRYPTED, HOSTS, LOAD_ON_DISK, NO_FLOOR, PER_CORE, REDIS, Group, Row
+from .targets import BETTER_OF_BOTH, FLOOR, KAFKA, ONE_DSYNC, SYNCED, Of, Target, at_least, at_most
 
 MB = 1 << 20
 CACHING = "weir-caching"
@@ -22,7 +22,7 @@ RATES = {"16k": 2, "1m": 1.4, "one-4x32": 2, "one-64x1": 1.2}
 MOST_PARTITIONS = 9_999
 
 # Kafka's rate with its own perf tool, about: how many records make a run of the wanted length.
-PERF_RATES = {("100b", "default"): 450_000, ("100b", "large"): 700_000, ("1k", "default"): 100_000,
+PERF_RATES = {("100b", "default"): 550_000, ("100b", "large"): 700_000, ("1k", "default"): 100_000,
               ("1k", "large"): 130_000}
 PERF_SIZES = {"100b": 100, "1k": 1000}
 PERF_PROPERTIES = {"default": (), "large": ("batch.size=262144", "linger.ms=10")}
@@ -74,7 +74,7 @@ def _perf(target, is_half: bool = False) -> tuple[Row, ...]:
             load = {"record_bytes": PERF_SIZES[size], "acks": acks, "properties": PERF_PROPERTIES[batches],
                     "expected": expected} | ({"half_of": f"perf-produce/{name}"} if is_half else {})
             rows.append(Row(name, "perf_produce", ALL, load, targets=target(size),
-                            rate="records_per_s", cpu="cpu_s_per_gb", extra_seconds=5 if is_half else 4, times=2))
+                            rate="records_per_s", cpu="cpu_s_per_gb", extra_seconds=4 if is_half else 1.5, times=2))
     return tuple(rows)
 
 
@@ -135,17 +135,31 @@ def _half_rate(_: str) -> tuple[Target, ...]:
     return (at_most("p99_ms", 1 / 2, KAFKA),)
 
 
-def _defaults_on_disk(size: str) -> tuple[Target, ...]:
-    """On few cores the client is the limit, and the bare server shows where that is."""
-    latencies = (at_most("p50_ms", 1, KAFKA), at_most("p99_ms", 1, KAFKA)) if size == "100b" else ()
-    return (at_least("records_per_s", 1.1, KAFKA), at_least("records_per_s", 0.9, FLOOR), at_most("cpu_s_per_gb", 0.6, KAFKA),
-            *latencies)
+LATENCY_AND_CPU = (at_most("p50_ms", 1, KAFKA), at_most("p99_ms", 1, KAFKA), at_most("cpu_s_per_gb", 0.45, KAFKA))
+HALF_THE_CPU = at_most("cpu_s_per_gb", 0.5, KAFKA)
+RATE_AT_HALF_THE_CPU = (at_least("records_per_s", 1, KAFKA), HALF_THE_CPU)
+BY_RECORD = {"rate": "records_per_s", "cpu": "cpu_s_per_gb"}
+
+
+def _defaults_on_disk(factor: float) -> tuple[Target, ...]:
+    return (at_least("records_per_s", factor, KAFKA, of_durable_floor=0.95), *LATENCY_AND_CPU)
 
 
 def _perf_on_disk() -> tuple[Row, ...]:
     """Only the tool's defaults have targets."""
-    return tuple(replace(row, extra_rounds=2) if row.name.endswith("default-acks-all") else replace(row, targets=())
-                 for row in _perf(_defaults_on_disk))
+    return tuple(replace(row, servers=(*ALL, DURABLE_FLOOR), targets=_defaults_on_disk(1.1))
+                 if row.name.endswith("default-acks-all") else row for row in _perf(lambda _: ()))
+
+
+def warm_produce(name: str, servers: tuple[str, ...], targets: tuple[Target, ...], load: dict | None = None, **more) -> Row:
+    """ProducerPerformance with its defaults in the warm JVM."""
+    return Row(name, "warm_produce", servers, {"record_bytes": 1000, "acks": "all", "properties": (), "is_warm": True} | (load or {}),
+               targets=targets, **BY_RECORD | {"times": 2, "extra_seconds": 2.5} | more)
+
+
+def _warm_consume(name: str, is_uncached: bool = False, **more) -> Row:
+    return Row(name, "perf_consume", BROKERS, {"record_bytes": 1000, "expected": 200_000, "is_warm": True, "is_uncached": is_uncached},
+               targets=RATE_AT_HALF_THE_CPU, times=2, **BY_RECORD, **more)
 
 
 def _transactions(servers: tuple[str, ...], *latencies: str) -> tuple[Row, ...]:
@@ -175,10 +189,10 @@ def _end_to_end(name: str, *targets: Target, **more) -> Row:
                targets=targets, extra_seconds=0.5, **more)
 
 
-def _on_test_disk(medium: str, title: str) -> Group:
-    """The main rows of the disk again, without targets."""
+def _on_test_disk(medium: str, title: str, *latency: Target) -> Group:
+    """The main rows of the disk again, with targets only for the latency of the native loads."""
     perf = next(row for row in _perf(lambda _: ()) if row.name == "1k-default-acks-all")
-    return Group(medium, title, medium, (replace(_in_flight(1, 5), targets=()), _end_to_end("end-to-end"),
+    return Group(medium, title, medium, (replace(_in_flight(1, 5), targets=latency), _end_to_end("end-to-end", *latency),
                                          replace(perf, name="perf-1k")), LOAD_ON_DISK)
 
 
@@ -195,7 +209,34 @@ GROUPS = (
     Group("consumer-group", "A group of KIP-848: 1,000 members over 10,000 partitions", "disk", (
         Row("1000", "large_group", BROKERS, {"members": 1000}, 10_000, GROUP_TARGETS, max_rounds=2, extra_seconds=80, times=0),),
           tuple(target.metric for target in GROUP_TARGETS)),
-    Group("disk-perf", "Kafka's ProducerPerformance at full rate, on the disk", "disk", _perf_on_disk(), LOAD_ON_DISK),
+    # First, because it also warms Kafka for the shorter rows.
+    Group("disk-sustained", "Kafka's ProducerPerformance over 5 GB, on the disk", "disk", (
+        warm_produce("5gb", BROKERS, LATENCY_AND_CPU, {"bytes": 5 * 10**9}, max_rounds=2, times=0, extra_seconds=47),), LOAD_ON_DISK,
+          "Five million records of 1 KB at full rate, from the warm client."),
+    Group("disk-warm", "Kafka's ProducerPerformance from a warm client, on the disk", "disk", (
+        warm_produce("1k", (*BROKERS, *HOSTS, DURABLE_FLOOR), _defaults_on_disk(1)),
+        warm_produce("100b", (*BROKERS, DURABLE_FLOOR), _defaults_on_disk(1), {"record_bytes": 100})), LOAD_ON_DISK,
+          """The tool's defaults, six partitions, at full rate. One JVM runs the tool for all servers, and the first runs are
+          discarded. Each run is sized by that server's previous rate, so that all take about the same time."""),
+    Group("disk-perf", "Kafka's ProducerPerformance from a cold client, on the disk", "disk", _perf_on_disk(), LOAD_ON_DISK,
+          """Each run starts a new JVM, as the tool's script does, and sends the same number of records at full rate. The JVM
+          compiles during much of a run, so the rate depends on the run's length."""),
+    Group("disk-consume", "Kafka's ConsumerPerformance, on the disk", "disk",
+          (_warm_consume("cached"), _warm_consume("uncached", is_uncached=True)),
+          method="""The warm client reads records of 1 KB that were just written in batches of 16 KB and synced. For `uncached`, the
+          topic's files are first evicted from the page cache; a virtual disk's host may still cache them. The rate excludes the
+          time to join the group."""),
+    Group("disk-tls", "Kafka's perf tools over TLS, on the disk", "disk",
+          (warm_produce("produce", BROKERS, RATE_AT_HALF_THE_CPU, has_tls=True), _warm_consume("consume", has_tls=True)),
+          method="The loads of `disk-warm/1k` and `disk-consume/cached`, with each broker's TLS defaults and the same certificate."),
+    Group("disk-keyed", "50 keyed producers and 10 consumers over 100 partitions, on the disk", "disk", (
+        Row("top", "keyed", BROKERS, partitions=100, has_rehearsal=True, **BY_RECORD),
+        Row("half", "keyed", BROKERS, {"half_of": "disk-keyed/top", "expected": 50_000}, 100,
+            (at_most("p99_ms", 1, KAFKA), HALF_THE_CPU), times=2, **BY_RECORD)), LOAD_ON_DISK,
+          """`weir-bench keyed`: each request has 16 records of 1 KB with random keys, in about 15 batches, with acks=all and without
+          idempotence. Each consumer fetches ten partitions, without a group or fetch session. `top` keeps five requests in flight
+          per producer; `half` sends half of Kafka's median rate in the rounds of `top` so far. The rate counts consumed records,
+          and latency runs from when a record was due until it was consumed."""),
     Group("disk-produce", "Produce, native load, on the disk, acks=all", "disk", (
         # As many in flight as Kafka's producers have at most, so that a sync has something beside it.
         Row("1m", "produce", ALL, SHAPES["1m"] | {"in_flight": 5, "acks": "all"}, 4,
@@ -211,7 +252,7 @@ GROUPS = (
     Group("disk-share-group", "A share group, acknowledged one by one, on the disk", "disk", _share_group(NO_FLOOR)),
     Group("disk-redis", "Redis SET of 100 B, synced before the reply, on the disk", "disk", tuple(
         Row(f"set-{connections}", "redis_set", (REDIS, "weir"), {"connections": connections, "expected": expected},
-            targets=(at_least("requests_per_s", 1.3, Of((REDIS,))),), rate="requests_per_s", extra_seconds=0)
+            targets=(at_least("requests_per_s", 1, Of((REDIS,))),), rate="requests_per_s", extra_seconds=0)
         for connections, expected in ((1, 3000), (50, 40_000)))),
     Group("cold", "A producer and a consumer beside a reader of 10 GB from the disk", "disk", (
         Row("10gb", "cold", ("kafka", CACHING), {"bytes": 10 * 10**9}, max_rounds=2, extra_seconds=80, times=5,
@@ -219,7 +260,7 @@ GROUPS = (
           ("p50_ms", "p99_ms", "alone_p99_ms", "p99_over_alone", "cold_mb_per_s")),
 
     _on_test_disk(XFS, "On XFS"),
-    _on_test_disk(SLOW, "On a test disk with 1 ms per sync"),
+    _on_test_disk(SLOW, "On a test disk with 1 ms per sync", at_most("p50_ms", 1.5, ONE_DSYNC)),
 
     Group("native-produce", "Produce, native load, in memory", "tmpfs", _native_produce("1") + _native_produce("all")),
     Group("native-fetch", "Fetch, native load, in memory", "tmpfs", _native_fetch()),

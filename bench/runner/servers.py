@@ -1,8 +1,8 @@
 """The servers under load, each as its users start it.
 
 What differs from the defaults: there is one node, but in `cluster.py`; deleted topics give their room back after a second instead of a
-minute, because the next measurement needs it; and Weir has 20,000 file descriptors at most, whatever the machine would
-give.
+minute, because the next measurement needs it; a new consumer group starts without a delay; and Weir has 20,000 file descriptors at
+most, whatever the machine would give.
 """
 
 import base64
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from . import paths
 from .nisshi import Nisshi, NisshiMemory
-from .row import BROKERS, ENCRYPTED, NISSHI, NISSHI_MEMORY, OTHER, REDIS
+from .row import BROKERS, DURABLE_FLOOR, ENCRYPTED, NISSHI, NISSHI_MEMORY, OTHER, REDIS
 from harness import brokers, java, keys
 from harness.process import Failure, await_line, free_ports, run, start, tail
 
@@ -20,7 +20,7 @@ from harness.process import Failure, await_line, free_ports, run, start, tail
 KAFKA_FLAGS = ["-Xmx1G", "-Xms1G", "-server", "-XX:+UseG1GC", "-XX:MaxGCPauseMillis=20",
                "-XX:InitiatingHeapOccupancyPercent=35", "-XX:+ExplicitGCInvokesConcurrent"]
 
-SETTINGS = {"log.segment.delete.delay.ms": "1000", "offsets.topic.replication.factor": "1"}
+SETTINGS = {"log.segment.delete.delay.ms": "1000", "offsets.topic.replication.factor": "1", "group.initial.rebalance.delay.ms": "0"}
 MAX_FILES = 20_000
 
 
@@ -50,7 +50,8 @@ class Kafka(brokers.Kafka):
         self.listens = f"127.0.0.1:{self._ports[0]}"
 
     def _properties(self, port: int, controller: int) -> dict[str, str]:
-        own = super()._properties(port, controller)
+        # By default it deletes no files in its first 30 seconds.
+        own = super()._properties(port, controller) | {"log.initial.task.delay.ms": "1000"}
         if self.tls:
             own |= _with_tls(f"127.0.0.1:{port}", self.tls)
             own["listeners"] += f",CONTROLLER://127.0.0.1:{controller}"
@@ -114,6 +115,8 @@ class Floor(brokers.Broker):
     """The bare server: what this machine charges any broker."""
 
     name = "floor"
+    flags: tuple[str, ...] = ()
+    environment: dict[str, str] = {}
     good_exits = (0, -15)
     stop_seconds = 10
 
@@ -123,12 +126,21 @@ class Floor(brokers.Broker):
         self.data.mkdir(exist_ok=True)
         with open(ready, "wb") as output:
             self.process = start([str(paths.LOAD), "floor", "--listen", self.listens or "127.0.0.1:0",
-                                  "--data-dir", str(self.data)], self.log, stdout=output)
+                                  "--data-dir", str(self.data), *self.flags], self.log, stdout=output, env=os.environ | self.environment)
         try:
             line = await_line(self.process, ready, "floor ready", 10)
         except Failure as problem:
             raise Failure(f"{problem}\n{tail(self.log)}") from None
         self.listens = line.rpartition("kafka=")[2]
+
+
+class DurableFloor(Floor):
+    """The bare server with one synced write per round: what durability costs any broker."""
+
+    name = DURABLE_FLOOR
+    flags = ("--durable",)
+    # Transparent huge pages for its buffers: a direct write then has fewer pages to pin.
+    environment = {"GLIBC_TUNABLES": "glibc.malloc.hugetlb=1"}
 
 
 class Redis(brokers.Broker):
@@ -152,7 +164,7 @@ def make(name: str, directory: Path, has_tls: bool = False) -> brokers.Broker:
     """A server, not started yet, with its data, logs and settings in a directory of its own."""
     settings = SETTINGS | ({"write.caching": "true"} if name == "weir-caching" else {})
     server = {"kafka": Kafka, "weir": Weir, OTHER: WeirOther, "weir-caching": WeirCaching, ENCRYPTED: WeirEncrypted,
-              "floor": Floor, REDIS: Redis, NISSHI: Nisshi, NISSHI_MEMORY: NisshiMemory}[name](directory, settings)
+              "floor": Floor, DURABLE_FLOOR: DurableFloor, REDIS: Redis, NISSHI: Nisshi, NISSHI_MEMORY: NisshiMemory}[name](directory, settings)
     if has_tls and name in BROKERS:
         keys.prepare()
         server.tls = f"127.0.0.1:{free_ports(1)[0]}"

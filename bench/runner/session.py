@@ -48,7 +48,7 @@ class Session:
                 for name in self._choice.running([group]):
                     if name not in arena.servers:
                         self._progress.step(f"{arena.medium.name}: starting and warming {name}")
-                        arena.server(name, self._progress.say)
+                        arena.server(name, self._progress.say, self._choice.has_load(arena.medium.name))
                         self._progress.done(self._choice.start(name))
                 self._progress.step(f"{arena.medium.name}: probes of the machine")
                 arena.probes.take()

@@ -1,13 +1,16 @@
 """Tables that read well as text and as Markdown."""
 
+from collections.abc import Container
+
 from . import metrics
 from .metrics import METRICS
 from .results import Result
-from .row import ENCRYPTED, NISSHI, NISSHI_MEMORY, OTHER, REDIS, Group, Row
+from .row import DURABLE_FLOOR, ENCRYPTED, NISSHI, NISSHI_MEMORY, OTHER, REDIS, SYNCED_KAFKA, UNSYNCED_WEIR, Group, Row
 from .summary import Summary
 
 SERVERS = {"kafka": "Kafka", "weir": "Weir", OTHER: "Weir, other", "weir-caching": "Weir, caching", ENCRYPTED: "Weir, encrypted",
-           "floor": "floor", REDIS: "Redis", NISSHI: "Nisshi", NISSHI_MEMORY: "Nisshi, memory"}
+           "floor": "floor", REDIS: "Redis", NISSHI: "Nisshi", NISSHI_MEMORY: "Nisshi, memory",
+           DURABLE_FLOOR: "durable floor", SYNCED_KAFKA: "Kafka, synced", UNSYNCED_WEIR: "Weir, unsynced"}
 
 
 def render(header: list[str], rows: list[list[str]], left: int = 2) -> str:
@@ -23,17 +26,17 @@ def render(header: list[str], rows: list[list[str]], left: int = 2) -> str:
     return "\n".join([one(header), f"| {' | '.join(rule)} |", *map(one, rows)])
 
 
-def group(group_: Group, summary: Summary, marks: dict[tuple[str, str], str]) -> str:
+def group(group_: Group, summary: Summary, marks: dict[tuple[str, str], str], without: Container[tuple[str, str]] = ()) -> str:
     """A group's figures, medians with the spread of the rate; `marks` follow the servers' names."""
     header = ["row", "server", *(title(name) for name in group_.columns)]
     lines = []
     for row in group_.rows:
         for name in row.measured():
-            if not summary.has(group_.id(row), name):
+            if not summary.has(group_.id(row), name) or (group_.id(row), name) in without:
                 continue
             lines.append([row.name, SERVERS[name] + marks.get((group_.id(row), name), ""),
                           *(_cell(summary, group_.id(row), name, row, column) for column in group_.columns)])
-    return render(header, lines)
+    return render(header, lines) if lines else ""
 
 
 def line(row: Row, result: Result) -> str:

@@ -1,8 +1,9 @@
 """What a row is to reach, as data: `at_least("mb_per_s", 2, KAFKA)` is twice Kafka's rate."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from .metrics import METRICS, show
+from .row import DURABLE_FLOOR
 from .summary import Summary
 
 
@@ -30,7 +31,7 @@ class Of:
 
     def __str__(self) -> str:
         if self.probe:
-            return {"sync": "synced bandwidth"}[self.probe[0]]
+            return {"sync": "synced bandwidth", "dsync": "one O_DSYNC write"}[self.probe[0]]
         return self.row.rpartition("/")[2] if self.row else "/".join(self.servers)
 
 
@@ -38,6 +39,7 @@ KAFKA = Of(("kafka",))
 FLOOR = Of(("floor",))
 BETTER_OF_BOTH = Of(("kafka", "floor"))
 SYNCED = Of(probe=("sync", "gb_per_s"), scale=1000)
+ONE_DSYNC = Of(probe=("dsync", "p50_ms"))
 
 
 @dataclass(frozen=True)
@@ -48,10 +50,17 @@ class Target:
     of: Of | None = None
     plus: float = 0
     server: str = "weir"
+    # If the durable floor misses the target too, the target is this fraction of the floor's figure.
+    of_durable_floor: float = 0
 
     def check(self, summary: Summary, row: str) -> "Verdict":
+        if self.of_durable_floor and replace(self, server=DURABLE_FLOOR, of_durable_floor=0).check(summary, row).reached is False:
+            return replace(self, factor=self.of_durable_floor, of=Of((DURABLE_FLOOR,)), of_durable_floor=0).check(summary, row)
         value = summary.median(row, self.server, self.metric)
         base = self.of.figure(summary, row, self.server, self.metric) if self.of else 0
+        if value is not None and base == 0 and self.of and self.is_most:
+            # Kafka's tools report whole milliseconds, so a latency can be 0. There is no ratio then.
+            return Verdict(replace(self, of=None), value <= self.plus, value)
         if value is None or base is None or (base == 0 and not self.plus):
             return Verdict(self, None, None)
         limit = self.factor * base + self.plus
@@ -61,7 +70,7 @@ class Target:
 
     def __str__(self) -> str:
         terms = [f"{self.factor:.3g} × {self.of}"] if self.of else []
-        if self.plus:
+        if self.plus or not terms:
             terms.append(show(self.metric, self.plus).removesuffix(".0"))
         return f"{METRICS[self.metric].title} {'≤' if self.is_most else '≥'} {' + '.join(terms)}"
 

@@ -5,13 +5,13 @@ from functools import partial
 
 from .cluster import Cluster
 from .load import Topic, call, on, over_tls
-from .row import REDIS
+from .row import DURABLE_FLOOR, REDIS
 
-JVM_SECONDS = 25
+# Multiples of the run's --seconds.
+JVM_TIMES, MAX_TIMES = 9, 12
 JVM_QUICK_SECONDS = 12
-MAX_SECONDS = 60
 # Three of them compile the same code on the same cores, and their rates can look steady long before that is done.
-JVMS_SECONDS = 240
+JVMS_TIMES = 36
 STEADY = 1.10
 READINGS = 3
 # Small produces, large ones, one record each, and both sizes of fetches: what the rows will ask for.
@@ -22,33 +22,28 @@ PRODUCES = (
 )
 FETCHES = (("--fetch-bytes", 16384, "--connections", 8), ("--fetch-bytes", 4 << 20, "--connections", 1))
 MAX_BYTES = 10**9
-# Kafka frees nothing in its first 30 seconds, so each produce may fill only this fraction of the medium.
+# Deleted topics are freed with a delay, so each produce may fill only this fraction of the medium.
 MAX_SHARE = 1 / 40
 
 
-def warm(server, is_quick: bool, room: int) -> str:
-    """Loads a server until its rate is steady, first over TLS if it has that; says how that went."""
-    if server.name == REDIS:
-        return "redis is warmed before each measurement"
-    max_bytes = min(MAX_BYTES, int(room * MAX_SHARE))
-    over = f"over TLS {_warm(server, is_quick, max_bytes, over_tls(server))}; " if getattr(server, "tls", "") else ""
-    return over + _warm(server, is_quick, max_bytes, [])
-
-
-def _warm(server, is_quick: bool, max_bytes: int, options: list[object]) -> str:
+def warm(server, is_quick: bool, room: int, run_seconds: float, has_tls: bool = False) -> str:
+    """Loads a server, or its listener with TLS, until its rate is steady; says how that went."""
+    if server.name in (REDIS, DURABLE_FLOOR):
+        return f"{server.name} started"
+    max_bytes, options = min(MAX_BYTES, int(room * MAX_SHARE)), over_tls(server) if has_tls else []
     is_jvm = server.name == "kafka"
-    read, seconds, most = ((_cluster_reading, JVMS_SECONDS, JVMS_SECONDS) if isinstance(server, Cluster)
-                           else (partial(_reading, options=options), JVM_SECONDS, MAX_SECONDS))
-    least = (JVM_QUICK_SECONDS if is_quick else seconds) if is_jvm else 0
+    read, times, max_times = ((_cluster_reading, JVMS_TIMES, JVMS_TIMES) if isinstance(server, Cluster)
+                              else (partial(_reading, options=options), JVM_TIMES, MAX_TIMES))
+    least = JVM_QUICK_SECONDS if is_quick else times * run_seconds
     begin = time.monotonic()
     readings: list[tuple[float, float]] = []
     while True:
-        readings.append(read(server, 1 if is_jvm else 0.5, max_bytes))
+        readings.append(read(server, 0.5 if is_jvm else 0.2, max_bytes))
         spent = time.monotonic() - begin
         # Nothing compiles the others while they run.
         if not is_jvm or (spent >= least and (is_quick or _is_steady(readings))):
             return f"{server.name} warmed for {spent:.0f} s"
-        if spent > most:
+        if spent > max(least, max_times * run_seconds):
             shown = ", ".join(f"{produced:.0f}" for produced, _ in readings[-READINGS:])
             return f"{server.name} was not steady after {spent:.0f} s: {shown} requests a second"
 

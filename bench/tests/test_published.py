@@ -2,12 +2,10 @@
 
 import re
 import unittest
-from itertools import product
 
 from run import ROUNDS, SECONDS
 from runner import charts, cluster_rows, headlines, paths, published, rows
 from runner.choice import MEDIA, Choice, groups
-from runner.compare import COMPARED
 from runner.row import EVERY
 
 BY_ID = {group.id(row): row for group in rows.GROUPS for row in group.rows}
@@ -23,26 +21,24 @@ class Published(unittest.TestCase):
             media = [group.medium for group in table]
             self.assertEqual(media, sorted(media, key=MEDIA.index))
 
-    def test_only_the_headline_has_the_bare_server_and_five_rounds(self) -> None:
-        choice = _published()
-        fifth = {(group.id(row), name) for group in choice.groups for row, name in choice.pairs(group, 4)}
-        self.assertEqual(fifth, {(row, name) for row in headlines.ROWS for name in headlines.SERVERS})
-        bare = {group.id(row) for group in choice.groups for row, name in choice.pairs(group, 0) if name == "floor"}
-        self.assertEqual(bare, set(headlines.ROWS))
+    def test_each_headline_pair_has_three_rounds(self) -> None:
+        third = {(group.id(row), name) for choice in (_published(), _published_cluster()) for group in choice.groups
+                 for row, name in choice.pairs(group, 2)}
+        for pairs in headlines.LOADS.values():
+            for row, kafka, weir in pairs.values():
+                self.assertLessEqual({(row, kafka), (row, weir)}, third)
 
-    def test_headlines_are_published_rows_on_weir_and_a_peer(self) -> None:
-        for row, metric in (*headlines.OTHERS, *product(headlines.ROWS, headlines.METRICS)):
-            self.assertIn(row, published.ROWS)
-            self.assertIn(set(BY_ID[row].servers) & {"kafka", "redis", "weir"}, ({"kafka", "weir"}, {"redis", "weir"}))
-            self.assertIn(metric, COMPARED)
+    def test_topic_settings_start_no_servers(self) -> None:
+        choice = _published_cluster()
+        self.assertEqual(choice.running(choice.groups), ["kafka", "weir"])
 
     def test_the_rows_of_charts_exist(self) -> None:
         self.assertLessEqual(set(charts.GROWTH), {group.name for group in rows.GROUPS})
-        self.assertLessEqual(set(charts.LATENCY), set(published.ROWS))
+        self.assertLessEqual(set(charts.LATENCY), set(published.NAMES))
 
     def test_readme_says_how_long_it_takes(self) -> None:
         some = _published()
-        everything = Choice(list(rows.GROUPS), EVERY, ROUNDS, SECONDS, False, has_extra_rounds=True)
+        everything = Choice(list(rows.GROUPS), EVERY, ROUNDS, SECONDS, False)
         of_group = {group.name: some.group(group) for group in some.groups}
         expected = [[group.name, _minutes(of_group.get(group.name, 0)), _minutes(everything.group(group))]
                     for group in rows.GROUPS]
@@ -53,8 +49,12 @@ class Published(unittest.TestCase):
 
 
 def _published() -> Choice:
-    chosen = map(published.without_spare_floor, groups(lambda group, row: group.id(row) in published.ROWS))
-    return Choice(list(chosen), published.SERVERS, ROUNDS, SECONDS, False, has_extra_rounds=True)
+    return Choice(groups(lambda group, row: group.id(row) in published.ROWS), published.SERVERS, ROUNDS, published.SECONDS, False)
+
+
+def _published_cluster() -> Choice:
+    chosen = groups(lambda group, row: group.id(row) in published.CLUSTER_ROWS, cluster_rows.GROUPS)
+    return Choice(chosen, published.SERVERS, ROUNDS, published.SECONDS, False, True)
 
 
 def _minutes(seconds: float) -> str:

@@ -10,12 +10,12 @@ from unittest import mock
 from xml.etree import ElementTree
 
 import run
-from runner import paths
+from runner import paths, publish
 
 from .made_up import OLD, load, result, save
 
 PRODUCE, OTHER = "native-produce/one-4x32-acks-1", "native-produce/16k-acks-1"
-PERF = "disk-perf/1k-default-acks-all"
+PERF = "disk-warm/1k"
 
 
 class Report(unittest.TestCase):
@@ -24,7 +24,7 @@ class Report(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.folder = Path(folder.name)
         self.written, self.charts = self.folder / "RESULTS.md", self.folder / "charts"
-        for name, path in (("REPORT", self.written), ("CHARTS", self.charts)):
+        for name, path in (("REPORT", self.written), ("CHARTS", self.charts), ("CLUSTER_REPORT", self.folder / "CLUSTER.md")):
             patch = mock.patch.object(paths, name, path)
             patch.start()
             self.addCleanup(patch.stop)
@@ -40,31 +40,53 @@ class Report(unittest.TestCase):
 
     def test_begins_with_the_perf_tool_on_the_disk(self) -> None:
         code, _, problems = self.report(result(PRODUCE, "kafka", load(1)), result(PRODUCE, "weir", load(2)),
-                                        result(PERF, "kafka", load(100_000, cpu_seconds=0.5)), result(PERF, "weir", load(250_000)))
+                                        result(PERF, "kafka", load(100_000, cpu_seconds=0.5)), result(PERF, "weir", load(250_000)),
+                                        result(PERF, "kafka-synced", load(50_000)), result(PERF, "weir-unsynced", load(500_000)))
         self.assertEqual((code, problems), (0, ""))
         lines = self.written.read_text().splitlines()
         self.assertIn("Apache Kafka 4.3.0 and Weir 0.1.0 (commit `aaaaaaa`)", lines[2])
         table = [[cell.strip() for cell in line.split("|")[1:-1]] for line in lines if line.startswith("|")]
-        self.assertEqual(table[0], ["load", "Kafka", "Weir", "ratio"])
-        self.assertEqual(table[2], ["Records of 1 KB", "100,000 records/s", "250,000 records/s", "2.5 ×"])
+        self.assertEqual([line[1:5] for line in table[2:5]], [["both synced", "50,000", "250,000", "5.00 ×"],
+                                                              ["both unsynced", "100,000", "500,000", "5.00 ×"],
+                                                              ["both with defaults", "100,000", "250,000", "2.50 ×"]])
         first = self.written.read_text().split("\n## ")[1]
         self.assertIn("(charts/headline.svg)", first)
         self.assertIn("bench/run.py --headline", first)
         bars = ElementTree.parse(self.charts / "headline.svg").findall("{*}rect")[1:3]
-        self.assertEqual([bar.get("width") for bar in bars], ["200.0", "80.0"])
-        self.assertNotIn("to reach", self.written.read_text())
+        self.assertEqual([bar.get("width") for bar in bars], ["26.0", "130.0"])
+        self.assertEqual(self.written.read_text().count(" 50,000"), 1)
+
+    def test_a_cluster_run_of_the_same_commit_completes_the_headline(self) -> None:
+        self.report(result(PERF, "weir", load(1)))
+        cluster = self.folder / paths.CLUSTER
+        cluster.mkdir()
+        for commit, is_same in (("bbbbbbb", False), ("aaaaaaa", True)):
+            save(cluster, *(result("disk-warm/1k-rf3", name, load(rate), commit) for name, rate in (("kafka", 1000), ("weir", 4321))))
+            with redirect_stdout(io.StringIO()):
+                publish.publish_cluster(cluster, False)
+            self.assertEqual(["4,321" in file.read_text() for file in (self.written, paths.CLUSTER_REPORT)], [is_same, not is_same])
+
+    def test_a_slow_durable_floor_lowers_the_rate_target(self) -> None:
+        for floor, expected in ((1200, "≥ 1 × kafka: 0.80 ×"), (900, "≥ 0.95 × floor-durable: 0.89 ×")):
+            rates = {"kafka": 1000, "weir": 800, "floor-durable": floor}
+            self.assertIn(expected, self.report(*(result(PERF, name, load(rate)) for name, rate in rates.items()))[1])
+
+    def test_a_latency_of_zero_hides_no_loss(self) -> None:
+        _, output, _ = self.report(result(PERF, "kafka", load(1000, p99_ms=0)), result(PERF, "weir", load(1000, p99_ms=2)))
+        self.assertIn("p50 ms ≤ 0.000: 1.000 **no**", output)
+        self.assertIn("median latency 0.00 ×", self.written.read_text())
 
     def test_says_where_weir_is_behind_worst_first(self) -> None:
         self.report(result(PRODUCE, "kafka", load(1000, p99_ms=2, cpu_seconds=1)),
                     result(PRODUCE, "weir", load(900, p99_ms=4, cpu_seconds=0.5)))
         behind = self.written.read_text().partition("## Where Weir is behind")[2].partition("\n## ")[0]
         ratios = [line.split("|")[-2].strip() for line in behind.splitlines() if line.startswith("| Produce")]
-        self.assertEqual(ratios, ["0.50 ×", "0.50 ×", "0.90 ×"])
+        self.assertEqual(ratios, ["median latency 0.50 ×; p99 latency 0.50 ×; requests/s 0.90 ×"])
 
     def test_redis_is_the_peer_in_its_rows(self) -> None:
         self.report(result("disk-redis/set-1", "redis", load(4000)), result("disk-redis/set-1", "weir", load(3000)))
         behind = self.written.read_text().partition("## Where Weir is behind")[2]
-        self.assertRegex(behind, r"4,000 requests/s \(Redis\) \| +3,000 requests/s \| 0.75 ×")
+        self.assertRegex(behind, r"\(against Redis\) \|.* requests/s 0.75 ×")
 
     def test_a_test_disk_is_described(self) -> None:
         self.report(result("slow-sync/16k-1x5", "weir", load(1000) | {"device_bytes": 210, "received_bytes": 100}))

@@ -9,8 +9,10 @@ KINDS = {
     "produce": native.produce,
     "fetch": native.fetch,
     "end_to_end": native.end_to_end,
+    "keyed": native.keyed,
     "idle": native.idle,
     "perf_produce": tools.produce,
+    "warm_produce": tools.warm_produce,
     "perf_consume": tools.consume,
     "rdkafka": rdkafka.produce,
     "redis_set": redis.set_keys,
@@ -31,5 +33,7 @@ KINDS = {
     "idle_partitions": replicated.idle,
 }
 
+# These measure timeouts or idle brokers, so neither servers nor memory need warming.
+UNLOADED = {"failover", "idle_partitions"}
 # These start servers of their own; none of the arena's is needed.
 OWN_SERVERS = {"start", "memory", "recovery", "large_group"}

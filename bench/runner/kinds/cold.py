@@ -27,10 +27,10 @@ def cold(arena, name: str, row) -> dict:
     return beside | {"alone": alone["latency_ms"], "cold_mb_per_s": read["payload_bytes"] / read["seconds"] / 1e6}
 
 
-def forget(directory) -> None:
+def forget(*directories) -> None:
     """Has the kernel drop what it holds of the files in memory."""
     os.sync()
-    for folder, _, names in os.walk(directory):
+    for folder, _, names in (entry for directory in directories for entry in os.walk(directory)):
         for name in names:
             try:
                 descriptor = os.open(os.path.join(folder, name), os.O_RDONLY)

@@ -6,7 +6,7 @@ import time
 from .. import paths
 from ..load import PATIENCE_SECONDS, Load, Topic
 from ..sampler import Sampler
-from ..warm import JVM_SECONDS
+from ..warm import JVM_TIMES
 
 # A group's partitions lie in so many topics.
 TOPICS = 10
@@ -59,7 +59,7 @@ def _warming(arena, name: str, what: str) -> float:
     """What warms a server when it starts has neither transactions nor shares, so a JVM's first such load begins with many."""
     is_first = (what, name) not in arena.rehearsed
     arena.rehearsed.add((what, name))
-    return JVM_SECONDS if is_first and name == "kafka" and not arena.is_quick else min(1, arena.seconds / 2)
+    return JVM_TIMES * arena.seconds if is_first and name == "kafka" and not arena.is_quick else min(1, arena.seconds / 2)
 
 
 def _stretches(server, count: int, *arguments: object) -> list[dict]:

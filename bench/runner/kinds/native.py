@@ -1,6 +1,7 @@
 """Loads of `weir-bench`: produce, fetch, end to end, idle connections."""
 
 from ..load import Topic, call, on, over_tls
+from ..warm import warm
 
 FETCHED = 10**9
 IDLE_SECONDS = 5
@@ -9,7 +10,7 @@ MAX_FIRST_SECONDS = 4
 
 
 def produce(arena, name: str, row) -> dict:
-    server = arena.server(name)
+    server = _server(arena, name, row)
     with Topic(server, row.partitions) as topic, topic.device_writes() as writes:
         # The first batches of a partition make its files: that is not what is measured.
         first = min(MAX_FIRST_SECONDS, row.partitions / FIRSTS_PER_SECOND)
@@ -19,7 +20,7 @@ def produce(arena, name: str, row) -> dict:
 
 
 def fetch(arena, name: str, row) -> dict:
-    server = arena.server(name)
+    server = _server(arena, name, row)
     with Topic(server, row.partitions) as topic:
         fill(server, topic, FETCHED)
         return call("fetch", *on(server), *topic.options(), *row.arguments(), *times(arena), *(over_tls(server) if row.has_tls else ()))
@@ -33,8 +34,32 @@ def end_to_end(arena, name: str, row) -> dict:
     return load | writes
 
 
+def keyed(arena, name: str, row) -> dict:
+    """At full rate, or at half of Kafka's rate in the row `half_of`; without Kafka, of the `expected` one."""
+    server, rate = arena.server(name), []
+    if "half_of" in row.load:
+        top = arena.median(row.load["half_of"], "kafka", "records_per_s") or row.load["expected"]
+        rate = ["--rate", round(top / 2)]
+    with Topic(server, row.partitions) as topic, topic.device_writes() as writes:
+        load = call("keyed", *on(server), *topic.options(), *rate, *times(arena, row.times, row.partitions / FIRSTS_PER_SECOND),
+                    "--max-bytes", arena.max_bytes())
+    return load | writes
+
+
 def idle(arena, name: str, row) -> dict:
     return call("idle", *on(arena.server(name)), *row.arguments(), "--seconds", IDLE_SECONDS)
+
+
+def _server(arena, name: str, row):
+    """The server, warmed over TLS before its first row that uses it."""
+    server = arena.server(name)
+    if row.has_tls and ("tls", name) not in arena.rehearsed:
+        arena.rehearsed.add(("tls", name))
+        warm(server, arena.is_quick, arena.medium.room(), arena.seconds, has_tls=True)
+        arena.settle(name)
+        arena.await_quiet()
+        arena.medium.ballast.fill()
+    return server
 
 
 def fill(server, topic, payload: int, record_bytes: int = 1000) -> None:
@@ -46,4 +71,4 @@ def fill(server, topic, payload: int, record_bytes: int = 1000) -> None:
 
 def times(arena, factor: float = 1, first: float = 0) -> list[object]:
     """The options that say how long a load warms up, and how long it counts."""
-    return ["--warm-seconds", min(1, arena.seconds / 2) + first, "--seconds", arena.seconds * factor]
+    return ["--warm-seconds", min(1, arena.seconds / 3) + first, "--seconds", arena.seconds * factor]
