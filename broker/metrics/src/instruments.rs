@@ -90,7 +90,6 @@ impl Instruments {
     }
 
     /// The value of a counter.
-    #[cfg(any(test, feature = "test-support"))]
     pub(super) fn count(&self, name: &str, label: Option<Label>) -> u64 {
         let is_meant = |series: &&Series| series.name == name && series.label == label;
         match self.0.iter().find(is_meant).map(|series| &series.number) {

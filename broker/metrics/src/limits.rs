@@ -119,7 +119,7 @@ impl LimitCounters {
     }
 
     /// How often it was.
-    #[cfg(any(test, feature = "test-support"))]
+    #[doc(hidden)]
     pub fn get(&self, limit: Limit) -> u64 {
         self.instruments.count(FAMILY, Some((LABEL, limit.property())))
     }
