@@ -18,6 +18,7 @@ part_lint() {
     check mypy --follow-imports=silent --disable-error-code import-not-found bench/scans.py
     MYPYPATH=compat-tests check mypy --follow-imports=silent -m harness.controllers
     MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/tiered.py bench/runner/{tiered_*,raw_clients,s3_mock}.py
+    MYPYPATH=compat-tests:bench check mypy --follow-imports=silent bench/runner/{warm_client,headlines,bars}.py
     MYPYPATH=tests/released check mypy tests/docs/reference.py tests/docs/run.py
     check mypy tests/memory/run.py
     check lint_shell

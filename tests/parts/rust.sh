@@ -36,6 +36,9 @@ part_release() {
     target/installed/bin/weir --version
 }
 
+# `cargo install` and the packages lack the test features that every other build here has.
+part_install_check() { cargo check --locked --quiet -p weir-broker; }
+
 # The README's test command.
 part_quick() { cargo_with_clippy test --locked --no-fail-fast; }
 
