@@ -1,4 +1,4 @@
-//! Writes responses: bytes gathered into few system calls, file ranges by `sendfile` unless they are encrypted.
+//! Writes responses: bytes gathered into few system calls, file ranges by `sendfile` unless they are small or encrypted.
 //!
 //! Invariant: parts leave in the order in which they were pushed, each whole; when that is impossible (a file cannot be
 //! read, or has become shorter) the connection must end, because a frame's size has been promised already.
@@ -13,7 +13,7 @@ use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, Bytes};
 use rustix::io::Errno;
-use storage::disk::DiskFile;
+use storage::disk::{DiskFile, read_exact_at};
 use tokio::io::{AsyncWrite, Interest};
 use tokio::net::TcpStream;
 use weir_metrics::NetworkMetrics;
@@ -31,6 +31,9 @@ const FILE_STEP: u64 = 512 * 1024;
 
 /// Bytes copied at a time from a file that has no descriptor.
 const COPY_STEP: u64 = 64 * 1024;
+
+/// A range up to this size is copied, and leaves in one write with its neighbors. Each `sendfile` sends a packet of its own.
+const SMALL_RANGE: u64 = 8 * 1024;
 
 /// So far into its buffer a file is read that is to be encrypted. TLS copies it behind a head of five bytes, in blocks that begin with
 /// a page, as that buffer does; and AMD's processors copy many times slower to a place in a page that lies just behind the source's.
@@ -59,11 +62,24 @@ pub(super) struct Output {
 impl Output {
     pub(super) fn push(&mut self, response: Response) {
         for part in response.into_parts().filter(|part| !part.is_empty()) {
+            let part = self.copy_if_small(&part).map_or(part, Part::Bytes);
             if let Part::Bytes(bytes) = &part {
                 self.memory += bytes.len() as u64;
             }
             self.parts.push_back(part);
         }
+    }
+
+    /// `None` also if the range cannot be read: sending it reports that.
+    fn copy_if_small(&self, part: &Part) -> Option<Bytes> {
+        let Part::File { file, position, len } = part else {
+            return None;
+        };
+        let is_small = *len <= SMALL_RANGE && self.memory + len <= COPY_STEP;
+        let mut bytes =
+            (is_small && file.is_resident(*position, *len as usize).ok()?).then(|| vec![0; *len as usize])?;
+        read_exact_at(&**file, &mut bytes, *position).ok()?;
+        Some(bytes.into())
     }
 
     /// Bytes that are no frame.

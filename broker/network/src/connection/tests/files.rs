@@ -57,3 +57,20 @@ async fn a_file_that_cannot_be_read_closes_the_connection() {
     assert!(same);
     fixture.until(|fixture| fixture.server.connections() == 0).await;
 }
+
+#[tokio::test]
+async fn small_ranges_are_copied_unless_that_would_wait_for_the_disk() {
+    for is_cold in [false, true] {
+        let (fixture, file) = (start_default().await, Arc::new(TestFile::new(b"0123")));
+        file.cold.store(is_cold, SeqCst);
+        *fixture.service.file.lock() = Some(file.clone());
+        let mut client = fixture.connect().await;
+        client.send(&frame(1, b"F-")).await;
+        assert_eq!(client.receive().await, (1, b"F-123F-123F-".to_vec()));
+        assert_eq!(file.reads.load(SeqCst), 2);
+        assert_eq!(
+            fixture.metrics.network.count("weir_fetch_cold_reads_total") > 0,
+            is_cold
+        );
+    }
+}
