@@ -43,6 +43,8 @@ use crate::log::{PARTITION_METADATA, is_weirs};
 /// Where Linux tells the id of this boot.
 pub const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
+/// On Linux, rustix's `OFlags::DSYNC` is `O_SYNC`, with which an overwrite also waits for the inode's timestamps.
+const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
 /// What direct reads are aligned to, in memory and on disk; a multiple of every usual sector size.
 const DIRECT_ALIGNMENT: usize = 4096;
 /// The largest single direct read.
@@ -376,7 +378,7 @@ impl RealFile {
         let direct = system::DIRECT.ok_or_else(|| unsupported("this system does not support direct I/O"))?;
         let names = self.shared.names.read();
         let path = names.path_of(self.slot.id).ok_or_else(removed)?;
-        let open = || open_file(path, self.shared.access | direct | OFlags::DSYNC);
+        let open = || open_file(path, self.shared.access | direct | DSYNC);
         match self.shared.descriptors.make_room_for(open) {
             Err(error) if is_unsupported(&error) => Err(unsupported("this filesystem does not support direct I/O")),
             opened => opened.map(|descriptor| self.direct.get_or_init(|| descriptor)),
@@ -522,7 +524,7 @@ impl DiskFile for RealFile {
         self.slot.keep_open();
     }
 
-    /// Looks at one byte in every 64 KiB, and at the last, without waiting (`preadv2` with `RWF_NOWAIT`). So `false` is
+    /// Looks at one byte in every 64 KiB, and at the last page, without waiting (`preadv2` with `RWF_NOWAIT`). So `false` is
     /// certain but for luck, and `true` can overlook a gap of less than 64 KiB: such a read waits for the device, and is
     /// no error. Bytes past the end count as resident. If the filesystem lacks that flag, `mincore` is used.
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool> {
@@ -533,7 +535,8 @@ impl DiskFile for RealFile {
             return Ok(true);
         }
         let guard = self.open_descriptor()?;
-        for distance in (0..last).step_by(RESIDENCY_STRIDE).chain([last]) {
+        let last_page = last.saturating_sub((position as usize + last) % DIRECT_ALIGNMENT);
+        for distance in (0..last_page).step_by(RESIDENCY_STRIDE).chain([last_page]) {
             let mut byte = [0];
             let mut slices = [IoSliceMut::new(&mut byte)];
             let at = position + distance as u64;
