@@ -425,6 +425,8 @@ pub enum Defect {
     RemoteRecoveryLeavesTransactions,
     /// Rebuilding producer state without a snapshot skips a segment that is unreadable or corrupt.
     ProducerReplaySkipsSegment,
+    /// A write-ahead ring of another size takes over while batches are durable only in the old one.
+    RingReplacedWhilePinned,
 }
 
 #[cfg(feature = "test-support")]

@@ -162,8 +162,14 @@ pub(super) fn open_node(
         node.check_alone()?;
     }
     if syncs {
-        let bytes = config.settings().long("weir.log.ring.bytes").unsigned_abs();
-        node.use_rings(node::RingSettings::on_demand(bytes));
+        const SIZE: &str = "weir.log.ring.bytes";
+        node.use_rings(node::RingSettings::on_demand(
+            config.settings().long(SIZE).unsigned_abs(),
+        ));
+        if config.settings().set_at_start().all(|(name, ..)| name != SIZE) {
+            // Recovery reads the rings into memory, so this bounds its time and its memory.
+            node.let_rings_grow((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
+        }
     }
     Ok(node)
 }

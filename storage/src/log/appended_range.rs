@@ -33,7 +33,13 @@ impl AppendedRange {
 
     /// Starts writing the segment to the device, up to these batches. See [`DiskFile::start_writeback`].
     pub fn start_writeback(&self) {
-        let end = self.position + self.bytes;
+        self.start_writeback_leaving(0);
+    }
+
+    /// The same without the last `bytes`.
+    #[doc(hidden)]
+    pub fn start_writeback_leaving(&self, bytes: u64) {
+        let end = (self.position + self.bytes).saturating_sub(bytes);
         self.file.start_writeback(end - end % WRITEBACK_UNIT);
     }
 

@@ -97,6 +97,9 @@ pub(crate) fn metadata_settings() -> PartitionSettings {
     }
 }
 
+/// The smaller rings grow to this.
+pub(crate) const MAX_RING_BYTES: u64 = 2 * MIN_BYTES;
+
 /// A write-ahead ring of 8 to 23 blocks, which wraps and fills up often.
 pub(crate) fn ring_settings(random: u64) -> RingSettings {
     RingSettings {

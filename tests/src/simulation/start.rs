@@ -12,7 +12,7 @@ use weir_coordinator::group::GroupConfig;
 
 use super::faults::StopKind;
 use super::report::{Broken, broken};
-use super::settings::{SimulatedSettings, metadata_settings, ring_settings};
+use super::settings::{MAX_RING_BYTES, SimulatedSettings, metadata_settings, ring_settings};
 use super::world::{Running, World};
 
 /// Starts that may fail in a row for the faults injected into them; then the disk is mended.
@@ -42,6 +42,7 @@ impl World {
                 Ok(node) => {
                     if self.has_ring {
                         node.use_rings(ring_settings(self.random.next()));
+                        node.let_rings_grow(MAX_RING_BYTES);
                     }
                     let coordinators = Arc::new(self.coordinators(&node));
                     node.set_observer(coordinators.clone());

@@ -32,4 +32,10 @@ impl Node {
     pub fn use_rings(&self, settings: RingSettings) {
         self.context.dirs.use_rings(settings);
     }
+
+    /// Lets those rings grow after large bursts, until they have `total_bytes` together.
+    #[doc(hidden)]
+    pub fn let_rings_grow(&self, total_bytes: u64) {
+        self.context.dirs.let_rings_grow(total_bytes);
+    }
 }

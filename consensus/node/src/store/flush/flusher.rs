@@ -205,9 +205,13 @@ impl Flusher {
 
     /// Whether there was anything to sync.
     pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
-        let pass = FlushPass::begin(partitions, self, checkpoint);
+        let mut pass = FlushPass::begin(partitions, self, checkpoint);
         let has_work = pass.has_work();
-        self.finish(pass);
+        self.sync(&mut pass);
+        if has_work {
+            self.queue.synced(!pass.syncs_files());
+        }
+        self.end(pass);
         has_work
     }
 

@@ -1,6 +1,7 @@
 //! What was written becomes durable: who asks for a flush, when a pass begins, and what it syncs.
 
 mod checkpoint;
+mod commit_delay;
 mod dir_flushers;
 mod flusher;
 mod parallel;

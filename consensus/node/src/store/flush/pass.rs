@@ -13,7 +13,7 @@ use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use consensus::{Durability, ReplicaFlush};
 use storage::journal::{JournalError, JournalPosition};
@@ -32,6 +32,9 @@ const LOG_TARGET: &str = "broker::node::flush::pass";
 /// From this many files on, one `syncfs` is cheaper than syncing each (measured on ext4 without a journal, 16 KB in each: 12
 /// files 0.42 ms against 0.67 side by side, 32 files 0.85 against 1.27).
 const SYNC_FILESYSTEM_FROM: usize = 12;
+/// A drain syncs one log after the other if as many writes of the ring take this long at most. Nobody waits for it, and the ring
+/// gets the device in between.
+const SERIAL_DRAIN_TIME: Duration = Duration::from_millis(32);
 
 /// Counts of what the flusher did.
 #[derive(Debug, Default)]
@@ -124,7 +127,11 @@ impl FlushPass {
 
     /// Whether there is anything to sync.
     pub(crate) fn has_work(&self) -> bool {
-        self.ring_write.is_some() || self.flushes.iter().any(|(_, flush, _)| flush.is_some())
+        self.ring_write.is_some() || self.syncs_files()
+    }
+
+    pub(super) fn syncs_files(&self) -> bool {
+        self.flushes.iter().any(|(_, flush, _)| flush.is_some())
     }
 
     /// Syncs it.
@@ -138,13 +145,20 @@ impl FlushPass {
         }
         let journal_result = sync_journal(&self.flushes, flusher);
         let begun = Instant::now();
-        self.is_whole = dir.watched(|| sync_filesystem(&self.flushes, flusher));
+        let is_short = |sync: Duration| sync * self.flushes.len() as u32 <= SERIAL_DRAIN_TIME;
+        let is_serial = self.drain.is_some() && flusher.queue.ring_write_time().is_some_and(is_short);
+        self.is_whole = !is_serial && dir.watched(|| sync_filesystem(&self.flushes, flusher));
+        let parallel_from = match self.drain {
+            Some(_) if is_serial => usize::MAX,
+            Some(_) => SYNC_FILESYSTEM_FROM,
+            None => 2,
+        };
         match journal_result {
             Err(error) => self.set_results(|_| Err(poisoned_by(&error))),
             Ok(()) if self.is_whole => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
-            Ok(()) => dir.watched(|| sync_logs(&mut self.flushes, flusher, self.drain.is_some())),
+            Ok(()) => dir.watched(|| sync_logs(&mut self.flushes, flusher, parallel_from)),
         }
         if !dir.ring.is_active() && self.flushes.iter().any(could_use_ring) {
             dir.ring.note_sync(begun.elapsed());
@@ -190,7 +204,10 @@ impl FlushPass {
         let mut partitions = Vec::new();
         if let Some(write) = self.ring_write.take() {
             report_together(flusher, || partitions.extend(write.end()));
-            flusher.dir.watched(|| flusher.dir.ring.start_writeback());
+            flusher
+                .dir
+                .ring
+                .wake_for_writeback(flusher.context.clock.monotonic_ms());
         }
         self.flushes.sort_by_key(NotifyOrder::of);
         for flushes in self
@@ -370,11 +387,9 @@ fn sync_filesystem(flushes: &[PendingFlush], flusher: &Flusher) -> bool {
     durable * 2 >= files && flusher.sync_whole()
 }
 
-/// Syncs each log for itself; several side by side, where the node has threads for that. A drain of a few logs takes one after the
-/// other: nobody waits for it, and writes of the ring get the device in between.
-fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, is_drain: bool) {
+/// Syncs each log for itself; several side by side, where the node has threads for that.
+fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: usize) {
     let has_log = |taken: &PendingFlush| taken.1.as_ref().is_some_and(|flush| flush.log.is_some());
-    let parallel_from = if is_drain { SYNC_FILESYSTEM_FROM } else { 2 };
     match flusher.syncing.get() {
         Some(syncing) if flushes.iter().filter(|taken| has_log(taken)).count() >= parallel_from => {
             let (logs, others) = std::mem::take(flushes).into_iter().partition(has_log);

@@ -4,14 +4,16 @@
 //! left in the queue for [`LINGER`]; what somebody waits for takes all that is queued along, at once. And what comes while a
 //! pass is under way waits for its end, so that one thread does all that a fast disk needs; beside one that takes longer
 //! than [`PATIENCE`] another begins. Where passes are so fast that the threads' switches cost more (tmpfs, a disk whose
-//! cache outlives a power cut), who waits for one of a few does it himself.
+//! cache outlives a power cut), who waits for one of a few does it himself. A write of the ring may also [wait](CommitDelay) for
+//! requests that are about to arrive.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 
+use super::commit_delay::CommitDelay;
 use crate::store::partition::Partition;
 
 /// How long a pass may be put off while nobody waits for it. Long enough to make a pass of thousands of batches a second,
@@ -19,9 +21,10 @@ use crate::store::partition::Partition;
 /// tool in default batches took 13 and 15 % more CPU than with `write.caching`, with four 4 and 7 % (1 KB, 100 B; tmpfs).
 const LINGER: Duration = Duration::from_millis(4);
 
-/// While a pass takes longer than this, another begins beside it. It is above a usual write of the write-ahead ring: overlapping
-/// those only makes them smaller. With 200 µs, 8 connections with one record in flight each got a fifth less through.
+/// While a pass takes longer than both of these, another begins beside it. Ordinary writes of the ring never overlap: that would only
+/// make them smaller, and each would wait for the other's flush of the device's cache.
 const PATIENCE: Duration = Duration::from_millis(1);
+const PATIENCE_IN_RING_WRITES: u32 = 8;
 
 /// A pass that takes less is fast.
 const FAST: Duration = Duration::from_micros(200);
@@ -56,6 +59,9 @@ pub(crate) struct FlushQueue {
     /// learns that there is nothing to do.
     is_awaited: AtomicBool,
     is_fast: AtomicBool,
+    /// The count of awaited writes, and a copy of [`CommitDelay::expected`]. Requests count without the lock.
+    arrived: AtomicU64,
+    expected: AtomicU64,
     /// Those of all directories, where there are several.
     all: OnceLock<Vec<Weak<FlushQueue>>>,
 }
@@ -125,6 +131,29 @@ impl FlushQueue {
         self.unlock(state, wakes);
     }
 
+    /// Counts a write that a client waits for. The last one that a delayed pass expects starts it.
+    pub(crate) fn count_awaited(&self) {
+        if self.arrived.fetch_add(1, Ordering::SeqCst) + 1 == self.expected.load(Ordering::SeqCst) {
+            let mut state = self.state.lock();
+            let wakes = state.is_awaited && state.pending_io == 0 && state.wake();
+            self.unlock(state, wakes);
+        }
+    }
+
+    /// A pass has synced, and has not acknowledged anything yet.
+    pub(crate) fn synced(&self, is_ring_only: bool) {
+        let (mut state, now) = (self.state.lock(), Instant::now());
+        let took = state.begun.filter(|_| is_ring_only).map(|begun| now - begun);
+        state.delay.arrived = self.arrived.load(Ordering::SeqCst);
+        state.delay.synced(took, now);
+        self.expected.store(state.delay.expected(), Ordering::SeqCst);
+    }
+
+    /// How long a write of the ring takes, if the last pass was one.
+    pub(super) fn ring_write_time(&self) -> Option<Duration> {
+        Some(self.state.lock().delay.sync_time).filter(|it| !it.is_zero())
+    }
+
     /// Asks for a pass because the journal wants one, though no partition may.
     pub(crate) fn push_journal(&self) {
         let mut state = self.state.lock();
@@ -146,6 +175,7 @@ impl FlushQueue {
     pub(crate) fn wait(&self) -> Option<Vec<Arc<Partition>>> {
         let mut state = self.state.lock();
         loop {
+            state.delay.arrived = self.arrived.load(Ordering::SeqCst);
             match state.turn(Instant::now()) {
                 NextStep::Pass(partitions) => {
                     self.unlock(state, false);
@@ -173,6 +203,7 @@ impl FlushQueue {
         if !state.is_for_waiter(now) {
             return None;
         }
+        state.delay.arrived = self.arrived.load(Ordering::SeqCst);
         let partitions = state.begin(now);
         self.unlock(state, false);
         partitions
@@ -245,6 +276,7 @@ struct State<T> {
     is_woken: bool,
     /// How many passes were fast of late, of those that had something to sync, less what slow ones take back.
     fast_passes: i64,
+    delay: CommitDelay,
     stopped: bool,
 }
 
@@ -296,6 +328,7 @@ impl<T> State<T> {
         self.is_woken = false;
         let is_time = self.is_awaited || self.stopped || self.due.is_some_and(|due| due <= now);
         let taken = self.patience_ends().filter(|&ends| now < ends);
+        let taken = taken.or_else(|| self.delay.deadline(now).filter(|_| is_time));
         if is_time
             && taken.is_none()
             && let Some(partitions) = self.begin(now)
@@ -315,7 +348,8 @@ impl<T> State<T> {
 
     /// When the pass that is under way has taken too long for another one to wait for it.
     fn patience_ends(&self) -> Option<Instant> {
-        self.begun.map(|begun| begun + PATIENCE)
+        let patience = PATIENCE.max(PATIENCE_IN_RING_WRITES * self.delay.sync_time);
+        self.begun.map(|begun| begun + patience)
     }
 
     /// Whether one who waits for what is queued does the pass himself.
@@ -332,6 +366,7 @@ impl<T> State<T> {
     /// Takes what is queued for a pass that begins now.
     fn begin(&mut self, now: Instant) -> Option<Vec<T>> {
         let partitions = self.drain()?;
+        self.delay.begin_pass();
         self.pending_io += 1;
         self.begun = Some(now);
         Some(partitions)
@@ -390,6 +425,7 @@ impl<T> Default for State<T> {
             watched: None,
             is_woken: false,
             fast_passes: 0,
+            delay: CommitDelay::default(),
             stopped: false,
         }
     }

@@ -14,6 +14,9 @@ impl Partition {
     /// Somebody is going to wait until the high watermark reaches `offset`: a flush that follows one under way is not put off.
     pub(crate) fn expect(&self, offset: i64) {
         self.expected.fetch_max(offset, Ordering::SeqCst);
+        if self.queued.load(Ordering::Relaxed) {
+            self.flush_queue.count_awaited();
+        }
     }
 
     /// Resolves once it is known what becomes of a batch.

@@ -1,9 +1,8 @@
-//! The background work of a ring: it is made, drained, and removed.
+//! The background work of a ring: writeback and drains.
 //!
 //! Invariant: a pin goes only after a sync of its segment that began later has succeeded, and no sync of that log has failed. After a
 //! failure the ring fills up and is not used any more, and the next start restores the segment from it.
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -12,17 +11,17 @@ use storage::journal::GroupId;
 use storage::planted::Defect;
 use storage::ring::Ring;
 
-use super::Phase;
+use super::State;
 use super::pins::Pin;
 use super::policy::DRAIN_AFTER_MS;
-use super::writeback::Backlog;
+use super::writeback::PAUSE_MS;
 use crate::base::log;
 use crate::store::flush::{FlushPass, Flusher, PendingFlush, or_abort};
 use crate::store::partition::Partition;
 
 const LOG_TARGET: &str = "broker::node::ring::drain";
-/// A ring is made only on a filesystem with this many times its size free.
-const ROOM_FACTOR: u64 = 8;
+/// How often deferred writeback continues if no frame is written.
+const WRITEBACK_INTERVAL_MS: u64 = 5;
 
 /// What a pass that drains the ring has beside its flushes.
 pub(crate) struct Drain {
@@ -60,10 +59,27 @@ impl Drain {
         if let Err(error) = dir.watched(|| ring.free_below(tail)) {
             log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
         }
-        dir.ring.state.lock().is_draining = false;
-        if ring.has_failed() {
-            flusher.remove_ring();
+        match ring.has_failed() {
+            true => flusher.remove_ring(),
+            false => flusher.switch_ring(),
         }
+        dir.ring.state.lock().is_draining = false;
+    }
+}
+
+impl State {
+    /// When the ring's thread has to look again, if ever.
+    fn next_work_ms(&mut self, now_ms: u64) -> Option<u64> {
+        let room = self.room();
+        if self.wanted().is_some() || self.wanted_size(now_ms).is_some() || self.backlog.is_due(now_ms, room) {
+            return Some(now_ms);
+        }
+        if self.backlog.delays_drain(now_ms, room) {
+            return Some(now_ms + WRITEBACK_INTERVAL_MS);
+        }
+        let largest = self.ring()?.size().max(self.sizing.target(now_ms));
+        self.drain_at_ms
+            .or((largest > self.sizing.min).then_some(now_ms + PAUSE_MS))
     }
 }
 
@@ -81,9 +97,9 @@ impl Flusher {
     fn wait_for_ring_work(&self) -> bool {
         let ring = &self.dir().ring;
         let mut state = ring.state.lock();
-        while !state.is_stopped && state.wanted().is_none() {
+        while !state.is_stopped {
             let now_ms = self.context().clock.monotonic_ms();
-            match state.drain_at_ms {
+            match state.next_work_ms(now_ms) {
                 Some(due_ms) if due_ms <= now_ms => break,
                 Some(due_ms) => {
                     _ = ring
@@ -110,7 +126,26 @@ impl Flusher {
     /// [`Flusher::tend_rings`] for the first directory, in the three parts of [`Flusher::begin`]: takes a drain, if one is due.
     pub fn begin_drain(&self) -> Option<FlushPass> {
         self.create_ring();
-        self.begin_drain_due_by(self.context().clock.monotonic_ms())
+        self.resize_ring();
+        self.begin_due_drain()
+    }
+
+    /// Starts the writeback that is due. Then takes a drain, if one is due and finds little to write.
+    pub(super) fn begin_due_drain(&self) -> Option<FlushPass> {
+        let (dir, now_ms) = (self.dir(), self.context().clock.monotonic_ms());
+        let mut state = dir.ring.state.lock();
+        let room = state.room();
+        let due = state.backlog.take_due(now_ms, room).into_iter();
+        let due: Vec<_> = due
+            .filter_map(|(group, left)| Some((state.pins.batches_of(group)?, left)))
+            .collect();
+        let is_delayed = state.backlog.delays_drain(now_ms, room);
+        drop(state);
+        for (batches, left) in due {
+            dir.ring.counters.writebacks.fetch_add(1, Ordering::Relaxed);
+            dir.watched(|| batches.start_writeback_leaving(left));
+        }
+        (!is_delayed).then(|| self.begin_drain_due_by(now_ms))?
     }
 
     fn begin_drain_due_by(&self, now_ms: u64) -> Option<FlushPass> {
@@ -122,7 +157,7 @@ impl Flusher {
         let ring = state.ring()?.clone();
         let (head, pins) = (ring.head(), state.pins.all());
         (state.is_draining, state.drained_at) = (true, head);
-        state.backlog = Backlog::default();
+        state.backlog.clear();
         drop(state);
         if Defect::RingFreedBeforeSync.is_planted() {
             _ = ring.free_below(head);
@@ -148,42 +183,6 @@ impl Flusher {
         Some(FlushPass::of_drain(flushes, doubted, Drain { ring, head, orphans }))
     }
 
-    /// Makes the ring if it is wanted. It is tried once in a run.
-    fn create_ring(&self) {
-        let dir = self.dir();
-        let Some((id, bytes)) = dir.ring.state.lock().wanted() else {
-            return;
-        };
-        let create = || {
-            if dir.disk.free_bytes(&dir.path)? / ROOM_FACTOR < bytes {
-                return Err(io::Error::other(format!(
-                    "free disk space is less than {ROOM_FACTOR} times the ring size"
-                )));
-            }
-            let is_cancelled = || dir.ring.state.lock().is_stopped || dir.is_offline();
-            let ring = Ring::create(&*dir.disk, &dir.path, id, bytes, is_cancelled)?;
-            // After an error it may be listed, so the file stays for the next start.
-            self.context().list_ring(dir, id).map_err(io::Error::other)?;
-            Ok(ring)
-        };
-        let phase = match create() {
-            Ok(ring) => {
-                log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
-                Phase::Active(Arc::new(ring))
-            }
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => Phase::Off,
-            Err(error) => {
-                log::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
-                Phase::Off
-            }
-        };
-        let mut state = dir.ring.state.lock();
-        dir.ring
-            .is_active
-            .store(matches!(phase, Phase::Active(_)), Ordering::Release);
-        state.phase = phase;
-    }
-
     /// At an orderly stop, after the last pass: drains the ring and removes it. Whether nothing is durable only there.
     pub(crate) fn close_ring(&self) -> bool {
         if !self.dir().is_offline() {
@@ -193,18 +192,5 @@ impl Flusher {
             self.remove_ring();
         }
         self.dir().ring.state.lock().pins.len() == 0
-    }
-
-    /// Removes the ring unless it is pinned.
-    fn remove_ring(&self) {
-        let dir = self.dir();
-        let mut state = dir.ring.state.lock();
-        let Some(ring) = state.ring().filter(|_| state.pins.len() == 0).cloned() else {
-            return;
-        };
-        (state.phase, state.drain_at_ms) = (Phase::Off, None);
-        dir.ring.is_active.store(false, Ordering::Release);
-        drop(state);
-        self.context().remove_ring(dir, ring.name());
     }
 }

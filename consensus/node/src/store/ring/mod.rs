@@ -3,6 +3,7 @@
 //! [`storage::ring`] has the file. A flush pass writes small appends there ([`write`]), which pins their partitions. A *drain* syncs the
 //! segments of the pinned partitions in the background, and frees the ring up to the oldest pin that is left ([`drain`]). Most of
 //! their bytes were sent to the device before ([`writeback`]). What an earlier run has left is read at the start ([`leftovers`]).
+//! After large bursts ([`sizing`]) a larger ring replaces it ([`mod@file`]).
 //!
 //! Which sync orders what:
 //! - the file and its name, then its line in `weir.meta`, which keeps older releases out, then the first frame;
@@ -11,11 +12,13 @@
 //! - all segments, then that line goes, then the file is removed.
 
 mod drain;
+mod file;
 pub(crate) mod leftovers;
 pub(crate) mod marker;
 pub(crate) mod offline;
 mod pins;
 mod policy;
+mod sizing;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -37,6 +40,7 @@ use crate::store::dirs::{Dirs, LogDir};
 use leftovers::Leftover;
 use pins::Pins;
 use policy::PassSizes;
+use sizing::Sizing;
 use writeback::Backlog;
 
 /// A pass whose syncs take longer than this would be faster with a ring.
@@ -100,6 +104,11 @@ struct State {
     pins: Pins,
     pass_sizes: PassSizes,
     backlog: Backlog,
+    sizing: Sizing,
+    /// The ring that takes over once the active one is drained.
+    successor: Option<Arc<Ring>>,
+    /// The id of the newest file, even if creating it failed.
+    last_id: Uuid,
     /// When the next drain is due, on the monotonic clock; `None` if there is nothing to free.
     drain_at_ms: Option<u64>,
     /// The ring's head when the last drain began.
@@ -128,6 +137,12 @@ impl State {
             Phase::Active(ring) => Some(ring),
             _ => None,
         }
+    }
+
+    /// The bytes that the ring can take before a drain must begin. The last quarter is for what arrives during that drain.
+    fn room(&self) -> u64 {
+        let ring = self.ring().filter(|_| self.successor.is_none());
+        ring.map_or(0, |it| (it.size() / 4 * 3).saturating_sub(it.used()))
     }
 
     /// The id and size of the ring that is to be made now.
@@ -191,6 +206,12 @@ impl LogDir {
 }
 
 impl Dirs {
+    pub(crate) fn let_rings_grow(&self, total_bytes: u64) {
+        // Powers of two, and their halves, consist of whole blocks.
+        let each = 1 << (total_bytes / self.all().len() as u64).max(1).ilog2();
+        self.online().for_each(|dir| dir.ring.state.lock().sizing.max = each);
+    }
+
     pub(crate) fn use_rings(&self, settings: RingSettings) {
         for dir in self.online().filter(|_| settings.bytes > 0) {
             let mut state = dir.ring.state.lock();

@@ -1,12 +1,16 @@
 //! Which passes go into the ring, and how much it takes before it is drained. No I/O.
 //!
-//! The ring saves a sync for each partition, and costs writing the bytes twice. The figures are where the two were equal on ext4 on a
+//! The ring saves a sync for each partition, and costs writing the bytes twice. The figures are about where the two are equal on ext4 on a
 //! cloud machine's disk.
 
 /// The ring is faster for a pass with up to this many bytes for each partition, and once more for the pass.
-const BYTES_PER_SYNC: u64 = 48 << 10;
+const BYTES_PER_SYNC: u64 = 96 << 10;
+/// But never for a larger one than this.
+const MAX_PASS_BYTES: u64 = 1 << 20;
+/// With more deferred writeback than this, a sync would stall the pass, so the ring takes all that fits in a frame.
+const LARGE_BACKLOG_BYTES: u64 = 16 << 20;
 /// The largest frame, in bytes and as a part of the ring.
-const MAX_FRAME_BYTES: u64 = 1 << 20;
+const MAX_FRAME_BYTES: u64 = (2 << 20) - storage::ring::BLOCK as u64;
 const MAX_FRAME_PART: u64 = 4;
 /// The last pass is this part of the average, and counts as at most so many times the limit.
 const WEIGHT: f64 = 1.0 / 8.0;
@@ -26,11 +30,13 @@ pub(super) struct PassSizes(f64);
 
 impl PassSizes {
     /// Notes a pass with so many bytes, of so many partitions; whether it goes into a ring of this size.
-    pub(super) fn admits(&mut self, bytes: u64, partitions: usize, ring_bytes: u64) -> bool {
+    pub(super) fn admits(&mut self, bytes: u64, partitions: usize, ring_bytes: u64, backlog_bytes: u64) -> bool {
         let max_frame = MAX_FRAME_BYTES.min(ring_bytes / MAX_FRAME_PART);
-        let limit = max_frame.min((partitions as u64 + 1) * BYTES_PER_SYNC);
+        let limit = max_frame
+            .min(MAX_PASS_BYTES)
+            .min((partitions as u64 + 1) * BYTES_PER_SYNC);
         self.0 += WEIGHT * ((bytes as f64 / limit as f64).min(MAX_RATIO) - self.0);
-        self.0 <= 1.0 && bytes <= max_frame
+        (self.0 <= 1.0 || backlog_bytes > LARGE_BACKLOG_BYTES) && bytes <= max_frame
     }
 }
 
@@ -43,19 +49,22 @@ mod tests {
     fn admitted(sizes: &mut PassSizes, passes: &[(u64, usize)]) -> usize {
         let passes = passes.iter().cycle().take(100);
         passes
-            .filter(|(bytes, partitions)| sizes.admits(*bytes, *partitions, RING))
+            .filter(|(bytes, partitions)| sizes.admits(*bytes, *partitions, RING, 0))
             .count()
     }
 
     #[test]
     fn the_ring_is_used_while_most_bytes_come_in_small_passes() {
-        let (small, large) = ((80 << 10, 5), (2 << 20, 10));
+        let (small, large) = ((80 << 10, 5), (4 << 20, 10));
         let mut sizes = PassSizes::default();
         assert_eq!(admitted(&mut sizes, &[small]), 100);
         let one_large = [[small; 9].as_slice(), &[large]].concat();
         assert_eq!(admitted(&mut sizes, &one_large), 90);
         assert!(admitted(&mut sizes, &[large, small]) < 5);
         assert!(admitted(&mut sizes, &[small]) > 90);
-        assert!(admitted(&mut sizes, &[(256 << 10, 1)]) < 5);
+        assert!(admitted(&mut sizes, &[(256 << 10, 1)]) < 12);
+        assert!(sizes.admits(256 << 10, 1, RING, RING / 3));
+        // A Java producer's five requests, each with a full batch for six partitions.
+        assert!(admitted(&mut sizes, &[(5 * 6 * (16 << 10), 6)]) > 90);
     }
 }

@@ -1,6 +1,7 @@
 //! A node without threads, whose batches are durable only in its ring.
 
 mod full_disk;
+mod resize;
 mod stale;
 mod strays;
 
@@ -307,7 +308,11 @@ fn an_early_writeback_frees_nothing() {
     scene.create_topic();
     (0..22).for_each(|_| scene.produce(0, 64 << 10));
     let dir = &scene.node.log_dirs()[0];
-    assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), 1);
+    for writebacks in [0, 1] {
+        *scene.clock.0.lock() += 300;
+        scene.node.flusher().tend_rings();
+        assert_eq!(dir.ring_counters().writebacks.load(Ordering::Relaxed), writebacks);
+    }
     assert!(dir.ring_usage().unwrap().0 > 22 * (64 << 10));
     assert_eq!(scene.after_power_cut().ends(), [22, 0]);
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use consensus::RingFlush;
-use storage::log::AppendedRange;
 use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
 
 use super::DirRing;
@@ -114,8 +113,9 @@ impl DirRing {
         let bytes_of = |(_, flush): &(_, RingFlush)| ENTRY_HEADER_LEN as u64 + flush.batches.bytes();
         let bytes = entries.iter().map(bytes_of).reduce(|sum, bytes| sum + bytes)?;
         let mut state = self.state.lock();
-        let ring = state.ring()?.clone();
-        if !state.pass_sizes.admits(bytes, entries.len(), ring.size()) {
+        let ring = state.ring().filter(|_| state.successor.is_none())?.clone();
+        let backlog = state.backlog.total;
+        if !state.pass_sizes.admits(bytes, entries.len(), ring.size(), backlog) {
             self.counters.bypassed.fetch_add(1, Ordering::Relaxed);
             return None;
         }
@@ -126,8 +126,9 @@ impl DirRing {
         if let Some(reservation) = &reservation {
             for (partition, flush) in entries {
                 state.pins.add(partition, &flush.batches, reservation.position());
-                state.backlog.add(partition.id, flush.batches.bytes());
+                state.backlog.add(partition.id, flush.batches.bytes(), now_ms);
             }
+            state.sizing.add(reservation.bytes(), now_ms);
             if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_PART {
                 drain_at_ms = now_ms;
             }
@@ -141,21 +142,23 @@ impl DirRing {
         Some((ring, reservation?))
     }
 
-    /// Starts the writeback of the segments that lag too far behind the ring. Called after a frame's batches are acknowledged.
-    pub(crate) fn start_writeback(&self) {
+    /// Called after a frame's batches are acknowledged, when the device is free until the clients' next requests.
+    pub(crate) fn wake_for_writeback(&self, now_ms: u64) {
         let mut state = self.state.lock();
-        let due = state.backlog.take_due();
-        let due: Vec<_> = due.into_iter().filter_map(|it| state.pins.batches_of(it)).collect();
-        drop(state);
-        self.counters.writebacks.fetch_add(due.len() as u64, Ordering::Relaxed);
-        due.iter().for_each(AppendedRange::start_writeback);
+        let room = state.room();
+        if state.backlog.is_due(now_ms, room) {
+            self.changed.notify_one();
+        }
     }
 
     /// A pass that was not a drain has synced the segments of these partitions. None of them can have a newer frame.
     pub(crate) fn unpin<'a>(&self, partitions: impl Iterator<Item = &'a Arc<Partition>>) {
         if self.is_active() {
             let mut state = self.state.lock();
-            partitions.for_each(|it| state.pins.synced_below(it.id, Arc::as_ptr(it), u64::MAX));
+            for partition in partitions {
+                state.pins.synced_below(partition.id, Arc::as_ptr(partition), u64::MAX);
+                state.backlog.remove(partition.id);
+            }
         }
     }
 }

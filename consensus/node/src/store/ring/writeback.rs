@@ -1,30 +1,64 @@
-//! Which segments are written back before the next drain. No I/O.
+//! Which segments are written back before the next drain, and when. No I/O.
 //!
 //! A write of the ring ends with a flush of the device's cache, which waits for everything that was written before. If a drain
 //! wrote all of its bytes at once, it would hold up every acknowledgement for that long. So the segments follow the ring in small
-//! bursts, and a drain finds little left. This affects latency only: it makes nothing durable, and frees nothing.
+//! pieces, and a drain finds little left.
+//!
+//! Those pieces still take about half of a busy device's time. So a burst goes only to the ring at first, and its writeback is spread
+//! over the time that follows. All of this affects speed only: it makes nothing durable, and frees nothing.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
+use std::collections::hash_map::{Entry, HashMap};
 
 use storage::journal::GroupId;
 
-/// Bytes of a burst. A flush that carries one takes about 3 ms longer on a disk that writes 400 MB/s. Half the size did not lower
-/// the 99th percentile, and twice the size raised it by half.
-const BURST_BYTES: u64 = 1 << 20;
-/// Bytes that a burst leaves, for each further partition and at most, so that a segment is written in few, large pieces.
+/// Bytes that are written back at once. A flush that carries them takes about 3 ms longer on a disk that writes 400 MB/s. Half the size
+/// did not lower the 99th percentile, and twice the size raised it by half.
+const PIECE_BYTES: u64 = 1 << 20;
+/// Bytes that always stay, for each further partition and at most, so that a segment is written in few, large pieces.
 const LAG_BYTES_PER_PARTITION: u64 = 256 << 10;
 const MAX_LAG_BYTES: u64 = 2 << 20;
+/// How long writeback is deferred. On a device of any speed, a sync of a segment waits about this long for it at most.
+pub(super) const MAX_BURST_MS: u64 = 3_000;
+/// A pause of this length ends a burst.
+pub(super) const PAUSE_MS: u64 = 250;
+/// The deferred writeback is spread over this multiple of the burst's duration.
+const CATCH_UP_FACTOR: u64 = 2;
 
 /// The partitions with bytes in the ring whose writeback has not begun, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     order: VecDeque<GroupId>,
     bytes: HashMap<GroupId, u64>,
-    total: u64,
+    pub(super) total: u64,
+    pace: Pace,
+    added_at_ms: u64,
+    /// The last writeback, and whether it came after the last drain.
+    written_at_ms: u64,
+    has_written: bool,
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+enum Pace {
+    /// The load is light, and the next bytes may begin a burst.
+    #[default]
+    Idle,
+    Deferring {
+        since_ms: u64,
+    },
+    /// The backlog shrinks until then, and stays small for as long as the load lasts.
+    CatchingUp {
+        until_ms: u64,
+        bytes_per_ms: u64,
+    },
 }
 
 impl Backlog {
-    pub(super) fn add(&mut self, group: GroupId, bytes: u64) {
+    pub(super) fn add(&mut self, group: GroupId, bytes: u64, now_ms: u64) {
+        if matches!(self.pace, Pace::Idle) || (!self.is_behind() && now_ms >= self.added_at_ms + PAUSE_MS) {
+            self.pace = Pace::Deferring { since_ms: now_ms };
+        }
+        self.added_at_ms = self.added_at_ms.max(now_ms);
         self.total += bytes;
         *self.bytes.entry(group).or_insert_with(|| {
             self.order.push_back(group);
@@ -32,19 +66,82 @@ impl Backlog {
         }) += bytes;
     }
 
-    /// The partitions whose writeback is to begin now.
-    pub(super) fn take_due(&mut self) -> Vec<GroupId> {
-        let allowed = MAX_LAG_BYTES.min(self.order.len().saturating_sub(1) as u64 * LAG_BYTES_PER_PARTITION);
+    /// A pass has synced the partition's segment.
+    pub(super) fn remove(&mut self, group: GroupId) {
+        self.total -= self.bytes.get_mut(&group).map_or(0, std::mem::take);
+    }
+
+    /// A drain writes all that is left.
+    pub(super) fn clear(&mut self) {
+        (self.order, self.bytes, self.total) = Default::default();
+        if !std::mem::take(&mut self.has_written) {
+            self.pace = Pace::Idle;
+        }
+    }
+
+    /// Whether the load leaves the device time for other work.
+    pub(super) fn is_light(&self, now_ms: u64) -> bool {
+        !self.is_behind() && now_ms >= self.written_at_ms + PAUSE_MS
+    }
+
+    /// Whether a drain has to wait for deferred writeback. `room`: see [`Self::take_due`].
+    pub(super) fn delays_drain(&mut self, now_ms: u64, room: u64) -> bool {
+        self.is_behind() && self.allowed(now_ms, room) > self.lag()
+    }
+
+    pub(super) fn is_due(&mut self, now_ms: u64, room: u64) -> bool {
+        self.total >= self.allowed(now_ms, room) + PIECE_BYTES
+    }
+
+    /// The partitions whose writeback is to begin now, each with the bytes that it leaves for later. `room` is what the ring can take
+    /// before a drain must begin. No more than that is deferred, so the backlog is gone by then.
+    pub(super) fn take_due(&mut self, now_ms: u64, room: u64) -> Vec<(GroupId, u64)> {
         let mut due = Vec::new();
-        if self.total >= allowed + BURST_BYTES {
-            while self.total > allowed
-                && let Some(group) = self.order.pop_front()
-            {
-                self.total -= self.bytes.remove(&group).expect("it is in both collections");
-                due.push(group);
+        if !self.is_due(now_ms, room) {
+            return due;
+        }
+        let allowed = self.allowed(now_ms, room);
+        while self.total > allowed
+            && let Some(group) = self.order.pop_front()
+            && let Entry::Occupied(mut left) = self.bytes.entry(group)
+        {
+            let taken = (self.total - allowed).max(PIECE_BYTES).min(*left.get());
+            self.total -= taken;
+            *left.get_mut() -= taken;
+            due.push((group, *left.get()));
+            match left.get() {
+                0 => _ = left.remove(),
+                _ => self.order.push_back(group),
             }
         }
+        (self.written_at_ms, self.has_written) = (now_ms, true);
         due
+    }
+
+    /// The bytes that may wait now.
+    fn allowed(&mut self, now_ms: u64, room: u64) -> u64 {
+        if let Pace::Deferring { since_ms } = self.pace
+            && (self.total >= room || now_ms >= (since_ms + MAX_BURST_MS).min(self.added_at_ms + PAUSE_MS))
+        {
+            let duration_ms = CATCH_UP_FACTOR * (self.added_at_ms - since_ms).clamp(1, MAX_BURST_MS);
+            self.pace = Pace::CatchingUp {
+                until_ms: now_ms + duration_ms,
+                bytes_per_ms: self.total / duration_ms,
+            };
+        }
+        let deferred = match self.pace {
+            Pace::CatchingUp { until_ms, bytes_per_ms } => until_ms.saturating_sub(now_ms) * bytes_per_ms,
+            Pace::Idle | Pace::Deferring { .. } => room,
+        };
+        deferred.min(room).max(self.lag())
+    }
+
+    fn is_behind(&self) -> bool {
+        self.total >= self.lag() + PIECE_BYTES
+    }
+
+    fn lag(&self) -> u64 {
+        MAX_LAG_BYTES.min(self.order.len().saturating_sub(1) as u64 * LAG_BYTES_PER_PARTITION)
     }
 }
 
@@ -52,31 +149,56 @@ impl Backlog {
 mod tests {
     use super::*;
 
-    /// Adds 16 KiB to each of `partitions` in turn. Returns the bytes of each burst.
-    fn bursts(partitions: i32) -> Vec<u64> {
-        let (mut backlog, mut bursts) = (Backlog::default(), Vec::new());
-        for partition in (0..partitions).cycle().take(10_000) {
-            let topic_id = uuid::Uuid::nil();
-            backlog.add(GroupId { topic_id, partition }, 16 << 10);
+    /// Adds 64 KiB per millisecond to each of `partitions` in turn, for `load_ms`. Returns the time and bytes of each writeback, and
+    /// the last time at which a drain had to wait.
+    fn writebacks(partitions: u64, load_ms: u64, mut room: u64) -> (Vec<(u64, u64)>, u64) {
+        let (mut backlog, mut pieces, mut delayed_until_ms) = (Backlog::default(), Vec::new(), 0);
+        for now_ms in 0..12_000 {
+            if now_ms < load_ms {
+                let group = GroupId::new(uuid::Uuid::nil(), (now_ms % partitions) as i32);
+                backlog.add(group, 64 << 10, now_ms);
+                room = room.saturating_sub(64 << 10);
+            }
             let before = backlog.total;
-            if !backlog.take_due().is_empty() {
-                bursts.push(before - backlog.total);
+            if !backlog.take_due(now_ms, room).is_empty() {
+                pieces.push((now_ms, before - backlog.total));
             }
             assert_eq!(backlog.total, backlog.bytes.values().sum::<u64>());
-            assert!(backlog.total < MAX_LAG_BYTES + BURST_BYTES, "a drain finds little");
+            match backlog.delays_drain(now_ms, room) {
+                true => delayed_until_ms = now_ms,
+                false => assert!(backlog.total < MAX_LAG_BYTES + PIECE_BYTES, "a drain finds little"),
+            }
         }
-        bursts
+        (pieces, delayed_until_ms)
     }
 
     #[test]
-    fn bursts_have_a_similar_size_for_any_number_of_partitions() {
-        for partitions in [1, 2, 6, 50, 1_000] {
-            let bursts = bursts(partitions);
-            let is_similar = |bytes: &u64| (BURST_BYTES..2 * BURST_BYTES).contains(bytes);
-            assert!(
-                bursts.len() > 70 && bursts.iter().all(is_similar),
-                "{partitions}: {bursts:?}"
-            );
+    fn a_burst_is_deferred_until_a_limit_and_then_written_in_small_pieces() {
+        let limited_by_time = (12_000, 1 << 30, 3_000, 9_000);
+        let limited_by_room = (12_000, 2_000 * (64 << 10), 1_000, 2_000);
+        let ended_by_a_pause = (1_000, 1 << 30, 1_250, 3_250);
+        for (load_ms, room, begins_ms, ends_ms) in [limited_by_time, limited_by_room, ended_by_a_pause] {
+            for partitions in [1, 2, 6, 50, 1_000] {
+                let (pieces, delayed_until_ms) = writebacks(partitions, load_ms, room);
+                assert!(pieces[0].0.abs_diff(begins_ms) < 150, "{:?}", pieces[0]);
+                assert!(delayed_until_ms.abs_diff(ends_ms) < 150, "{delayed_until_ms}");
+                let is_small = |(_, bytes): &(u64, u64)| (PIECE_BYTES..3 * PIECE_BYTES).contains(bytes);
+                assert!(pieces.iter().all(is_small), "{partitions}: {pieces:?}");
+            }
         }
+    }
+
+    #[test]
+    fn a_lasting_load_is_deferred_only_once() {
+        let (mut backlog, group) = (Backlog::default(), GroupId::new(uuid::Uuid::nil(), 0));
+        let mut is_deferred = |now_ms, room| {
+            backlog.add(group, 2 * PIECE_BYTES, now_ms);
+            let is_deferred = backlog.take_due(now_ms, room).is_empty();
+            backlog.clear();
+            is_deferred
+        };
+        assert!(!is_deferred(0, 0));
+        assert!(!is_deferred(100, 1 << 30));
+        assert!(is_deferred(100 + PAUSE_MS, 1 << 30));
     }
 }

@@ -175,6 +175,7 @@ struct Model {
     was_full: bool,
     /// Whether the next pass to end finds that there is to be another.
     again: bool,
+    uses_ring: bool,
 }
 
 impl Model {
@@ -203,13 +204,18 @@ impl Model {
         for pushed in queued {
             let waited = self.now - pushed;
             assert!(
-                waited <= LINGER + PAUSE + self.slow + 2 * PATIENCE,
+                waited <= LINGER + PAUSE + self.slow * (1 + u32::from(self.uses_ring)) + 2 * PATIENCE,
                 "queued for {waited:?}"
             );
         }
         if let Some(since) = self.awaited.take() {
             let waited = self.now - since;
-            let most = if self.was_full { self.slow + PATIENCE } else { PATIENCE };
+            let most = match self.uses_ring {
+                // The pass under way, and the commit delay.
+                true => 2 * self.slow + PATIENCE,
+                false if self.was_full => self.slow + PATIENCE,
+                false => PATIENCE,
+            };
             assert!(waited <= most + MICROSECOND, "awaited for {waited:?}");
         }
     }
@@ -256,6 +262,7 @@ impl Model {
         for number in 0..2 {
             match self.threads[number] {
                 Thread::Passes { until } if until <= self.now => {
+                    self.state.delay.synced(self.uses_ring.then_some(self.slow), self.now);
                     self.push_again();
                     self.state.done(true, self.now);
                     self.threads[number] = Thread::Runs;
@@ -288,6 +295,7 @@ proptest! {
     #[test]
     fn nothing_is_left_in_the_queue(
         slow in prop_oneof![0u64..100, 100u64..4_000],
+        uses_ring: bool,
         events in prop::collection::vec((0..PAUSE.as_micros() as u64, 0usize..4, 0usize..2), 1..200),
     ) {
         let now = Instant::now();
@@ -300,6 +308,7 @@ proptest! {
             awaited: None,
             was_full: false,
             again: false,
+            uses_ring,
         };
         let mut will_hurry = false;
         for (pause, kind, first) in events {
@@ -307,6 +316,7 @@ proptest! {
             if model.here.is_none() && std::mem::take(&mut will_hurry) {
                 model.hurry(first);
             }
+            model.state.delay.arrived += 1;
             let wakes = match kind {
                 0 => model.state.push(model.now, Urgency::Later, model.now),
                 1 => {

@@ -1,0 +1,132 @@
+//! Creates a ring's file, replaces it with one of another size, and removes it.
+//!
+//! A successor is filled and listed in `weir.meta` while the old ring is in use. Then the old one takes no more frames, and passes sync
+//! their segments until a drain has removed its last pin. After a crash in between, both are read.
+//!
+//! Invariant: all pins refer to the active ring, so it is replaced or removed only while it has none.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use storage::planted::Defect;
+use storage::ring::Ring;
+use uuid::Uuid;
+
+use super::sizing::KEEP_MS;
+use super::{Phase, State};
+use crate::base::log;
+use crate::store::flush::Flusher;
+
+const LOG_TARGET: &str = "broker::node::ring::drain";
+/// A ring is made only on a filesystem with this many times its size free.
+const ROOM_FACTOR: u64 = 8;
+/// Separates the ids of a directory's successive rings. An id salts the encryption, so none may be used twice.
+const ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15 << 64;
+
+impl State {
+    /// The size of the successor that is to be made now. Filling a larger one waits for a pause in the load.
+    pub(super) fn wanted_size(&self, now_ms: u64) -> Option<u64> {
+        let (size, target) = (self.ring()?.size(), self.sizing.target(now_ms));
+        let is_due = target < size || (target > size && self.backlog.is_light(now_ms));
+        (is_due && self.successor.is_none() && now_ms >= self.sizing.retry_at_ms).then_some(target)
+    }
+}
+
+impl Flusher {
+    /// Makes the first ring if it is wanted. It is tried once in a run.
+    pub(super) fn create_ring(&self) {
+        let dir = self.dir();
+        let Some((id, bytes)) = dir.ring.state.lock().wanted() else {
+            return;
+        };
+        let ring = self.create_file(id, bytes).inspect_err(|error| {
+            if error.kind() != io::ErrorKind::Interrupted {
+                log::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
+            }
+        });
+        let mut state = dir.ring.state.lock();
+        dir.ring.is_active.store(ring.is_ok(), Ordering::Release);
+        state.sizing.min = ring.as_ref().map_or(bytes, |ring| ring.size());
+        state.last_id = id;
+        state.phase = ring.map_or(Phase::Off, Phase::Active);
+    }
+
+    /// Makes a successor if the load asks for another size, and the drain that lets it take over due.
+    pub(super) fn resize_ring(&self) {
+        let (dir, now_ms) = (self.dir(), self.context().clock.monotonic_ms());
+        let mut state = dir.ring.state.lock();
+        let Some((mut bytes, size)) = state.wanted_size(now_ms).zip(state.ring().map(|it| it.size())) else {
+            return;
+        };
+        let id = Uuid::from_u128(state.last_id.as_u128().wrapping_add(ID_STEP));
+        state.last_id = id;
+        drop(state);
+        let room = dir.disk.free_bytes(&dir.path).unwrap_or(0) / ROOM_FACTOR;
+        while bytes > room && bytes / 2 > size {
+            bytes /= 2;
+        }
+        let created = self.create_file(id, bytes);
+        let mut state = dir.ring.state.lock();
+        match created {
+            Ok(ring) if state.ring().is_some() => (state.successor, state.drain_at_ms) = (Some(ring), Some(now_ms)),
+            // The old one has failed meanwhile.
+            Ok(ring) => {
+                drop(state);
+                self.context().remove_ring(dir, ring.name());
+            }
+            Err(error) => {
+                state.sizing.retry_at_ms = now_ms + KEEP_MS;
+                drop(state);
+                log::info!(dir = %dir.path.display(), reason = %error, "not resizing the write-ahead ring");
+            }
+        }
+    }
+
+    /// Lets the successor take over, if there is one and the old ring is drained.
+    pub(super) fn switch_ring(&self) {
+        let mut state = self.dir().ring.state.lock();
+        if (state.pins.len() == 0 || Defect::RingReplacedWhilePinned.is_planted())
+            && let Some(old) = state.ring().map(|it| it.name())
+            && let Some(successor) = state.successor.take()
+        {
+            (state.phase, state.drained_at) = (Phase::Active(successor), 0);
+            drop(state);
+            self.context().remove_ring(self.dir(), old);
+        }
+    }
+
+    /// Removes the ring unless it is pinned.
+    pub(super) fn remove_ring(&self) {
+        let dir = self.dir();
+        let mut state = dir.ring.state.lock();
+        let Some(ring) = state.ring().filter(|_| state.pins.len() == 0).cloned() else {
+            return;
+        };
+        let successor = state.successor.take();
+        (state.phase, state.drain_at_ms) = (Phase::Off, None);
+        dir.ring.is_active.store(false, Ordering::Release);
+        drop(state);
+        for ring in successor.into_iter().chain([ring]) {
+            self.context().remove_ring(dir, ring.name());
+        }
+    }
+
+    fn create_file(&self, id: Uuid, bytes: u64) -> io::Result<Arc<Ring>> {
+        let dir = self.dir();
+        if dir.disk.free_bytes(&dir.path)? / ROOM_FACTOR < bytes {
+            return Err(io::Error::other(format!(
+                "free disk space is less than {ROOM_FACTOR} times the ring size"
+            )));
+        }
+        let ring = Ring::create(&*dir.disk, &dir.path, id, bytes, || {
+            // Filling takes seconds, in which the old ring must not run full.
+            self.begin_due_drain().into_iter().for_each(|pass| self.finish(pass));
+            dir.ring.state.lock().is_stopped || dir.is_offline()
+        })?;
+        // After an error it may be listed, so the file stays for the next start.
+        self.context().list_ring(dir, id).map_err(io::Error::other)?;
+        log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
+        Ok(Arc::new(ring))
+    }
+}

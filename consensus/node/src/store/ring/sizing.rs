@@ -1,0 +1,44 @@
+//! How large the ring has to be for the bursts that it has seen. No I/O.
+
+use super::writeback::MAX_BURST_MS;
+
+/// A size is kept this long after the last burst that needed it. A resize that failed is retried after the same time.
+pub(super) const KEEP_MS: u64 = 600_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Sizing {
+    pub(super) min: u64,
+    pub(super) max: u64,
+    pub(super) retry_at_ms: u64,
+    /// The bytes written in the current period of [`MAX_BURST_MS`].
+    burst: Expiring,
+    target: Expiring,
+}
+
+#[derive(Debug, Default)]
+struct Expiring {
+    bytes: u64,
+    until_ms: u64,
+}
+
+impl Sizing {
+    pub(super) fn add(&mut self, bytes: u64, now_ms: u64) {
+        if now_ms >= self.burst.until_ms {
+            (self.burst.bytes, self.burst.until_ms) = (0, now_ms + MAX_BURST_MS);
+        }
+        self.burst.bytes += bytes;
+        // A ring absorbs half of the three quarters that it may fill before a drain.
+        let needed = self.min * (self.burst.bytes * 8 / 3).div_ceil(self.min).next_power_of_two();
+        let needed = needed.min(self.max);
+        if needed >= self.target(now_ms) {
+            (self.target.bytes, self.target.until_ms) = (needed, now_ms + KEEP_MS);
+        }
+    }
+
+    pub(super) fn target(&self, now_ms: u64) -> u64 {
+        match now_ms < self.target.until_ms {
+            true => self.target.bytes,
+            false => self.min,
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! A ring that is replaced by one of another size.
+
+use super::*;
+
+const SMALL: u64 = 2 * MIN_BYTES;
+const LARGE: u64 = 2 * SMALL;
+
+fn size_of(scene: &Scene) -> u64 {
+    scene.node.log_dirs()[0].ring_usage().unwrap().1
+}
+
+/// Five batches that are durable only in the ring, and that ask for a larger one. No drain has run.
+fn after_a_burst() -> Scene {
+    let scene = Scene::new();
+    scene.node.let_rings_grow(LARGE);
+    (0..5).for_each(|_| scene.produce(0, 7_000));
+    assert_eq!(scene.ring_writes(), 5);
+    scene.pass_seconds(1);
+    scene
+}
+
+#[test]
+fn a_ring_grows_after_a_burst_and_shrinks_when_it_is_not_needed() {
+    let scene = after_a_burst();
+    for (seconds, size) in [(0, LARGE), (500, LARGE), (100, SMALL), (1_000, SMALL)] {
+        scene.pass_seconds(seconds);
+        scene.drain();
+        assert_eq!((size_of(&scene), ring_files(&scene.disk).len()), (size, 1));
+        scene.produce(1, 100);
+    }
+    assert_eq!(scene.ring_writes(), 9);
+    assert_eq!(scene.after_power_cut().ends(), [5, 4]);
+}
+
+#[test]
+fn a_ring_keeps_its_size_on_a_disk_with_little_room() {
+    let scene = after_a_burst();
+    scene.disk.set_capacity(Some(8 * LARGE));
+    scene.drain();
+    scene.produce(1, 100);
+    assert_eq!((size_of(&scene), scene.ring_writes()), (SMALL, 6));
+}
+
+#[test]
+fn batches_are_acknowledged_while_the_ring_is_being_replaced() {
+    let scene = after_a_burst();
+    let drain = scene.node.flusher().begin_drain().unwrap();
+    assert_eq!(ring_files(&scene.disk).len(), 2);
+    scene.produce(1, 100);
+    scene.node.flusher().finish(drain);
+    assert_eq!(size_of(&scene), LARGE);
+    assert_eq!(scene.after_power_cut().ends(), [5, 1]);
+}
+
+#[test]
+fn a_ring_with_the_only_copy_of_a_batch_is_not_replaced() {
+    catches(Defect::RingReplacedWhilePinned, || {
+        let scene = after_a_burst();
+        scene.disk.set_failed_sync_keeps(Keep::Nothing);
+        scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
+        scene.drain();
+        scene.produce(1, 100);
+        scene.after_power_cut().ends() == [5, 1]
+    });
+}
+
+#[test]
+fn a_power_cut_at_any_step_of_a_resize_loses_nothing() {
+    for names in [Keep::Nothing, Keep::Everything] {
+        for step in 1.. {
+            let scene = after_a_burst();
+            let halt_at = scene.disk.operations() + step;
+            scene.disk.halt_at(halt_at);
+            scene.drain();
+            let (is_finished, size) = (scene.disk.operations() < halt_at, scene.node.log_dirs()[0].ring_usage());
+            scene.disk.crash(CrashOptions { names, ..LOSE_ALL });
+            let scene = Scene::open(scene.disk).unwrap();
+            assert_eq!((scene.ends(), ring_files(&scene.disk).len()), ([5, 0], 1), "{step}");
+            if is_finished {
+                assert_eq!(size.unwrap().1, LARGE);
+                break;
+            }
+        }
+    }
+}
