@@ -99,6 +99,7 @@ impl DiskSpace {
         };
         let reserve = self.reserve_bytes;
         let left = i64::try_from(free).unwrap_or(i64::MAX) - reserve as i64;
+        self.dir.ring.note_free_bytes(free.saturating_sub(reserve));
         // Without a reserve the disk says itself that it is full.
         self.left
             .store(if reserve == 0 { i64::MAX } else { left }, Ordering::Relaxed);

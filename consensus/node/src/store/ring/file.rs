@@ -1,7 +1,8 @@
 //! Creates a ring's file, replaces it with one of another size, and removes it.
 //!
-//! A successor is filled and listed in `weir.meta` while the old ring is in use. Then the old one takes no more frames, and passes sync
-//! their segments until a drain has removed its last pin. After a crash in between, both are read.
+//! A larger ring is filled and listed in `weir.meta` while the old ring is in use. Then the old one takes no more frames, and passes sync
+//! their segments until a drain has removed its last pin. After a crash in between, both are read. A smaller ring is created
+//! after the old one is removed, because the disk may be full.
 //!
 //! Invariant: all pins refer to the active ring, so it is replaced or removed only while it has none.
 
@@ -14,12 +15,12 @@ use storage::ring::Ring;
 use uuid::Uuid;
 
 use super::sizing::KEEP_MS;
-use super::{Phase, State};
+use super::{Phase, SLOW_PASSES, State};
 use crate::base::log;
 use crate::store::flush::Flusher;
 
 const LOG_TARGET: &str = "broker::node::ring::drain";
-/// A ring is made only on a filesystem with this many times its size free.
+/// A ring is made only on a filesystem with this many times its size free. A grown one shrinks at half of that.
 const ROOM_FACTOR: u64 = 8;
 /// Separates the ids of a directory's successive rings. An id salts the encryption, so none may be used twice.
 const ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15 << 64;
@@ -28,19 +29,30 @@ impl State {
     /// The size of the successor that is to be made now. Filling a larger one waits for a pause in the load.
     pub(super) fn wanted_size(&self, now_ms: u64) -> Option<u64> {
         let (size, target) = (self.ring()?.size(), self.sizing.target(now_ms));
-        let is_due = target < size || (target > size && self.backlog.is_light(now_ms));
-        (is_due && self.successor.is_none() && now_ms >= self.sizing.retry_at_ms).then_some(target)
+        let is_in_the_way = self.sizing.free.is_some_and(|free| free < size * ROOM_FACTOR / 2);
+        let wanted = match size > self.sizing.min && (target < size || is_in_the_way) {
+            true => Some(self.sizing.min),
+            false => {
+                (target > size && self.backlog.is_light(now_ms) && now_ms >= self.sizing.retry_at_ms).then_some(target)
+            }
+        };
+        wanted.filter(|_| self.successor.is_none())
     }
 }
 
 impl Flusher {
-    /// Makes the first ring if it is wanted. It is tried once in a run.
+    /// Makes a ring of the configured size if it is wanted. After a failure there is none in this run.
     pub(super) fn create_ring(&self) {
         let dir = self.dir();
         let Some((id, bytes)) = dir.ring.state.lock().wanted() else {
             return;
         };
-        let ring = self.create_file(id, bytes).inspect_err(|error| {
+        let replaces_larger = dir.ring.state.lock().sizing.min > 0;
+        let has_room = match replaces_larger {
+            true => Ok(()),
+            false => dir.disk.free_bytes(&dir.path).and_then(|free| check_room(free, bytes)),
+        };
+        let ring = has_room.and_then(|()| self.create_file(id, bytes)).inspect_err(|error| {
             if error.kind() != io::ErrorKind::Interrupted {
                 log::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
             }
@@ -61,15 +73,23 @@ impl Flusher {
         };
         let id = Uuid::from_u128(state.last_id.as_u128().wrapping_add(ID_STEP));
         state.last_id = id;
+        if bytes < size {
+            let slow_passes = SLOW_PASSES;
+            (state.successor, state.drain_at_ms) = (Some(Phase::Waiting { id, bytes, slow_passes }), Some(now_ms));
+            return;
+        }
+        let free = state.sizing.free.unwrap_or(u64::MAX);
         drop(state);
-        let room = dir.disk.free_bytes(&dir.path).unwrap_or(0) / ROOM_FACTOR;
-        while bytes > room && bytes / 2 > size {
+        let free = free.min(dir.disk.free_bytes(&dir.path).unwrap_or(0));
+        while bytes > free / ROOM_FACTOR && bytes / 2 > size {
             bytes /= 2;
         }
-        let created = self.create_file(id, bytes);
+        let created = check_room(free, bytes).and_then(|()| self.create_file(id, bytes));
         let mut state = dir.ring.state.lock();
         match created {
-            Ok(ring) if state.ring().is_some() => (state.successor, state.drain_at_ms) = (Some(ring), Some(now_ms)),
+            Ok(ring) if state.ring().is_some() => {
+                (state.successor, state.drain_at_ms) = (Some(Phase::Active(ring)), Some(now_ms))
+            }
             // The old one has failed meanwhile.
             Ok(ring) => {
                 drop(state);
@@ -90,7 +110,7 @@ impl Flusher {
             && let Some(old) = state.ring().map(|it| it.name())
             && let Some(successor) = state.successor.take()
         {
-            (state.phase, state.drained_at) = (Phase::Active(successor), 0);
+            (state.phase, state.drained_at) = (successor, 0);
             drop(state);
             self.context().remove_ring(self.dir(), old);
         }
@@ -107,18 +127,14 @@ impl Flusher {
         (state.phase, state.drain_at_ms) = (Phase::Off, None);
         dir.ring.is_active.store(false, Ordering::Release);
         drop(state);
-        for ring in successor.into_iter().chain([ring]) {
-            self.context().remove_ring(dir, ring.name());
+        if let Some(Phase::Active(unused)) = successor {
+            self.context().remove_ring(dir, unused.name());
         }
+        self.context().remove_ring(dir, ring.name());
     }
 
     fn create_file(&self, id: Uuid, bytes: u64) -> io::Result<Arc<Ring>> {
         let dir = self.dir();
-        if dir.disk.free_bytes(&dir.path)? / ROOM_FACTOR < bytes {
-            return Err(io::Error::other(format!(
-                "free disk space is less than {ROOM_FACTOR} times the ring size"
-            )));
-        }
         let ring = Ring::create(&*dir.disk, &dir.path, id, bytes, || {
             // Filling takes seconds, in which the old ring must not run full.
             self.begin_due_drain().into_iter().for_each(|pass| self.finish(pass));
@@ -128,5 +144,14 @@ impl Flusher {
         self.context().list_ring(dir, id).map_err(io::Error::other)?;
         log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
         Ok(Arc::new(ring))
+    }
+}
+
+fn check_room(free: u64, bytes: u64) -> io::Result<()> {
+    match free / ROOM_FACTOR >= bytes {
+        true => Ok(()),
+        false => Err(io::Error::other(format!(
+            "free disk space is less than {ROOM_FACTOR} times the ring size"
+        ))),
     }
 }

@@ -105,8 +105,8 @@ struct State {
     pass_sizes: PassSizes,
     backlog: Backlog,
     sizing: Sizing,
-    /// The ring that takes over once the active one is drained.
-    successor: Option<Arc<Ring>>,
+    /// What follows once the active ring is drained: a larger ring, or the creation of a small one.
+    successor: Option<Phase>,
     /// The id of the newest file, even if creating it failed.
     last_id: Uuid,
     /// When the next drain is due, on the monotonic clock; `None` if there is nothing to free.
@@ -184,6 +184,10 @@ impl DirRing {
     pub(crate) fn release(&self, group: GroupId) {
         self.state.lock().pins.remove(group);
         self.leftovers.lock().iter_mut().for_each(|it| it.release(group));
+    }
+
+    pub(crate) fn note_free_bytes(&self, bytes: u64) {
+        self.state.lock().sizing.free = Some(bytes);
     }
 
     /// Lets the thread end.

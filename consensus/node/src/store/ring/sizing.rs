@@ -10,6 +10,8 @@ pub(super) struct Sizing {
     pub(super) min: u64,
     pub(super) max: u64,
     pub(super) retry_at_ms: u64,
+    /// The disk's free space above the reserve, once it was measured.
+    pub(super) free: Option<u64>,
     /// The bytes written in the current period of [`MAX_BURST_MS`].
     burst: Expiring,
     target: Expiring,

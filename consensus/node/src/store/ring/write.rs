@@ -128,7 +128,7 @@ impl DirRing {
                 state.pins.add(partition, &flush.batches, reservation.position());
                 state.backlog.add(partition.id, flush.batches.bytes(), now_ms);
             }
-            state.sizing.add(reservation.bytes(), now_ms);
+            state.sizing.add(bytes, now_ms);
             if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_PART {
                 drain_at_ms = now_ms;
             }

@@ -5,7 +5,7 @@ use super::*;
 /// What the metadata's election writes to the journal, without which no node starts.
 const NEEDED_TO_START: u64 = 300;
 
-fn leave_free(disk: &SimulatedDisk, bytes: u64) {
+pub(super) fn leave_free(disk: &SimulatedDisk, bytes: u64) {
     let all = u64::MAX / 2;
     disk.set_capacity(Some(all));
     let used = all - disk.free_bytes(DATA.as_ref()).unwrap();

@@ -24,7 +24,7 @@ fn a_ring_grows_after_a_burst_and_shrinks_when_it_is_not_needed() {
     let scene = after_a_burst();
     for (seconds, size) in [(0, LARGE), (500, LARGE), (100, SMALL), (1_000, SMALL)] {
         scene.pass_seconds(seconds);
-        scene.drain();
+        (0..2).for_each(|_| scene.drain());
         assert_eq!((size_of(&scene), ring_files(&scene.disk).len()), (size, 1));
         scene.produce(1, 100);
     }
@@ -39,6 +39,19 @@ fn a_ring_keeps_its_size_on_a_disk_with_little_room() {
     scene.drain();
     scene.produce(1, 100);
     assert_eq!((size_of(&scene), scene.ring_writes()), (SMALL, 6));
+}
+
+#[test]
+fn a_grown_ring_gives_its_space_back_to_a_full_disk() {
+    let scene = after_a_burst();
+    scene.drain();
+    scene.produce(1, 100);
+    assert_eq!(size_of(&scene), LARGE);
+    full_disk::leave_free(&scene.disk, 0);
+    scene.housekeep();
+    (0..3).for_each(|_| scene.drain());
+    assert_eq!((size_of(&scene), ring_files(&scene.disk).len()), (SMALL, 1));
+    assert_eq!(scene.after_power_cut().ends(), [5, 1]);
 }
 
 #[test]
@@ -66,18 +79,24 @@ fn a_ring_with_the_only_copy_of_a_batch_is_not_replaced() {
 
 #[test]
 fn a_power_cut_at_any_step_of_a_resize_loses_nothing() {
-    for names in [Keep::Nothing, Keep::Everything] {
+    let cases = [Keep::Nothing, Keep::Everything].map(|names| [(names, LARGE), (names, SMALL)]);
+    for (names, wanted) in cases.into_iter().flatten() {
         for step in 1.. {
             let scene = after_a_burst();
+            if wanted == SMALL {
+                scene.drain();
+                scene.pass_seconds(1_000);
+            }
+            scene.produce(1, 100);
             let halt_at = scene.disk.operations() + step;
             scene.disk.halt_at(halt_at);
-            scene.drain();
+            (0..2).for_each(|_| scene.drain());
             let (is_finished, size) = (scene.disk.operations() < halt_at, scene.node.log_dirs()[0].ring_usage());
             scene.disk.crash(CrashOptions { names, ..LOSE_ALL });
             let scene = Scene::open(scene.disk).unwrap();
-            assert_eq!((scene.ends(), ring_files(&scene.disk).len()), ([5, 0], 1), "{step}");
+            assert_eq!((scene.ends(), ring_files(&scene.disk).len()), ([5, 1], 1), "{step}");
             if is_finished {
-                assert_eq!(size.unwrap().1, LARGE);
+                assert_eq!(size.unwrap().1, wanted);
                 break;
             }
         }
