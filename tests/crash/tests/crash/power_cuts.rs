@@ -48,31 +48,30 @@ enum Syncs {
 
 #[test]
 fn a_power_cut_leaves_what_was_acknowledged() {
-    let tally = run(Syncs::Durable, from_env("WEIR_POWER_CUTS", 20));
-    assert!(
-        tally.kept_records > 0 && tally.kept_others > 0 && tally.lost_writes > 0,
-        "{tally}"
-    );
-    tally.ring.assert_needed();
+    run_until_seen(Syncs::Durable, from_env("WEIR_POWER_CUTS", 20), |tally| {
+        tally.ring.assert_needed();
+        tally.kept_records > 0 && tally.kept_others > 0 && tally.lost_writes > 0
+    });
 }
 
 #[test]
 fn with_write_caching_a_power_cut_costs_records() {
-    run_until_seen(Syncs::WriteCaching, |tally| tally.lost_records > 0);
+    run_until_seen(Syncs::WriteCaching, few_images(), |tally| tally.lost_records > 0);
 }
 
 #[test]
 fn without_syncs_a_power_cut_costs_records_commits_and_topics() {
-    run_until_seen(Syncs::Nothing, |tally| {
+    run_until_seen(Syncs::Nothing, few_images(), |tally| {
         tally.lost_records > 0 && tally.lost_commits > 0 && tally.lost_topics > 0
     });
 }
 
-/// The cuts are random, and on a busy machine all of one run can fall before the first commit.
-fn run_until_seen(syncs: Syncs, shows_loss: impl Fn(&Tally) -> bool) {
+/// The cuts are random. All of one run can fall before the first commit, or where the device has no unsynced write to drop.
+/// A run that loses what it must keep fails at once.
+fn run_until_seen(syncs: Syncs, images: u64, shows_loss: impl Fn(&Tally) -> bool) {
     const RUNS: usize = 5;
     assert!(
-        (0..RUNS).any(|_| shows_loss(&run(syncs, few_images()))),
+        (0..RUNS).any(|_| shows_loss(&run(syncs, images))),
         "a test that cannot see a loss shows nothing: none of {RUNS} runs with {syncs:?} has seen one"
     );
 }
