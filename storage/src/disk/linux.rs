@@ -1,9 +1,13 @@
 //! What Linux offers beyond the calls that all systems have. Other systems do without (`portable.rs`).
 
+use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
 use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::BorrowedFd;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use rustix::fs::{Advice, AtFlags, CWD, OFlags, StatxAttributes, StatxFlags};
 use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
@@ -52,6 +56,19 @@ pub(super) fn forget(file: BorrowedFd<'_>, start: u64, length: u64) -> io::Resul
 /// Reads without waiting for a device: `AGAIN` where it would have to, `OPNOTSUPP` where the filesystem cannot tell.
 pub(super) fn read_now(file: BorrowedFd<'_>, parts: &mut [IoSliceMut<'_>], position: u64) -> Result<usize, Errno> {
     retry_on_intr(|| rustix::io::preadv2(file, parts, position, ReadWriteFlags::NOWAIT))
+}
+
+/// Reads a range into the page cache by sending it to `/dev/null`. Returns the position that it has reached.
+pub(super) fn read_without_copy(file: BorrowedFd<'_>, Range { mut start, end }: Range<u64>) -> u64 {
+    static NULL: LazyLock<Option<File>> = LazyLock::new(|| {
+        let null = File::options().write(true).open("/dev/null").ok()?;
+        null.metadata().ok()?.file_type().is_char_device().then_some(null)
+    });
+    while let Some(null) = &*NULL
+        && let left @ 1.. = end.saturating_sub(start)
+        && let Ok(1..) = rustix::fs::sendfile(null, file, Some(&mut start), left as usize)
+    {}
+    start
 }
 
 /// Writes at a position, possibly fewer bytes than given.

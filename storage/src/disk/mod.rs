@@ -33,6 +33,7 @@ mod map;
 mod map;
 mod no_space;
 mod open_paths;
+mod page_cache;
 mod residency;
 #[cfg(test)]
 mod tests;
@@ -48,6 +49,8 @@ use std::sync::Arc;
 pub use descriptors::is_out_of_descriptors;
 pub use lock::{DirLock, LOCK_FILE, LockError};
 pub use no_space::NoSpace;
+#[doc(hidden)]
+pub use page_cache::read_into_cache;
 pub use real::RealDisk;
 pub use simulated::SimulatedDisk;
 

@@ -48,6 +48,11 @@ pub(super) fn forget(_: BorrowedFd<'_>, _: u64, _: u64) -> io::Result<()> {
 /// Leaves the writeback to the system.
 pub(super) fn start_writeback(_: BorrowedFd<'_>, _: u64) {}
 
+/// Reads nothing: the caller copies the range.
+pub(super) fn read_without_copy(_: BorrowedFd<'_>, range: std::ops::Range<u64>) -> u64 {
+    range.start
+}
+
 /// Reads cannot be told not to wait. This error makes the caller use [`is_cached`].
 pub(super) fn read_now(_: BorrowedFd<'_>, _: &mut [IoSliceMut<'_>], _: u64) -> Result<usize, Errno> {
     Err(Errno::OPNOTSUPP)

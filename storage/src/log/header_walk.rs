@@ -4,13 +4,15 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::disk::{DiskFile, read_exact_at};
+use crate::disk::{DiskFile, read_exact_at, read_into_cache};
 use crate::record_batch::{BatchHeader, HEADER_LEN};
 
 /// Bytes read at once: several headers of small batches, one page.
 const CHUNK: usize = 4096;
 /// The same if all headers of a range are needed.
 const LARGE_CHUNK: usize = 64 << 10;
+/// Bytes of an uncached range that are loaded at once.
+const LOADED_AHEAD: u64 = 1 << 20;
 
 /// A cursor over the batches of `file` from `position` to `end`.
 pub struct HeaderWalk {
@@ -21,8 +23,8 @@ pub struct HeaderWalk {
     chunk_start: u64,
     /// Behind a batch longer than a chunk only the header is read: the next would not be in the chunk either.
     is_sparse: bool,
-    /// The range is not cached. Skipping would defeat read-ahead.
-    is_cold: bool,
+    /// From here on the range is not cached. It is loaded ahead of the walk, because skipping would defeat read-ahead.
+    cold_from: Option<u64>,
     chunk_len: usize,
 }
 
@@ -57,7 +59,7 @@ impl HeaderWalk {
             chunk: Vec::new(),
             chunk_start: 0,
             is_sparse: false,
-            is_cold: false,
+            cold_from: None,
             chunk_len: CHUNK,
         }
     }
@@ -65,9 +67,10 @@ impl HeaderWalk {
     /// A walk for a caller that reads all headers of a range.
     pub(super) fn whole(file: Arc<dyn DiskFile>, bytes: Range<u64>) -> Self {
         let is_long = bytes.end > bytes.start + LARGE_CHUNK as u64;
+        let is_cold = is_long && !file.is_resident(bytes.start.midpoint(bytes.end), 1).unwrap_or(false);
         HeaderWalk {
             is_sparse: true,
-            is_cold: is_long && !file.is_resident(bytes.start.midpoint(bytes.end), 1).unwrap_or(false),
+            cold_from: is_cold.then_some(bytes.start),
             chunk_len: LARGE_CHUNK,
             ..HeaderWalk::new(file, bytes.start, bytes.end)
         }
@@ -124,7 +127,7 @@ impl HeaderWalk {
             return Ok(Step::Bad { position, reason });
         }
         self.position += header.size() as u64;
-        self.is_sparse = header.size() >= CHUNK && !self.is_cold;
+        self.is_sparse = header.size() >= CHUNK;
         Ok(Step::Batch { position, header })
     }
 
@@ -132,6 +135,11 @@ impl HeaderWalk {
         let inside =
             position >= self.chunk_start && position + HEADER_LEN as u64 <= self.chunk_start + self.chunk.len() as u64;
         if !inside {
+            if let Some(from) = self.cold_from.filter(|from| *from <= position) {
+                let to = self.end.min(position + LOADED_AHEAD);
+                // An error counts only if it affects a header.
+                self.cold_from = read_into_cache(&*self.file, from..to).ok().map(|()| to);
+            }
             let wanted = if self.is_sparse { HEADER_LEN } else { self.chunk_len };
             let len = (self.end - position).min(wanted as u64) as usize;
             self.chunk.resize(len, 0);

@@ -7,12 +7,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use storage::disk::DiskFile;
+use storage::disk::{DiskFile, read_into_cache};
 use tokio::sync::Semaphore;
 use weir_metrics::{Limit, LimitCounters};
 
-/// Bytes read at a time.
-const BUFFER: usize = 128 * 1024;
 /// A read that takes longer no longer counts against the limit: a disk that hangs must not use up the reads of the others.
 const COUNTED_FOR: Duration = Duration::from_secs(2);
 
@@ -43,7 +41,7 @@ impl FaultIn {
         }
         Box::pin(async move {
             let permit = permits.acquire_owned().await.map_err(io::Error::other)?;
-            let mut reading = tokio::task::spawn_blocking(move || read_through(&*file, position, len));
+            let mut reading = tokio::task::spawn_blocking(move || read_into_cache(&*file, position..position + len));
             let in_time = tokio::time::timeout(COUNTED_FOR, &mut reading).await;
             drop(permit);
             match in_time {
@@ -53,17 +51,4 @@ impl FaultIn {
             .map_err(io::Error::other)?
         })
     }
-}
-
-fn read_through(file: &dyn DiskFile, mut position: u64, len: u64) -> io::Result<()> {
-    let end = position.saturating_add(len);
-    let mut buffer = vec![0; BUFFER.min(usize::try_from(len).unwrap_or(BUFFER))];
-    while position < end {
-        let want = buffer.len().min(usize::try_from(end - position).unwrap_or(usize::MAX));
-        match file.read_at(&mut buffer[..want], position)? {
-            0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            n => position += n as u64,
-        }
-    }
-    Ok(())
 }
