@@ -9,8 +9,9 @@ use weir_network::server::Workers;
 
 use super::ServeError;
 
-/// At least this many threads for connections, so that one append that the kernel throttles stalls few.
-const MIN_WORKERS: usize = 4;
+/// At least this many threads for connections, so that one append that the kernel throttles does not stall them all. More threads than
+/// cores make batches smaller and switch more often.
+const MIN_WORKERS: usize = 2;
 
 /// `outlasts_hung_disk`: the broker has something left to serve if a disk hangs, such as other directories or the way to new leaders.
 pub(super) fn start_workers(outlasts_hung_disk: bool) -> Result<Workers, ServeError> {

@@ -17,8 +17,8 @@ const LOOK: Duration = Duration::from_millis(50);
 const LOOKS_PER_SAMPLE: u64 = 5;
 /// Between two questions to a directory whether it is there.
 const PROBE: Duration = Duration::from_secs(1);
-/// Threads of a directory that sync, and that write followers' batches: as many as the first has.
-const EACH: usize = 2;
+/// Threads of a further directory that write followers' batches.
+const FOLLOWERS: usize = 2;
 
 /// Threads, each with the directory that it waits for.
 type Threads = Vec<(Arc<LogDir>, JoinHandle<()>)>;
@@ -73,10 +73,12 @@ impl DirThreads {
                 self.flushers
                     .push(spawn(dir, "ring", move || node.flusher.of(&own).run_ring())?);
             }
-            for _ in 0..EACH {
-                let (node, own, errands) = (node.clone(), dir.clone(), errands.clone());
+            for _ in 0..super::threads::flusher_count(node) {
+                let (node, own) = (node.clone(), dir.clone());
                 self.flushers
                     .push(spawn(dir, "flush", move || node.flusher.of(&own).run())?);
+            }
+            for errands in std::iter::repeat_n(errands.clone(), FOLLOWERS) {
                 self.followers.push(spawn(dir, "follow", move || errands.run())?);
             }
         }

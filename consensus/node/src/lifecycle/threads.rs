@@ -11,8 +11,9 @@ use crate::base::clock::TICK_MS;
 use crate::lifecycle::dir_threads::DirThreads;
 use crate::node::Node;
 
-/// Threads that sync: while one waits for the disk, the other takes what came meanwhile.
-const FLUSHERS: usize = 2;
+/// The fewest flush threads of a directory: while one waits for a slow sync, the other takes what came meanwhile.
+const MIN_FLUSHERS: usize = 2;
+const MAX_FLUSHERS: usize = 16;
 /// The fewest threads that follow: while one opens the partitions of new topics, the other serves groups.
 const MIN_FOLLOWERS: usize = 2;
 /// The most: they share one queue.
@@ -50,7 +51,7 @@ impl NodeThreads {
             };
             threads.clock = Some(Builder::new().name("weir-ticks".to_owned()).spawn(tick)?);
         }
-        for number in 0..FLUSHERS {
+        for number in 0..flusher_count(node) {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-flush-{number}")));
             threads.flushers.push(thread.spawn(move || node.flusher().run())?);
         }
@@ -91,6 +92,12 @@ impl Drop for NodeThreads {
         self.node.errands().stop();
         self.followers.drain(..).for_each(join);
     }
+}
+
+/// Flush threads for each directory. Their passes are up to a third of the CPU time of small produce requests.
+pub(super) fn flusher_count(node: &Node) -> usize {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    (1 + cores / 3 / node.context.dirs.all().len()).clamp(MIN_FLUSHERS, MAX_FLUSHERS)
 }
 
 /// These threads complete the coordinators' writes and apply records to tables. In a cluster they also append what leaders send, which is

@@ -3,6 +3,7 @@
 use std::io;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 
 use consensus::{BatchEnd, Durability, Fate};
 
@@ -153,11 +154,12 @@ impl Flusher {
     /// A thread of the flusher: passes until [`Flusher::stop`].
     pub fn run(&self) {
         self.syncing.get_or_init(|| ParallelPool::new(sync_log));
+        self.queue.add_thread();
         or_abort(|| {
-            while let Some(mut batch) = self.queue.wait() {
+            while let Some((mut batch, begun)) = self.queue.wait() {
                 self.set_aside.take_stalled(&mut batch);
                 let has_synced = self.flush(batch, false);
-                self.queue.done(has_synced);
+                self.queue.done(begun, has_synced);
             }
         });
     }
@@ -172,13 +174,13 @@ impl Flusher {
 
     /// Flushes what is queued on the caller's thread, where that has been fast of late.
     pub(crate) fn pass_if_fast(&self) {
-        let Some(mut batch) = self.queue.take_if_fast() else {
+        let Some((mut batch, begun)) = self.queue.take_if_fast() else {
             return;
         };
         or_abort(|| {
             self.set_aside.take_stalled(&mut batch);
             let has_synced = self.flush(batch, false);
-            self.queue.done_here(has_synced);
+            self.queue.done_here(begun, has_synced);
         });
     }
 
@@ -207,9 +209,10 @@ impl Flusher {
     pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
         let mut pass = FlushPass::begin(partitions, self, checkpoint);
         let has_work = pass.has_work();
+        let begun = Instant::now();
         self.sync(&mut pass);
         if has_work {
-            self.queue.synced(!pass.syncs_files());
+            self.queue.synced((!pass.syncs_files()).then(|| begun.elapsed()));
         }
         self.end(pass);
         has_work

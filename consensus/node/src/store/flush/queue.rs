@@ -1,11 +1,11 @@
-//! When a pass of the flusher begins, and who does it.
+//! When a flush pass begins, and on which thread.
 //!
-//! A pass costs the same for one batch as for many. So what nobody waits for (acks=1, and no consumer at the log's end) is
-//! left in the queue for [`LINGER`]; what somebody waits for takes all that is queued along, at once. And what comes while a
-//! pass is under way waits for its end, so that one thread does all that a fast disk needs; beside one that takes longer
-//! than [`PATIENCE`] another begins. Where passes are so fast that the threads' switches cost more (tmpfs, a disk whose
-//! cache outlives a power cut), who waits for one of a few does it himself. A write of the ring may also [wait](CommitDelay) for
-//! requests that are about to arrive.
+//! A sync costs about the same for one batch as for many. So writes that nobody waits for (acks=1, and no consumer at the log's end)
+//! stay queued for [`LINGER`], and an awaited write takes all queued ones along. Writes that arrive during a pass wait for its end,
+//! unless it takes longer than [`PATIENCE`], or there are spare threads and so many partitions that the CPU is the limit.
+//!
+//! If passes are infrequent and faster than a thread switch, as on tmpfs, the waiting request runs its own. A write of the ring may
+//! [wait](CommitDelay) for requests that are about to arrive.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -25,6 +25,10 @@ const LINGER: Duration = Duration::from_millis(4);
 /// make them smaller, and each would wait for the other's flush of the device's cache.
 const PATIENCE: Duration = Duration::from_millis(1);
 const PATIENCE_IN_RING_WRITES: u32 = 8;
+
+/// The CPU time of a pass for each partition. Passes overlap once that adds up to a write of the ring, and to this many partitions.
+const CPU_PER_PARTITION: Duration = Duration::from_micros(5);
+const MIN_OVERLAPPING_PARTITIONS: usize = 16;
 
 /// A pass that takes less is fast.
 const FAST: Duration = Duration::from_micros(200);
@@ -49,6 +53,9 @@ pub(crate) enum Urgency {
     /// As `Later`, by one who calls [`FlushQueue::hurry`] before long, so that no thread need be woken before.
     WhenAwaited,
 }
+
+/// The partitions of a pass, and when it began.
+pub(super) type BegunPass = (Vec<Arc<Partition>>, Instant);
 
 /// The partitions that wait for the flusher.
 #[derive(Default)]
@@ -135,17 +142,16 @@ impl FlushQueue {
     pub(crate) fn count_awaited(&self) {
         if self.arrived.fetch_add(1, Ordering::SeqCst) + 1 == self.expected.load(Ordering::SeqCst) {
             let mut state = self.state.lock();
-            let wakes = state.is_awaited && state.pending_io == 0 && state.wake();
+            let wakes = state.is_awaited && state.running.is_empty() && state.wake();
             self.unlock(state, wakes);
         }
     }
 
-    /// A pass has synced, and has not acknowledged anything yet.
-    pub(crate) fn synced(&self, is_ring_only: bool) {
+    /// A pass has synced, and has not acknowledged anything yet. `ring_write`: how long it took, if it only wrote the ring.
+    pub(crate) fn synced(&self, ring_write: Option<Duration>) {
         let (mut state, now) = (self.state.lock(), Instant::now());
-        let took = state.begun.filter(|_| is_ring_only).map(|begun| now - begun);
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);
-        state.delay.synced(took, now);
+        state.delay.synced(ring_write, now);
         self.expected.store(state.delay.expected(), Ordering::SeqCst);
     }
 
@@ -170,16 +176,22 @@ impl FlushQueue {
         partitions
     }
 
+    /// Counts a thread that is going to [wait](FlushQueue::wait).
+    pub(super) fn add_thread(&self) {
+        self.state.lock().threads += 1;
+    }
+
     /// What is queued, waiting until something is and its time has come; `None` once the queue is stopped and empty. Say
     /// when it is flushed ([`FlushQueue::done`]).
-    pub(crate) fn wait(&self) -> Option<Vec<Arc<Partition>>> {
+    pub(crate) fn wait(&self) -> Option<BegunPass> {
         let mut state = self.state.lock();
         loop {
             state.delay.arrived = self.arrived.load(Ordering::SeqCst);
-            match state.turn(Instant::now()) {
+            let now = Instant::now();
+            match state.turn(now) {
                 NextStep::Pass(partitions) => {
                     self.unlock(state, false);
-                    return Some(partitions);
+                    return Some((partitions, now));
                 }
                 NextStep::End => return None,
                 NextStep::Sleep => self.filled.wait(&mut state),
@@ -194,7 +206,7 @@ impl FlushQueue {
     /// What is queued, for one who waits for it and flushes it himself. `None` where passes have not been fast of late, where
     /// there are many, and where there is more to do than to sync one partition. Say when it is
     /// flushed ([`FlushQueue::done`]).
-    pub(crate) fn take_if_fast(&self) -> Option<Vec<Arc<Partition>>> {
+    pub(crate) fn take_if_fast(&self) -> Option<BegunPass> {
         if !self.is_fast.load(Ordering::Relaxed) || self.is_awaited.load(Ordering::Relaxed) {
             return None;
         }
@@ -206,20 +218,20 @@ impl FlushQueue {
         state.delay.arrived = self.arrived.load(Ordering::SeqCst);
         let partitions = state.begin(now);
         self.unlock(state, false);
-        partitions
+        Some((partitions?, now))
     }
 
     /// A pass that [`FlushQueue::wait`] gave is over, whose thread waits again next.
-    pub(crate) fn done(&self, has_synced: bool) {
+    pub(crate) fn done(&self, begun: Instant, has_synced: bool) {
         let mut state = self.state.lock();
-        state.done(has_synced, Instant::now());
+        state.done(begun, has_synced, Instant::now());
         self.unlock(state, false);
     }
 
     /// A pass that [`FlushQueue::take_if_fast`] gave is over, after which nobody looks into the queue.
-    pub(crate) fn done_here(&self, has_synced: bool) {
+    pub(crate) fn done_here(&self, begun: Instant, has_synced: bool) {
         let mut state = self.state.lock();
-        let wakes = state.done_here(has_synced, Instant::now());
+        let wakes = state.done_here(begun, has_synced, Instant::now());
         self.unlock(state, wakes);
     }
 
@@ -265,9 +277,9 @@ struct State<T> {
     is_awaited: bool,
     /// When it is the turn of what nobody waits for.
     due: Option<Instant>,
-    /// Passes under way, and when the last of them began, until one of them ends.
-    pending_io: usize,
-    begun: Option<Instant>,
+    threads: usize,
+    /// When each running pass began, oldest first.
+    running: Vec<Instant>,
     /// When the last one ended.
     ended: Option<Instant>,
     /// When a thread that waits will look into the queue without being woken.
@@ -286,6 +298,7 @@ impl<T> State<T> {
         self.add(partition, now);
         match urgency {
             Urgency::Now => self.await_it(),
+            _ if self.is_awaited && self.may_overlap() => self.wake(),
             Urgency::Later => self.is_left_alone(now) && self.wake(),
             Urgency::WhenAwaited => false,
         }
@@ -349,12 +362,20 @@ impl<T> State<T> {
     /// When the pass that is under way has taken too long for another one to wait for it.
     fn patience_ends(&self) -> Option<Instant> {
         let patience = PATIENCE.max(PATIENCE_IN_RING_WRITES * self.delay.sync_time);
-        self.begun.map(|begun| begun + patience)
+        let newest = self.running.last().filter(|_| !self.may_overlap());
+        newest.map(|begun| *begun + patience)
+    }
+
+    /// Whether what is queued is worth a pass beside the running ones. One thread is left for the case that they all are slow.
+    fn may_overlap(&self) -> bool {
+        let (count, ring_write) = (self.queued.len(), self.delay.sync_time);
+        let is_enough = count >= MIN_OVERLAPPING_PARTITIONS && CPU_PER_PARTITION * count as u32 >= ring_write;
+        is_enough && !ring_write.is_zero() && (2..self.threads).contains(&(self.running.len() + 1))
     }
 
     /// Whether one who waits for what is queued does the pass himself.
     fn is_for_waiter(&self, now: Instant) -> bool {
-        let is_quiet = self.pending_io == 0 && self.ended.is_none_or(|ended| ended + IDLE <= now);
+        let is_quiet = self.running.is_empty() && self.ended.is_none_or(|ended| ended + IDLE <= now);
         let is_alone = self.queued.len() == 1 && !self.is_awaited && !self.journal;
         is_quiet && is_alone && self.is_fast() && !self.stopped
     }
@@ -367,19 +388,18 @@ impl<T> State<T> {
     fn begin(&mut self, now: Instant) -> Option<Vec<T>> {
         let partitions = self.drain()?;
         self.delay.begin_pass();
-        self.pending_io += 1;
-        self.begun = Some(now);
+        self.running.push(now);
         Some(partitions)
     }
 
-    fn done(&mut self, has_synced: bool, now: Instant) {
-        self.pending_io -= 1;
+    fn done(&mut self, begun: Instant, has_synced: bool, now: Instant) {
+        let index = self.running.iter().position(|it| *it == begun);
+        self.running.remove(index.expect("each pass ends once"));
         self.ended = Some(now);
-        // Of two at a time the first was slow, and from now on nobody has patience with the one that is left.
-        let Some(begun) = self.begun.take().filter(|_| self.pending_io == 0) else {
+        if !self.running.is_empty() {
             self.fast_passes = self.fast_passes.min(0);
             return;
-        };
+        }
         let times_too_slow = ((now - begun).as_micros() / FAST.as_micros()) as i64;
         if times_too_slow > 0 {
             self.fast_passes -= FAST_PASSES / 4 * times_too_slow;
@@ -389,8 +409,8 @@ impl<T> State<T> {
     }
 
     /// As [`State::done`], where nobody looks into the queue next; whether a thread has to be woken for that.
-    fn done_here(&mut self, has_synced: bool, now: Instant) -> bool {
-        self.done(has_synced, now);
+    fn done_here(&mut self, begun: Instant, has_synced: bool, now: Instant) -> bool {
+        self.done(begun, has_synced, now);
         match self.is_awaited && !self.is_empty() {
             true => self.await_it(),
             false => self.is_left_alone(now) && self.wake(),
@@ -419,8 +439,8 @@ impl<T> Default for State<T> {
             journal: false,
             is_awaited: false,
             due: None,
-            pending_io: 0,
-            begun: None,
+            threads: 0,
+            running: Vec::new(),
             ended: None,
             watched: None,
             is_woken: false,

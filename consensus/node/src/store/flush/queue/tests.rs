@@ -18,7 +18,7 @@ fn after_fast_passes(count: i64) -> (State<u32>, Instant) {
         state.push(0, Urgency::Now, now);
         assert_eq!(state.turn(now), NextStep::Pass(vec![0]));
         now += MICROSECOND;
-        state.done(true, now);
+        state.done(state.running[0], true, now);
     }
     (state, now + IDLE)
 }
@@ -68,7 +68,7 @@ fn passes_without_work_say_nothing_of_the_disk() {
     for _ in 0..FAST_PASSES {
         state.push(1, Urgency::Now, now);
         assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
-        state.done(false, now);
+        state.done(state.running[0], false, now);
     }
     now += IDLE;
     state.push(1, Urgency::WhenAwaited, now);
@@ -90,6 +90,39 @@ fn a_second_pass_begins_beside_a_slow_one_only() {
 }
 
 #[test]
+fn passes_stop_overlapping_after_the_slow_one() {
+    let (mut state, slow) = (State::default(), Instant::now());
+    let now = slow + PATIENCE;
+    for (partition, at) in [(1, slow), (2, now)] {
+        state.push(partition, Urgency::Now, at);
+        assert_eq!(state.turn(at), NextStep::Pass(vec![partition]));
+    }
+    state.push(3, Urgency::Now, now);
+    state.done(slow, true, now);
+    assert_eq!(state.turn(now), NextStep::Watch(now + PATIENCE));
+}
+
+#[test]
+fn spare_threads_take_passes_that_cost_as_much_cpu_as_a_write_of_the_ring() {
+    for (threads, ring_write_us, expected) in [
+        (2, 50, vec![1]),
+        (4, 50, vec![1, 16, 16]),
+        (4, 400, vec![1, 80]),
+        (4, 0, vec![1]),
+    ] {
+        let (mut state, now, mut passes) = (State::default(), Instant::now(), Vec::new());
+        (state.threads, state.delay.sync_time) = (threads, ring_write_us * MICROSECOND);
+        for partition in 0..100 {
+            let wakes = state.push(partition, Urgency::WhenAwaited, now) | state.hurry();
+            if wakes && let NextStep::Pass(partitions) = state.turn(now) {
+                passes.push(partitions.len());
+            }
+        }
+        assert_eq!(passes, expected);
+    }
+}
+
+#[test]
 fn who_waits_flushes_himself_where_that_has_been_fast() {
     let (mut state, now) = after_fast_passes(FAST_PASSES - 1);
     state.push(1, Urgency::WhenAwaited, now);
@@ -105,7 +138,7 @@ fn who_waits_flushes_himself_where_that_has_been_fast() {
     assert_eq!(of_waiter(&mut state, now), Some(vec![1]));
     state.push(2, Urgency::WhenAwaited, now);
     assert_eq!(of_waiter(&mut state, now + IDLE), None, "one is under way");
-    state.done(true, now + Duration::from_millis(5));
+    state.done(state.running[0], true, now + Duration::from_millis(5));
     assert_eq!(
         of_waiter(&mut state, now + Duration::from_millis(6)),
         None,
@@ -119,7 +152,7 @@ fn after_a_long_stall_nobody_flushes_himself_for_long() {
     state.push(1, Urgency::Now, now);
     assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
     now += 100 * FAST;
-    state.done(true, now);
+    state.done(state.running[0], true, now);
     let mut passes = 0;
     loop {
         now += IDLE;
@@ -129,7 +162,7 @@ fn after_a_long_stall_nobody_flushes_himself_for_long() {
         }
         state.await_it();
         assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
-        state.done(true, now);
+        state.done(state.running[0], true, now);
         passes += 1;
     }
     // 100 quarters, less what there was before, and what it takes anyway.
@@ -145,9 +178,9 @@ fn a_queue_that_is_stopped_is_flushed_to_its_end() {
     assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
     state.push(2, Urgency::Later, now);
     assert_eq!(state.turn(now), NextStep::Watch(now + PATIENCE));
-    state.done(true, now);
+    state.done(state.running[0], true, now);
     assert_eq!(state.turn(now), NextStep::Pass(vec![2]));
-    state.done(true, now);
+    state.done(state.running[0], true, now);
     assert_eq!(state.turn(now), NextStep::End);
 }
 
@@ -247,10 +280,9 @@ impl Model {
 
     /// Lets the threads go on until they wait or pass.
     fn settle(&mut self) {
-        if self.here.is_some_and(|until| until <= self.now) {
-            self.here = None;
+        if let Some(until) = self.here.take_if(|until| *until <= self.now) {
             self.push_again();
-            if self.state.done_here(true, self.now) {
+            if self.state.done_here(until - self.slow, true, self.now) {
                 self.wake(0);
             }
         }
@@ -264,7 +296,7 @@ impl Model {
                 Thread::Passes { until } if until <= self.now => {
                     self.state.delay.synced(self.uses_ring.then_some(self.slow), self.now);
                     self.push_again();
-                    self.state.done(true, self.now);
+                    self.state.done(until - self.slow, true, self.now);
                     self.threads[number] = Thread::Runs;
                 }
                 Thread::Watches { until } if until <= self.now => {
@@ -328,7 +360,7 @@ proptest! {
                     model.state.push(model.now, Urgency::WhenAwaited, model.now)
                 }
                 _ => {
-                    model.again = model.state.pending_io > 0;
+                    model.again = !model.state.running.is_empty();
                     false
                 }
             };
