@@ -19,6 +19,8 @@ pub struct HeaderWalk {
     file: Arc<dyn DiskFile>,
     position: u64,
     end: u64,
+    /// A batch that crosses `end` and stays below this ends the walk, and is not corrupt.
+    data_end: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
     /// Behind a batch longer than a chunk only the header is read: the next would not be in the chunk either.
@@ -56,6 +58,7 @@ impl HeaderWalk {
             file,
             position,
             end,
+            data_end: end,
             chunk: Vec::new(),
             chunk_start: 0,
             is_sparse: false,
@@ -78,7 +81,12 @@ impl HeaderWalk {
 
     /// The same walk to another end.
     pub(super) fn until(self, end: u64) -> Self {
-        HeaderWalk { end, ..self }
+        HeaderWalk { end, ..self }.within(end)
+    }
+
+    /// The same walk, whose end may lie inside a batch. The batches go on to `data_end`.
+    pub(super) fn within(self, data_end: u64) -> Self {
+        HeaderWalk { data_end, ..self }
     }
 
     /// The same walk from the batch at this position, unless it has passed that.
@@ -106,12 +114,15 @@ impl HeaderWalk {
         if position >= self.end {
             return Ok(Step::End);
         }
-        let left = self.end - position;
+        let left = self.data_end - position;
         if left < HEADER_LEN as u64 {
             return Ok(Step::Bad {
                 position,
                 reason: format!("only {left} bytes are left, but a batch header needs {HEADER_LEN}"),
             });
+        }
+        if position + HEADER_LEN as u64 > self.end {
+            return Ok(Step::End);
         }
         let header = match BatchHeader::parse(self.header_bytes(position)?) {
             Ok(header) => header,
@@ -125,6 +136,9 @@ impl HeaderWalk {
         if header.size() as u64 > left {
             let reason = format!("a batch of {} bytes starts with only {left} bytes left", header.size());
             return Ok(Step::Bad { position, reason });
+        }
+        if position + header.size() as u64 > self.end {
+            return Ok(Step::End);
         }
         self.position += header.size() as u64;
         self.is_sparse = header.size() >= CHUNK;

@@ -94,28 +94,29 @@ impl LogReader {
         self.visit_stamps(segment, bytes, |_, _| Ok(()))
     }
 
-    /// Verifies the stamps of an uncompacted segment from the batch `first` on. Returns the offset after them.
+    /// Verifies the stamps of an uncompacted segment from the batch `first` on, as far as whole batches lie below byte `reach`.
+    /// Returns the byte and the offset after them. It reads in order: a lookup of that byte would defeat read-ahead.
     pub(super) fn verify_sequence(
         &self,
         segment: &Segment,
         first: &BatchHeader,
         bytes: Range<u64>,
-    ) -> Result<i64, LogError> {
+        reach: u64,
+    ) -> Result<(u64, i64), LogError> {
         self.verify_header(segment, bytes.start, first.base_offset, first)?;
+        let rest = bytes.start + first.size() as u64..reach.min(bytes.end);
+        let mut walk = HeaderWalk::whole(segment.file().clone(), rest).within(bytes.end);
         let mut next = first.next_offset();
-        self.visit_headers(
-            segment,
-            bytes.start + first.size() as u64..bytes.end,
-            |position, header| {
-                self.verify_header(
-                    segment,
-                    position,
-                    std::mem::replace(&mut next, header.next_offset()),
-                    header,
-                )
-            },
-        )?;
-        Ok(next)
+        loop {
+            match walk.step().map_err(|error| self.read_error(segment, error))? {
+                Step::Batch { position, header } => {
+                    self.verify_header(segment, position, next, &header)?;
+                    next = header.next_offset();
+                }
+                Step::End => return Ok((walk.position(), next)),
+                Step::Bad { position, reason } => return Err(self.met_damage(segment, position, next, reason)),
+            }
+        }
     }
 
     /// Verifies the stamps in a byte range of any segment. The range begins at byte 0 or at an indexed batch.

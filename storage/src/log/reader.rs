@@ -433,7 +433,10 @@ impl LogReader {
             let first_end = position + header.size() as u64;
             let reach = position.saturating_add(max_bytes);
             let is_limit = end == limit.position && segment.base_offset() == limit.segment_base;
-            let (to, mut next) = if reach >= end {
+            let (to, next) = if checks == Checks::Stamps && segment.cleaned().is_none() {
+                let (to, next) = self.verify_sequence(segment, &header, position..end, reach)?;
+                (to, Some(next))
+            } else if reach >= end {
                 (end, is_limit.then_some(limit.offset))
             } else if reach > first_end {
                 self.last_boundary(segment, walk, header.next_offset(), reach)?
@@ -444,9 +447,6 @@ impl LogReader {
             if checks != Checks::Nothing {
                 self.verify_gap(segment, position, from..header.base_offset)?;
                 self.verify_stamps(segment, position..to)?;
-            }
-            if checks == Checks::Stamps && segment.cleaned().is_none() {
-                next = Some(self.verify_sequence(segment, &header, position..to)?);
             }
             // A header that the disk has changed may say anything.
             if let Some(next) = next

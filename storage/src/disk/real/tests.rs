@@ -346,6 +346,13 @@ fn a_ring_on_a_real_disk_is_read_back() {
         ring.write(ring.reserve(5_000).unwrap(), |_| {}).unwrap();
         ring.free_below(ring.head()).unwrap();
     }
+    // Without `O_DSYNC` nothing is durable, and `O_SYNC` takes a second flush.
+    let flags = fs::read_dir("/proc/self/fd").unwrap().flatten().filter_map(|fd| {
+        fs::read_link(fd.path()).ok().filter(|it| it.starts_with(dir.path()))?;
+        let info = fs::read_to_string(Path::new("/proc/self/fdinfo").join(fd.file_name())).ok()?;
+        i32::from_str_radix(info.lines().find_map(|it| it.strip_prefix("flags:"))?.trim(), 8).ok()
+    });
+    assert_eq!(flags.map(|it| it & libc::O_SYNC).max(), Some(libc::O_DSYNC));
     let stored = fs::read(ring.name().path(dir.path())).unwrap();
     assert_eq!(stored.len() as u64, MIN_BYTES);
     assert!(stored.starts_with(ring.name().id.as_bytes()));
@@ -353,4 +360,16 @@ fn a_ring_on_a_real_disk_is_read_back() {
         RingContents::read(&disk, dir.path(), ring.name()).unwrap().corrupt_at,
         None
     );
+}
+
+#[test]
+fn a_range_is_read_into_the_cache_unless_the_file_is_shorter() {
+    const LEN: u64 = 3 << 20;
+    let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+    let file = create_synced(&RealDisk::new(4), &dir.path().join("file"), &vec![7; LEN as usize]);
+    system::forget(file.descriptor().unwrap().unwrap().as_fd(), 0, LEN).unwrap();
+    crate::disk::read_into_cache(&*file, 5..LEN).unwrap();
+    assert!(file.is_resident(0, LEN as usize).unwrap());
+    let error = crate::disk::read_into_cache(&*file, 5..LEN + 1).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::UnexpectedEof);
 }

@@ -42,6 +42,20 @@ fn the_first_batch_comes_whole_whatever_the_limit_of_bytes() {
 }
 
 #[test]
+fn a_checked_fetch_ends_at_the_same_batch_as_an_unchecked_one() {
+    let scenario = Scenario::with_two_segments(LogConfig::default());
+    let reader = scenario.log.reader();
+    let range = |fetched: Option<Fetched>| fetched.map(|it| (it.slice.position, it.slice.len));
+    for from in 0..reader.end_offset() {
+        for max_bytes in (0..reader.size()).chain([u64::MAX]) {
+            let checked = reader.fetch_checked(from, reader.end(), max_bytes).unwrap();
+            let unchecked = reader.fetch(from, reader.end(), max_bytes).unwrap();
+            assert_eq!(range(checked), range(unchecked), "{max_bytes} bytes from {from}");
+        }
+    }
+}
+
+#[test]
 fn indexes_that_are_gone_are_made_anew() {
     let config = LogConfig {
         index_interval_bytes: 0,
