@@ -167,7 +167,7 @@ pub(super) fn open_node(
             config.settings().long(SIZE).unsigned_abs(),
         ));
         if config.settings().set_at_start().all(|(name, ..)| name != SIZE) {
-            // Recovery reads the rings into memory, so this bounds its time and its memory.
+            // Recovery reads the whole rings and holds their unsynced part, so this bounds its time and its memory.
             node.let_rings_grow((storage::memory::total().unwrap_or(0) / 16).min(1 << 30) as u64);
         }
     }

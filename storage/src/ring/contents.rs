@@ -5,11 +5,15 @@ use std::io;
 use std::path::Path;
 
 use super::RingName;
+use super::buffer::BUFFER_LEN;
 use super::frame::{self, BLOCK, EntryHeader, StoredFrame};
 use crate::disk::{Disk, DiskFile, is_lost};
 use crate::journal::GroupId;
 use crate::planted::Defect;
 use crate::record_batch::{BatchHeader, verify_crc};
+
+/// Bytes that are searched for frames at once.
+const SCAN_BYTES: usize = 8 << 20;
 
 /// The batches that rings have of one partition, by Raft index and term.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -94,25 +98,32 @@ pub struct RingContents {
 }
 
 impl RingContents {
-    /// Reads a ring in `dir`, bypassing the page cache. Changes nothing.
+    /// Reads a ring in `dir`, bypassing the page cache. Changes nothing. Freed frames take no memory.
     pub fn read(disk: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Self> {
-        let file = read_whole(&*disk.open(&name.path(dir))?, name.is_salvaged)?;
-        let mut frames: Vec<_> = frames(&file, name).collect();
-        let tail = frames.iter().map(|frame| frame.at.tail).max().unwrap_or(0);
-        let size = frames.first().map(|frame| frame.at.ring_size);
-        frames.retain(|frame| frame.at.previous >= tail || Defect::RingFreedFramesRead.is_planted());
+        let file = disk.open(&name.path(dir))?;
+        let (mut frames, mut tail, mut size) = (Vec::new(), 0, None);
+        let len = scan(&*file, name, |frame| {
+            let is_new_tail = frame.at.tail > tail;
+            tail = tail.max(frame.at.tail);
+            size.get_or_insert(frame.at.ring_size);
+            let is_needed = |it: &StoredFrame| it.at.previous >= tail || Defect::RingFreedFramesRead.is_planted();
+            if is_new_tail {
+                frames.retain(is_needed);
+            }
+            frames.extend(Some(frame).filter(is_needed));
+        })?;
         frames.sort_by_key(|frame| frame.at.start);
         let mut contents = RingContents {
             batches: BTreeMap::new(),
             corrupt_at: match size {
                 // It was emptied to make room, after its replay.
-                None if name.is_salvaged && file.is_empty() => None,
+                None if name.is_salvaged && len == 0 => None,
                 None => Some(0),
-                Some(size) if size != file.len() as u64 => Some(size.min(file.len() as u64)),
+                Some(size) if size != len => Some(size.min(len)),
                 Some(size) => first_gap(&frames, tail).map(|position| position % size),
             },
         };
-        for frame in &frames {
+        for frame in frames {
             let place = frame.at.start % frame.at.ring_size;
             for (entry, position, batches) in frame::entries(&frame.plain_entries(disk, name.id)?) {
                 let of_group = contents.batches.entry(entry.group).or_default();
@@ -126,13 +137,14 @@ impl RingContents {
 /// The content of a ring with its frames encrypted for `to`, or plain. `from` has their present keys. Other bytes become zeroes.
 #[cfg(feature = "encryption")]
 pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
-    let file = read_whole(&*from.open(&name.path(dir))?, name.is_salvaged)?;
     if Defect::RingNotConverted.is_planted() {
-        return Ok(file);
+        return crate::disk::read_file(from, &name.path(dir));
     }
+    let mut frames = Vec::new();
+    let len = scan(&*from.open(&name.path(dir))?, name, |frame| frames.push(frame))?;
     let cipher = to.stream_cipher(None, name.id.as_bytes())?;
-    let mut recoded = vec![0; file.len()];
-    for frame in frames(&file, name) {
+    let mut recoded = vec![0; len as usize];
+    for frame in frames {
         let place = (frame.at.start % frame.at.ring_size) as usize;
         let Some(blocks) = recoded.get_mut(place..place + frame.at.bytes() as usize) else {
             continue;
@@ -143,15 +155,25 @@ pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName)
     Ok(recoded)
 }
 
-/// The intact frames of any lap.
-fn frames(file: &[u8], name: RingName) -> impl Iterator<Item = StoredFrame<'_>> {
-    let places = (0..file.len()).step_by(BLOCK);
-    places.filter_map(move |place| StoredFrame::parse(file, place, name.id))
+/// Visits the intact frames of all laps, in the order of the file. Returns its length.
+fn scan(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(StoredFrame)) -> io::Result<u64> {
+    let (len, mut window) = (file.len()?, Vec::new());
+    for start in (0..len).step_by(SCAN_BYTES) {
+        // The window reaches to the end of the last frame that begins in it.
+        let kept = window.len();
+        window.resize(((len - start) as usize).min(SCAN_BYTES + BUFFER_LEN), 0);
+        read_blocks(file, &mut window[kept..], start + kept as u64, name.is_salvaged)?;
+        let searched = window.len().min(SCAN_BYTES);
+        let frame_at = |at| StoredFrame::parse(&window[at..], start + at as u64, name.id);
+        (0..searched).step_by(BLOCK).filter_map(frame_at).for_each(&mut visit);
+        window.drain(..searched);
+    }
+    Ok(len)
 }
 
 /// The first position from `tail` on that has no frame, although a later frame says that it was durable.
-fn first_gap(frames: &[StoredFrame<'_>], tail: u64) -> Option<u64> {
-    let vouches_for = |frame: &StoredFrame<'_>| match Defect::RingTornWriteTakenForCorruption.is_planted() {
+fn first_gap(frames: &[StoredFrame], tail: u64) -> Option<u64> {
+    let vouches_for = |frame: &StoredFrame| match Defect::RingTornWriteTakenForCorruption.is_planted() {
         true => frame.at.previous,
         false => frame.at.durable,
     };
@@ -165,20 +187,19 @@ fn first_gap(frames: &[StoredFrame<'_>], tail: u64) -> Option<u64> {
     (end < durable && !Defect::RingCorruptionTakenForTornWrite.is_planted()).then_some(end)
 }
 
-/// With `skips_lost`, blocks that the device cannot read are zeroes.
-fn read_whole(file: &dyn DiskFile, skips_lost: bool) -> io::Result<Vec<u8>> {
-    let mut content = vec![0; file.len()? as usize];
+/// With `skips_lost`, blocks that the device cannot read are left as they are.
+fn read_blocks(file: &dyn DiskFile, content: &mut [u8], position: u64, skips_lost: bool) -> io::Result<()> {
     let mut done = 0;
     while done < content.len() {
         let end = match skips_lost {
             true => (done + 1).next_multiple_of(BLOCK).min(content.len()),
             false => content.len(),
         };
-        done += match file.read_uncached_at(&mut content[done..end], done as u64) {
+        done += match file.read_uncached_at(&mut content[done..end], position + done as u64) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) if skips_lost && is_lost(&error) => end - done,
             read => read?,
         };
     }
-    Ok(content)
+    Ok(())
 }

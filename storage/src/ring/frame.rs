@@ -106,22 +106,22 @@ impl<'a> Frame<'a> {
 
 /// An intact frame in a ring's file.
 #[derive(Debug)]
-pub(super) struct StoredFrame<'a> {
+pub(super) struct StoredFrame {
     pub(super) at: Reservation,
     key_id: [u8; 8],
-    stored: &'a [u8],
+    stored: Vec<u8>,
 }
 
-impl<'a> StoredFrame<'a> {
-    /// The frame that begins at byte `place` of the whole file, if there is an intact one.
-    pub(super) fn parse(file: &'a [u8], place: usize, id: Uuid) -> Option<Self> {
-        let mut header = file.get(place..place + HEADER_LEN)?.strip_prefix(id.as_bytes())?;
+impl StoredFrame {
+    /// The frame with which `bytes` begin, if it is intact. They are from byte `place` of the file.
+    pub(super) fn parse(bytes: &[u8], place: u64, id: Uuid) -> Option<Self> {
+        let mut header = bytes.get(..HEADER_LEN)?.strip_prefix(id.as_bytes())?;
         let (crc, len) = (header.get_u32(), header.get_u32() as usize);
-        let checked = file.get(place + UNCHECKED_LEN..place + HEADER_LEN + len)?;
+        let checked = bytes.get(UNCHECKED_LEN..HEADER_LEN + len)?;
         let [start, previous, tail, durable, ring_size] = [(); 5].map(|()| header.get_u64());
         let is_ordered = tail <= durable && durable <= previous && previous <= start;
         let is_intact = || crc32c(checked) == crc || Defect::RingChecksumIgnored.is_planted();
-        if !is_ordered || start.checked_rem(ring_size) != Some(place as u64) || !is_intact() {
+        if !is_ordered || start.checked_rem(ring_size) != Some(place) || !is_intact() {
             return None;
         }
         Some(StoredFrame {
@@ -134,13 +134,13 @@ impl<'a> StoredFrame<'a> {
                 ring_size,
             },
             key_id: *header.first_chunk()?,
-            stored: &checked[HEADER_LEN - UNCHECKED_LEN..],
+            stored: checked[HEADER_LEN - UNCHECKED_LEN..].to_vec(),
         })
     }
 
     /// Its entries, decrypted with a key of this disk.
     pub(super) fn plain_entries(&self, disk: &dyn Disk, id: Uuid) -> io::Result<Vec<u8>> {
-        let mut entries = self.stored.to_vec();
+        let mut entries = self.stored.clone();
         if self.key_id != PLAIN {
             let cipher = disk.stream_cipher(Some(self.key_id), id.as_bytes())?;
             let cipher = cipher.ok_or_else(|| io::Error::other("it is encrypted, but no key is set"))?;

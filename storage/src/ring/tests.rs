@@ -122,6 +122,20 @@ fn run_until_power_cut(seed: u64) -> Result<(), String> {
 }
 
 #[test]
+fn a_ring_that_is_read_in_several_windows_yields_exactly_its_unfreed_frames() {
+    let disk = new_disk(1);
+    let ring = create(&disk, (19 << 20) / BLOCK as u64);
+    let mut starts = Vec::new();
+    for index in 0..24u64 {
+        starts.push(ring.head());
+        append(&ring, index, &vec![index as u8; BUFFER_LEN - 2 * BLOCK]);
+        let oldest = index.saturating_sub(5);
+        ring.free_below(starts[oldest as usize]).unwrap();
+        assert_eq!(read(&disk, &ring), ((oldest..=index).collect(), None));
+    }
+}
+
+#[test]
 fn a_power_cut_loses_no_durable_frame_and_is_not_taken_for_corruption() {
     let defects = [
         Defect::RingReusedBeforeTailIsDurable,
