@@ -70,6 +70,10 @@ impl DiskFile for TestFile {
         if !self.has_descriptor {
             return Ok(None);
         }
+        if self.broken.load(SeqCst) {
+            // The writing end of a pipe cannot be read either.
+            return Ok(Some(Arc::new(io::pipe()?.1.into())));
+        }
         Ok(Some(Arc::new(self.file.try_clone()?.into())))
     }
 }

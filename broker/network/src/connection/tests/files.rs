@@ -36,7 +36,7 @@ async fn sendfile_sends_what_is_in_memory() {
 async fn cold_ranges_are_read_in_first() {
     let (fixture, file, same) = fetch_file(|file| *file.cold.get_mut() = true).await;
     assert!(same);
-    assert!(file.reads.load(SeqCst) > 0);
+    assert_eq!(file.reads.load(SeqCst) == 0, storage::host::IS_LINUX);
     assert_eq!(fixture.metrics.network.count("weir_fetch_cold_reads_total"), 12);
 }
 
@@ -49,12 +49,13 @@ async fn a_disk_without_descriptors_is_copied() {
 
 #[tokio::test]
 async fn a_file_that_cannot_be_read_closes_the_connection() {
-    let (fixture, _, same) = fetch_file(|file| {
+    let (fixture, file, same) = fetch_file(|file| {
         *file.cold.get_mut() = true;
         *file.broken.get_mut() = true;
     })
     .await;
     assert!(same);
+    assert_eq!(file.reads.load(SeqCst), 1, "the file must see the error");
     fixture.until(|fixture| fixture.server.connections() == 0).await;
 }
 
@@ -67,7 +68,8 @@ async fn small_ranges_are_copied_unless_that_would_wait_for_the_disk() {
         let mut client = fixture.connect().await;
         client.send(&frame(1, b"F-")).await;
         assert_eq!(client.receive().await, (1, b"F-123F-123F-".to_vec()));
-        assert_eq!(file.reads.load(SeqCst), 2);
+        let copies = if is_cold && storage::host::IS_LINUX { 0 } else { 2 };
+        assert_eq!(file.reads.load(SeqCst), copies);
         assert_eq!(
             fixture.metrics.network.count("weir_fetch_cold_reads_total") > 0,
             is_cold
