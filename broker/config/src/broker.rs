@@ -83,10 +83,6 @@ pub struct BrokerConfig {
 
 /// Connections and requests.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct NetworkConfig {
     pub socket_listen_backlog_size: i32,
     /// `None` leaves the system's default.
@@ -156,10 +152,6 @@ pub struct DoorsConfig {
 
 /// Topics and partitions.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct TopicsConfig {
     pub num_partitions: i32,
     pub default_replication_factor: i32,
@@ -177,10 +169,6 @@ pub struct TopicsConfig {
 
 /// Groups; the fields are the properties `group.*`.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct GroupsConfig {
     pub min_session_timeout_ms: i32,
     pub max_session_timeout_ms: i32,
@@ -204,10 +192,6 @@ pub struct GroupsConfig {
 
 /// Committed offsets; the fields are the properties `offsets.*`.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct OffsetsConfig {
     pub topic_num_partitions: i32,
     /// As it is set: see [`OffsetsConfig::replication_factor`].

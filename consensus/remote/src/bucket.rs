@@ -33,7 +33,6 @@ pub(crate) const DELETED_AT_ONCE: usize = 1_000;
 
 /// A kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is the request of its name")]
 pub enum Operation {
     Put,
     Get,

@@ -4,10 +4,6 @@
 //! compatible with earlier releases in both directions.
 
 #![forbid(unsafe_code)]
-#![expect(
-    missing_docs,
-    reason = "fields are named as in the HTTP API; only what needs explaining has a comment"
-)]
 
 mod error;
 mod reply;

@@ -1,6 +1,7 @@
 //! The `#[derive(Collection)]` macro of the `weir` crate. Depend on `weir`, which re-exports it as `weir::Collection`.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod attributes;
 mod expand;

@@ -22,7 +22,6 @@ const DICTIONARY_BYTES: usize = 64 << 10;
 
 /// The type of a leaf column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the variants are Parquet's types")]
 pub enum ColumnType {
     Bool,
     Int32,

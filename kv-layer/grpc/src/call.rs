@@ -16,7 +16,6 @@ const MAX_NAME: usize = 249;
 
 /// What the service does: see `kv.proto`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the file says it")]
 pub enum Method {
     Get,
     Find,

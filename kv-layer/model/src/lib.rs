@@ -2,6 +2,7 @@
 //! partitioning, conditions and queries, sort order, watch events, and errors. This crate does no I/O.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 /// Returns an [`Error::Invalid`] with a formatted message.
 macro_rules! bail {

@@ -66,7 +66,6 @@ pub struct Description {
 
 /// One partition of a view. The fields mean what those of [`Description`] mean.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "see Description")]
 pub struct PartitionDescription {
     pub partition: i32,
     pub leader: Option<i32>,

@@ -35,7 +35,6 @@ pub struct Mapper {
 
 /// A committed record of the source.
 #[derive(Debug, Clone, Copy)]
-#[expect(missing_docs, reason = "these are a Kafka record's fields")]
 pub struct SourceRecord<'r> {
     pub offset: i64,
     pub timestamp: i64,

@@ -30,6 +30,7 @@
 //! By default, an acknowledged write is on disk. The crate runs its own threads, so its futures work on any executor.
 
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 /// The manual's programs.
 #[cfg(doctest)]

@@ -156,7 +156,6 @@ macro_rules! structures {
     ($($(#[$doc:meta])* $name:ident { $($(#[$of_field:meta])* $field:ident: $kind:ty,)* })*) => {$(
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, Default)]
-        #[allow(missing_docs, reason = "the fields have the names of Kafka's schemas")]
         pub struct $name {
             $($(#[$of_field])* pub $field: $kind,)*
         }

@@ -48,7 +48,6 @@ pub struct ShareRequest {
 
 /// How much is fetched.
 #[derive(Debug, Default, Clone, Copy)]
-#[expect(missing_docs, reason = "each is the request's field of its name")]
 pub struct Limits {
     pub max_wait_ms: i32,
     pub min_bytes: i32,

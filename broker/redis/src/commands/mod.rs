@@ -38,7 +38,6 @@ pub enum Handler {
 }
 
 /// The commands that iterate over the whole table.
-#[allow(missing_docs, reason = "they are called as in Redis")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyspaceCommand {
     Scan,
@@ -47,7 +46,6 @@ pub enum KeyspaceCommand {
 }
 
 /// The commands that change the state of the session.
-#[allow(missing_docs, reason = "they are called as in Redis")]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionCommand {
     Select,

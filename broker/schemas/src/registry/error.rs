@@ -6,7 +6,6 @@ use crate::validation_error::clipped;
 
 /// The API's `error_code`. Its first three digits are the status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each is what its name says")]
 pub enum Code {
     BadRequest = 400,
     NoSuchPath = 404,

@@ -4,7 +4,6 @@ use std::fmt;
 
 /// The type of a value, or of an argument in a signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-#[expect(missing_docs, reason = "the variants are PostgreSQL's types of the same names")]
 pub enum Type {
     Bool,
     Bytea,

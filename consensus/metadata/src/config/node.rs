@@ -21,10 +21,6 @@ pub struct NodeConfig {
 
 /// Logs.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct LogConfig {
     pub retention_check_interval_ms: u64,
     /// `write.caching.flush.ms`.
@@ -46,10 +42,6 @@ pub struct LogConfig {
 /// The log cleaner; the fields are the properties `log.cleaner.*`. `log.cleaner.io.buffer.size` and
 /// `log.cleaner.dedupe.buffer.size` are shared by the threads.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct CleanerConfig {
     pub enable: bool,
     pub threads: usize,
@@ -62,10 +54,6 @@ pub struct CleanerConfig {
 
 /// Idempotent producers.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the property of its name, which the table documents"
-)]
 pub struct ProducersConfig {
     pub id_expiration_ms: u64,
     pub id_expiration_check_interval_ms: u64,

@@ -154,10 +154,6 @@ pub enum MessageTimestampType {
 
 /// The values that hold for a topic. Each field is the property of its name; milliseconds and bytes as the names say.
 #[derive(Debug, Clone, PartialEq)]
-#[expect(
-    missing_docs,
-    reason = "each field is the topic property of its name, which the table documents"
-)]
 pub struct TopicConfig {
     pub cleanup_policy: CleanupPolicy,
     pub compression: Compression,
