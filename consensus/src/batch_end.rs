@@ -1,35 +1,33 @@
-//! What somebody waits for who has appended: the end of a batch, and whose batch it is.
+//! Identifies an appended batch, so that its writer can wait for the commit.
 
 use storage::log::LogReader;
 use storage::planted::{Bug, is_planted};
 
-/// The end of a batch. The epoch belongs to it: after a change of leaders another batch may stand there.
+/// A batch's end offset and leader epoch. After a leader change, a different batch may have the same offsets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BatchEnd {
     /// The offset after its last record.
     pub offset: i64,
-    /// The epoch in which it was written.
     pub epoch: i32,
 }
 
-/// What has become of a batch.
+/// The commit status of a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fate {
-    /// It is not committed yet.
+    /// Not committed yet.
     Open,
-    /// It is committed.
     Committed,
-    /// Another leader's batch is committed in its place.
+    /// Another leader's batch was committed at these offsets.
     Overruled,
 }
 
 impl BatchEnd {
-    /// What has become of the batch in the log that `reader` reads.
+    /// Returns the batch's commit status in the log of `reader`.
     pub fn fate(self, reader: &LogReader) -> Fate {
         if reader.high_watermark().offset < self.offset {
             return Fate::Open;
         }
-        // What has no epoch any more has expired, so it was committed.
+        // An offset without an epoch was deleted by retention, so it was committed.
         let epoch = reader.epoch_of(self.offset - 1);
         match epoch.is_none_or(|epoch| epoch == self.epoch) || is_planted(Bug::WaiterByOffset) {
             true => Fate::Committed,

@@ -1,24 +1,22 @@
-//! What Raft carries in place of a batch.
+//! The payload that a Raft entry carries instead of the record batch.
 
 use storage::record_batch::BatchHeader;
 
-/// Names one batch: enough to find it in the log and to tell that it is the same one.
+/// Locates a batch in the log and verifies its identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Descriptor {
-    /// Its first offset.
     pub base_offset: i64,
-    /// Its last offset.
     pub last_offset: i64,
-    /// Its bytes.
+    /// The batch size in bytes.
     pub size: u32,
-    /// Its CRC, as in its header.
+    /// The CRC from the batch header.
     pub crc: u32,
 }
 
 const LEN: usize = 24;
 
 impl Descriptor {
-    /// The descriptor of a stamped batch.
+    /// Describes a batch whose offsets are already assigned.
     pub fn of(header: &BatchHeader) -> Self {
         Descriptor {
             base_offset: header.base_offset,
@@ -38,16 +36,16 @@ impl Descriptor {
         bytes
     }
 
-    /// The reverse; `None` for anything but an encoded descriptor.
+    /// Returns `None` if `bytes` is not an encoded descriptor.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; LEN] = bytes.try_into().ok()?;
-        let word = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
-        let half = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("4 bytes"));
+        let i64_at = |at: usize| i64::from_be_bytes(bytes[at..at + 8].try_into().expect("8 bytes"));
+        let u32_at = |at: usize| u32::from_be_bytes(bytes[at..at + 4].try_into().expect("4 bytes"));
         Some(Descriptor {
-            base_offset: word(0),
-            last_offset: word(8),
-            size: half(16),
-            crc: half(20),
+            base_offset: i64_at(0),
+            last_offset: i64_at(8),
+            size: u32_at(16),
+            crc: u32_at(20),
         })
     }
 }

@@ -1,8 +1,8 @@
 //! A Kafka partition as a Raft group: raft, log and journal, without threads, clocks or sockets of its own.
 //!
-//! The partition's log is the Raft log: one Raft entry is one batch, and stands in the log's segments; Raft's own entries
-//! (a new leader's empty one, membership changes) take no offset and stand in the node journal. Raft itself sees small
-//! descriptors, never a batch.
+//! The partition log is the Raft log: each record batch in the segments is one Raft entry. Raft entries without an
+//! offset (a new leader's empty entry, membership changes) are stored in the node's journal and called *journal
+//! entries*. Raft itself sees only small descriptors, never a batch.
 
 #![forbid(unsafe_code)]
 
@@ -25,5 +25,5 @@ pub use replica::{
     RingFlush, Role, SharedRemoteState, TERMS_SKIPPED, has_other_voters, is_member, sole_voter,
 };
 
-// Released names.
+// Alias kept for API compatibility.
 pub use LogProgress as Reach;

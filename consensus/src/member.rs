@@ -1,20 +1,20 @@
-//! Replicas as Raft knows them: this is the only place where a node becomes a member of a group, and back.
+//! The only conversions between node ids and Raft member ids.
 //!
-//! A member is its node, and the epoch in which the replica was made: a node that had left a group, and forgotten its vote,
-//! comes back as another member, so it cannot vote twice, and an old answer of it does not count. The founders of a group
-//! have epoch 0, and so their nodes' numbers.
+//! A member id combines the node id with the epoch in which the replica was created. A node that left a group and lost
+//! its vote record rejoins under a new member id, so it cannot vote twice and its stale responses are ignored. A
+//! group's initial members have epoch 0, so their member ids equal their node ids.
 //!
-//! Raft takes 0 for "nobody", and a node may be called 0. That node counts as 2³¹, which is no `node.id`.
+//! Raft reserves id 0 for "none", but 0 is a valid `node.id`. Node 0 is therefore encoded as 2³¹.
 
 use storage::planted::{Bug, is_planted};
 
-/// Node 0 in Raft: the number after the greatest `node.id`.
+/// The Raft id of node 0: the maximum `node.id` plus one.
 const NODE_ZERO: u32 = 1 << 31;
 
-/// The epoch of the replicas with which a group was founded.
+/// The replica epoch of a group's initial members.
 pub const FOUNDER: u32 = 0;
 
-/// The member of a Raft group that stands for the replica that a node was given in this epoch.
+/// Returns the Raft member id of the replica assigned to `node_id` in `replica_epoch`.
 pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
     let node = match u32::try_from(node_id) {
         Ok(0) => NODE_ZERO,
@@ -29,7 +29,7 @@ pub fn member_of(node_id: i32, replica_epoch: u32) -> u64 {
     u64::from(epoch) << 32 | u64::from(node)
 }
 
-/// The `node.id` of a member; `None` for Raft's 0, nobody.
+/// Returns a member's `node.id`, or `None` for Raft's invalid id 0.
 pub fn node_of(member: u64) -> Option<i32> {
     match member as u32 {
         0 => None,
@@ -38,7 +38,7 @@ pub fn node_of(member: u64) -> Option<i32> {
     }
 }
 
-/// The epoch in which a member was made.
+/// Returns a member's replica epoch.
 pub fn epoch_of(member: u64) -> u32 {
     (member >> 32) as u32
 }
@@ -48,13 +48,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_replica_of_a_node_is_a_member_of_its_own() {
+    fn member_id_differs_by_replica_epoch() {
         for node in [0, 1, 2, 1001, i32::MAX - 1, i32::MAX] {
-            let founder = member_of(node, FOUNDER);
+            let initial = member_of(node, FOUNDER);
             let later = member_of(node, 7);
-            assert_ne!(founder, 0);
-            assert_ne!(founder, later);
-            assert_eq!((node_of(founder), node_of(later)), (Some(node), Some(node)));
+            assert_ne!(initial, 0);
+            assert_ne!(initial, later);
+            assert_eq!((node_of(initial), node_of(later)), (Some(node), Some(node)));
         }
         assert_eq!(member_of(1, FOUNDER), 1, "as in every data directory there is");
         assert_eq!(member_of(0, FOUNDER), 1 << 31);

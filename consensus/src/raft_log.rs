@@ -1,8 +1,8 @@
-//! The log as Raft sees it: entries by index, answered from memory for all that is uncommitted or unapplied, and from the
-//! segments' headers for what is older.
+//! Raft's view of the log: entries by index. Uncommitted and unapplied entries are served from memory, older entries
+//! from the batch headers in the segments.
 //!
-//! Invariant: it answers the log as of the last Ready that was taken. A batch that is written and not yet in a Ready is not
-//! in it.
+//! Invariant: this view reflects the last Ready that was taken. It excludes batches that are written but not yet in a
+//! Ready.
 
 mod raft_storage;
 mod read_entries;
@@ -22,53 +22,52 @@ use storage::record_batch::BatchHeader;
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
 
-/// One entry in memory.
+/// An entry cached in memory.
 #[derive(Debug, Clone)]
 pub(crate) struct Slot {
     pub(crate) entry: Entry,
-    /// The end of the log after this entry: of its batch, or of the last batch before it.
+    /// The end of this entry's batch, or of the preceding batch for a journal entry.
     pub(crate) end: LogPosition,
 }
 
-/// The log, the journal's part of it, and what Raft was told of both.
+/// Combines the partition log and the group's journal entries into one Raft log.
 pub(crate) struct RaftLog {
     pub(crate) log: Log,
     pub(crate) hard_state: HardState,
-    /// The members, with all changes up to `members_index`, which may be ahead of what is applied here.
+    /// The membership as of `members_index`, which may be ahead of the applied index.
     pub(crate) conf_state: ConfState,
     pub(crate) members_index: u64,
-    /// Where each term begins: term, index.
+    /// (term, first index) of each term.
     terms: Vec<(u64, u64)>,
-    /// The journal's entries, by index.
-    own: BTreeMap<u64, RaftEntry>,
-    /// Where each segment begins: base offset, index of the last entry before its first batch.
+    /// Entries without an offset, by index.
+    journal_entries: BTreeMap<u64, RaftEntry>,
+    /// Maps each segment's base offset to the index of the last entry before its first batch.
     anchors: BTreeMap<i64, u64>,
-    /// The newest entries, without a gap, up to `last_index`.
-    ring: VecDeque<Slot>,
-    /// The base offset of the segment that has the first entry.
-    begin: i64,
-    /// The base offset of the last segment that is to have it, or has. The anchors up to there stay: a start takes all before the
-    /// first entry for committed.
+    /// The newest entries, contiguous up to `last_index`.
+    cached: VecDeque<Slot>,
+    /// The base offset of the segment that contains the first entry.
+    first_segment: i64,
+    /// The base offset of the newest segment chosen to start the Raft log. Anchors up to here must not change, because
+    /// recovery treats everything before the first entry as committed.
     pinned: i64,
     first_index: u64,
     term_before: u64,
     last_index: u64,
-    /// Where the last walk ended: the next index, and its place. A follower that catches up goes on from there.
-    walked: Cell<Option<(u64, LogPosition)>>,
-    /// Entries that Raft wants for a follower, and that have to be read first.
-    wanted: RefCell<VecDeque<(u64, u64, GetEntriesContext)>>,
-    /// What was read for the first of them.
+    /// The index and position at which the last scan stopped, so that reads for a lagging follower can resume there.
+    scan_cursor: Cell<Option<(u64, LogPosition)>>,
+    /// Index ranges that Raft requested for followers and that must be read from disk.
+    pending_reads: RefCell<VecDeque<(u64, u64, GetEntriesContext)>>,
+    /// The result of the latest such disk read.
     fetched: Vec<Entry>,
-    /// Members that are behind the first entry.
+    /// Members that need entries from before the start of the log.
     lagging: RefCell<BTreeSet<u64>>,
     /// See [`OpenReplica::files_from_bytes`](crate::OpenReplica::files_from_bytes).
     pub(crate) files_from_bytes: u64,
-    /// How often entries were cut off.
-    cuts: u64,
+    truncations: u64,
 }
 
 impl RaftLog {
-    /// The log that recovery opened, beside what the journal says of it. An error says what of the two does not fit.
+    /// Combines a recovered log with its journal state. Fails if the two are inconsistent.
     pub(crate) fn new(
         log: Log,
         state: &GroupState,
@@ -76,7 +75,7 @@ impl RaftLog {
         last_index: u64,
     ) -> Result<Self, ReplicaError> {
         let segments = log.reader().segments();
-        let is_there = |base: i64| {
+        let has_segment = |base: i64| {
             segments
                 .binary_search_by_key(&base, |segment| segment.base_offset())
                 .is_ok()
@@ -84,10 +83,10 @@ impl RaftLog {
         let anchors: BTreeMap<i64, u64> = state
             .anchors
             .iter()
-            .filter(|&(&base, anchor)| is_there(base) && anchor.index <= last_index)
+            .filter(|&(&base, anchor)| has_segment(base) && anchor.index <= last_index)
             .map(|(&base, anchor)| (base, anchor.index))
             .collect();
-        // What the cleaner wrote lies below Raft's beginning.
+        // The Raft log starts after the compacted segments.
         let start = log.first_uncleaned();
         let (first_index, term_before) = match state.anchors.get(&start) {
             Some(anchor) => (anchor.index + 1, anchor.term_before),
@@ -103,14 +102,14 @@ impl RaftLog {
                 first_index - 1
             )));
         }
-        let own: BTreeMap<u64, RaftEntry> = state
+        let journal_entries: BTreeMap<u64, RaftEntry> = state
             .entries
             .iter()
             .filter(|entry| (first_index..=last_index).contains(&entry.index))
             .map(|entry| (entry.index, entry.clone()))
             .collect();
         let mut terms: Vec<(u64, u64)> = Vec::new();
-        for entry in own.values() {
+        for entry in journal_entries.values() {
             if terms.last().map_or(term_before, |&(term, _)| term) < entry.term {
                 terms.push((entry.term, entry.index));
             }
@@ -135,26 +134,26 @@ impl RaftLog {
             conf_state,
             members_index: state.checkpoint.as_ref().map_or(0, |it| it.membership_index),
             terms,
-            own,
+            journal_entries,
             anchors,
-            ring: VecDeque::new(),
-            begin: start,
+            cached: VecDeque::new(),
+            first_segment: start,
             pinned: start,
             first_index,
             term_before,
             last_index,
-            walked: Cell::new(None),
-            wanted: RefCell::new(VecDeque::new()),
+            scan_cursor: Cell::new(None),
+            pending_reads: RefCell::new(VecDeque::new()),
             fetched: Vec::new(),
             lagging: RefCell::default(),
             files_from_bytes: u64::MAX,
-            cuts: 0,
+            truncations: 0,
         };
         raft_log.complete_anchors()?;
         Ok(raft_log)
     }
 
-    /// Anchors are written lazily, so the newest may be missing: those are counted.
+    /// Anchors are written lazily, so the newest may be missing. Rebuilds them by counting batches.
     fn complete_anchors(&mut self) -> Result<(), ReplicaError> {
         let segments = self.raft_segments();
         let mut index = self.first_index - 1;
@@ -162,28 +161,28 @@ impl RaftLog {
             let base = pair[1].base_offset();
             index = match self.anchors.get(&base) {
                 Some(&index) => index,
-                None => self.count(&pair[0], index)?,
+                None => self.last_index_in(&pair[0], index)?,
             };
             self.anchors.insert(base, index);
         }
         Ok(())
     }
 
-    /// The segments that have Raft's entries.
+    /// The segments covered by the Raft log.
     fn raft_segments(&self) -> Vec<Arc<Segment>> {
         let segments = self.log.reader().segments();
-        let has_entries = |segment: &&Arc<Segment>| segment.base_offset() >= self.begin;
+        let has_entries = |segment: &&Arc<Segment>| segment.base_offset() >= self.first_segment;
         segments.iter().filter(has_entries).cloned().collect()
     }
 
-    /// Members that are behind the first entry, as Raft has found since the last call.
+    /// Returns the members for which Raft has requested a snapshot since the last call.
     pub(crate) fn take_lagging(&mut self) -> Vec<u64> {
         std::mem::take(self.lagging.get_mut()).into_iter().collect()
     }
 
-    /// The first entry that is sent to others: who lacks the one before it gets files. Of a large log that is who has nothing, once
-    /// something is committed that can be offered.
-    pub(crate) fn first_sent(&self) -> u64 {
+    /// The lowest index that is replicated as an entry; a follower that lacks the preceding entry gets a snapshot. An
+    /// empty follower also gets a snapshot if the log is large and has committed data.
+    pub(crate) fn first_sendable(&self) -> u64 {
         let reader = self.log.reader();
         match self.first_index {
             1 if reader.committed() > 0 && reader.size() >= self.files_from_bytes => 2,
@@ -197,12 +196,17 @@ impl RaftLog {
         self.last_index
     }
 
-    /// Fills the memory with the entries after `applied`. Those above the synced mark come from recovery (`tail`), which
-    /// has read them; a group whose applied index is behind the mark has to read the rest.
-    pub(crate) fn fill(&mut self, applied: u64, mark: SyncedMark, tail: &[TailBatch]) -> Result<(), ReplicaError> {
+    /// Caches the entries after `applied`. Recovery has already read the batches above the synced mark (`tail`); any
+    /// entries between `applied` and the mark are read from disk.
+    pub(crate) fn load_unapplied(
+        &mut self,
+        applied: u64,
+        mark: SyncedMark,
+        tail: &[TailBatch],
+    ) -> Result<(), ReplicaError> {
         if applied < mark.last_index {
-            self.ring = self.walk(applied + 1, mark.last_index + 1)?.into();
-            if self.ring.len() as u64 != mark.last_index - applied {
+            self.cached = self.read_entries(applied + 1, mark.last_index + 1)?.into();
+            if self.cached.len() as u64 != mark.last_index - applied {
                 return Err(ReplicaError::Damaged(format!(
                     "the log is missing entries between {} and {}",
                     applied + 1,
@@ -212,10 +216,10 @@ impl RaftLog {
         }
         let mut end = LogPosition::from(mark);
         let mut batches = tail.iter().peekable();
-        // The log may begin behind the mark, where its first segments expired since.
+        // The log may start after the mark if its first segments have expired since.
         for index in (mark.last_index + 1).max(self.first_index)..=self.last_index {
-            let entry = if let Some(own) = self.own.get(&index) {
-                own_entry(own)
+            let entry = if let Some(entry) = self.journal_entries.get(&index) {
+                to_raft_entry(entry)
             } else {
                 let batch = batches.next().filter(|batch| batch.index == index);
                 let batch =
@@ -224,32 +228,32 @@ impl RaftLog {
                 batch_entry(index, batch.header.leader_epoch as u64, &batch.header)
             };
             if index > applied {
-                self.ring.push_back(Slot { entry, end });
+                self.cached.push_back(Slot { entry, end });
             }
         }
         Ok(())
     }
 
-    /// Takes an entry of a Ready into the log as Raft sees it.
+    /// Appends an entry from a Ready.
     pub(crate) fn push(&mut self, entry: Entry, end: LogPosition) {
         debug_assert_eq!(entry.index, self.last_index + 1);
         self.last_index = entry.index;
         if self.terms.last().is_none_or(|&(term, _)| term < entry.term) {
             self.terms.push((entry.term, entry.index));
         }
-        self.ring.push_back(Slot { entry, end });
+        self.cached.push_back(Slot { entry, end });
     }
 
-    /// The batch at `index` was written: it, and the entries of the journal after it, end here.
+    /// Sets the end position of the batch just written at `index`, and of the journal entries directly after it.
     pub(crate) fn set_end(&mut self, index: u64, end: LogPosition) {
-        let front = self.ring.front().map(|slot| slot.entry.index);
+        let front = self.cached.front().map(|slot| slot.entry.index);
         let Some(from) = front.and_then(|front| index.checked_sub(front)) else {
             return;
         };
-        let from = (from as usize).min(self.ring.len());
+        let from = (from as usize).min(self.cached.len());
         let mut is_first = true;
-        for slot in self.ring.range_mut(from..) {
-            if !is_first && !self.own.contains_key(&slot.entry.index) {
+        for slot in self.cached.range_mut(from..) {
+            if !is_first && !self.journal_entries.contains_key(&slot.entry.index) {
                 return;
             }
             is_first = false;
@@ -257,44 +261,47 @@ impl RaftLog {
         }
     }
 
-    /// The index of the last entry after `index` before the next batch.
-    pub(crate) fn last_own_after(&self, index: u64) -> u64 {
-        self.own_after(index).last().map_or(index, |own| own.index)
+    /// The index of the last entry before the first batch that follows `index`.
+    pub(crate) fn skip_journal_entries(&self, index: u64) -> u64 {
+        self.journal_entries_after(index)
+            .last()
+            .map_or(index, |entry| entry.index)
     }
 
-    /// The journal's entries after the one at `index`, before the next batch.
-    pub(crate) fn own_after(&self, index: u64) -> impl Iterator<Item = &RaftEntry> {
-        self.own
+    /// The journal entries between `index` and the next batch.
+    pub(crate) fn journal_entries_after(&self, index: u64) -> impl Iterator<Item = &RaftEntry> {
+        self.journal_entries
             .range(index + 1..)
             .zip(index + 1..)
-            .take_while(|((own, _), next)| *own == next)
-            .map(|((_, own), _)| own)
+            .take_while(|((entry, _), next)| *entry == next)
+            .map(|((_, entry), _)| entry)
     }
 
-    /// Whether the journal has an entry above `index`.
-    pub(crate) fn has_own_above(&self, index: u64) -> bool {
-        self.own.last_key_value().is_some_and(|(last, _)| *last > index)
+    pub(crate) fn has_journal_entry_above(&self, index: u64) -> bool {
+        self.journal_entries
+            .last_key_value()
+            .is_some_and(|(last, _)| *last > index)
     }
 
-    /// The newest of the journal's entries that stand where the log ends, and begin an epoch there.
+    /// The term of the newest journal entry, if that entry is at the log end offset.
     pub(crate) fn epoch_at_end(&self) -> Option<u64> {
         let end = self.log.end().offset;
-        self.own
+        self.journal_entries
             .values()
             .next_back()
-            .filter(|own| own.next_offset == end)
-            .map(|own| own.term)
+            .filter(|entry| entry.next_offset == end)
+            .map(|entry| entry.term)
     }
 
-    pub(crate) fn push_own(&mut self, own: RaftEntry) {
-        self.own.insert(own.index, own);
+    pub(crate) fn push_journal_entry(&mut self, entry: RaftEntry) {
+        self.journal_entries.insert(entry.index, entry);
     }
 
-    /// The first batch of a segment follows the entry at `index`.
-    pub(crate) fn anchor(&mut self, segment_base: i64, index: u64) {
-        let anchor = self.anchors.entry(segment_base).or_insert(index);
+    /// Records that the segment's first batch follows the entry at `index`.
+    pub(crate) fn set_anchor(&mut self, segment_base: i64, index: u64) {
+        let set_anchor = self.anchors.entry(segment_base).or_insert(index);
         if segment_base > self.pinned {
-            *anchor = index;
+            *set_anchor = index;
         }
     }
 
@@ -304,17 +311,18 @@ impl RaftLog {
             return Ok(slot.end);
         }
         if index < self.first_index {
-            return Ok(LogPosition::segment_start(self.begin));
+            return Ok(LogPosition::segment_start(self.first_segment));
         }
-        let slots = self.walk(index, index + 1)?;
+        let slots = self.read_entries(index, index + 1)?;
         slots
             .first()
             .map(|slot| slot.end)
             .ok_or_else(|| ReplicaError::Damaged(format!("no entry at index {index}")))
     }
 
-    /// Where the log is to end without the entries from `index` on. That is never in a segment that is gone, cleaned, or about to be.
-    pub(crate) fn place_of_cut(&self, index: u64) -> Result<LogPosition, ReplicaError> {
+    /// The position to truncate to in order to remove the entries from `index` on. It is never in a segment that is, or
+    /// is about to be, deleted or compacted.
+    pub(crate) fn truncation_point(&self, index: u64) -> Result<LogPosition, ReplicaError> {
         let end = self.end_of(index - 1)?;
         debug_assert!(
             end.offset >= self.pinned,
@@ -332,12 +340,12 @@ impl RaftLog {
         (index, LogPosition::segment_start(base))
     }
 
-    /// Forgets the entries from `index` on.
-    pub(crate) fn cut(&mut self, index: u64) {
-        while self.ring.back().is_some_and(|slot| slot.entry.index >= index) {
-            self.ring.pop_back();
+    /// Discards the entries from `index` on.
+    pub(crate) fn truncate(&mut self, index: u64) {
+        while self.cached.back().is_some_and(|slot| slot.entry.index >= index) {
+            self.cached.pop_back();
         }
-        self.own.split_off(&index);
+        self.journal_entries.split_off(&index);
         self.terms.retain(|&(_, start)| start < index);
         let base = self
             .log
@@ -346,31 +354,31 @@ impl RaftLog {
             .last()
             .map_or(0, |segment| segment.base_offset());
         self.anchors.retain(|&segment, _| segment <= base);
-        // The last segment may stay, empty.
+        // The last segment may remain as an empty segment.
         self.anchors
             .values_mut()
             .for_each(|anchor| *anchor = (*anchor).min(index - 1));
         self.last_index = index - 1;
-        self.walked.set(None);
+        self.scan_cursor.set(None);
         self.fetched.clear();
-        self.cuts += 1;
+        self.truncations += 1;
     }
 
-    /// Drops from memory what is applied, but for `keep` entries that followers may still ask for.
-    pub(crate) fn release(&mut self, applied: u64, keep: usize) {
-        while self.ring.len() > keep && self.ring.front().is_some_and(|slot| slot.entry.index <= applied) {
-            self.ring.pop_front();
+    /// Evicts applied entries from memory, except for `keep` entries that followers may still need.
+    pub(crate) fn evict(&mut self, applied: u64, keep: usize) {
+        while self.cached.len() > keep && self.cached.front().is_some_and(|slot| slot.entry.index <= applied) {
+            self.cached.pop_front();
         }
     }
 
-    /// Gives back the memory of entries that are not needed any more.
+    /// Frees unused cache memory.
     pub(crate) fn shrink(&mut self) {
-        self.ring.shrink_to_fit();
+        self.cached.shrink_to_fit();
         self.fetched = Vec::new();
     }
 
-    /// The segment `base` is about to become the first: nothing that is not committed, and may be cut yet, counts as being
-    /// before it.
+    /// Limits the anchor of segment `base` to the commit index before the segment becomes the first. Uncommitted
+    /// entries may still be truncated, so they must stay in the Raft log.
     pub(crate) fn cap_anchor(&mut self, base: i64, committed: u64) {
         if let Some(index) = self.anchors.get_mut(&base) {
             *index = (*index).min(committed);
@@ -378,28 +386,28 @@ impl RaftLog {
         }
     }
 
-    /// Raft's log begins at segment `base` now, unless it begins later.
+    /// Advances the start of the Raft log to segment `base`.
     pub(crate) fn compact_to(&mut self, base: i64) {
-        let Some(&index) = self.anchors.get(&base).filter(|_| base > self.begin) else {
+        let Some(&index) = self.anchors.get(&base).filter(|_| base > self.first_segment) else {
             return;
         };
-        self.begin = base;
+        self.first_segment = base;
         self.term_before = self.term_at(index).unwrap_or(self.term_before);
         self.first_index = index + 1;
-        self.walked.set(None);
+        self.scan_cursor.set(None);
         self.anchors = self.anchors.split_off(&base);
-        self.own = self.own.split_off(&self.first_index);
+        self.journal_entries = self.journal_entries.split_off(&self.first_index);
         self.terms.retain(|&(_, start)| start > index);
     }
 
-    /// The segments whose beginning is known in Raft's indexes, by base offset.
-    pub(crate) fn anchored(&self) -> impl Iterator<Item = i64> {
+    /// The base offsets of the segments that have an anchor.
+    pub(crate) fn anchored_segments(&self) -> impl Iterator<Item = i64> {
         self.anchors.keys().copied()
     }
 
     /// The base offset of the segment with Raft's first entry.
-    pub(crate) fn begin(&self) -> i64 {
-        self.begin
+    pub(crate) fn first_segment(&self) -> i64 {
+        self.first_segment
     }
 
     pub(crate) fn first(&self) -> u64 {
@@ -413,8 +421,8 @@ impl RaftLog {
     }
 
     pub(crate) fn slot(&self, index: u64) -> Option<&Slot> {
-        let front = self.ring.front()?.entry.index;
-        self.ring.get(usize::try_from(index.checked_sub(front)?).ok()?)
+        let front = self.cached.front()?.entry.index;
+        self.cached.get(usize::try_from(index.checked_sub(front)?).ok()?)
     }
 
     pub(crate) fn term_at(&self, index: u64) -> Option<u64> {
@@ -428,7 +436,7 @@ impl RaftLog {
     }
 }
 
-/// The term of the entry at `index`, if it is known to have begun at or before it.
+/// The term of the entry at `index`, or `None` if all `terms` start later.
 fn term_in(terms: &[(u64, u64)], index: u64) -> Option<u64> {
     let after = terms.partition_point(|&(_, start)| start <= index);
     after.checked_sub(1).map(|last| terms[last].0)
@@ -443,16 +451,16 @@ fn batch_entry(index: u64, term: u64, header: &BatchHeader) -> Entry {
     }
 }
 
-pub(crate) fn own_entry(own: &RaftEntry) -> Entry {
-    let entry_type = match own.kind {
+pub(crate) fn to_raft_entry(entry: &RaftEntry) -> Entry {
+    let entry_type = match entry.kind {
         EntryKind::Empty => EntryType::EntryNormal,
         EntryKind::ConfChange => EntryType::EntryConfChangeV2,
     };
     Entry {
-        index: own.index,
-        term: own.term,
+        index: entry.index,
+        term: entry.term,
         entry_type,
-        data: own.payload.clone(),
+        data: entry.payload.clone(),
         ..Entry::default()
     }
 }

@@ -1,12 +1,12 @@
-//! A peer's message as bytes: Raft's part, then the batches that its entries name, as they lie in the segments.
+//! Wire format of a peer message: the Raft message, then its entries' batches exactly as stored in the segments.
 //!
 //! ```text
 //! type u8 | reject u8 | from, to, term, log term, index, commit, commit term, reject hint u64 | priority i64
 //! | length u8, context | count u16, entries: term u64, kind u8, length u32, data        all big-endian
 //! ```
 //!
-//! Invariant: decoding is total, and takes no more memory than the bytes that it is given. Whether a message makes sense is
-//! looked at where it is stepped.
+//! Invariant: decoding never panics, and its memory use is bounded by the input size. Semantic validation happens when
+//! the message is stepped.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
@@ -14,15 +14,14 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use crate::PeerMessage;
 use crate::descriptor::Descriptor;
 
-/// The most entries of a message.
 const MAX_ENTRIES: usize = u16::MAX as usize;
 /// Bytes of an entry before its data.
-const ENTRY_HEAD: usize = 8 + 1 + 4;
+const ENTRY_HEADER_LEN: usize = 8 + 1 + 4;
 /// Bytes of the fields before the context.
-const FIXED: usize = 2 + 9 * 8;
+const FIXED_LEN: usize = 2 + 9 * 8;
 
-/// The types that nodes send each other. Others are a node's own, or go another way.
-const TYPES: [(MessageType, u8); 11] = [
+/// Wire codes of the message types that nodes exchange. Other types are local or use a different channel.
+const TYPE_CODES: [(MessageType, u8); 11] = [
     (MessageType::MsgAppend, 1),
     (MessageType::MsgAppendResponse, 2),
     (MessageType::MsgRequestVote, 3),
@@ -36,18 +35,19 @@ const TYPES: [(MessageType, u8); 11] = [
     (MessageType::MsgRequestPreVoteResponse, 11),
 ];
 
-/// What stands for the kind of an entry.
+/// Wire codes of the entry types.
 const NORMAL: u8 = 0;
-const MEMBERS: u8 = 1;
+const CONF_CHANGE: u8 = 1;
 
 impl PeerMessage {
-    /// Writes Raft's part; the batches follow it as they are. `false`: it is none that goes to a peer, and nothing was written.
+    /// Encodes the Raft message; the caller appends the batches unchanged. Returns `false`, writing nothing, if the
+    /// message cannot be sent to a peer.
     pub fn encode(&self, out: &mut BytesMut) -> bool {
         Self::encode_raft(&self.message, out)
     }
 
     pub(crate) fn encode_raft(message: &Message, out: &mut BytesMut) -> bool {
-        let code = TYPES.iter().find(|(kind, _)| *kind == message.msg_type);
+        let code = TYPE_CODES.iter().find(|(kind, _)| *kind == message.msg_type);
         let Some((_, code)) = code.filter(|_| message.entries.len() <= MAX_ENTRIES && message.context.len() <= 255)
         else {
             return false;
@@ -74,7 +74,7 @@ impl PeerMessage {
             out.put_u64(entry.term);
             out.put_u8(match entry.entry_type {
                 EntryType::EntryNormal => NORMAL,
-                _ => MEMBERS,
+                _ => CONF_CHANGE,
             });
             out.put_u32(entry.data.len() as u32);
             out.put_slice(&entry.data);
@@ -82,13 +82,14 @@ impl PeerMessage {
         true
     }
 
-    /// Reads what [`encode`](Self::encode) wrote, and takes the batches that it names from what follows. `None` for anything else.
+    /// Decodes the output of [`encode`](Self::encode) and splits `batches` among its entries. Returns `None` for
+    /// malformed input.
     pub fn decode(mut head: Bytes, mut batches: Bytes) -> Option<Self> {
-        if head.len() < FIXED + 1 {
+        if head.len() < FIXED_LEN + 1 {
             return None;
         }
         let code = head.get_u8();
-        let (msg_type, _) = *TYPES.iter().find(|(_, known)| *known == code)?;
+        let (msg_type, _) = *TYPE_CODES.iter().find(|(_, known)| *known == code)?;
         let reject = head.get_u8() != 0;
         let mut message = Message {
             msg_type,
@@ -110,25 +111,25 @@ impl PeerMessage {
         }
         message.context = head.split_to(context);
         let count = usize::from(head.get_u16());
-        if count * ENTRY_HEAD > head.len() {
+        if count * ENTRY_HEADER_LEN > head.len() {
             return None;
         }
-        let (mut entries, mut named) = (Vec::with_capacity(count), Vec::new());
-        for place in 1..=count as u64 {
-            if head.len() < ENTRY_HEAD {
+        let (mut entries, mut entry_batches) = (Vec::with_capacity(count), Vec::new());
+        for number in 1..=count as u64 {
+            if head.len() < ENTRY_HEADER_LEN {
                 return None;
             }
             let term = head.get_u64();
             let entry_type = match head.get_u8() {
                 NORMAL => EntryType::EntryNormal,
-                MEMBERS => EntryType::EntryConfChangeV2,
+                CONF_CHANGE => EntryType::EntryConfChangeV2,
                 _ => return None,
             };
             let len = head.get_u32() as usize;
             if head.len() < len {
                 return None;
             }
-            // A copy: the entry stays in memory long after its frame, whose batches it would hold on to.
+            // Copy the data: the entry is long-lived, and a slice would keep the whole frame allocated.
             let data = Bytes::copy_from_slice(&head[..len]);
             head.advance(len);
             let descriptor = Descriptor::decode(&data).filter(|_| entry_type == EntryType::EntryNormal);
@@ -137,10 +138,10 @@ impl PeerMessage {
                 if size > batches.len() {
                     return None;
                 }
-                named.push(batches.split_to(size));
+                entry_batches.push(batches.split_to(size));
             }
             entries.push(Entry {
-                index: message.index.checked_add(place)?,
+                index: message.index.checked_add(number)?,
                 term,
                 entry_type,
                 data,
@@ -150,7 +151,7 @@ impl PeerMessage {
         message.entries = entries.into();
         (head.is_empty() && batches.is_empty()).then_some(PeerMessage {
             message,
-            batches: named,
+            batches: entry_batches,
         })
     }
 }
@@ -200,14 +201,14 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_read_as_it_was_written() {
+    fn message_round_trips() {
         let sent = message();
         let mut head = BytesMut::new();
         assert!(sent.encode(&mut head));
         let (head, batches) = (head.freeze(), sent.batches.concat());
         let read = PeerMessage::decode(head.clone(), batches.clone().into()).expect("it is whole");
         assert_eq!((&read.message, &read.batches), (&sent.message, &sent.batches));
-        // Whatever is missing, or too much, is no message; nothing panics.
+        // Truncated or overlong input is rejected, and no input panics.
         for len in 0..head.len() {
             assert!(PeerMessage::decode(head.slice(..len), batches.clone().into()).is_none());
         }
@@ -215,15 +216,15 @@ mod tests {
         assert!(PeerMessage::decode(longer, batches.clone().into()).is_none());
         assert!(PeerMessage::decode(head.clone(), Bytes::from_static(b"batc")).is_none());
         assert!(PeerMessage::decode(head.clone(), Bytes::from_static(b"batch!")).is_none());
-        for place in 0..head.len() {
+        for position in 0..head.len() {
             let mut flipped = head.to_vec();
-            flipped[place] ^= 0xff;
+            flipped[position] ^= 0xff;
             let _ = PeerMessage::decode(flipped.into(), batches.clone().into());
         }
     }
 
     #[test]
-    fn entries_do_not_hold_on_to_their_frame() {
+    fn decoded_entries_do_not_retain_frame() {
         let (sent, mut head) = (message(), BytesMut::new());
         assert!(sent.encode(&mut head));
         let head = head.freeze();
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_for_no_peer_is_not_sent() {
+    fn local_message_types_are_not_encoded() {
         let mut sent = message();
         sent.message.msg_type = MessageType::MsgPropose;
         let mut head = BytesMut::new();

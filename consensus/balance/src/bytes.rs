@@ -1,16 +1,16 @@
-//! The steps that even out bytes: a large replica changes places with a small one, so that the numbers of replicas stay even.
+//! Balances bytes by swapping large replicas with small ones, which keeps the replica counts even.
 
 use crate::layout::{Layout, Role};
-use crate::pairs::narrow;
+use crate::pairs::balance_pairs;
 
 const ROLE: Role = Role::Replica;
 
-/// Which items a candidate may be exchanged for without making a large topic less even.
+/// A set of items that can be swapped with each other without unbalancing a large topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
-    /// Those of this topic.
+enum SwapClass {
+    /// Items of this topic.
     Topic(usize),
-    /// Any of this weight whose own step does no such harm either.
+    /// Items of this weight whose move alone unbalances no large topic.
     Weight(i64),
 }
 
@@ -20,15 +20,15 @@ pub(crate) fn even_out(layout: &mut Layout) {
     let sum: i64 = layout.active.iter().map(|broker| bytes(layout, *broker)).sum();
     let mean = sum / layout.active.len().max(1) as i64;
     let tolerance = (mean / 10).max(layout.byte_tolerance);
-    narrow(layout, tolerance, bytes, |layout, from, to| {
+    balance_pairs(layout, tolerance, bytes, |layout, from, to| {
         let steps = layout.steps;
-        // Both lists are made once for many steps.
+        // Both lists are built once and reused for many steps.
         let mut large = candidates(layout, from, to);
-        large.retain(|(size, _)| *size >= least_gain(layout, from, to));
+        large.retain(|(size, _)| *size >= min_gain(layout, from, to));
         if large.is_empty() {
             return false;
         }
-        let mut small: Vec<(Class, i64, usize)> = Vec::new();
+        let mut small: Vec<(SwapClass, i64, usize)> = Vec::new();
         for (size, item) in candidates(layout, to, from) {
             small.extend(classes(layout, item, to, from).map(|class| (class, size, item)));
         }
@@ -45,23 +45,24 @@ pub(crate) fn even_out(layout: &mut Layout) {
     });
 }
 
-/// The items that can go from one broker to the other, with their sizes.
+/// The items that can move from `from` to `to`, with their sizes.
 fn candidates(layout: &Layout, from: usize, to: usize) -> Vec<(i64, usize)> {
     let items = layout.tally(ROLE).items[from].iter().copied();
-    let possible = items.filter(|item| layout.can_shift(ROLE, *item, from, to));
+    let possible = items.filter(|item| layout.can_move(ROLE, *item, from, to));
     possible.map(|item| (layout.size(item, from), item)).collect()
 }
 
-fn classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterator<Item = Class> + use<> {
+fn classes(layout: &Layout, item: usize, from: usize, to: usize) -> impl Iterator<Item = SwapClass> + use<> {
     let topic = layout.parts[item].topic;
-    let of_topic = layout.is_large(ROLE, topic).then_some(Class::Topic(topic));
+    let of_topic = layout.is_large(ROLE, topic).then_some(SwapClass::Topic(topic));
     let is_harmless = layout.keeps_spread(ROLE, item, from, to);
-    let of_weight = is_harmless.then(|| Class::Weight(layout.weight(ROLE, item, from)));
+    let of_weight = is_harmless.then(|| SwapClass::Weight(layout.weight(ROLE, item, from)));
     of_topic.into_iter().chain(of_weight)
 }
 
-/// A step must shift this many bytes. Otherwise a broker with one huge partition would trade all its others for next to nothing.
-fn least_gain(layout: &Layout, from: usize, to: usize) -> i64 {
+/// The minimum bytes that a step must move. Otherwise a broker with one huge partition would swap all its others for a
+/// negligible gain.
+fn min_gain(layout: &Layout, from: usize, to: usize) -> i64 {
     let gap = layout.brokers[from].bytes - layout.brokers[to].bytes;
     (gap / (4 * layout.tally(ROLE).total[from].max(1))).max(1)
 }
@@ -71,20 +72,20 @@ fn least_gain(layout: &Layout, from: usize, to: usize) -> i64 {
 fn exchange(
     layout: &mut Layout,
     (size, item): (i64, usize),
-    small: &mut Vec<(Class, i64, usize)>,
+    small: &mut Vec<(SwapClass, i64, usize)>,
     from: usize,
     to: usize,
 ) {
     let gap = layout.brokers[from].bytes - layout.brokers[to].bytes;
-    let gains = least_gain(layout, from, to).max(size / 4)..=gap / 4 * 3;
-    if gains.is_empty() || !layout.can_shift(ROLE, item, from, to) {
+    let gains = min_gain(layout, from, to).max(size / 4)..=gap / 4 * 3;
+    if gains.is_empty() || !layout.can_move(ROLE, item, from, to) {
         return;
     }
     if gains.contains(&size)
         && layout.gap(ROLE, from, to) >= layout.weight(ROLE, item, from)
         && layout.keeps_spread(ROLE, item, from, to)
     {
-        return layout.shift(ROLE, item, from, to);
+        return layout.move_item(ROLE, item, from, to);
     }
     let ideal = size - (gap / 2).clamp(*gains.start(), *gains.end());
     let nearest = classes(layout, item, from, to).flat_map(|class| {
@@ -92,15 +93,15 @@ fn exchange(
         let around = small[above.saturating_sub(1)..].iter().take(2);
         around.filter(move |(other, ..)| *other == class)
     });
-    // Earlier steps may have changed what was possible when the list was made.
+    // Earlier steps may have invalidated candidates since the list was built.
     let possible = nearest.filter(|(class, other_size, other)| {
         gains.contains(&(size - other_size))
-            && layout.can_shift(ROLE, *other, to, from)
+            && layout.can_move(ROLE, *other, to, from)
             && classes(layout, *other, to, from).any(|it| it == *class)
     });
     if let Some(&(_, _, other)) = possible.min_by_key(|(_, size, _)| (size - ideal).abs()) {
-        layout.shift(ROLE, item, from, to);
-        layout.shift(ROLE, other, to, from);
+        layout.move_item(ROLE, item, from, to);
+        layout.move_item(ROLE, other, to, from);
         small.retain(|(_, _, it)| *it != other);
     }
 }

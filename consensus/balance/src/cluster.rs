@@ -3,48 +3,41 @@
 /// Brokers and the replicas on them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Cluster {
-    /// The brokers. One that a partition names but this list does not is [unavailable](BrokerState::Unavailable).
+    /// A broker that has replicas but is not listed here counts as [unavailable](BrokerState::Unavailable).
     pub brokers: Vec<Broker>,
-    /// The topics.
     pub topics: Vec<Topic>,
     /// Brokers whose bytes differ by no more than this, or than a tenth of the mean, count as equal.
     pub byte_tolerance: u64,
 }
 
-/// A broker.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Broker {
-    /// Its `node.id`.
     pub id: i32,
-    /// Its rack. Brokers without one count as one rack.
+    /// All brokers without a rack count as one rack.
     pub rack: Option<String>,
-    /// Whether it gives and takes replicas.
     pub state: BrokerState,
-    /// The bytes that it may still take. Negative if it is already too full.
+    /// The disk space available for new replicas, in bytes. Negative if the broker is already too full.
     pub room: i64,
 }
 
-/// Whether a broker gives and takes replicas.
+/// Whether replicas may move to or from a broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BrokerState {
-    /// It is to have its share.
+    /// Gets an equal share of the replicas.
     Active,
-    /// It is to have no replicas: it is cordoned or dead.
+    /// Cordoned or dead: all replicas should move away.
     Leaving,
-    /// It keeps its replicas and gets no others.
+    /// Keeps its replicas and gets no new ones.
     Unavailable,
 }
 
-/// A topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Topic {
-    /// Whether all its replicas on one broker must move together, as those of a table must.
+    /// Whether the topic's replicas on one broker must move together, as for a table.
     pub together: bool,
-    /// Its partitions.
     pub partitions: Vec<Partition>,
 }
 
-/// A partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Partition {
     /// Distinct broker ids, the preferred leader first.
@@ -53,6 +46,6 @@ pub struct Partition {
     pub has_tie_breaker: bool,
     /// The size of one replica.
     pub bytes: u64,
-    /// Whether it must stay as it is. It still counts for its brokers.
+    /// A pinned partition is never changed, but still counts towards its brokers' load.
     pub pinned: bool,
 }

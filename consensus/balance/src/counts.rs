@@ -3,40 +3,40 @@
 use std::collections::BTreeSet;
 
 use crate::layout::{Layout, Role};
-use crate::pairs::{best, narrow};
+use crate::pairs::{balance_pairs, best};
 
-/// What a step that a later one has to repair adds to a plan: a swap.
+/// The cost of a step that a later step must correct: one swap, or two moves.
 const REPAIR_COST: i64 = 2;
 
-/// Evens out the totals. Of the possible items it prefers those that also serve the later goals.
+/// Evens out the per-broker totals, preferring moves that also serve the later goals.
 pub(crate) fn even_totals(layout: &mut Layout, role: Role) {
     let total = |layout: &Layout, broker: usize| layout.tally(role).total[broker];
-    narrow(layout, 1, total, |layout, from, to| {
+    balance_pairs(layout, 1, total, |layout, from, to| {
         let gap = layout.gap(role, from, to);
         // Items of this size would close the gap in bytes together with the gap in replicas.
         let ideal = (layout.brokers[from].bytes - layout.brokers[to].bytes) / gap;
         let item = best(&layout.tally(role).items[from], |item| {
             let weight = layout
-                .can_shift(role, item, from, to)
+                .can_move(role, item, from, to)
                 .then(|| layout.weight(role, item, from));
             let weight = weight.filter(|weight| *weight < gap)?;
             let needs_repair = 2 * weight > gap || !layout.keeps_spread(role, item, from, to);
             let cost = layout.cost(role, item, from, to) + REPAIR_COST * i64::from(needs_repair);
-            let misfit = match role {
+            let size_diff = match role {
                 Role::Replica => (layout.size(item, from) / weight - ideal).abs(),
                 Role::Leader => 0,
             };
-            Some((cost, -layout.topic_gap(role, item, from, to), misfit))
+            Some((cost, -layout.topic_gap(role, item, from, to), size_diff))
         });
-        item.map(|item| layout.shift(role, item, from, to)).is_some()
+        item.map(|item| layout.move_item(role, item, from, to)).is_some()
     });
 }
 
-/// Evens out each large topic, to within a tenth of its mean or one partition's items: placing a new topic leaves that much. If a
-/// step would make the totals less even, an item of another topic goes the other way.
+/// Evens out each large topic to within a tenth of its mean, or one partition's items (the imbalance that initial
+/// placement leaves). If a move would unbalance the totals, an item of another topic moves back.
 pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
-    // The pairs of brokers for which no such item was found.
-    let mut one_way = BTreeSet::new();
+    // Broker pairs for which no item could be moved back.
+    let mut no_swap = BTreeSet::new();
     for topic in 0..layout.topics.len() {
         if !layout.is_large(role, topic) {
             continue;
@@ -49,29 +49,29 @@ pub(crate) fn even_topics(layout: &mut Layout, role: Role) {
             .max(1);
         let tolerance = (sum / (10 * layout.active.len().max(1) as i64)).max(per_partition as i64);
         let mut items = Vec::new();
-        narrow(layout, tolerance, count, |layout, from, to| {
+        balance_pairs(layout, tolerance, count, |layout, from, to| {
             let needs_swap = layout.gap(role, from, to) < 1;
-            if needs_swap && one_way.contains(&(to, from)) {
+            if needs_swap && no_swap.contains(&(to, from)) {
                 return false;
             }
             if items.is_empty() {
                 items = items_by_broker(layout, role, topic);
             }
             let rank = |item| {
-                let is_possible = layout.can_shift(role, item, from, to);
+                let is_possible = layout.can_move(role, item, from, to);
                 is_possible.then(|| layout.cost(role, item, from, to))
             };
             let Some(item) = best(&items[from], rank) else {
                 return false;
             };
             if needs_swap {
-                let Some(other) = counterpart(layout, role, item, to, from) else {
-                    one_way.insert((to, from));
+                let Some(other) = swap_partner(layout, role, item, to, from) else {
+                    no_swap.insert((to, from));
                     return false;
                 };
-                layout.shift(role, other, to, from);
+                layout.move_item(role, other, to, from);
             }
-            layout.shift(role, item, from, to);
+            layout.move_item(role, item, from, to);
             items[from].retain(|it| *it != item);
             items[to].push(item);
             true
@@ -91,15 +91,15 @@ fn items_by_broker(layout: &Layout, role: Role, topic: usize) -> Vec<Vec<usize>>
 }
 
 /// An item that can go from `from` to `to` in exchange for `item`, if possible of a similar size.
-fn counterpart(layout: &Layout, role: Role, item: usize, from: usize, to: usize) -> Option<usize> {
+fn swap_partner(layout: &Layout, role: Role, item: usize, from: usize, to: usize) -> Option<usize> {
     best(&layout.tally(role).items[from], |other| {
         let is_possible = layout.keeps_spread(role, other, from, to)
-            && layout.can_shift(role, other, from, to)
+            && layout.can_move(role, other, from, to)
             && layout.weight(role, other, from) == 1;
         is_possible.then(|| {
             let cost = layout.cost(role, other, from, to);
-            let misfit = (layout.parts[other].bytes - layout.parts[item].bytes).abs();
-            (-layout.topic_gap(role, other, from, to).min(2), cost, misfit)
+            let size_diff = (layout.parts[other].bytes - layout.parts[item].bytes).abs();
+            (-layout.topic_gap(role, other, from, to).min(2), cost, size_diff)
         })
     })
 }

@@ -1,14 +1,15 @@
-//! The assignment that the search changes, with its totals, and the one step that changes it.
+//! The search's working assignment, its totals, and the move operation.
 //!
-//! Brokers, racks and partitions are indexes here. An *item* is what one step takes from a broker: a preferred leadership, a
-//! replica, or all its replicas of a topic that stays together. It is named by the index of its first partition.
+//! Brokers, racks and partitions are indexes here. An *item* is the unit that one step moves: a preferred leadership, a
+//! replica, or all of a broker's replicas of a topic that stays together. It is identified by the index of its first
+//! partition.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::{BrokerState, Cluster, Load};
 
-/// Larger partitions count as this large, so that no sum overflows.
+/// Partition sizes are capped at this value, so that no sum overflows.
 const MAX_BYTES: u64 = 1 << 44;
 
 /// What a step moves.
@@ -23,7 +24,7 @@ pub(crate) struct Host {
     pub(crate) id: i32,
     pub(crate) rack: usize,
     pub(crate) state: BrokerState,
-    pub(crate) room: i64,
+    pub(crate) free_bytes: i64,
     pub(crate) bytes: i64,
 }
 
@@ -33,7 +34,7 @@ pub(crate) struct Part {
     pub(crate) index: usize,
     pub(crate) replicas: Vec<usize>,
     pub(crate) original: Vec<usize>,
-    /// How many of the replicas, from the first on, may be the preferred leader.
+    /// The number of leading entries in `replicas` that may be the preferred leader.
     pub(crate) electable: usize,
     pub(crate) bytes: i64,
     pub(crate) pinned: bool,
@@ -45,14 +46,14 @@ pub(crate) struct TopicParts {
     together: bool,
 }
 
-/// The counts of one role.
+/// Replica or leader counts.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// By broker.
+    /// Indexed by broker.
     pub(crate) total: Vec<i64>,
     /// By topic and broker. Empty for a topic that is a single item.
     pub(crate) by_topic: Vec<Vec<i32>>,
-    /// Each broker's items that are not pinned, shuffled, so that neighbours are a fair sample.
+    /// Each broker's movable items, shuffled so that any contiguous run is a fair sample.
     pub(crate) items: Vec<Vec<usize>>,
 }
 
@@ -105,12 +106,12 @@ impl Layout {
             steps: 0,
             tallies: Default::default(),
         };
-        layout.index(Role::Replica);
+        layout.recount(Role::Replica);
         layout
     }
 
-    /// Counts a role. Moving a replica does not update the leaders' tally, so they are counted after the last such step.
-    pub(crate) fn index(&mut self, role: Role) {
+    /// Rebuilds a role's tally. Replica moves do not update the leader tally, so it is built after the last of them.
+    pub(crate) fn recount(&mut self, role: Role) {
         let count = self.brokers.len();
         let counts = |topic: &TopicParts| match topic.parts.len() > 1 && (role == Role::Leader || !topic.together) {
             true => vec![0; count],
@@ -121,8 +122,8 @@ impl Layout {
             by_topic: self.topics.iter().map(counts).collect(),
             items: vec![Vec::new(); count],
         };
-        for (index, part) in self.parts.iter().enumerate() {
-            let item = self.parts_of(role, index).start;
+        for (recount, part) in self.parts.iter().enumerate() {
+            let item = self.parts_of(role, recount).start;
             for &broker in part.holders(role) {
                 tally.total[broker] += 1;
                 if let Some(count) = tally.by_topic[part.topic].get_mut(broker) {
@@ -151,8 +152,8 @@ impl Layout {
         self.brokers[broker].state == BrokerState::Leaving
     }
 
-    /// Whether a topic's own spread is a goal: if it has a partition for each broker. The partitions of a topic that stays
-    /// together share their leaders among its few brokers.
+    /// Whether the topic is balanced individually: it has at least one partition per active broker. For a topic that
+    /// stays together, leaders are always balanced among its brokers.
     pub(crate) fn is_large(&self, role: Role, topic: usize) -> bool {
         let TopicParts { parts, together } = &self.topics[topic];
         !self.tally(role).by_topic[topic].is_empty() && (*together || parts.len() >= self.active.len())
@@ -167,22 +168,22 @@ impl Layout {
     }
 
     /// The partitions of a replica item that are on a broker.
-    pub(crate) fn held(&self, item: usize, broker: usize) -> impl Iterator<Item = &Part> {
+    pub(crate) fn parts_on(&self, item: usize, broker: usize) -> impl Iterator<Item = &Part> {
         let parts = self.parts[self.parts_of(Role::Replica, item)].iter();
         parts.filter(move |part| part.replicas.contains(&broker))
     }
 
-    /// The number of partitions that an item takes from a broker.
+    /// The number of partitions that moving `item` removes from broker `from`.
     pub(crate) fn weight(&self, role: Role, item: usize, from: usize) -> i64 {
         match role {
-            Role::Replica => self.held(item, from).count() as i64,
+            Role::Replica => self.parts_on(item, from).count() as i64,
             Role::Leader => i64::from(self.parts[item].replicas[0] == from),
         }
     }
 
-    /// The bytes that a replica item takes from a broker.
+    /// The bytes that moving `item` removes from broker `from`.
     pub(crate) fn size(&self, item: usize, from: usize) -> i64 {
-        self.held(item, from).map(|part| part.bytes).sum()
+        self.parts_on(item, from).map(|part| part.bytes).sum()
     }
 
     /// How many more items `from` has than `to`.
@@ -190,7 +191,7 @@ impl Layout {
         self.tally(role).total[from] - self.tally(role).total[to]
     }
 
-    /// The same of an item's topic.
+    /// Like [`Self::gap`], but counts only the item's topic.
     pub(crate) fn topic_gap(&self, role: Role, item: usize, from: usize, to: usize) -> i64 {
         match &self.tally(role).by_topic[self.parts[item].topic][..] {
             [] => 1,
@@ -218,14 +219,14 @@ impl Layout {
         brokers.iter().filter(|it| self.brokers[**it].rack == rack).count()
     }
 
-    /// Whether `to` has room for a replica item, and none of its partitions.
+    /// Whether `to` has space for a replica item and hosts none of its partitions.
     pub(crate) fn fits(&self, item: usize, from: usize, to: usize) -> bool {
-        self.held(item, from).all(|part| !part.replicas.contains(&to))
-            && self.size(item, from) <= self.brokers[to].room.max(0)
+        self.parts_on(item, from).all(|part| !part.replicas.contains(&to))
+            && self.size(item, from) <= self.brokers[to].free_bytes.max(0)
     }
 
-    /// Whether an item on `from` may go to the active broker `to`, without making a partition's racks less even.
-    pub(crate) fn can_shift(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
+    /// Whether an item may move to the active broker `to` without worsening any partition's rack distribution.
+    pub(crate) fn can_move(&self, role: Role, item: usize, from: usize, to: usize) -> bool {
         if role == Role::Leader {
             let part = &self.parts[item];
             return part.replicas[0] == from && part.replicas[1..part.electable].contains(&to);
@@ -235,11 +236,11 @@ impl Layout {
             |brokers: &[usize]| !brokers.contains(&from) || self.in_rack(brokers, new) < self.in_rack(brokers, old);
         // Clients do not see a tie-breaker, so the other replicas must keep their racks too.
         let keeps_racks = |part: &Part| keeps(&part.replicas) && keeps(&part.replicas[..part.electable]);
-        (old == new || self.held(item, from).all(keeps_racks)) && self.fits(item, from, to)
+        (old == new || self.parts_on(item, from).all(keeps_racks)) && self.fits(item, from, to)
     }
 
     /// Moves an item. A new replica takes the position of the old one.
-    pub(crate) fn shift(&mut self, role: Role, item: usize, from: usize, to: usize) {
+    pub(crate) fn move_item(&mut self, role: Role, item: usize, from: usize, to: usize) {
         let parts = self.parts_of(role, item);
         let tally = &mut self.tallies[role as usize];
         for part in &mut self.parts[parts] {
@@ -251,7 +252,7 @@ impl Layout {
                     part.replicas[old] = to;
                     for (broker, bytes) in [(from, -part.bytes), (to, part.bytes)] {
                         self.brokers[broker].bytes += bytes;
-                        self.brokers[broker].room = self.brokers[broker].room.saturating_sub(bytes);
+                        self.brokers[broker].free_bytes = self.brokers[broker].free_bytes.saturating_sub(bytes);
                     }
                 }
                 (Role::Leader, Some(0), Some(new)) => part.replicas.swap(0, new),
@@ -304,13 +305,13 @@ impl Part {
 /// All brokers, ordered by id.
 fn hosts(cluster: &Cluster) -> Vec<Host> {
     let mut racks = BTreeMap::new();
-    let mut host = |id, rack, state, room| {
+    let mut host = |id, rack, state, free_bytes| {
         let next = racks.len();
         Host {
             id,
             rack: *racks.entry(rack).or_insert(next),
             state,
-            room,
+            free_bytes,
             bytes: 0,
         }
     };
@@ -327,13 +328,13 @@ fn hosts(cluster: &Cluster) -> Vec<Host> {
     hosts.into_values().collect()
 }
 
-/// Where a sample of these items begins. It stays there for a few steps, so that the sample is in the CPU's cache.
+/// The start index for sampling `items`. It stays the same for a few steps, for CPU cache locality.
 pub(crate) fn sample_start(items: &[usize]) -> usize {
     let rounded = items.len() / 4 * 4;
     (mix(rounded as u64) % rounded.max(1) as u64) as usize
 }
 
-/// Spreads neighbouring numbers (SplitMix64's finalizer).
+/// The SplitMix64 finalizer.
 fn mix(number: u64) -> u64 {
     let mut mixed = number.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

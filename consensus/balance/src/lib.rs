@@ -31,7 +31,7 @@ pub use plan::{Load, Move, Plan};
 
 use layout::{Layout, Role};
 
-/// What a plan is to achieve.
+/// The scope of a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Goal {
     /// Only empty the leaving brokers.
@@ -55,7 +55,7 @@ pub fn plan(cluster: &Cluster, goal: Goal) -> Plan {
     });
     leaders::demote_leaving(&mut layout);
     if goal == Goal::Balance {
-        layout.index(Role::Leader);
+        layout.recount(Role::Leader);
         until_stable(&mut layout, |layout| {
             counts::even_totals(layout, Role::Leader);
             leaders::even_by_chains(layout);

@@ -2,12 +2,12 @@
 
 use crate::layout::{Layout, sample_start};
 
-/// A step takes the best of this many possible items, which keeps its cost independent of the broker's size.
+/// A step picks the best of this many candidates, so its cost is independent of the broker's size.
 const SAMPLE: usize = 24;
 
-/// Calls `shift` for the most and the least loaded brokers, again and again, while their loads differ by more than `tolerance`.
-/// A pair for which it returns `false` is not tried again.
-pub(crate) fn narrow(
+/// Repeatedly calls `shift` for the most and least loaded brokers while their loads differ by more than `tolerance`. A
+/// pair for which it returns `false` is not retried.
+pub(crate) fn balance_pairs(
     layout: &mut Layout,
     tolerance: i64,
     load: impl Fn(&Layout, usize) -> i64,
@@ -48,7 +48,7 @@ pub(crate) fn narrow(
     }
 }
 
-/// The item with the lowest rank in a sample of those that have one. `None` only if no item has a rank.
+/// Returns the lowest-ranked of a sample of the items for which `rank` is `Some`. `None` only if there is no such item.
 pub(crate) fn best<R: Ord>(items: &[usize], rank: impl Fn(usize) -> Option<R>) -> Option<usize> {
     let (head, tail) = items.split_at(sample_start(items));
     let ranked = tail.iter().chain(head).filter_map(|item| Some((rank(*item)?, *item)));

@@ -12,7 +12,7 @@ pub struct Plan {
     pub stuck: Vec<(usize, usize)>,
     /// Each broker's load, ordered by id.
     pub before: Vec<Load>,
-    /// The same after the moves.
+    /// Each broker's load after the moves.
     pub after: Vec<Load>,
 }
 
@@ -25,20 +25,17 @@ pub struct Move {
     pub partition: usize,
     /// The preferred leader first.
     pub replicas: Vec<i32>,
-    /// How many of them are new, and need a copy of the partition.
+    /// The number of new replicas, each of which must copy the partition.
     pub copies: usize,
 }
 
-/// What a broker holds.
+/// A broker's replica count, leader count and bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Load {
-    /// Its id.
     pub broker: i32,
-    /// Its state.
     pub state: BrokerState,
-    /// Its replicas.
     pub replicas: u64,
-    /// The partitions whose preferred leader it is.
+    /// The number of partitions with this broker as preferred leader.
     pub leaders: u64,
     /// The size of its replicas.
     pub bytes: u64,
@@ -65,22 +62,22 @@ impl Plan {
         }
     }
 
-    /// Whether it takes a replica off a leaving broker.
+    /// Whether the plan moves a replica off a leaving broker.
     pub fn evacuates(&self) -> bool {
         let mut loads = self.before.iter().zip(&self.after);
         loads.any(|(before, after)| before.state == BrokerState::Leaving && after.replicas < before.replicas)
     }
 
-    /// Whether it changes an active broker's replicas, leaders or bytes by more than a tenth of the mean, and by at least
-    /// `min_count` partitions or `min_bytes`.
+    /// Whether the plan changes an active broker's replicas, leaders or bytes by more than a tenth of the mean, and by
+    /// at least `min_count` partitions or `min_bytes`.
     pub fn is_significant(&self, min_count: u64, min_bytes: u64) -> bool {
         let active = || {
             let loads = self.before.iter().zip(&self.after);
             loads.filter(|(before, _)| before.state == BrokerState::Active)
         };
-        let changes = |of: fn(&Load) -> u64, least: u64| {
-            let mean = active().map(|(_, after)| of(after)).sum::<u64>() / active().count().max(1) as u64;
-            active().any(|(before, after)| of(before).abs_diff(of(after)) >= least.max(mean / 10 + 1))
+        let changes = |metric: fn(&Load) -> u64, min: u64| {
+            let mean = active().map(|(_, after)| metric(after)).sum::<u64>() / active().count().max(1) as u64;
+            active().any(|(before, after)| metric(before).abs_diff(metric(after)) >= min.max(mean / 10 + 1))
         };
         changes(|it| it.replicas, min_count) || changes(|it| it.leaders, min_count) || changes(|it| it.bytes, min_bytes)
     }

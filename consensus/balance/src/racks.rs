@@ -1,4 +1,4 @@
-//! The steps that go by racks: emptying leaving brokers, and spreading a partition over more racks.
+//! Rack-aware steps: emptying leaving brokers, and spreading a partition over more racks.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,13 @@ use crate::layout::{Layout, Part, Role};
 pub(crate) fn evacuate(layout: &mut Layout) {
     let leaving = (0..layout.brokers.len()).filter(|broker| layout.is_leaving(*broker));
     for (item, from) in items_of(layout, leaving) {
-        if let Some(to) = refuge(layout, item, from) {
-            layout.shift(Role::Replica, item, from, to);
+        if let Some(to) = evacuation_target(layout, item, from) {
+            layout.move_item(Role::Replica, item, from, to);
         }
     }
 }
 
-/// Moves replicas from a rack that has several of a partition to one that has at least two fewer.
+/// Moves a replica if another rack has at least two fewer replicas of its partition.
 pub(crate) fn spread(layout: &mut Layout) {
     let racks: BTreeSet<usize> = layout.active.iter().map(|it| layout.brokers[*it].rack).collect();
     if racks.len() < 2 {
@@ -24,22 +24,22 @@ pub(crate) fn spread(layout: &mut Layout) {
         let own = layout.brokers[from].rack;
         let improves = |rack| {
             let is_crowded = |it: &Part| layout.in_rack(&it.replicas, own) > layout.in_rack(&it.replicas, rack) + 1;
-            layout.held(item, from).any(is_crowded)
+            layout.parts_on(item, from).any(is_crowded)
         };
         if !racks.iter().any(|rack| improves(*rack)) {
             continue;
         }
         let candidates = layout.active.iter().copied();
         let better = candidates
-            .filter(|to| improves(layout.brokers[*to].rack) && layout.can_shift(Role::Replica, item, from, *to));
+            .filter(|to| improves(layout.brokers[*to].rack) && layout.can_move(Role::Replica, item, from, *to));
         let crowding = |to: usize| layout.in_rack(&layout.parts[item].replicas, layout.brokers[to].rack);
         if let Some(to) = better.min_by_key(|to| (crowding(*to), load(layout, item, from, *to))) {
-            layout.shift(Role::Replica, item, from, to);
+            layout.move_item(Role::Replica, item, from, to);
         }
     }
 }
 
-/// The replica items of these brokers, by partition: consecutive partitions then go to the least loaded brokers in turn.
+/// The replica items of these brokers, sorted by partition so that consecutive partitions go to different brokers.
 fn items_of(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Vec<(usize, usize)> {
     let items = &layout.tally(Role::Replica).items;
     let mut all: Vec<_> = brokers
@@ -49,10 +49,10 @@ fn items_of(layout: &Layout, brokers: impl Iterator<Item = usize>) -> Vec<(usize
     all
 }
 
-/// The broker for an item of a leaving one. Its rack may have more of the partition's replicas than the old rack only if no other
-/// rack has an active broker for it.
-fn refuge(layout: &Layout, item: usize, from: usize) -> Option<usize> {
-    let held: Vec<&Part> = layout.held(item, from).collect();
+/// Picks the destination for an item on a leaving broker. The new rack may have more of the partition's replicas than
+/// the old rack only if no other rack has an eligible broker.
+fn evacuation_target(layout: &Layout, item: usize, from: usize) -> Option<usize> {
+    let held: Vec<&Part> = layout.parts_on(item, from).collect();
     let staying = |brokers: &[usize], rack| {
         let in_rack = brokers.iter().filter(|it| layout.brokers[**it].rack == rack);
         in_rack.filter(|it| !layout.is_leaving(**it)).count()
@@ -70,7 +70,7 @@ fn refuge(layout: &Layout, item: usize, from: usize) -> Option<usize> {
     let (allowed, size) = (least.max(crowding(from).0), layout.size(item, from));
     let possible = free
         .into_iter()
-        .filter(|((crowding, _), to)| *crowding <= allowed && size <= layout.brokers[*to].room.max(0));
+        .filter(|((crowding, _), to)| *crowding <= allowed && size <= layout.brokers[*to].free_bytes.max(0));
     let best = possible.min_by_key(|(crowding, to)| (*crowding, load(layout, item, from, *to)));
     best.map(|(_, to)| to)
 }

@@ -1,17 +1,16 @@
-//! The features whose levels a cluster agrees on (KIP-584), as this release has them.
+//! The cluster-wide feature levels (KIP-584) that this release supports.
 //!
-//! A feature switches on protocols in clients and brokers: only what is served whole is listed. `metadata.version` says
-//! in which schemas the metadata's records are written. [`WEIR`] is no feature of Kafka's: it says which releases can take part.
+//! A feature enables protocols in clients and brokers, so only fully implemented features are listed.
+//! `metadata.version` selects the schemas of metadata records. [`WEIR`] is specific to Weir and determines which
+//! releases may join.
 
 use super::image::Image;
 use super::record::{FeatureLevelRecord, Record};
 
-/// A feature, and the levels of it that are supported.
+/// A feature and its supported levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
-    /// Its name.
     pub name: &'static str,
-    /// Lowest level.
     pub min: i16,
     /// Highest level, at which a new cluster begins.
     pub max: i16,
@@ -42,27 +41,27 @@ pub const CONTROLLER_UNREGISTRATION: i16 = 33;
 pub const SHARE_VERSION: &str = "share.version";
 /// From level 1 on groups may use the streams protocol (KIP-1071).
 pub const STREAMS_VERSION: &str = "streams.version";
-/// At level 2 clients leave it to the brokers to add partitions to a transaction, and each transaction has an epoch of its own (KIP-890).
+/// At level 2, brokers add partitions to transactions implicitly, and each transaction has its own epoch (KIP-890).
 pub const TRANSACTION_VERSION: &str = "transaction.version";
 
-/// From level 1 on the metadata may hold users, delegation tokens, access rules and quotas. A release without a level neither opens
-/// data that has it, nor is let in by the other nodes. So it is never lowered.
+/// From level 1 on, the metadata may hold users, delegation tokens, ACLs and quotas. A release that does not support
+/// the level can neither open the data nor join the cluster, so the level is never lowered.
 pub const WEIR_VERSION: &str = "weir.version";
 
-/// Weir's own feature. A new cluster begins at its highest level. A node that is alone gets a level with the first record that needs it,
-/// and can go back to the release before until then.
+/// Weir's own feature. A new cluster starts at the highest level. A standalone node raises the level only with the
+/// first record that needs it, and can be downgraded until then.
 pub const WEIR: Feature = Feature::new(WEIR_VERSION, 0..=2);
 
-/// Why nothing of security can be stored where [`knows_security`] says no.
+/// The error message if [`knows_security`] is false.
 pub const NOT_UPGRADED: &str = "users, tokens, ACLs and quotas cannot be stored while the cluster may have nodes of an earlier \
                                 release: upgrade all nodes, then run `weir cluster upgrade`";
 
-/// Whether every node that reads this metadata knows the records of users, tokens, access rules and quotas.
+/// Whether every node understands the records for users, tokens, ACLs and quotas.
 pub fn knows_security(image: &Image) -> bool {
-    is_alone(image) || image.feature_level(WEIR_VERSION) >= 1
+    is_standalone(image) || image.feature_level(WEIR_VERSION) >= 1
 }
 
-fn is_alone(image: &Image) -> bool {
+fn is_standalone(image: &Image) -> bool {
     image.brokers().all(|broker| broker.directory.is_none())
 }
 
@@ -71,7 +70,7 @@ pub fn finalize() -> Record {
     Feature::new(WEIR_VERSION, 0..=1).at_max()
 }
 
-/// Why a request fails where [`has_level_2`] is false.
+/// The error message if [`has_level_2`] is false.
 pub const NEEDS_LEVEL_2: &str = "this requires weir.version 2: upgrade all nodes, then run `weir cluster upgrade`";
 
 /// Whether every node understands what level 2 of `weir.version` adds, such as the [controller state](Image::state).
@@ -81,7 +80,7 @@ pub fn has_level_2(image: &Image) -> bool {
 
 /// Whether every node knows the feature levels and settings that Kafka 4.4 added.
 pub fn knows_kafka_4_4(image: &Image) -> bool {
-    is_alone(image) || has_level_2(image)
+    is_standalone(image) || has_level_2(image)
 }
 
 /// Whether Kafka 4.4 added this level of a feature.
@@ -112,7 +111,7 @@ pub const SETTINGS_OF_KAFKA_4_4: [&str; 19] = [
     "streams.task.offset.interval.ms",
 ];
 
-/// Every feature of Kafka's that this release has, ordered by name. Levels 30 to 33 are Kafka's 4.3-IV0 to 4.4-IV2.
+/// The Kafka features that this release supports, ordered by name. Levels 30 to 33 are Kafka's 4.3-IV0 to 4.4-IV2.
 pub const SUPPORTED: [Feature; 5] = [
     Feature::new(GROUP_VERSION, 0..=1),
     Feature::new(METADATA_VERSION, 30..=33),

@@ -18,12 +18,12 @@ pub mod topic_name;
 
 use record::Record;
 
-/// What a request to change the metadata leads to.
+/// The outcome of a request to change the metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Decision<R> {
     /// To be appended as one batch; empty if nothing changes.
     pub records: Vec<Record>,
-    /// The answer, to be given once the records have committed.
+    /// The response, to be sent after the records commit.
     pub response: R,
 }
 
@@ -32,7 +32,7 @@ impl<R> Decision<R> {
         Self { records, response }
     }
 
-    /// Nothing changes.
+    /// A decision that changes nothing.
     pub fn without_records(response: R) -> Self {
         Self::new(Vec::new(), response)
     }

@@ -8,7 +8,7 @@ pub use crate::rebalance::{decode, encode};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Request {
-    /// To the controller: repairs what all partitions share.
+    /// To the controller: repairs the state shared by all partitions.
     Store(Options),
     /// To the leader: repairs the remote log of this topic and partition.
     Partition(String, i32, Options),
@@ -16,12 +16,12 @@ pub enum Request {
     Pointer(String, i32),
 }
 
-/// What the operator has asked for.
+/// The operator's command-line options.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Options {
-    /// Random; tells one run of the command from another.
+    /// A random id of this invocation of the command.
     pub run: u64,
     /// `--accept-loss`.
     pub accepts_loss: bool,
@@ -35,11 +35,11 @@ pub struct Options {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum Reply {
-    /// Ask again.
+    /// Still in progress: poll again.
     Running,
-    /// Ask the node that leads now.
+    /// Retry on the current leader.
     NotLeader,
-    /// Why the repair has failed. It can be repeated.
+    /// The repair failed for this reason, and can be retried.
     Failed(String),
     /// The repair has ended.
     Ended(Report),
@@ -47,14 +47,13 @@ pub enum Reply {
     Pointer(Option<Vec<u8>>),
 }
 
-/// What a repair has found and done, in words for the operator.
+/// The findings and outcome of a repair, as messages for the operator.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Report {
-    /// What was wrong.
     pub problems: Vec<String>,
-    /// What the repair discards.
+    /// The data that the repair discards.
     pub losses: Vec<String>,
     /// Whether the problems were repaired. If there are some and this is false, the repair lacked the operator's consent.
     pub repaired: bool,

@@ -1,30 +1,26 @@
-//! Which names a topic may have, and which topics are the broker's own (Kafka's `Topic`).
+//! Topic name validation and the names of internal topics (Kafka's `Topic`).
 
-/// Committed offsets and groups.
+/// Stores committed offsets and group metadata.
 pub const CONSUMER_OFFSETS_TOPIC: &str = "__consumer_offsets";
-/// States of transactions.
+/// Stores the transaction coordinator's state.
 pub const TRANSACTION_STATE_TOPIC: &str = "__transaction_state";
-/// Where share groups stand in their partitions.
+/// Stores the progress of share groups in each partition.
 pub const SHARE_GROUP_STATE_TOPIC: &str = "__share_group_state";
-/// What is decided of commits over several tables, until all of it is in them.
+/// Stores the decisions of multi-table commits until all tables have applied them.
 pub const TABLE_COMMITS_TOPIC: &str = "__table_commits";
-/// The metadata's own log. It is no topic of the image, and none may take its name.
+/// The metadata log. It is not a topic in the image, and its name is reserved.
 pub const CLUSTER_METADATA_TOPIC: &str = "__cluster_metadata";
-/// The longest name of a topic, in bytes: with the partition and a suffix it must still be the name of a directory.
+/// In bytes. With the partition number and a suffix, the name must still be a valid directory name.
 pub const MAX_TOPIC_NAME_LEN: usize = 249;
 
-/// Why a name cannot be a topic's. Scripts look for "is invalid", as Kafka says.
+/// Why a topic name is invalid. Scripts match on Kafka's wording "is invalid".
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidTopicName {
-    /// It is empty.
     #[error("Topic name is invalid: it must not be empty.")]
     Empty,
-    /// It is `.` or `..`, which no directory can be named.
+    /// `.` and `..` are not valid directory names.
     #[error("Topic name is invalid: '{name}' is not allowed.")]
-    Dots {
-        /// The name.
-        name: String,
-    },
+    Dots { name: String },
     /// It is longer than [`MAX_TOPIC_NAME_LEN`].
     #[error("Topic name is invalid: it has {len} characters, but at most {MAX_TOPIC_NAME_LEN} are allowed.")]
     TooLong {
@@ -33,10 +29,7 @@ pub enum InvalidTopicName {
     },
     /// It has a character that is not allowed.
     #[error("Topic name is invalid: '{name}' has characters other than ASCII alphanumerics, '.', '_' and '-'.")]
-    Character {
-        /// The name.
-        name: String,
-    },
+    Character { name: String },
 }
 
 /// Whether a topic may have this name.
@@ -65,8 +58,8 @@ pub fn is_internal_topic(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }
 
-/// The partition of `__consumer_offsets` that a group belongs to: Java's `String.hashCode`, its absolute value (0 for the
-/// least integer), modulo the number of partitions (Kafka: `GroupCoordinatorService.partitionFor`).
+/// The partition of `__consumer_offsets` for a group: the absolute value of Java's `String.hashCode` (0 for
+/// `i32::MIN`), modulo the partition count (Kafka: `GroupCoordinatorService.partitionFor`).
 pub fn offsets_partition(group_id: &str, partitions: i32) -> i32 {
     let hash = group_id
         .encode_utf16()
@@ -79,8 +72,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_group_belongs_to_the_partition_of_its_java_hash() {
-        // "abc".hashCode() = 96354, "".hashCode() = 0; "polygenelubricants" has the least integer.
+    fn offsets_partition_matches_java_hash() {
+        // "abc".hashCode() = 96354, "".hashCode() = 0, "polygenelubricants".hashCode() = i32::MIN.
         assert_eq!(offsets_partition("abc", 50), 96354 % 50);
         assert_eq!(offsets_partition("", 50), 0);
         assert_eq!(offsets_partition("polygenelubricants", 50), 0);

@@ -1,4 +1,4 @@
-//! Typed, verified and counted access to a store.
+//! Typed access to an object store, with checksum verification and request metrics.
 //!
 //! A manifest, page or footer is an *index*:
 //!
@@ -6,7 +6,7 @@
 //! version u8 = 1 | fields | tag, if encrypted | CRC32C of the object's name and all before u32
 //! ```
 //!
-//! Invariant: nothing that is returned differs from what was written under that name.
+//! Invariant: a read returns exactly what was written under that name, or an error.
 
 use std::fmt;
 use std::ops::Range;
@@ -17,21 +17,20 @@ use bytes::{BufMut, Bytes};
 use storage::journal::GroupId;
 use storage::planted::Defect;
 
-use crate::codec::{Coded, Input};
+use crate::codec::{Encodable, Input};
 use crate::{
     Cipher, CpuYield, Extent, Footer, Kind, Listed, Manifest, OWNER, ObjectId, Owner, Page, RemoteError, Reply,
     Segment, Store, StoreError, TAG_LEN, partition_prefix,
 };
 
 const VERSION: u8 = 1;
-/// Decrypted or verified between two yields of the CPU.
+/// Bytes decrypted or verified between two CPU yields.
 const YIELD_BYTES: usize = 2 << 20;
-/// The part of an object that its index is, for the cipher.
+/// The cipher's part number for an object's index.
 pub(crate) const INDEX_PART: u32 = u32::MAX;
 /// S3's limit for one request.
-pub(crate) const DELETED_AT_ONCE: usize = 1_000;
+pub(crate) const MAX_DELETE_BATCH: usize = 1_000;
 
-/// A kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Operation {
     Put,
@@ -40,18 +39,17 @@ pub enum Operation {
     Delete,
 }
 
-/// Counters of one kind of request.
+/// Counters for one request type.
 #[derive(Debug, Default)]
 pub struct Traffic {
     /// Requests that were started.
     pub requests: AtomicU64,
-    /// Requests that failed.
     pub failures: AtomicU64,
     /// Bytes that were uploaded or downloaded.
     pub bytes: AtomicU64,
 }
 
-/// A store, and the cipher of its objects. Clones share the counters.
+/// An object store with an optional cipher. Clones share the counters.
 #[derive(Clone)]
 pub struct Bucket {
     store: Arc<dyn Store>,
@@ -69,18 +67,17 @@ impl Bucket {
         }
     }
 
-    /// The same store with its [cipher](Owner::cipher).
+    /// Returns a clone that uses this [cipher](Owner::cipher).
     #[must_use]
     pub fn with_cipher(&self, cipher: Option<Arc<dyn Cipher>>) -> Self {
         Bucket { cipher, ..self.clone() }
     }
 
-    /// The counters of a kind of request.
     pub fn traffic(&self, operation: Operation) -> &Traffic {
         &self.traffic[operation as usize]
     }
 
-    /// The owner; `None` if the store has none.
+    /// Reads the owner object, if the store has one.
     pub async fn get_owner(&self) -> Result<Option<Owner>, RemoteError> {
         match self.get(OWNER, None).await {
             Ok(text) => Owner::decode(&String::from_utf8_lossy(&text)).map(Some),
@@ -89,7 +86,6 @@ impl Bucket {
         }
     }
 
-    /// Writes the owner.
     pub async fn put_owner(&self, owner: &Owner) -> Result<(), RemoteError> {
         self.put(OWNER, owner.encode().into()).await
     }
@@ -98,7 +94,7 @@ impl Bucket {
     #[doc(hidden)]
     pub async fn replace_owner(&self, expected: Option<&Owner>, new: &Owner) -> Result<(), RemoteError> {
         let reply = self.store.replace_owner(expected.cloned(), new.clone());
-        self.counted(Operation::Put, OWNER, reply, |()| new.encode().len() as u64)
+        self.metered(Operation::Put, OWNER, reply, |()| new.encode().len() as u64)
             .await
     }
 
@@ -111,12 +107,11 @@ impl Bucket {
         Ok(ids)
     }
 
-    /// Reads a manifest.
     pub async fn get_manifest(&self, group: GroupId, id: ObjectId) -> Result<Manifest, RemoteError> {
         self.get_index(&id.name(group), None).await
     }
 
-    /// Writes a manifest. All that it names must be in the store.
+    /// Writes a manifest. Every object that it references must already be stored.
     pub async fn put_manifest(&self, group: GroupId, manifest: &Manifest) -> Result<(), RemoteError> {
         assert!(
             manifest.is_contiguous(),
@@ -151,43 +146,43 @@ impl Bucket {
         group: GroupId,
         id: ObjectId,
         footer: &Footer,
-        places: Range<usize>,
+        indexes: Range<usize>,
     ) -> Result<Bytes, RemoteError> {
-        let read = self.get_blocks_into((group, id), footer, places, Vec::new());
+        let read = self.get_blocks_into((group, id), footer, indexes, Vec::new());
         read.await.map(Bytes::from)
     }
 
-    /// The same into an empty buffer.
+    /// Like [`Bucket::get_blocks`], but reads into `buffer`, which must be empty.
     pub(crate) async fn get_blocks_into(
         &self,
         (group, id): (GroupId, ObjectId),
         footer: &Footer,
-        places: Range<usize>,
+        indexes: Range<usize>,
         buffer: Vec<u8>,
     ) -> Result<Vec<u8>, RemoteError> {
-        let (name, blocks) = (id.name(group), &footer.blocks[places.clone()]);
+        let (name, blocks) = (id.name(group), &footer.blocks[indexes.clone()]);
         let Some(first) = blocks.first() else {
             return Ok(buffer);
         };
         let tags = self.cipher.as_ref().map_or(0, |_| blocks.len() * TAG_LEN);
-        let len = footer.len_of(places.clone()) + tags;
+        let len = footer.len_of(indexes.clone()) + tags;
         let reply = self
             .store
             .get_into(&name, first.position..first.position + len as u64, buffer);
         let mut bytes = self
-            .counted(Operation::Get, &name, reply, |bytes| bytes.len() as u64)
+            .metered(Operation::Get, &name, reply, |bytes| bytes.len() as u64)
             .await?;
         if bytes.len() != len {
             return Err(RemoteError::corrupt(name, "it is truncated"));
         }
-        let damaged = |place| RemoteError::corrupt(&name, format!("block {place} fails its checksum"));
+        let corrupt = |index| RemoteError::corrupt(&name, format!("block {index} fails its checksum"));
         let mut cpu = CpuYield::every(YIELD_BYTES);
         if let Some(cipher) = &self.cipher {
             let (mut from, mut to) = (0, 0);
-            for (block, place) in blocks.iter().zip(places.clone()) {
+            for (block, index) in blocks.iter().zip(indexes.clone()) {
                 let end = from + block.len as usize;
-                if !cipher.open(&name, place as u32, &mut bytes[from..end + TAG_LEN]) {
-                    return Err(damaged(place));
+                if !cipher.open(&name, index as u32, &mut bytes[from..end + TAG_LEN]) {
+                    return Err(corrupt(index));
                 }
                 bytes.copy_within(from..end, to);
                 cpu.advance(end - from);
@@ -196,69 +191,72 @@ impl Bucket {
             bytes.truncate(to);
         }
         let mut rest = &bytes[..];
-        for (block, place) in blocks.iter().zip(places) {
+        for (block, index) in blocks.iter().zip(indexes) {
             let batches;
             (batches, rest) = rest.split_at(block.len as usize);
             if crc32c::crc32c(batches) != block.crc && !Defect::RemoteChecksumIgnored.is_planted() {
-                return Err(damaged(place));
+                return Err(corrupt(index));
             }
             cpu.advance(batches.len());
         }
         Ok(bytes)
     }
 
-    /// Writes an object as it is given. The request starts now.
+    /// Writes an object's raw bytes. The request starts before the future is polled.
     pub fn put(&self, name: &str, bytes: Bytes) -> impl Future<Output = Result<(), RemoteError>> + use<> {
         let len = bytes.len() as u64;
-        self.counted(Operation::Put, name, self.store.put(name, bytes), move |()| len)
+        self.metered(Operation::Put, name, self.store.put(name, bytes), move |()| len)
     }
 
-    /// Reads an object, or a range of it, as it is stored.
+    /// Reads the raw bytes of an object, or a range of them.
     pub async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes, RemoteError> {
         let reply = self.store.get(name, range);
-        self.counted(Operation::Get, name, reply, |bytes| bytes.len() as u64)
+        self.metered(Operation::Get, name, reply, |bytes| bytes.len() as u64)
             .await
     }
 
     /// See [`Store::list`].
     pub async fn list(&self, directory: &str) -> Result<Vec<Listed>, RemoteError> {
-        self.counted(Operation::List, directory, self.store.list(directory), |_| 0)
+        self.metered(Operation::List, directory, self.store.list(directory), |_| 0)
             .await
     }
 
     /// See [`Store::list_ids`].
     pub async fn list_ids(&self, group: GroupId) -> Result<Vec<ObjectId>, RemoteError> {
         let reply = self.store.list_ids(group);
-        self.counted(Operation::List, &partition_prefix(group), reply, |_| 0)
+        self.metered(Operation::List, &partition_prefix(group), reply, |_| 0)
             .await
     }
 
     /// See [`Store::list_root`].
     pub async fn list_root(&self) -> Result<Vec<String>, RemoteError> {
-        self.counted(Operation::List, "its root", self.store.list_root(), |_| 0)
+        self.metered(Operation::List, "its root", self.store.list_root(), |_| 0)
             .await
     }
 
-    /// Deletes objects.
     pub async fn delete(&self, names: &[String]) -> Result<(), RemoteError> {
-        for names in names.chunks(DELETED_AT_ONCE) {
+        for names in names.chunks(MAX_DELETE_BATCH) {
             let reply = self.store.delete(names.to_vec());
-            self.counted(Operation::Delete, &names[0], reply, |()| 0).await?;
+            self.metered(Operation::Delete, &names[0], reply, |()| 0).await?;
         }
         Ok(())
     }
 
-    pub(crate) async fn put_index(&self, name: &str, index: &impl Coded) -> Result<(), RemoteError> {
+    pub(crate) async fn put_index(&self, name: &str, index: &impl Encodable) -> Result<(), RemoteError> {
         self.put(name, seal_index(self.cipher.as_deref(), name, index).into())
             .await
     }
 
-    pub(crate) async fn get_index<T: Coded>(&self, name: &str, range: Option<Range<u64>>) -> Result<T, RemoteError> {
+    pub(crate) async fn get_index<T: Encodable>(
+        &self,
+        name: &str,
+        range: Option<Range<u64>>,
+    ) -> Result<T, RemoteError> {
         let stored = self.get(name, range).await?;
         open_index(self.cipher.as_deref(), name, &stored).map_err(|reason| RemoteError::corrupt(name, reason))
     }
 
-    fn counted<T, L: FnOnce(&T) -> u64>(
+    fn metered<T, L: FnOnce(&T) -> u64>(
         &self,
         operation: Operation,
         name: &str,
@@ -287,7 +285,7 @@ impl Bucket {
     }
 }
 
-pub(crate) fn seal_index(cipher: Option<&dyn Cipher>, name: &str, index: &impl Coded) -> Vec<u8> {
+pub(crate) fn seal_index(cipher: Option<&dyn Cipher>, name: &str, index: &impl Encodable) -> Vec<u8> {
     let mut bytes = vec![VERSION];
     index.put(&mut bytes);
     let tag = cipher.map(|cipher| cipher.seal(name, INDEX_PART, &mut bytes[1..]));
@@ -296,7 +294,7 @@ pub(crate) fn seal_index(cipher: Option<&dyn Cipher>, name: &str, index: &impl C
     bytes
 }
 
-fn open_index<T: Coded>(cipher: Option<&dyn Cipher>, name: &str, stored: &[u8]) -> Result<T, &'static str> {
+fn open_index<T: Encodable>(cipher: Option<&dyn Cipher>, name: &str, stored: &[u8]) -> Result<T, &'static str> {
     let (bytes, crc) = stored.split_last_chunk().ok_or("it is truncated")?;
     if checksum(name, bytes) != u32::from_be_bytes(*crc) {
         return Err("its index fails its checksum");
@@ -316,10 +314,8 @@ fn checksum(name: &str, bytes: &[u8]) -> u32 {
 }
 
 impl Operation {
-    /// All of them.
     pub const ALL: [Operation; 4] = [Operation::Put, Operation::Get, Operation::List, Operation::Delete];
 
-    /// Its name in lower case.
     pub fn name(self) -> &'static str {
         ["put", "get", "list", "delete"][self as usize]
     }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Spare buffers.
 #[derive(Debug)]
 pub(crate) struct BufferPool {
     max_spare: usize,
@@ -15,7 +14,7 @@ pub(crate) struct BufferPool {
 #[derive(Debug, Default)]
 struct State {
     spare: Vec<Vec<u8>>,
-    /// Since the last [`BufferPool::release_idle`].
+    /// Whether a buffer was returned since the last [`BufferPool::release_idle`].
     was_used: bool,
 }
 
@@ -42,7 +41,7 @@ impl BufferPool {
         }
     }
 
-    /// Frees the spare buffers, unless one has come back since the last call.
+    /// Frees the spare buffers, unless one was returned since the last call.
     pub(crate) fn release_idle(&self) {
         let mut state = self.state.lock();
         if !std::mem::take(&mut state.was_used) {
@@ -75,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_comes_back_empty_until_the_pool_is_idle() {
+    fn pool_reuses_cleared_buffers_and_frees_them_when_idle() {
         let pool = BufferPool::new(1);
         let (mut first, second) = (pool.take(100), pool.take(200));
         first.bytes.extend(b"records");

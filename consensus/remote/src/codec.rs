@@ -1,9 +1,8 @@
-//! The encoding of indexes: big-endian fields without padding. A list has its count, u32, first.
+//! The encoding of indexes: big-endian fields without padding. Lists have a u32 count prefix.
 
 use bytes::{Buf, BufMut};
 
-/// A value with an encoding.
-pub(crate) trait Coded: Sized {
+pub(crate) trait Encodable: Sized {
     fn put(&self, out: &mut Vec<u8>);
     /// `None` if the input is too short or invalid.
     fn get(input: &mut Input<'_>) -> Option<Self>;
@@ -42,7 +41,7 @@ impl Input<'_> {
     }
 }
 
-impl Coded for u8 {
+impl Encodable for u8 {
     fn put(&self, out: &mut Vec<u8>) {
         out.push(*self);
     }
@@ -52,7 +51,7 @@ impl Coded for u8 {
     }
 }
 
-impl<T: Coded> Coded for Vec<T> {
+impl<T: Encodable> Encodable for Vec<T> {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u32(u32::try_from(self.len()).expect("lists are bounded"));
         self.iter().for_each(|item| item.put(out));

@@ -2,8 +2,9 @@
 //!
 //! A pass maps the keys of the dirty segments, then rewrites the segments from the front, a few in each round.
 //!
-//! Invariant: where a tombstone or marker is removed, what it refers to was removed by an earlier manifest or by the same one. So a
-//! pass may be abandoned after any round. It must be if a round fails, because it cannot go back.
+//! Invariant: a tombstone or marker is removed only if the records it refers to were removed by the same or an earlier
+//! manifest. A pass may therefore be abandoned after any round. It must be abandoned after a failed round, because it
+//! cannot rewind.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,43 +17,43 @@ use storage::txn_index::{Aborted, AbortedSet};
 
 use crate::{Footer, Garbage, Manifest, Pointer, RemoteError, Segment, SegmentBuilder, Writer};
 
-/// A step reads about so many full segments, so that uploads never wait long.
+/// A step reads about this many full segments, so that it never delays uploads for long.
 const SEGMENTS_PER_STEP: u64 = 8;
-/// And at most so many small ones.
+/// Limits a step if the segments are small.
 const MAX_OBJECTS_PER_STEP: usize = 256;
 const LOAD_FACTOR: f64 = 0.9;
 
-/// What a pass goes by.
+/// The parameters of a compaction pass.
 #[derive(Debug, Clone, Copy)]
 pub struct CompactionOptions {
     /// The topic's settings.
     pub config: CompactionConfig,
     /// The wall clock when the pass begins.
     pub now_ms: i64,
-    /// The bound on the map of keys.
+    /// The maximum size of the offset map.
     pub map_bytes: usize,
-    /// What a batch may decompress to.
+    /// The maximum decompressed size of a batch.
     pub max_decompressed: usize,
 }
 
 /// A pass over one remote log.
 pub struct Compaction {
     options: CompactionOptions,
-    /// The time by which tombstones expire, and that from which new ones are kept for `delete.retention.ms`.
+    /// The time used to expire tombstones, and the time from which new tombstones are kept for `delete.retention.ms`.
     clocks: (i64, i64),
     map: OffsetMap,
-    /// The keys of the records below this offset are mapped, or were by an earlier pass.
+    /// Keys below this offset were mapped by this or an earlier pass.
     mapped_end: i64,
     /// The end of the segments that the pass covers.
     end: i64,
-    /// `None` while it maps; then the offset up to which segments are rewritten.
+    /// The offset up to which segments are rewritten, or `None` while the offset map is being built.
     rewritten_end: Option<i64>,
     /// The producers with a transactional batch since their last marker.
     in_transaction: BTreeSet<i64>,
 }
 
 impl CompactionOptions {
-    /// Whether a pass is worth its cost.
+    /// Whether the dirty ratio or the maximum compaction lag calls for a pass.
     pub fn is_due(&self, pointer: &Pointer) -> bool {
         let (all, config) = (pointer.all, self.config);
         let age_ms = waited_ms(all.dirty_since_ms, self.now_ms);
@@ -100,7 +101,8 @@ impl Compaction {
         }))
     }
 
-    /// Keeps tombstones as if it were no later than `tombstone_ms`, and new ones as if it were no earlier than `wall_ms`.
+    /// Caps the tombstone expiry clock at `tombstone_ms`, and starts the retention of new tombstones no earlier than
+    /// `wall_ms`.
     #[doc(hidden)]
     #[must_use]
     pub fn with_clocks(mut self, tombstone_ms: i64, wall_ms: i64) -> Self {
@@ -108,17 +110,15 @@ impl Compaction {
         self
     }
 
-    /// What the pass was begun with.
     pub fn options(&self) -> &CompactionOptions {
         &self.options
     }
 
-    /// Whether the pass is over.
     pub fn is_done(&self) -> bool {
         self.rewritten_end.is_some_and(|end| end >= self.end)
     }
 
-    /// Does the next part of the pass. Returns whether it changed the manifest; after an error it has not.
+    /// Runs the next step of the pass and returns whether the manifest changed. An error leaves it unchanged.
     pub async fn step(
         &mut self,
         writer: &Writer,
@@ -201,9 +201,10 @@ impl Compaction {
         Ok(true)
     }
 
-    /// Uploads what stays of consecutive segments, in as few as possible. A segment that stays as it is, alone, is not uploaded again.
+    /// Compacts consecutive segments and uploads them merged into as few as possible. An unchanged, unmerged segment is
+    /// not uploaded again.
     async fn rewrite(&mut self, writer: &Writer, segments: &[Segment]) -> Result<Vec<Segment>, RemoteError> {
-        let (mut rewritten, mut group) = (Vec::new(), Group::default());
+        let (mut rewritten, mut group) = (Vec::new(), MergeGroup::default());
         for segment in segments {
             let (footer, batches) = download(writer, segment).await?;
             let (kept, aborted, is_changed) = self.filter(writer, segment, footer, &batches)?;
@@ -221,7 +222,8 @@ impl Compaction {
         Ok(rewritten)
     }
 
-    /// The batches that stay, the aborted transactions that still have records among them, and whether anything changed.
+    /// Returns the retained batches, the aborted transactions that still have records among them, and whether anything
+    /// changed.
     fn filter(
         &mut self,
         writer: &Writer,
@@ -229,7 +231,7 @@ impl Compaction {
         footer: Footer,
         batches: &Bytes,
     ) -> Result<(Bytes, Vec<Aborted>, bool), RemoteError> {
-        // Producer state is never rebuilt from the remote log, so a producer's last batch need not stay.
+        // Producer state is never rebuilt from the remote log, so a producer's last batch need not be retained.
         let (producers, options) = (BTreeMap::new(), self.options);
         let mut filter = Filter::new(
             &self.map,
@@ -247,19 +249,19 @@ impl Compaction {
         let (mut kept, mut aborted, mut is_changed) = (Vec::new(), Vec::new(), false);
         for (header, bytes) in Footer::batches(batches).filter(|(it, _)| it.next_offset() > segment.extent.start) {
             let entry = all_aborted.of(&header).filter(|_| !header.attributes.is_control());
-            let may_discard = is_marker_of_nothing(&mut self.in_transaction, &header) || entry.is_some();
+            let may_discard = is_orphan_marker(&mut self.in_transaction, &header) || entry.is_some();
             let filtered = filter.batch(&header, &batches[bytes], may_discard, &mut kept);
             let filtered = filtered.map_err(|error| RemoteError::corrupt(segment.id.name(writer.group), error))?;
             is_changed |= filtered != Filtered::Whole;
-            // An entry that outlived its marker would hide the producer's later transactions.
+            // An aborted-transaction entry that outlived its marker would hide the producer's later transactions.
             aborted.extend(entry.filter(|_| filtered == Filtered::Whole && header.record_count > 0));
         }
         Ok((kept.into(), aborted, is_changed))
     }
 }
 
-/// Takes the next batch. Whether it is the marker of a transaction of which this pass has met no batch.
-fn is_marker_of_nothing(in_transaction: &mut BTreeSet<i64>, header: &BatchHeader) -> bool {
+/// Updates `in_transaction`. Returns whether the batch is the marker of a transaction with no batches in this pass.
+fn is_orphan_marker(in_transaction: &mut BTreeSet<i64>, header: &BatchHeader) -> bool {
     match (header.is_of_transaction(), header.attributes.is_control()) {
         (false, _) => false,
         (true, true) => !in_transaction.remove(&header.producer_id),
@@ -270,16 +272,16 @@ fn is_marker_of_nothing(in_transaction: &mut BTreeSet<i64>, header: &BatchHeader
     }
 }
 
-/// What stays of the segments that become one.
+/// The retained batches of segments that are merged into one.
 #[derive(Default)]
-struct Group {
+struct MergeGroup {
     sources: Vec<Segment>,
     batches: Vec<Bytes>,
     aborted: Vec<Aborted>,
     is_changed: bool,
 }
 
-impl Group {
+impl MergeGroup {
     async fn upload(mut self, writer: &Writer, mapped_end: i64) -> Result<Option<Segment>, RemoteError> {
         let Some(extent) = self.sources.iter().map(|it| it.extent).reduce(crate::Extent::and) else {
             return Ok(None);

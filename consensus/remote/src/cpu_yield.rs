@@ -3,7 +3,7 @@
 //! The kernel does not preempt a thread within its time slice, so on a machine with few cores a Produce would wait for milliseconds.
 //! A lower thread priority helps less, and the idle scheduling class would starve uploads.
 
-/// Yields the CPU to waiting threads at regular amounts of work.
+/// Yields the CPU after every `interval_bytes` of processed data.
 #[derive(Debug)]
 pub struct CpuYield {
     interval_bytes: usize,

@@ -24,7 +24,7 @@ pub struct MasterKeys {
 }
 
 impl MasterKeys {
-    /// The current key, and those that it replaces.
+    /// `previous` holds the keys that are being rotated out.
     pub fn new(current: MasterKey, previous: Vec<MasterKey>, entropy: Entropy) -> Self {
         MasterKeys {
             current,
@@ -77,7 +77,7 @@ impl Keys for MasterKeys {
 struct DataKey(hmac::Key);
 
 impl DataKey {
-    fn of_part(&self, name: &str, part: u32) -> (LessSafeKey, Nonce) {
+    fn key_and_nonce(&self, name: &str, part: u32) -> (LessSafeKey, Nonce) {
         let key = UnboundKey::new(&AES_256_GCM, hmac::sign(&self.0, name.as_bytes()).as_ref());
         let mut nonce = [0; NONCE_LEN];
         nonce[..4].copy_from_slice(&part.to_be_bytes());
@@ -88,14 +88,14 @@ impl DataKey {
 
 impl Cipher for DataKey {
     fn seal(&self, name: &str, part: u32, bytes: &mut [u8]) -> [u8; TAG_LEN] {
-        let (key, nonce) = self.of_part(name, part);
+        let (key, nonce) = self.key_and_nonce(name, part);
         let tag = key.seal_in_place_separate_tag(nonce, Aad::empty(), bytes);
         let tag = tag.expect("a part is far below the cipher's limit");
         tag.as_ref().try_into().expect("GCM has a tag of 16 bytes")
     }
 
     fn open(&self, name: &str, part: u32, bytes_and_tag: &mut [u8]) -> bool {
-        let (key, nonce) = self.of_part(name, part);
+        let (key, nonce) = self.key_and_nonce(name, part);
         key.open_in_place(nonce, Aad::empty(), bytes_and_tag).is_ok()
     }
 }

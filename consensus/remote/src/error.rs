@@ -2,18 +2,17 @@
 
 use crate::bucket::Operation;
 
-/// A failure of the remote log. None of them means that an offset is out of range.
+/// A failure of the remote log. No variant means that an offset is out of range.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoteError {
-    /// A request failed, and another may succeed.
+    /// A request failed; a retry may succeed.
     #[error("the remote store failed to {operation} {name}: {reason}")]
     Unavailable {
-        /// The kind of request.
         operation: Operation,
-        /// Its object or directory.
+        /// The requested object or directory.
         name: String,
-        /// What the store or the network said.
+        /// The error message from the store or the network.
         reason: String,
     },
     /// An object that should exist does not.
@@ -21,13 +20,8 @@ pub enum RemoteError {
     Missing(String),
     /// An object differs from what was written.
     #[error("{name} in the remote store is corrupt: {reason}")]
-    Corrupt {
-        /// The object.
-        name: String,
-        /// What is wrong.
-        reason: String,
-    },
-    /// The store, the key or the settings are not the right ones.
+    Corrupt { name: String, reason: String },
+    /// The wrong store, key or settings are configured.
     #[error("{0}")]
     Misconfigured(String),
 }

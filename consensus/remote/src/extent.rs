@@ -1,30 +1,29 @@
-//! A summary of consecutive remote segments, by which retention, compaction and lookups skip them without reading them.
+//! A summary of consecutive remote segments, which lets retention, compaction and lookups skip them unread.
 
 use bytes::BufMut;
 
-use crate::codec::{Coded, Input};
+use crate::codec::{Encodable, Input};
 
-/// A range of offsets, and what it holds.
+/// An offset range with its size and timestamps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Extent {
     /// The first offset.
     pub start: i64,
-    /// The offset after the last.
+    /// The end offset (exclusive).
     pub end: i64,
-    /// Bytes of batches.
+    /// The total size of the batches.
     pub bytes: u64,
     /// The largest timestamp; -1 if there is none.
     pub max_timestamp: i64,
-    /// The time from which `retention.ms` counts: the largest timestamp, or that of the upload if there is none.
+    /// The time from which `retention.ms` counts: the largest timestamp, or else the upload time.
     pub newest_ms: i64,
-    /// Bytes of the segments that compaction has not mapped.
+    /// The size of the segments that are not compacted yet.
     pub dirty_bytes: u64,
-    /// The lowest `newest_ms` of those segments; `i64::MAX` without any.
+    /// The lowest `newest_ms` of the dirty segments, or `i64::MAX` if there are none.
     pub dirty_since_ms: i64,
 }
 
 impl Extent {
-    /// No offsets.
     pub const fn empty_at(offset: i64) -> Self {
         Extent {
             start: offset,
@@ -37,7 +36,7 @@ impl Extent {
         }
     }
 
-    /// This one and the one that follows it.
+    /// Merges this extent with the one that follows it.
     #[must_use]
     pub fn and(self, next: Extent) -> Self {
         Extent {
@@ -52,8 +51,8 @@ impl Extent {
     }
 }
 
-/// The fields in their order, 8 bytes each.
-impl Coded for Extent {
+/// The fields in declaration order, 8 bytes each.
+impl Encodable for Extent {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i64(self.start);
         out.put_i64(self.end);

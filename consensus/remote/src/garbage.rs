@@ -1,30 +1,29 @@
-//! Deletes objects, by one rule: an object is garbage if a committed manifest of a later round does not name it.
+//! Garbage collection. An object is garbage if a committed manifest of a later round does not reference it.
 //!
 //! Later manifests add only objects of later rounds, so garbage stays garbage, and a deposed leader may finish its deletes.
 
 use storage::journal::GroupId;
 use storage::planted::Defect;
 
-use crate::bucket::DELETED_AT_ONCE;
+use crate::bucket::MAX_DELETE_BATCH;
 use crate::{Bucket, Kind, Manifest, ObjectId, RemoteError};
 
-/// What a round has dropped. It may be deleted once the round's pointer is committed.
+/// The objects that a round dropped. They may be deleted after the round's pointer is committed.
 #[derive(Debug, Default)]
 pub struct Garbage {
-    /// The objects that are known.
     pub objects: Vec<ObjectId>,
-    /// Whether there are more, which only a listing finds.
+    /// Whether there is more garbage, which only a listing can find.
     pub needs_sweep: bool,
 }
 
 impl Garbage {
-    /// Takes more.
     pub fn add(&mut self, more: Garbage) {
         self.objects.extend(more.objects);
         self.needs_sweep |= more.needs_sweep;
     }
 
-    /// Lists a partition's objects, and returns those that a committed manifest makes garbage. Objects with foreign names stay.
+    /// Lists a partition's objects and returns those that are garbage according to `committed`. Unrecognized names are
+    /// ignored.
     pub async fn find(bucket: &Bucket, group: GroupId, committed: &Manifest) -> Result<Self, RemoteError> {
         let mut ids = bucket.list_ids(group).await?;
         let is_earlier = |id: &ObjectId| match Defect::RemoteSweepOfLaterRounds.is_planted() {
@@ -33,10 +32,10 @@ impl Garbage {
         };
         ids.retain(is_earlier);
         ids.sort_unstable();
-        // A name that is listed twice would be marked once, and deleted.
+        // If a live object were listed twice, one copy would stay unmarked and be deleted.
         ids.dedup();
-        let mut is_named = vec![false; ids.len()];
-        let mut mark = |id: &ObjectId| _ = ids.binary_search(id).map(|place| is_named[place] = true);
+        let mut is_live = vec![false; ids.len()];
+        let mut mark = |id: &ObjectId| _ = ids.binary_search(id).map(|index| is_live[index] = true);
         for page in &committed.pages {
             let segments = match bucket.get_page(group, page).await {
                 Err(_) if Defect::RemoteSweepWithoutPage.is_planted() => Vec::new(),
@@ -46,8 +45,8 @@ impl Garbage {
             segments.iter().for_each(|it| mark(&it.id));
         }
         committed.tail.iter().for_each(|it| mark(&it.id));
-        let mut is_named = is_named.into_iter();
-        ids.retain(|_| is_named.next() == Some(false));
+        let mut is_live = is_live.into_iter();
+        ids.retain(|_| is_live.next() == Some(false));
         Ok(Garbage {
             objects: ids,
             needs_sweep: false,
@@ -60,7 +59,7 @@ impl Garbage {
             let mut names = Vec::new();
             for id in &self.objects {
                 names.extend(((id.kind == Kind::Manifest) == is_manifest).then(|| id.name(group)));
-                if names.len() == DELETED_AT_ONCE {
+                if names.len() == MAX_DELETE_BATCH {
                     bucket.delete(&std::mem::take(&mut names)).await?;
                 }
             }

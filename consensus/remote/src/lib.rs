@@ -9,11 +9,11 @@
 //! ```
 //!
 //! Invariants:
-//! - A name has its [`Round`] and is never used for other bytes, so a late PUT or DELETE is harmless.
-//! - An object is garbage if a committed manifest of a later round does not name it. Nothing else is deleted.
+//! - An object name contains its [`Round`] and is never reused for other content, so a late PUT or DELETE is harmless.
+//! - Only garbage is deleted: objects that a committed manifest of a later round does not reference.
 //!
-//! The store, tasks, time and randomness come in through [`Store`] and [`Runtime`], so a simulation runs this code. The partition's
-//! Raft log replicates the [`Pointer`]; that, and the order of a round, are the node's part.
+//! The store, tasks, time and randomness are injected through [`Store`] and [`Runtime`], so simulations run this same
+//! code. The node replicates the [`Pointer`] through the partition's Raft log, and orders the steps of a round.
 
 #![forbid(unsafe_code)]
 

@@ -5,7 +5,7 @@ use storage::journal::GroupId;
 use storage::planted::Defect;
 use uuid::Uuid;
 
-use crate::codec::{Coded, Input};
+use crate::codec::{Encodable, Input};
 
 /// One attempt of a leader to change the remote log. Later rounds are greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -16,7 +16,6 @@ pub struct Round {
     pub counter: u64,
 }
 
-/// What an object holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     /// A [`Manifest`](crate::Manifest).
@@ -27,16 +26,15 @@ pub enum Kind {
     Segment,
 }
 
-/// An object of a partition.
+/// Identifies one of a partition's objects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ObjectId {
-    /// The round that wrote it.
+    /// The round that wrote the object.
     pub round: Round,
-    /// What it holds.
     pub kind: Kind,
     /// Its first offset; 0 for a manifest.
     pub offset: i64,
-    /// Random, because an old copy of a data directory repeats rounds.
+    /// Random, because a node started from an old copy of its data directory would repeat rounds.
     pub nonce: u64,
 }
 
@@ -51,7 +49,7 @@ pub fn partition_prefix(group: GroupId) -> String {
 }
 
 impl ObjectId {
-    /// Its full name.
+    /// The object's full name in the store.
     pub fn name(&self, group: GroupId) -> String {
         let (prefix, ObjectId { offset, nonce, .. }) = (partition_prefix(group), self);
         let round = format!("{:010}-{:012}", self.round.epoch, self.round.counter);
@@ -63,7 +61,7 @@ impl ObjectId {
         }
     }
 
-    /// The reverse; `None` for any name that Weir does not give to an object of this partition.
+    /// The inverse of [`ObjectId::name`]. Returns `None` if `name` is not a valid object name for this partition.
     pub fn parse(group: GroupId, name: &str) -> Option<Self> {
         let (_, file) = name.rsplit_once('/')?;
         let (stem, kind) = match file.split_once('.') {
@@ -89,7 +87,7 @@ impl ObjectId {
 }
 
 /// Epoch i32, counter u64, kind u8, offset i64, nonce u64.
-impl Coded for ObjectId {
+impl Encodable for ObjectId {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i32(self.round.epoch);
         out.put_u64(self.round.counter);

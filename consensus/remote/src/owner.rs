@@ -1,5 +1,5 @@
-//! The object that says whose store this is. The cluster's metadata has the same text, and each round compares the two: that
-//! detects a wrong bucket, and a folder that is not mounted or not shared.
+//! The object that records which cluster owns the store. Each round compares it with the copy in the cluster metadata,
+//! which detects a wrong bucket, or a directory that is not mounted or not shared.
 
 use std::sync::Arc;
 
@@ -9,23 +9,23 @@ use uuid::Uuid;
 
 use crate::{Cipher, Keys, RemoteError};
 
-/// The object's name. It is the only one that is ever overwritten.
+/// The name of the owner object, the only object that is ever overwritten.
 pub const OWNER: &str = "owner";
 const FORMAT: &str = "1";
 
 /// The owner of a store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Owner {
-    /// Random. A cluster that is restored from the store takes the next number, which locks the old cluster out.
+    /// Initially random. A cluster restored from the store increments it, which fences the old cluster.
     pub store_id: Uuid,
-    /// The cluster, for messages.
+    /// Used in error messages.
     pub cluster_id: String,
     /// The data key, sealed, if the store is encrypted.
     pub sealed_key: Option<Vec<u8>>,
 }
 
 impl Owner {
-    /// As lines of `name=value`. The second has the CRC32C of those after it.
+    /// Encodes as `name=value` lines. The second line has the CRC32C of the lines after it.
     pub fn encode(&self) -> String {
         let mut text = format!("store.id={}\ncluster.id={}\n", self.store_id, self.cluster_id);
         text.extend(
@@ -36,10 +36,11 @@ impl Owner {
         format!("format={FORMAT}\ncrc={}\n{text}", checksum(&text))
     }
 
-    /// The reverse. The checksum is optional.
+    /// Parses the output of [`Owner::encode`]. The checksum is optional.
     pub fn decode(text: &str) -> Result<Self, RemoteError> {
         let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-        // A corrupt read must not pass for another owner: the controller would overwrite it, and a restore would adopt it.
+        // A corrupt read must not be mistaken for another owner: the controller would overwrite it, and a restore would
+        // adopt it.
         let fields = text.splitn(3, '\n').nth(2).unwrap_or_default();
         if value("crc").is_some_and(|crc| crc != checksum(fields)) {
             return Err(RemoteError::corrupt(OWNER, "it fails its checksum"));
@@ -66,7 +67,8 @@ impl Owner {
         }
     }
 
-    /// The condition of [`Store::replace_owner`](crate::Store::replace_owner). `stored` is empty if the object is missing.
+    /// Checks the precondition of [`Store::replace_owner`](crate::Store::replace_owner). `stored` is empty if the
+    /// object is missing.
     #[doc(hidden)]
     pub fn check_replaces(&self, stored: &[u8], expected: Option<&Owner>) -> Result<(), String> {
         let found = Owner::decode(&String::from_utf8_lossy(stored)).ok();
@@ -76,7 +78,7 @@ impl Owner {
         }
     }
 
-    /// An error unless the store, whose owner is `found`, is this owner's.
+    /// Fails unless `found`, the owner read from the store, has this owner's store id.
     pub fn check(&self, found: Option<&Owner>) -> Result<(), RemoteError> {
         let reason = match found {
             Some(found) if found.store_id == self.store_id => return Ok(()),
@@ -115,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn no_changed_byte_or_truncation_gives_another_owner() {
+    fn corrupt_owner_never_decodes_as_different_owner() {
         let intact = owner().encode().into_bytes();
         let decode = |bytes: &[u8]| Owner::decode(&String::from_utf8_lossy(bytes)).ok();
         assert_eq!(decode(&intact), Some(owner()));
@@ -130,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn an_owner_without_a_checksum_is_read() {
+    fn decodes_owner_without_checksum() {
         let text = "format=1\nstore.id=00000000-0000-0000-0000-000000000007\ncluster.id=cluster\nkey=AQID\n";
         assert_eq!(Owner::decode(text), Ok(owner()));
     }

@@ -1,32 +1,31 @@
-//! What a partition's Raft log replicates of its remote log: the manifest's name, and a summary of fixed size.
+//! The part of the remote log's state that Raft replicates: the manifest's id and a fixed-size summary.
 //!
 //! ```text
 //! version u8 = 1 | manifest id | enabled u8 | has uploaded u8 | log start i64 | its epoch i32 | all extent | first extent | last batch
 //! ```
 //!
-//! The round comes first, so that of two encoded pointers the greater is the newer.
+//! The round comes first, so a newer pointer compares greater bytewise.
 
 use bytes::BufMut;
 
-use crate::codec::{Coded, Input};
+use crate::codec::{Encodable, Input};
 use crate::{Extent, LastBatch, ObjectId};
 
 const VERSION: u8 = 1;
 
-/// The state of a partition's remote log. It answers most questions without a request to the store.
+/// A summary of a partition's remote log, which serves most queries without a request to the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Pointer {
-    /// The manifest.
     pub manifest: ObjectId,
-    /// False after tiering was disabled: then there are no segments.
+    /// `false` after tiering was disabled, in which case there are no segments.
     pub is_enabled: bool,
     /// Whether a segment was uploaded since tiering was enabled.
     pub has_uploaded: bool,
     /// The log start offset when the manifest was written.
     pub log_start: i64,
-    /// The leader epoch of the record there; -1 if there is none.
+    /// The leader epoch at the log start offset, or -1 if there is none.
     pub log_start_epoch: i32,
-    /// All segments. It ends at the remote end.
+    /// The combined extent of all segments.
     pub all: Extent,
     /// The first segment.
     pub first: Extent,
@@ -40,7 +39,6 @@ impl Pointer {
         self.all.end
     }
 
-    /// As bytes.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = vec![VERSION];
         self.manifest.put(&mut out);
@@ -54,7 +52,7 @@ impl Pointer {
         out
     }
 
-    /// The reverse; `None` for anything else.
+    /// Returns `None` if `bytes` is not an encoded pointer.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let input = &mut Input(bytes.strip_prefix(&[VERSION])?);
         Some(Pointer {

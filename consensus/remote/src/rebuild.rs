@@ -1,19 +1,19 @@
 //! Rebuilds a partition's list of segments from the names and footers of its objects, if a manifest, page or segment is lost.
 //!
-//! Every segment of one history holds committed records, whether or not a manifest ever named it. Where several have an offset, the
-//! one of the highest round is the most compacted.
+//! Within one log history, every uploaded segment holds committed records, even if no manifest ever referenced it. Of
+//! several segments with the same offset, the one from the highest round is the most compacted.
 
 use std::ops::Range;
 
 use storage::journal::GroupId;
 use storage::leader_epochs::LeaderEpochs;
 
-use crate::verify::or_fault;
+use crate::verify::read_or_fault;
 use crate::{Bucket, Extent, Footer, Inspection, Inspector, Kind, ObjectId, RemoteError, Segment};
 
 impl Inspector<'_> {
-    /// Segments for as many of the offsets as possible, in order and without overlap. Unnamed objects fill the gaps between the intact
-    /// segments, if `may_use` allows them.
+    /// Returns ordered, non-overlapping segments that cover as much of `offsets` as possible. Unreferenced objects fill
+    /// the gaps between the intact segments, if `may_use` allows them.
     pub async fn salvage(
         &mut self,
         found: &Inspection,
@@ -26,16 +26,17 @@ impl Inspector<'_> {
             if id.kind == Kind::Segment
                 && gaps_end.is_some_and(|end| id.offset < end)
                 && may_use(&id)
-                && let Ok(segment) = or_fault(|| describe(self.bucket, self.group, id, size)).await?
-                && let Ok(segment) = self.segment(segment, Some(size)).await?
+                && let Ok(segment) = read_or_fault(|| describe(self.bucket, self.group, id, size)).await?
+                && let Ok(segment) = self.check_segment(segment, Some(size)).await?
             {
                 candidates.push((false, segment));
             }
         }
-        Ok(cover(candidates, offsets))
+        Ok(select_segments(candidates, offsets))
     }
 
-    /// The leader epochs of consecutive segments. Only those in which an epoch begins are downloaded whole.
+    /// Rebuilds the leader epochs of consecutive segments. Only segments in which an epoch begins are downloaded in
+    /// full.
     pub async fn epochs(&self, segments: &[Segment]) -> Result<LeaderEpochs, RemoteError> {
         let (bucket, group, mut epochs) = (self.bucket, self.group, LeaderEpochs::default());
         let latest = |epochs: &LeaderEpochs| epochs.latest().map_or(-1, |it| it.epoch);
@@ -58,7 +59,7 @@ impl Inspector<'_> {
     }
 }
 
-/// The offsets that ordered segments lack.
+/// The parts of `offsets` that the sorted `segments` do not cover.
 pub fn gaps(segments: &[Segment], offsets: Range<i64>) -> Vec<Range<i64>> {
     let starts = segments.iter().map(|it| it.extent.start).chain([offsets.end]);
     let ends = [offsets.start]
@@ -70,19 +71,21 @@ pub fn gaps(segments: &[Segment], offsets: Range<i64>) -> Vec<Range<i64>> {
     between.filter(|gap| !gap.is_empty()).collect()
 }
 
-/// At each offset, prefers a segment that the manifest names, then the highest round. An entry may begin inside its object, but must
-/// end with it.
-fn cover(mut candidates: Vec<(bool, Segment)>, offsets: Range<i64>) -> Vec<Segment> {
+/// At each offset, prefers a segment that the manifest references, then the highest round. A chosen extent may start
+/// inside its object, but must end where the object ends.
+fn select_segments(mut candidates: Vec<(bool, Segment)>, offsets: Range<i64>) -> Vec<Segment> {
     candidates.retain(|(_, it)| it.extent.end <= offsets.end);
     candidates.sort_by_key(|(_, it)| std::cmp::Reverse(it.extent.start));
-    let (mut chosen, mut begun, mut next) = (Vec::new(), Vec::new(), offsets.start);
+    let (mut chosen, mut overlapping, mut next) = (Vec::new(), Vec::new(), offsets.start);
     loop {
         while let Some(candidate) = candidates.pop_if(|(_, it)| it.extent.start <= next) {
-            begun.push(candidate);
+            overlapping.push(candidate);
         }
-        begun.retain(|(_, it)| it.extent.end > next);
+        overlapping.retain(|(_, it)| it.extent.end > next);
         match (
-            begun.iter().max_by_key(|(is_named, it)| (*is_named, it.id)),
+            overlapping
+                .iter()
+                .max_by_key(|(is_referenced, it)| (*is_referenced, it.id)),
             candidates.last(),
         ) {
             (Some(&(_, mut best)), _) => {
@@ -98,7 +101,7 @@ fn cover(mut candidates: Vec<(bool, Segment)>, offsets: Range<i64>) -> Vec<Segme
     }
 }
 
-/// The entry of a segment, from its object alone.
+/// Reconstructs a segment's manifest entry from its object.
 async fn describe(bucket: &Bucket, group: GroupId, id: ObjectId, size: u64) -> Result<Segment, RemoteError> {
     let name = id.name(group);
     let truncated = || RemoteError::corrupt(&name, "it is truncated");
@@ -121,7 +124,7 @@ mod tests {
     use super::*;
     use crate::Round;
 
-    /// A round counter and offsets. Counter 0 stands for a segment that the manifest names.
+    /// A round counter and offsets. Counter 0 stands for a segment that the manifest references.
     type Entry = (u64, Range<i64>);
 
     fn covered(candidates: &[Entry], offsets: Range<i64>) -> (Vec<Entry>, Vec<(i64, i64)>) {
@@ -149,7 +152,7 @@ mod tests {
                 },
             )
         };
-        let chosen = cover(candidates.iter().map(candidate).collect(), offsets.clone());
+        let chosen = select_segments(candidates.iter().map(candidate).collect(), offsets.clone());
         let entries = chosen
             .iter()
             .map(|it| (it.id.round.counter, it.extent.start..it.extent.end));
@@ -160,13 +163,13 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_round_wins_and_later_entries_begin_inside_their_objects() {
+    fn prefers_highest_round_and_trims_overlaps() {
         let (chosen, gaps) = covered(&[(1, 0..10), (1, 10..30), (5, 0..15), (2, 30..40)], 3..40);
         assert_eq!((chosen, gaps), (vec![(5, 0..15), (1, 15..30), (2, 30..40)], vec![]));
     }
 
     #[test]
-    fn named_segments_stay_and_what_nothing_has_is_a_gap() {
+    fn keeps_referenced_segments_and_reports_gaps() {
         let (chosen, gaps) = covered(&[(0, 10..20), (7, 10..20), (3, 25..30), (4, 30..50)], 0..40);
         assert_eq!(chosen, [(0, 10..20), (3, 25..30)]);
         assert_eq!(gaps, [(0, 10), (20, 25), (30, 40)]);

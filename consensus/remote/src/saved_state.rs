@@ -1,4 +1,4 @@
-//! The objects that a restore needs beside the remote logs.
+//! The objects that a restore needs in addition to the remote logs.
 //!
 //! ```text
 //! state/STORE_ID/EPOCH-COUNTER-NONCE   the cluster's state, as an index of opaque bytes; the epoch is the controller's
@@ -11,24 +11,24 @@ use crate::{Bucket, RemoteError, Round, topic_prefix};
 
 const DIRECTORY: &str = "state";
 
-/// A saved state. The greatest is the newest, because a restore increases the store id.
+/// Identifies a saved cluster state. The greatest id is the newest, because a restore increases the store id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct StateId {
     /// The store id of the cluster that wrote it.
     pub store_id: Uuid,
-    /// The controller's epoch, and its attempt.
+    /// The controller epoch and attempt number.
     pub round: Round,
     /// Random, so that no name is used twice.
     pub nonce: u64,
 }
 
-/// The object that says that a topic was deleted, so its other objects may be incomplete.
+/// The name of the object that marks a topic as deleted, so its other objects may be incomplete.
 pub fn deletion_marker(topic_id: Uuid) -> String {
     format!("{}/deleted", topic_prefix(topic_id))
 }
 
 impl StateId {
-    /// Its full name.
+    /// The object's full name in the store.
     pub fn name(&self) -> String {
         let (store, Round { epoch, counter }) = (self.store_id.simple(), self.round);
         format!("{DIRECTORY}/{store}/{epoch:010}-{counter:012}-{:016x}", self.nonce)
@@ -57,7 +57,6 @@ impl Bucket {
         Ok(ids)
     }
 
-    /// Reads a saved state.
     pub async fn get_state(&self, id: StateId) -> Result<Vec<u8>, RemoteError> {
         self.get_index(&id.name(), None).await
     }

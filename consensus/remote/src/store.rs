@@ -1,4 +1,4 @@
-//! What the remote log needs from its surroundings: an object store, and a way to run tasks.
+//! The remote log's dependencies: an object store and a task runtime.
 
 use std::ops::Range;
 use std::pin::Pin;
@@ -15,17 +15,18 @@ pub type Reply<T> = BoxFuture<Result<T, StoreError>>;
 
 /// An object store. Names are relative to its root, with `/` between their parts.
 ///
-/// A request starts when its method is called, and ends even if the store does not answer. A write that has failed may still take
-/// effect, at any later time. A PUT is atomic, and GET and LIST show every PUT that has succeeded.
+/// A request starts when its method is called, and times out if the store does not respond. A failed write may still
+/// take effect at any later time. A PUT is atomic, and GET and LIST reflect every successful PUT.
 pub trait Store: Send + Sync {
     /// Writes an object, durably.
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()>;
-    /// Writes the owner if the store still has the expected one; `None` expects a missing or corrupt object. The default does not check.
+    /// Compare-and-set of the owner object; `None` expects it to be missing or corrupt. The default implementation
+    /// writes unconditionally.
     #[doc(hidden)]
     fn replace_owner(&self, _expected: Option<Owner>, new: Owner) -> Reply<()> {
         self.put(OWNER, new.encode().into())
     }
-    /// Reads an object, or a range of it. Where the object ends within the range, the reply is shorter.
+    /// Reads an object, or a range of it. The reply is shorter if the object ends within the range.
     fn get(&self, name: &str, range: Option<Range<u64>>) -> Reply<Bytes>;
     /// Appends a range of an object to a buffer.
     fn get_into(&self, name: &str, range: Range<u64>, mut buffer: Vec<u8>) -> Reply<Vec<u8>> {
@@ -37,7 +38,8 @@ pub trait Store: Send + Sync {
     }
     /// All objects below a directory, at any depth and in any order, with their full names.
     fn list(&self, directory: &str) -> Reply<Vec<Listed>>;
-    /// A partition's objects, without those that have foreign names. A real store does not hold all the names in memory for this.
+    /// Lists a partition's objects, skipping unrecognized names. Real stores override this to avoid holding all names
+    /// in memory.
     fn list_ids(&self, group: GroupId) -> Reply<Vec<ObjectId>> {
         let listed = self.list(&partition_prefix(group));
         let parse = move |it: &Listed| ObjectId::parse(group, &it.name);
@@ -52,35 +54,33 @@ pub trait Store: Send + Sync {
 /// An object in a listing.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listed {
-    /// Its full name.
+    /// The full name, relative to the store's root.
     pub name: String,
-    /// Its bytes.
     pub size: u64,
 }
 
 /// Why a request failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StoreError {
-    /// The store says that the object does not exist.
     NotFound,
-    /// Anything else, in words for the operator.
+    /// Any other failure, with a message for the operator.
     Failed(String),
 }
 
 /// Where a task runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// A consumer waits for it, and it does not block.
+    /// Non-blocking tasks that a consumer is waiting for.
     Read,
-    /// It may wait for the local disk or a replica's lock, or compute for a while.
+    /// Tasks that may block on the local disk or a replica's lock, or use much CPU.
     Background,
 }
 
 /// Tasks, time and randomness.
 pub trait Runtime: Send + Sync {
-    /// Runs a task to its end, or until the node stops.
+    /// Runs a task to completion, or until the node stops.
     fn spawn(&self, lane: Lane, task: BoxFuture<()>);
-    /// Resolves after this long. Only for tasks that were spawned here.
+    /// Resolves after `ms`. Only for tasks spawned on this runtime.
     fn sleep(&self, ms: u64) -> BoxFuture<()>;
     /// A clock that never goes back, in milliseconds.
     fn monotonic_ms(&self) -> u64;

@@ -4,7 +4,7 @@ use parking_lot::Mutex;
 
 use crate::Runtime;
 
-/// A wait is checked this often, so that a new rate applies to it.
+/// Waiters recheck at this interval, so that a rate change applies to them.
 const RECHECK_MS: u64 = 100;
 
 /// A token bucket that holds one second's bytes. A transfer may overdraw it, and the next one waits.
@@ -19,7 +19,7 @@ struct State {
 }
 
 impl Throttle {
-    /// With a rate of at least 1.
+    /// The rate must be at least 1.
     pub fn new(bytes_per_second: u64) -> Self {
         Throttle(Mutex::new(State {
             bytes_per_second,
@@ -28,12 +28,11 @@ impl Throttle {
         }))
     }
 
-    /// Changes the rate.
     pub fn set_rate(&self, bytes_per_second: u64) {
         self.0.lock().bytes_per_second = bytes_per_second;
     }
 
-    /// Waits until so many bytes may be transferred.
+    /// Waits until `bytes` may be transferred.
     pub async fn take(&self, runtime: &dyn Runtime, bytes: u64) {
         while !self.try_take(runtime.monotonic_ms(), bytes) {
             runtime.sleep(RECHECK_MS).await;
@@ -61,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_overdraft_is_paid_back_at_the_rate() {
+    fn overdraft_delays_next_transfer() {
         let throttle = Throttle::new(1_000);
         assert!(throttle.try_take(0, 3_000));
         assert!(!throttle.try_take(2_000, 1));

@@ -1,7 +1,7 @@
-//! Checks that a manifest names only objects that exist and are intact, without gap or overlap. It only reads.
+//! A read-only check that a manifest's objects exist, are intact, and have no gap or overlap.
 //!
-//! A leader may replace the manifest and delete objects meanwhile. Garbage stays garbage, so a fault is real if a manifest that was
-//! chosen after the fault was seen still has it.
+//! A leader may concurrently replace the manifest and delete objects. Garbage never becomes live again, so a fault is
+//! real if it recurs with a manifest chosen after the fault was first seen.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,10 +10,11 @@ use storage::record_batch::verify_crc;
 
 use crate::{Bucket, Footer, Kind, Manifest, ObjectId, Operation, RemoteError, Segment, partition_prefix};
 
-/// A check gives up if so many manifests in a row are replaced under it.
+/// A check gives up if this many manifests in a row are replaced while it runs.
 const MAX_PASSES: usize = 20;
 
-/// Reads the objects of one partition, and tells intact ones from faulty ones. A store that fails is an error, never a fault.
+/// Checks the objects of one partition. A missing or corrupt object is a *fault*; a failed request is an error, never a
+/// fault.
 pub struct Inspector<'a> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) group: GroupId,
@@ -22,16 +23,16 @@ pub struct Inspector<'a> {
     intact: BTreeSet<ObjectId>,
 }
 
-/// What a check has found.
+/// The result of a check.
 #[derive(Debug, Default)]
 pub struct Inspection {
     /// The manifest, if there is one and it can be read.
     pub manifest: Option<Manifest>,
-    /// Its intact segments, in order.
+    /// The manifest's intact segments, in order.
     pub segments: Vec<Segment>,
-    /// Its objects that are missing or corrupt.
+    /// The manifest's missing or corrupt objects.
     pub faults: Vec<RemoteError>,
-    /// The partition's other objects, with their sizes. Some may belong to a round in progress.
+    /// The objects that the manifest does not reference, with their sizes. Some may belong to a round in progress.
     pub unnamed: BTreeMap<ObjectId, u64>,
 }
 
@@ -53,7 +54,7 @@ impl<'a> Inspector<'a> {
             .await
     }
 
-    /// The same for whichever manifest `current` returns.
+    /// Checks the manifest that `current` returns, repeating the check to confirm any faults.
     pub async fn verify<E: From<RemoteError>>(
         &mut self,
         current: impl AsyncFn() -> Result<Option<ObjectId>, E>,
@@ -92,24 +93,26 @@ impl<'a> Inspector<'a> {
             return Ok(found);
         };
         found.unnamed.remove(&id);
-        let Some(manifest) = found.note(self.manifest(id).await?) else {
+        let Some(manifest) = found.record_fault(self.manifest(id).await?) else {
             return Ok(found);
         };
-        let mut named = Vec::new();
+        let mut referenced = Vec::new();
         for page in &manifest.pages {
             found.unnamed.remove(&page.id);
-            let segments = or_fault(|| bucket.get_page(group, page)).await?.and_then(|segments| {
-                match segments.windows(2).all(|it| it[0].extent.end == it[1].extent.start) {
-                    true => Ok(segments),
-                    false => Err(RemoteError::corrupt(page.id.name(group), "it has a gap or an overlap")),
-                }
-            });
-            named.extend(found.note(segments).into_iter().flatten());
+            let segments = read_or_fault(|| bucket.get_page(group, page))
+                .await?
+                .and_then(
+                    |segments| match segments.windows(2).all(|it| it[0].extent.end == it[1].extent.start) {
+                        true => Ok(segments),
+                        false => Err(RemoteError::corrupt(page.id.name(group), "it has a gap or an overlap")),
+                    },
+                );
+            referenced.extend(found.record_fault(segments).into_iter().flatten());
         }
-        named.extend(&manifest.tail);
-        for segment in named {
-            let checked = self.segment(segment, found.unnamed.remove(&segment.id)).await?;
-            if let Some(segment) = found.note(checked) {
+        referenced.extend(&manifest.tail);
+        for segment in referenced {
+            let checked = self.check_segment(segment, found.unnamed.remove(&segment.id)).await?;
+            if let Some(segment) = found.record_fault(checked) {
                 found.segments.push(segment);
             }
         }
@@ -117,42 +120,43 @@ impl<'a> Inspector<'a> {
         Ok(found)
     }
 
-    /// A manifest, or its fault.
+    /// Reads a manifest. The inner error means that it is missing or corrupt.
     pub async fn manifest(&self, id: ObjectId) -> Result<Result<Manifest, RemoteError>, RemoteError> {
-        or_fault(|| self.bucket.get_manifest(self.group, id)).await
+        read_or_fault(|| self.bucket.get_manifest(self.group, id)).await
     }
 
-    /// A segment whose object has this size, or its fault.
-    pub(crate) async fn segment(
+    /// Checks a segment whose object was listed with `size`. The inner error means that it is missing or corrupt.
+    pub(crate) async fn check_segment(
         &mut self,
-        segment: Segment,
+        check_segment: Segment,
         size: Option<u64>,
     ) -> Result<Result<Segment, RemoteError>, RemoteError> {
-        let (name, expected) = (segment.id.name(self.group), segment.object_len());
+        let (name, expected) = (check_segment.id.name(self.group), check_segment.object_len());
         Ok(match size {
             None => Err(RemoteError::Missing(name)),
             Some(size) if size != expected => Err(RemoteError::corrupt(
                 name,
                 format!("it has {size} bytes, not {expected}"),
             )),
-            Some(_) if !self.is_deep || self.intact.contains(&segment.id) => Ok(segment),
+            Some(_) if !self.is_deep || self.intact.contains(&check_segment.id) => Ok(check_segment),
             Some(_) => {
-                let read = or_fault(|| read_whole(self.bucket, self.group, &segment)).await?;
-                self.intact.extend(read.is_ok().then_some(segment.id));
-                read.map(|()| segment)
+                let read = read_or_fault(|| verify_batches(self.bucket, self.group, &check_segment)).await?;
+                self.intact.extend(read.is_ok().then_some(check_segment.id));
+                read.map(|()| check_segment)
             }
         })
     }
 }
 
 impl Inspection {
-    fn note<T>(&mut self, read: Result<T, RemoteError>) -> Option<T> {
+    fn record_fault<T>(&mut self, read: Result<T, RemoteError>) -> Option<T> {
         read.map_err(|fault| self.faults.push(fault)).ok()
     }
 }
 
-/// Separates an object's fault from the store's failure. A fault counts only if it repeats: bytes may be damaged on their way.
-pub(crate) async fn or_fault<T, F: Future<Output = Result<T, RemoteError>>>(
+/// Returns a missing or corrupt object as the inner error, and a store failure as the outer error. Retries once after
+/// corruption, which may have happened in transit.
+pub(crate) async fn read_or_fault<T, F: Future<Output = Result<T, RemoteError>>>(
     read: impl Fn() -> F,
 ) -> Result<Result<T, RemoteError>, RemoteError> {
     let mut outcome = read().await;
@@ -165,7 +169,7 @@ pub(crate) async fn or_fault<T, F: Future<Output = Result<T, RemoteError>>>(
     }
 }
 
-async fn read_whole(bucket: &Bucket, group: GroupId, segment: &Segment) -> Result<(), RemoteError> {
+async fn verify_batches(bucket: &Bucket, group: GroupId, segment: &Segment) -> Result<(), RemoteError> {
     let corrupt = |reason: String| Err(RemoteError::corrupt(segment.id.name(group), reason));
     let footer = bucket.get_footer(group, segment).await?;
     if footer.extent.end != segment.extent.end || footer.extent.start > segment.extent.start {
@@ -175,10 +179,10 @@ async fn read_whole(bucket: &Bucket, group: GroupId, segment: &Segment) -> Resul
     let blocks = bucket.get_blocks(group, segment.id, &footer, all).await?;
     let (mut next, mut len) = (None, 0);
     for (header, bytes) in Footer::batches(&blocks) {
-        let is_in_place =
+        let is_ordered =
             next.is_none_or(|next| header.base_offset >= next) && header.next_offset() <= footer.extent.end;
         (next, len) = (Some(header.next_offset()), bytes.end);
-        if !is_in_place || verify_crc(&blocks[bytes], &header).is_err() {
+        if !is_ordered || verify_crc(&blocks[bytes], &header).is_err() {
             return corrupt(format!("its batch at offset {} is invalid", header.base_offset));
         }
     }

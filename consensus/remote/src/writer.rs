@@ -18,23 +18,20 @@ pub struct UploadSlots {
     pub throttle: Throttle,
 }
 
-/// One round of one partition.
+/// Writes the objects of one round of one partition.
 pub struct Writer {
-    /// The store.
     pub bucket: Bucket,
-    /// The partition.
     pub group: GroupId,
-    /// The round.
     pub round: Round,
-    /// Draws nonces, and runs uploads.
+    /// Generates nonces and runs uploads.
     pub runtime: Arc<dyn Runtime>,
     /// Shared by all partitions.
     pub slots: Arc<UploadSlots>,
-    /// A segment has at most so many bytes of batches, or one batch.
+    /// The maximum batch bytes per segment. A single batch may exceed it.
     pub segment_bytes: usize,
     /// A block ends with the batch that reaches this size.
     pub block_bytes: usize,
-    /// The segments in a full page.
+    /// The number of segments in a full page.
     pub page_segments: usize,
 }
 
@@ -42,11 +39,11 @@ pub struct Writer {
 #[derive(Debug)]
 pub struct Upload {
     outcome: oneshot::Receiver<Result<(), RemoteError>>,
-    known: Option<Result<(), RemoteError>>,
+    result: Option<Result<(), RemoteError>>,
 }
 
 impl UploadSlots {
-    /// For so many uploads at a time.
+    /// Allows `count` concurrent uploads.
     pub fn new(count: usize, bytes_per_second: u64) -> Self {
         UploadSlots {
             slots: Arc::new(Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS))),
@@ -75,7 +72,7 @@ impl Writer {
     /// The default of `page_segments`.
     pub const PAGE_SEGMENTS: usize = 1_024;
 
-    /// A name that was never used.
+    /// Generates a unique object id.
     pub fn new_id(&self, kind: Kind, offset: i64) -> ObjectId {
         ObjectId {
             round: self.round,
@@ -91,7 +88,7 @@ impl Writer {
         slot.expect("the semaphore is never closed")
     }
 
-    /// Starts to upload a segment. The slot is freed when that ends, whether or not anybody waits for it.
+    /// Starts uploading a segment. The slot is released when the upload ends, even if it is never awaited.
     pub async fn upload(&self, slot: OwnedSemaphorePermit, segment: &Segment, object: Bytes) -> Upload {
         self.slots.throttle.take(&*self.runtime, object.len() as u64).await;
         let put = self.bucket.put(&segment.id.name(self.group), object);
@@ -101,21 +98,21 @@ impl Writer {
             drop(slot);
         };
         self.runtime.spawn(Lane::Read, Box::pin(task));
-        Upload { outcome, known: None }
+        Upload { outcome, result: None }
     }
 }
 
 impl Upload {
-    /// Whether it is known to have failed.
+    /// Whether the upload has already failed. Does not wait.
     pub fn has_failed(&mut self) -> bool {
-        self.known = self.known.take().or_else(|| self.outcome.try_recv().ok());
-        matches!(self.known, Some(Err(_)))
+        self.result = self.result.take().or_else(|| self.outcome.try_recv().ok());
+        matches!(self.result, Some(Err(_)))
     }
 
     /// Waits until the store has the segment.
     pub async fn finish(self) -> Result<(), RemoteError> {
         let stopping = |_| Err(RemoteError::Misconfigured("the node is stopping".to_owned()));
-        match self.known {
+        match self.result {
             Some(outcome) => outcome,
             None => self.outcome.await.unwrap_or_else(stopping),
         }

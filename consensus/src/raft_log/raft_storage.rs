@@ -1,4 +1,4 @@
-//! What raft-rs asks of the log.
+//! The `Storage` trait of raft-rs.
 
 use raft::eraftpb::{Entry, Snapshot};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
@@ -6,15 +6,15 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use super::RaftLog;
 use crate::descriptor::Descriptor;
 
-/// Bytes of batches that one message names, but for one batch that is larger.
-const MAX_SENT: u64 = 1 << 20;
+/// Maximum batch bytes per message. A single larger batch is still sent.
+const MAX_APPEND_BYTES: u64 = 1 << 20;
 
-/// Keeps as many entries as one message takes, at least one. Raft counts descriptors, not the batches they stand for.
+/// Keeps the entries that fit in one message, and at least one. Raft's own limit counts only descriptor bytes.
 fn limit_batches(entries: &mut Vec<Entry>) {
     let mut bytes = 0;
     let fit = entries.iter().take_while(|entry| {
         bytes += Descriptor::decode(&entry.data).map_or(0, |descriptor| u64::from(descriptor.size));
-        bytes <= MAX_SENT
+        bytes <= MAX_APPEND_BYTES
     });
     let fit = fit.count().max(1);
     entries.truncate(fit);
@@ -40,32 +40,33 @@ impl Storage for RaftLog {
             "entries up to {high} of {}",
             self.last_index
         );
-        // Only what is sent to a follower can wait for a read.
-        let is_sent = context.can_async();
-        if is_sent && low == 1 && self.first_sent() > 1 {
+        // Only reads for a follower can be asynchronous.
+        let for_follower = context.can_async();
+        if for_follower && low == 1 && self.first_sendable() > 1 {
             return Err(raft::Error::Store(StorageError::Compacted));
         }
         let mut entries = if self.slot(low).is_some() {
-            let front = self.ring.front().map_or(low, |slot| slot.entry.index);
+            let front = self.cached.front().map_or(low, |slot| slot.entry.index);
             let range = (low - front) as usize..(high - front) as usize;
-            self.ring.range(range).map(|slot| slot.entry.clone()).collect()
+            self.cached.range(range).map(|slot| slot.entry.clone()).collect()
         } else if let Some(entries) = self.fetched(low, high) {
             entries
         } else if context.can_async() {
-            // Raft asks again at each append and answer. One who is passed over is asked for with his next heartbeat.
-            let mut wanted = self.wanted.borrow_mut();
-            if wanted.iter().all(|(from, ..)| *from != low) {
-                wanted.push_back((low, high, context));
+            // Raft repeats the request on every append and response. A skipped follower is retried at its next
+            // heartbeat.
+            let mut pending = self.pending_reads.borrow_mut();
+            if pending.iter().all(|(from, ..)| *from != low) {
+                pending.push_back((low, high, context));
             }
             return Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable));
         } else {
             let slots = self
-                .walk(low, high)
+                .read_entries(low, high)
                 .map_err(|error| raft::Error::Store(StorageError::Other(error.into())))?;
             slots.into_iter().map(|slot| slot.entry).collect()
         };
         raft::util::limit_size(&mut entries, max_size.into());
-        if is_sent {
+        if for_follower {
             limit_batches(&mut entries);
         }
         Ok(entries)

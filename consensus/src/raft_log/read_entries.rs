@@ -1,6 +1,6 @@
-//! Reads entries that are not in memory: batch headers from the segments, and Raft's own entries from the journal.
+//! Reads entries that are not cached, by merging batch headers from the segments with journal entries.
 //!
-//! A [`Walk`] has all that it needs with it, so that what a slow follower lacks can be read while the replica goes on.
+//! A [`Scan`] is self-contained, so entries for a slow follower can be read without locking the replica.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,66 +10,65 @@ use raft::eraftpb::Entry;
 use storage::journal::RaftEntry;
 use storage::log::{HeaderWalk, LogPosition, LogReader, Segment, Step};
 
-use super::{RaftLog, Slot, batch_entry, own_entry, term_in};
+use super::{RaftLog, Slot, batch_entry, term_in, to_raft_entry};
 use crate::error::ReplicaError;
 
 const LOG_TARGET: &str = "consensus::raft_log::walk";
 
-/// Entries read at once for a follower that lags behind what is in memory.
+/// Maximum entries per disk read for a lagging follower.
 const MAX_FETCHED: u64 = 1024;
 
-/// The way to the entries `[low, high)`.
+/// A prepared disk read of the entries `[low, high)`.
 #[derive(Debug)]
-pub(crate) struct Walk {
+pub(crate) struct Scan {
     low: u64,
     high: u64,
-    /// The last entry before the place where it begins.
+    /// The index of the last entry before the scan's start position.
     index: u64,
     end: LogPosition,
     segments: Vec<Arc<Segment>>,
     reader: Arc<LogReader>,
-    /// The journal's entries on the way.
-    own: BTreeMap<u64, RaftEntry>,
+    journal_entries: BTreeMap<u64, RaftEntry>,
     terms: Vec<(u64, u64)>,
 }
 
-/// What a walk has found, and where the next one may begin: the next index, and its place.
+/// The entries read, and the index and position at which the next scan can resume.
 #[derive(Debug)]
-pub(crate) struct Walked {
+pub(crate) struct ScanResult {
     slots: Vec<Slot>,
     next: Option<(u64, LogPosition)>,
 }
 
-/// The entries that a follower lacks and that are not in memory: to be read without the replica.
+/// A disk read of uncached entries for a lagging follower. Run it without the replica's lock.
 #[derive(Debug)]
 pub struct CatchUp {
-    walk: Walk,
+    walk: Scan,
     context: GetEntriesContext,
-    /// How often the log had been cut.
-    cuts: u64,
+    /// The log's truncation count when the read was prepared.
+    truncations: u64,
 }
 
-/// Entries for a follower, as [`CatchUp::read`] found them.
+/// The result of [`CatchUp::read`].
 #[derive(Debug)]
 pub struct CaughtUp {
-    found: Result<Walked, ReplicaError>,
+    result: Result<ScanResult, ReplicaError>,
     context: GetEntriesContext,
-    cuts: u64,
+    truncations: u64,
 }
 
 impl CatchUp {
-    /// Reads them from the disk.
+    /// Reads the entries from disk.
     pub fn read(self) -> CaughtUp {
         CaughtUp {
-            found: self.walk.run(),
+            result: self.walk.run(),
             context: self.context,
-            cuts: self.cuts,
+            truncations: self.truncations,
         }
     }
 }
 
-impl Walk {
-    fn run(self) -> Result<Walked, ReplicaError> {
+impl Scan {
+    fn run(self) -> Result<ScanResult, ReplicaError> {
         let (low, high) = (self.low, self.high);
         let (mut index, mut end) = (self.index, self.end);
         let mut slots = Vec::new();
@@ -83,18 +82,22 @@ impl Walk {
             }
             let mut walk = HeaderWalk::new(segment.file().clone(), end.position, segment.size());
             loop {
-                while let Some(own) = self.own.get(&(index + 1)).filter(|own| own.index < high) {
-                    index = own.index;
+                while let Some(stored) = self
+                    .journal_entries
+                    .get(&(index + 1))
+                    .filter(|stored| stored.index < high)
+                {
+                    index = stored.index;
                     if index >= low {
-                        let entry = own_entry(own);
+                        let entry = to_raft_entry(stored);
                         slots.push(Slot { entry, end });
                     }
                 }
                 if index + 1 >= high {
                     let next = Some((index + 1, end));
-                    return Ok(Walked { slots, next });
+                    return Ok(ScanResult { slots, next });
                 }
-                match walk.step().map_err(refused)? {
+                match walk.step().map_err(unavailable)? {
                     Step::End => break,
                     Step::Bad { position, reason } => {
                         self.reader.doubt(
@@ -103,7 +106,7 @@ impl Walk {
                         );
                         return Err(ReplicaError::Damaged(format!("byte {position}: {reason}")));
                     }
-                    // Offsets lie outside the batches' CRCs.
+                    // The batch CRC does not cover the base offset.
                     Step::Batch { position, header } if header.base_offset != end.offset => {
                         self.reader.doubt(
                             segment.base_offset(),
@@ -127,17 +130,18 @@ impl Walk {
                 }
             }
         }
-        Ok(Walked { slots, next: None })
+        Ok(ScanResult { slots, next: None })
     }
 }
 
 impl RaftLog {
-    /// The index of the last entry in `segment`, which begins after `index`, or of the journal's after it.
-    pub(super) fn count(&self, segment: &Segment, mut index: u64) -> Result<u64, ReplicaError> {
+    /// Counts on from `index`, the entry before `segment`, to the segment's last entry, including trailing journal
+    /// entries.
+    pub(super) fn last_index_in(&self, segment: &Segment, mut index: u64) -> Result<u64, ReplicaError> {
         let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
         loop {
-            index = self.last_own_after(index);
-            match walk.step().map_err(refused)? {
+            index = self.skip_journal_entries(index);
+            match walk.step().map_err(unavailable)? {
                 Step::Batch { .. } => index += 1,
                 Step::End => return Ok(index),
                 Step::Bad { position, reason } => {
@@ -148,64 +152,63 @@ impl RaftLog {
     }
 
     /// Reads the entries `[low, high)` from headers and journal.
-    pub(super) fn walk(&self, low: u64, high: u64) -> Result<Vec<Slot>, ReplicaError> {
-        let Walked { slots, next } = self.way_to(low, high).run()?;
-        self.walked.set(next.or(self.walked.get()));
+    pub(super) fn read_entries(&self, low: u64, high: u64) -> Result<Vec<Slot>, ReplicaError> {
+        let ScanResult { slots, next } = self.prepare_scan(low, high).run()?;
+        self.scan_cursor.set(next.or(self.scan_cursor.get()));
         Ok(slots)
     }
 
-    fn way_to(&self, low: u64, high: u64) -> Walk {
-        let (index, end) = self.place_before(low);
+    fn prepare_scan(&self, low: u64, high: u64) -> Scan {
+        let (index, end) = self.scan_start(low);
         let segments = self.log.reader().segments();
         let first = segments.partition_point(|segment| segment.base_offset() < end.segment_base);
-        let own = self.own.range(index + 1..high.max(index + 1));
-        Walk {
+        let own = self.journal_entries.range(index + 1..high.max(index + 1));
+        Scan {
             low,
             high,
             index,
             end,
             segments: segments[first..].to_vec(),
             reader: self.log.reader().clone(),
-            own: own.map(|(&index, own)| (index, own.clone())).collect(),
+            journal_entries: own.map(|(&index, own)| (index, own.clone())).collect(),
             terms: self.terms.clone(),
         }
     }
 
-    /// A place before the entry at `index` from which to walk to it: the last index before the place, and the place.
-    fn place_before(&self, index: u64) -> (u64, LogPosition) {
-        let start = self.begin;
+    /// Returns the nearest known position before the entry at `index`, with the last index before that position.
+    fn scan_start(&self, index: u64) -> (u64, LogPosition) {
+        let start = self.first_segment;
         let anchor = self.anchors.iter().rfind(|&(_, &before)| before < index);
         let (base, before) = anchor.map_or((start, self.first_index - 1), |(&base, &before)| (base, before));
-        match self.walked.get() {
-            Some((next, place)) if next <= index && next > before => (next - 1, place),
+        match self.scan_cursor.get() {
+            Some((next, position)) if next <= index && next > before => (next - 1, position),
             _ => (before, LogPosition::segment_start(base)),
         }
     }
 
-    /// Whether Raft asked for entries and did not get them.
-    pub(crate) fn is_wanted(&self) -> bool {
-        !self.wanted.borrow().is_empty()
+    pub(crate) fn has_pending_reads(&self) -> bool {
+        !self.pending_reads.borrow().is_empty()
     }
 
-    /// The first of what Raft asked for and did not get.
-    pub(crate) fn take_wanted(&mut self) -> Option<CatchUp> {
-        let (low, high, context) = self.wanted.get_mut().pop_front()?;
+    /// Takes the oldest pending read.
+    pub(crate) fn take_pending_read(&mut self) -> Option<CatchUp> {
+        let (low, high, context) = self.pending_reads.get_mut().pop_front()?;
         Some(CatchUp {
-            walk: self.way_to(low, high.min(low + MAX_FETCHED)),
+            walk: self.prepare_scan(low, high.min(low + MAX_FETCHED)),
             context,
-            cuts: self.cuts,
+            truncations: self.truncations,
         })
     }
 
-    /// Takes what was read; the context with which Raft is to be called back. Where there is none, Raft asks again with the
-    /// follower's next answer.
-    pub(crate) fn take_fetched(&mut self, read: CaughtUp) -> Option<GetEntriesContext> {
-        if read.cuts != self.cuts {
+    /// Stores the result of a read and returns the context for Raft's callback. After `None`, Raft retries on the
+    /// follower's next response.
+    pub(crate) fn complete_read(&mut self, read: CaughtUp) -> Option<GetEntriesContext> {
+        if read.truncations != self.truncations {
             return None;
         }
-        match read.found {
-            Ok(Walked { slots, next }) if !slots.is_empty() => {
-                self.walked.set(next.or(self.walked.get()));
+        match read.result {
+            Ok(ScanResult { slots, next }) if !slots.is_empty() => {
+                self.scan_cursor.set(next.or(self.scan_cursor.get()));
                 self.fetched = slots.into_iter().map(|slot| slot.entry).collect();
                 Some(read.context)
             }
@@ -228,7 +231,7 @@ impl RaftLog {
     }
 }
 
-/// The disk did not answer: that says nothing of the log.
-fn refused(error: std::io::Error) -> ReplicaError {
+/// An I/O error does not imply that the log is corrupt.
+fn unavailable(error: std::io::Error) -> ReplicaError {
     ReplicaError::Unavailable(error.to_string())
 }

@@ -1,8 +1,8 @@
 //! Raft's part in log compaction: each replica compacts independently, below the start of the Raft log.
 //!
-//! Order on disk: Raft's log begins behind a segment, in the journal and synced, before that segment is replaced. The anchor
-//! that says so carries commit and applied index, for the log never begins behind those that are synced; and in the same
-//! write stands what replaces what.
+//! Write ordering: a segment is replaced only after the journal durably records that the Raft log starts after it. That
+//! anchor carries the commit and applied indexes, because the log must never start after their durable values. The same
+//! journal write records the replacement.
 
 use storage::journal::Record;
 use storage::log::{LogError, Replacement};
@@ -15,11 +15,10 @@ const LOG_TARGET: &str = "consensus::replica::clean";
 /// Whether the segments below an offset may be replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
-    /// They may.
     Ready,
-    /// Once the log is synced into the segment behind them, and a snapshot of the producers with it: flush, and ask again.
+    /// The log and a producer snapshot must first be synced into the following segment. Flush and retry.
     Later,
-    /// Not as things are: the log was cut, say, or has expired.
+    /// The replacement is obsolete, e.g. because the log was truncated or has expired.
     Never,
 }
 
@@ -41,12 +40,12 @@ impl Replica {
                     false
                 }
             };
-            core.note_roll(before, core.written_index);
+            core.anchor_if_rolled(before, core.written_index);
             Ok(has_rolled)
         })
     }
 
-    /// Whether the segments below the one at `end` may be replaced. Where not yet, the next flush brings it on.
+    /// Whether the segments below offset `end` may be replaced. If not yet, retry after the next flush.
     pub fn may_clean_below(&mut self, end: i64) -> Result<Readiness, ReplicaError> {
         self.run(|core| {
             let (_, synced) = core.synced;
@@ -55,7 +54,8 @@ impl Replica {
                 return Ok(Readiness::Later);
             }
             let log = &mut core.raft_log().log;
-            // A cut may go back to the high watermark, and needs to know of producers whose batches are dropped.
+            // A truncation may go back to the high watermark, and needs the state of producers whose batches are
+            // compacted away.
             Ok(match log.remembers_outcomes(end, synced.offset.min(mark)) {
                 true => Readiness::Ready,
                 false => Readiness::Later,
@@ -63,8 +63,8 @@ impl Replica {
         })
     }
 
-    /// Tells the journal that a segment replaces others. It has to be synced before [`Replica::replace`]. After an error the
-    /// journal does not know of it.
+    /// Journals that a compacted segment replaces others. Sync the journal before [`Replica::replace`]. After an error
+    /// the replacement is not recorded.
     pub fn note_replacement(&mut self, replacement: &Replacement) -> Result<Readiness, ReplicaError> {
         let end = replacement.cleaned().end_offset;
         match self.may_clean_below(end)? {
@@ -76,27 +76,28 @@ impl Replica {
                 return Ok(Readiness::Never);
             }
             let mut records = core.take_mark();
-            if end > core.node.store().begin() {
+            if end > core.node.store().first_segment() {
                 let raft_log = &core.node.raft.raft_log;
                 let committed = raft_log.committed.min(raft_log.persisted);
                 core.raft_log().cap_anchor(end, committed);
                 match core.anchor_record(end) {
                     Some(anchor) => records.push(anchor),
                     None => {
-                        core.mark_refused();
+                        core.invalidate_mark();
                         return Ok(Readiness::Never);
                     }
                 }
             }
-            // The Raft entries below `end` are dropped while their records stay, and one of them may be all that says that some are deleted.
-            let start = core.log_start.wanted().min(end);
+            // Raft entries below `end` are dropped while their records stay. One of them may be the only copy of the
+            // log start offset.
+            let start = core.log_start.committed().min(end);
             let is_start_new = core.node.store().log.plan_start(start)?;
             records.extend(is_start_new.then_some(Record::StartOffset { offset: start }));
             records.push(Record::Cleaned(replacement.cleaned()));
             let records: Vec<_> = records.into_iter().map(|record| (core.group, record)).collect();
             if let Err(error) = core.journal.append(&records) {
                 tracing::warn!(target: LOG_TARGET, group = %core.group, %error, "cannot record that a segment was compacted");
-                core.mark_refused();
+                core.invalidate_mark();
                 return Ok(Readiness::Later);
             }
             if is_start_new {
@@ -106,8 +107,8 @@ impl Replica {
         })
     }
 
-    /// What was noted is synced: the segment takes the place of the others (see [`storage::log::Log::replace`]). A failure
-    /// in the middle takes the replica out of service until it is opened anew, which goes on with it.
+    /// Swaps in the compacted segment after its journal record is synced (see [`storage::log::Log::replace`]). A
+    /// failure partway takes the replica out of service; reopening it completes the swap.
     pub fn replace(&mut self, replacement: &Replacement) -> Result<Vec<std::path::PathBuf>, ReplicaError> {
         self.run(|core| {
             let raft_log = core.raft_log();

@@ -8,41 +8,40 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::{Core, ELECTION_TICKS, Replica, State};
 
-/// Ticks that one waits who has given way: for two syncs and two messages.
-const WAY_TICKS: usize = 3;
+/// How long a replica waits after yielding to a candidate: enough for two syncs and two messages.
+const YIELD_TICKS: usize = 3;
 
-/// The state of a fast election.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct FastElection {
-    /// This replica's, among those that are left.
-    place: usize,
-    /// The term of the leader that is gone.
+    /// This replica's position in the campaign order of the surviving replicas.
+    rank: usize,
+    /// The term of the dead leader.
     term: u64,
-    /// After so many more Raft's timeouts hold again: the voters may be slow.
+    /// Ticks until Raft's normal timeouts apply again, in case the voters are slow.
     ticks_left: usize,
 }
 
 impl Replica {
-    /// The leader has died, or the group is new: campaigns before long, the one at the first place first. From now on the last leader
-    /// keeps nobody from voting, either.
-    pub fn hasten_election(&mut self, place: usize) {
+    /// Starts a fast election because the leader has died or the group is new. The lowest `rank` campaigns first. The
+    /// old leader's lease no longer blocks votes.
+    pub fn hasten_election(&mut self, rank: usize) {
         if let State::Up(core) = &mut self.state
             && core.node.raft.state == StateRole::Follower
         {
             core.resume();
             core.fast_election = Some(FastElection {
-                place,
+                rank,
                 term: core.node.raft.term,
                 ticks_left: ELECTION_TICKS,
             });
-            core.campaign_in(1 + place);
+            core.campaign_in(1 + rank);
         }
     }
 }
 
 impl Core {
-    /// Before each tick.
-    pub(super) fn keep_fast_election(&mut self) {
+    /// Call before each Raft tick.
+    pub(super) fn tick_fast_election(&mut self) {
         let raft = &mut self.node.raft;
         let Some(fast_election) = &mut self.fast_election else {
             return;
@@ -54,24 +53,25 @@ impl Core {
         let is_first = fast_election.ticks_left == ELECTION_TICKS;
         fast_election.ticks_left -= 1;
         match raft.state {
-            StateRole::PreCandidate | StateRole::Candidate if raft.election_elapsed > 2 * fast_election.place => {
+            StateRole::PreCandidate | StateRole::Candidate if raft.election_elapsed > 2 * fast_election.rank => {
                 raft.election_elapsed = raft.randomized_election_timeout();
             }
-            // The dead leader's last message has come after the news of its death. One that is heard later on lives.
+            // The leader's last message arrived after it was reported dead. A message in a later tick means that it is
+            // alive.
             StateRole::Follower
                 if is_first && raft.term == fast_election.term && raft.election_elapsed < ELECTION_TICKS =>
             {
-                let turn = 1 + fast_election.place;
-                self.campaign_in(turn);
+                let delay = 1 + fast_election.rank;
+                self.campaign_in(delay);
             }
             _ => {}
         }
     }
 
-    /// Before a message is stepped. Of two that ask each other at once, with logs that are alike, the lower member goes on.
-    pub(super) fn give_way(&mut self, message: &Message) {
+    /// Call before stepping a message. If two pre-candidates with equal logs compete, the lower member id continues.
+    pub(super) fn yield_to_candidate(&mut self, message: &Message) {
         let raft = &mut self.node.raft;
-        let Some(FastElection { place, term, .. }) = self.fast_election else {
+        let Some(FastElection { rank, term, .. }) = self.fast_election else {
             return;
         };
         let can_win = message.msg_type == MessageType::MsgRequestPreVote
@@ -81,11 +81,11 @@ impl Core {
             StateRole::Follower if can_win && (raft.term == term || raft.leader_id == raft::INVALID_ID) => {}
             StateRole::PreCandidate if can_win && message.from < raft.id => {
                 raft.become_follower(raft.term, raft::INVALID_ID);
-                self.draw_turn();
+                self.update_election_timeout();
             }
             _ => return,
         }
-        self.campaign_in(WAY_TICKS + place);
+        self.campaign_in(YIELD_TICKS + rank);
     }
 
     fn campaign_in(&mut self, ticks: usize) {

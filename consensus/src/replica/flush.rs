@@ -1,4 +1,4 @@
-//! Makes durable what is written, and notes it.
+//! Flushes written batches and records the progress in the journal.
 
 use storage::journal::{Anchor, JournalPosition, Record};
 use storage::log::{LocalRetention, LogError, LogFlush, LogPosition};
@@ -6,17 +6,17 @@ use storage::log::{LocalRetention, LogError, LogFlush, LogPosition};
 use super::{Core, Replica, State};
 use crate::error::ReplicaError;
 
-/// What one replica has to have synced: its log's part here, and the journal up to a position.
+/// The syncs that a replica needs: its log, and the journal up to a position.
 #[derive(Debug)]
 pub struct ReplicaFlush {
-    /// The log's part, if anything there is dirty.
+    /// `None` if the log is not dirty.
     pub log: Option<LogFlush>,
     /// The journal has to be synced up to here.
     pub journal: JournalPosition,
-    flight: u64,
+    id: u64,
 }
 
-/// How far a flush that was taken makes the log durable.
+/// The index and position up to which a pending flush makes the log durable.
 pub(super) struct FlushInFlight {
     number: u64,
     written: u64,
@@ -30,19 +30,18 @@ impl Replica {
         matches!(&self.state, State::Up(core) if core.needs_flush())
     }
 
-    /// Takes what has to be synced; `None` where nothing has. With `checkpoint` the log's derived files are written out
-    /// as well.
+    /// Takes the pending sync work, if any. With `checkpoint`, the log's derived files are written out too.
     pub fn take_flush(&mut self, checkpoint: bool) -> Option<ReplicaFlush> {
         self.run(|core| Ok(core.take_flush(checkpoint))).ok().flatten()
     }
 
-    /// Reports a flush: everything in it, and the journal up to its position, is durable; or its sync failed, which takes
-    /// the replica out of service. Every flush taken must be reported: one that is not keeps later ones from counting.
+    /// Reports the result of a flush, including its journal sync. A failure takes the replica out of service. Every
+    /// flush must be reported, because flushes take effect in order.
     pub fn flushed(&mut self, flush: &ReplicaFlush, result: Result<(), &LogError>) -> Result<(), ReplicaError> {
         match result {
             Ok(()) => self.run(|core| {
-                core.land(flush.flight);
-                core.pump()
+                core.complete_flush(flush.id);
+                core.drive_raft()
             }),
             Err(error) => {
                 self.poison(error.to_string());
@@ -56,33 +55,33 @@ impl Replica {
         self.core().map(|core| core.synced.1)
     }
 
-    /// The journal records that note how far the log is synced and Raft has come, if that changed since the last call.
-    /// They need no sync of their own; a start after a crash reads the log from the last durable ones on. Append them
-    /// before anything else happens to the replica: a mark that comes behind a cut of what it covers reads as damage.
+    /// Returns journal records for the synced mark and Raft's progress, if these changed since the last call. They need
+    /// no sync: crash recovery scans from the last durable mark. Append them before any other call on the replica,
+    /// because a mark written after a truncation of its range looks like corruption.
     pub fn take_mark(&mut self) -> Vec<Record> {
         self.run(|core| Ok(core.take_mark())).unwrap_or_default()
     }
 
-    /// The journal did not take what [`Replica::take_mark`] answered: it is told again.
+    /// Call if the records from [`Replica::take_mark`] could not be appended, so that it returns them again.
     pub fn mark_refused(&mut self) {
         if let State::Up(core) = &mut self.state {
-            core.mark_refused();
+            core.invalidate_mark();
         }
     }
 
-    /// The journal's records for the first step of removing old segments: the anchor of the segment that becomes the
-    /// first one, unless Raft begins behind that. It has to be synced, with the log's flush, before [`Replica::remove_before`]. `None` while the synced
-    /// mark is still in a segment that would go: flush, and ask again.
+    /// First step of deleting the segments below `base`: returns the anchor record of the new first segment, unless the
+    /// Raft log starts later. Sync it and flush the log before [`Replica::remove_before`]. Returns `None` if the synced
+    /// mark is still in a segment to be deleted: flush and retry.
     pub fn anchor_for(&mut self, base: i64) -> Option<Vec<Record>> {
         self.run(|core| {
             if core.synced.1.segment_base < base {
                 return Ok(None);
             }
-            if base < core.node.store().begin() {
-                // Raft begins later: the cleaner was there.
+            if base < core.node.store().first_segment() {
+                // Compaction has already advanced the start of the Raft log.
                 return Ok(Some(Vec::new()));
             }
-            // The mark that the journal has may be in a segment that goes: the new one is synced with the anchor.
+            // The journaled mark may be in a segment to be deleted, so a new mark is synced with the anchor.
             let records: Vec<_> = core
                 .take_mark()
                 .into_iter()
@@ -90,7 +89,7 @@ impl Replica {
                 .collect();
             if let Err(error) = core.journal.append(&records) {
                 tracing::warn!(group = %core.group, %error, "cannot record the partition's synced offset");
-                core.mark_refused();
+                core.invalidate_mark();
                 return Ok(None);
             }
             let raft_log = &core.node.raft.raft_log;
@@ -102,8 +101,7 @@ impl Replica {
         .flatten()
     }
 
-    /// Removes the segments below `base`: see [`storage::log::Log::remove_before`]. Answers the files to be removed
-    /// later.
+    /// Removes the segments below `base` (see [`storage::log::Log::remove_before`]). Returns the files to delete later.
     pub fn remove_before(&mut self, base: i64) -> Result<Vec<std::path::PathBuf>, ReplicaError> {
         self.run(|core| {
             let raft_log = core.raft_log();
@@ -112,12 +110,12 @@ impl Replica {
         })
     }
 
-    /// Rolls the active segment, and notes where Raft stands there.
+    /// Calls [`storage::log::Log::expired_before`], and anchors the new segment if the log rolls.
     pub fn expired_before(&mut self, now_ms: i64) -> Result<Option<i64>, ReplicaError> {
         self.expired_locally_before(now_ms, None)
     }
 
-    /// The same by the local limits of a tiered log, if there are any.
+    /// Like [`Replica::expired_before`], but uses a tiered log's local retention limits if given.
     pub fn expired_locally_before(
         &mut self,
         now_ms: i64,
@@ -134,17 +132,17 @@ impl Replica {
                 }
                 Err(error) => return Err(error.into()),
             };
-            core.note_roll(before, core.written_index);
+            core.anchor_if_rolled(before, core.written_index);
             Ok(expired)
         })
     }
 
-    /// Tries again what the last refused append needs, which may be a new segment: see [`storage::log::Log::retry_write`].
+    /// Retries the I/O that made the last append fail, such as a segment roll: see [`storage::log::Log::retry_write`].
     pub fn retry_write(&mut self, now_ms: i64) -> Result<(), ReplicaError> {
         self.run(|core| {
             let before = core.node.store().log.end().segment_base;
             core.raft_log().log.retry_write(now_ms);
-            core.note_roll(before, core.written_index);
+            core.anchor_if_rolled(before, core.written_index);
             Ok(())
         })
     }
@@ -155,15 +153,15 @@ impl Core {
         (self.node.store().log.is_dirty() && !self.is_all_in_ring()) || self.waits_for_sync()
     }
 
-    /// Whether a sync can bring it on. One that waits for room on the disk is brought on by its next tick; one that wrote to
-    /// the journal alone, as after a change of the members, takes no batches before that is synced.
+    /// Whether a sync would unblock the replica. A write that waits for disk space is retried by the next tick instead.
+    /// A journal-only write, such as a membership change, blocks appends until it is synced.
     pub(super) fn waits_for_sync(&self) -> bool {
-        self.is_journal_behind() || (!self.unpersisted.is_empty() && !self.is_refused)
+        self.is_journal_behind() || (!self.unpersisted.is_empty() && !self.write_failed)
     }
 
     pub(super) fn is_journal_behind(&self) -> bool {
-        let noted = self.barrier.max(self.cache.noted_at);
-        self.journal_synced < noted && self.journal.synced() < noted
+        let required = self.barrier.max(self.cache.journaled_at);
+        self.journal_synced < required && self.journal.synced() < required
     }
 
     fn take_flush(&mut self, checkpoint: bool) -> Option<ReplicaFlush> {
@@ -172,43 +170,43 @@ impl Core {
             return None;
         }
         self.cache.dirty_ticks = 0;
-        let flight = self.next_flight;
-        self.next_flight += 1;
+        let id = self.next_flush_id;
+        self.next_flush_id += 1;
         let (written, end) = (self.written_index, self.node.store().log.end());
-        self.flights.push_back(FlushInFlight {
-            number: flight,
+        self.flushes.push_back(FlushInFlight {
+            number: id,
             written,
             end,
             is_done: false,
         });
         Some(ReplicaFlush {
             log,
-            journal: self.barrier.max(self.cache.noted_at),
-            flight,
+            journal: self.barrier.max(self.cache.journaled_at),
+            id,
         })
     }
 
-    /// A flush is durable; it counts once those before it are.
-    fn land(&mut self, number: u64) {
-        if let Some(flight) = self.flights.iter_mut().find(|flight| flight.number == number) {
-            flight.is_done = true;
+    /// Marks a flush as complete. It takes effect after all earlier flushes have completed.
+    fn complete_flush(&mut self, number: u64) {
+        if let Some(flush) = self.flushes.iter_mut().find(|flush| flush.number == number) {
+            flush.is_done = true;
         }
-        while self.flights.front().is_some_and(|flight| flight.is_done) {
-            let flight = self.flights.pop_front().expect("just seen");
-            if flight.written >= self.synced.0 {
-                self.synced = (flight.written, flight.end);
+        while self.flushes.front().is_some_and(|flush| flush.is_done) {
+            let flush = self.flushes.pop_front().expect("just seen");
+            if flush.written >= self.synced.0 {
+                self.synced = (flush.written, flush.end);
             }
-            if flight.written >= self.durable.0 {
-                self.durable = (flight.written, flight.end);
+            if flush.written >= self.durable.0 {
+                self.durable = (flush.written, flush.end);
             }
         }
     }
 
-    /// Entries from `index` on were cut, and the log ends at its present end: nothing that is durable reaches further.
-    pub(super) fn cut_flights(&mut self, index: u64) {
+    /// Clamps the synced and durable positions, and pending flushes, after the log was truncated at `index`.
+    pub(super) fn clamp_flushes(&mut self, index: u64) {
         let end = self.node.store().log.end();
-        for flight in self.flights.iter_mut().filter(|flight| flight.written >= index) {
-            (flight.written, flight.end) = (index - 1, end);
+        for flush in self.flushes.iter_mut().filter(|flush| flush.written >= index) {
+            (flush.written, flush.end) = (index - 1, end);
         }
         if self.synced.0 >= index {
             self.synced = (index - 1, end);
@@ -216,7 +214,7 @@ impl Core {
         if self.durable.0 >= index {
             self.durable = (index - 1, end);
         }
-        self.cuts += 1;
+        self.truncations += 1;
     }
 
     pub(super) fn take_mark(&mut self) -> Vec<Record> {
@@ -224,8 +222,8 @@ impl Core {
         let bases = std::mem::take(&mut self.new_anchors);
         let mut records: Vec<Record> = bases.into_iter().filter_map(|base| self.anchor_record(base)).collect();
         let mark = (index, end, self.applied);
-        if self.marked != Some(mark) {
-            self.marked = Some(mark);
+        if self.last_mark != Some(mark) {
+            self.last_mark = Some(mark);
             self.mark_index = index;
             records.push(Record::SyncedMark(end.synced_mark(index)));
             records.push(self.checkpoint_record(self.applied));
@@ -233,15 +231,15 @@ impl Core {
         records
     }
 
-    pub(super) fn mark_refused(&mut self) {
-        self.marked = None;
-        // Which of them it was is not known any more.
-        self.new_anchors = self.node.store().anchored().collect();
+    pub(super) fn invalidate_mark(&mut self) {
+        self.last_mark = None;
+        // The set of unwritten anchors is lost, so rewrite them all.
+        self.new_anchors = self.node.store().anchored_segments().collect();
     }
 
-    /// The log is about to be cut at `to`, behind `index`: moves the journal's mark back, durably, if it reaches that
-    /// far. It goes to the beginning of the segment: should the cut's sync fail, the next start makes what is above the
-    /// mark durable as it finds it, and so repeats the cut.
+    /// Durably lowers the journal's synced mark, if necessary, before the log is truncated to `to` (the end of entry
+    /// `index`). The mark moves to the start of the segment: if the truncation's sync fails, recovery makes everything
+    /// above the mark durable as found, which repeats the truncation.
     pub(super) fn lower_mark(&mut self, index: u64, to: LogPosition) -> Result<(), ReplicaError> {
         if self.mark_index < index {
             return Ok(());
@@ -251,22 +249,22 @@ impl Core {
             .append(&[(self.group, Record::SyncedMark(start.synced_mark(index)))])?;
         self.journal.sync()?;
         self.mark_index = index;
-        self.marked = None;
+        self.last_mark = None;
         Ok(())
     }
 
-    /// Notes that Raft stands at `index` if a segment was begun since the one at `before` was the last, and no batch is in it
-    /// yet. Retention needs that, which may have to make room for the batch.
-    pub(super) fn note_roll(&mut self, before: i64, index: u64) {
+    /// Anchors the new, empty segment at `index` if the log has rolled since segment `before` was active. Retention
+    /// needs the anchor, and may have to free space for the next batch.
+    pub(super) fn anchor_if_rolled(&mut self, before: i64, index: u64) {
         let after = self.node.store().log.end().segment_base;
         if after != before {
-            self.note_anchor(after, index);
+            self.add_anchor(after, index);
         }
     }
 
-    /// A segment begins after raft index `index`.
-    pub(super) fn note_anchor(&mut self, base: i64, index: u64) {
-        self.raft_log().anchor(base, index);
+    /// Records that segment `base` starts after Raft index `index`.
+    pub(super) fn add_anchor(&mut self, base: i64, index: u64) {
+        self.raft_log().set_anchor(base, index);
         self.new_anchors.push(base);
     }
 

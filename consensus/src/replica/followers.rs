@@ -1,4 +1,4 @@
-//! What a leader knows of the others.
+//! The leader's view of its followers' progress.
 
 use raft::StateRole;
 
@@ -6,46 +6,45 @@ use super::{Core, HEARTBEAT_TICKS, Membership, MembershipChange, Replica, State}
 use crate::error::ReplicaError;
 use crate::member::node_of;
 
-/// Another member, as the leader sees it.
+/// A follower's replication progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Follower {
-    /// The member.
     pub member: u64,
-    /// It has all up to here, as far as the leader has heard.
+    /// The highest index known to be replicated to the follower.
     pub matched: u64,
-    /// It has answered of late.
+    /// Whether the follower has responded recently.
     pub is_heard: bool,
 }
 
 impl Replica {
-    /// The other members; none where this replica does not lead.
+    /// Returns the other members, or nothing if this replica is not the leader.
     pub fn followers(&self) -> Vec<Follower> {
         let Some(core) = self.core().filter(|core| core.node.raft.state == StateRole::Leader) else {
             return Vec::new();
         };
         let raft = &core.node.raft;
         let followers = raft.prs().iter().filter(|(member, _)| **member != raft.id);
-        let told = followers.map(|(&member, known)| Follower {
+        let statuses = followers.map(|(&member, progress)| Follower {
             member,
-            matched: known.matched,
-            is_heard: known.recent_active,
+            matched: progress.matched,
+            is_heard: progress.recent_active,
         });
-        told.collect()
+        statuses.collect()
     }
 
-    /// Raft's index of the last entry that is known to be committed.
+    /// Raft's commit index.
     pub fn committed_index(&self) -> u64 {
         self.core().map_or(0, |core| core.node.raft.raft_log.committed)
     }
 
-    /// How many committed entries each other member lacks, as far as the leader has heard; none where this replica does not lead.
+    /// Returns each follower's lag in committed entries, or nothing if this replica is not the leader.
     pub fn lags(&self) -> Vec<(u64, u64)> {
         let lag = |it: &Follower| (it.member, self.committed_index().saturating_sub(it.matched));
         self.followers().iter().map(lag).collect()
     }
 
-    /// Where the logs of all members end, this one's included, as far as the leader has heard; −1 where that cannot be read. None
-    /// where this replica does not lead.
+    /// Returns the last known log end offset of every member, including this one, or −1 if unreadable. Empty if this
+    /// replica is not the leader.
     pub fn ends(&self) -> Vec<(u64, i64)> {
         let Some(core) = self.core().filter(|core| core.node.raft.state == StateRole::Leader) else {
             return Vec::new();
@@ -54,12 +53,12 @@ impl Replica {
         let end_of = |matched| raft_log.end_of(matched).map_or(-1, |end| end.offset);
         let members = raft.prs().iter();
         members
-            .map(|(&member, known)| (member, end_of(known.matched)))
+            .map(|(&member, progress)| (member, end_of(progress.matched)))
             .collect()
     }
 
-    /// Whether so many members have the log up to an offset, or all where there are fewer, as far as the leader has heard. Of one
-    /// that is far behind it does not know how far.
+    /// Whether the leader knows that `count` members (or all, in a smaller group) have the log up to `offset`. A member
+    /// that lags behind the entry cache does not count.
     pub fn is_held_by(&self, offset: i64, count: usize) -> bool {
         self.is_held_by_some(offset, count, |_| true)
     }
@@ -68,35 +67,35 @@ impl Replica {
     pub fn is_held_by_some(&self, offset: i64, count: usize, counts: impl Fn(u64) -> bool) -> bool {
         let State::Up(core) = &self.state else { return false };
         let (raft, raft_log) = (&core.node.raft, core.node.store());
-        let has_it = |matched: u64| match raft_log.slot(matched) {
+        let has_offset = |matched: u64| match raft_log.slot(matched) {
             Some(slot) => slot.end.offset >= offset,
             None => matched >= raft_log.last(),
         };
         let members = raft.prs().iter().filter(|(member, _)| counts(**member));
-        let (all, held) = members.fold((0, 0), |(all, held), (_, known)| {
-            (all + 1, held + usize::from(has_it(known.matched)))
+        let (all, held) = members.fold((0, 0), |(all, held), (_, progress)| {
+            (all + 1, held + usize::from(has_offset(progress.matched)))
         });
         raft.state == StateRole::Leader && held >= count.min(all)
     }
 
-    /// Whether the group has no other member: then nobody is to be told anything, and no clock ticks for it.
+    /// Whether this replica is the group's only member, and so needs neither messages nor ticks.
     pub fn is_alone(&self) -> bool {
         matches!(&self.state, State::Up(core) if core.is_alone())
     }
 
-    /// What was to go to this member is lost: it is sent again.
+    /// Reports that messages to `member` were lost, so that Raft resends them.
     pub fn report_unreachable(&mut self, member: u64) -> Result<(), ReplicaError> {
         self.run(|core| {
             core.node.report_unreachable(member);
-            core.pump()
+            core.drive_raft()
         })
     }
 }
 
 impl Core {
-    /// At each tick. Heartbeats also tell what is committed, and bring back what was lost: while a follower lacks either, there is
-    /// another one between two of Raft's.
-    pub(super) fn beat_between(&mut self) {
+    /// Call on each tick. Heartbeats carry the commit index and trigger retransmission, so while a follower lags, this
+    /// sends an extra heartbeat halfway through Raft's interval.
+    pub(super) fn send_extra_heartbeat(&mut self) {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader || raft.heartbeat_elapsed() != HEARTBEAT_TICKS / 2 {
             return;
@@ -105,7 +104,7 @@ impl Core {
         if raft
             .prs()
             .iter()
-            .any(|(member, known)| *member != raft.id && known.committed_index < last)
+            .any(|(member, progress)| *member != raft.id && progress.committed_index < last)
         {
             self.node.ping();
         }
@@ -113,7 +112,7 @@ impl Core {
 }
 
 impl Membership {
-    /// How many members have what is committed, at least.
+    /// The minimum number of members that have every committed entry.
     pub fn quorum(&self) -> usize {
         let voters = match self.outgoing.len() {
             0 => self.voters.len(),
@@ -122,8 +121,8 @@ impl Membership {
         voters / 2 + 1
     }
 
-    /// The nodes that the group cannot do without: of the others that are there none has the majority that it needs.
-    pub fn indispensable(&self, is_there: impl Fn(u64) -> bool) -> Vec<i32> {
+    /// Returns the nodes without which the remaining live voters have no majority.
+    pub fn indispensable(&self, is_alive: impl Fn(u64) -> bool) -> Vec<i32> {
         let halves = [&self.voters, &self.outgoing];
         let mut nodes: Vec<i32> = halves
             .iter()
@@ -132,18 +131,18 @@ impl Membership {
             .collect();
         nodes.sort_unstable();
         nodes.dedup();
-        let goes_on_without = |node: i32| {
+        let has_quorum_without = |node: i32| {
             halves.iter().filter(|half| !half.is_empty()).all(|half| {
-                let left = half.iter().filter(|id| node_of(**id) != Some(node) && is_there(**id));
+                let left = half.iter().filter(|id| node_of(**id) != Some(node) && is_alive(**id));
                 2 * left.count() > half.len()
             })
         };
-        nodes.retain(|node| !goes_on_without(*node));
+        nodes.retain(|node| !has_quorum_without(*node));
         nodes
     }
 
-    /// What a leader proposes next so that these become the voters, and the others only follow; `None` where nothing is left, or
-    /// somebody has to catch up first. All are sorted.
+    /// Returns the next change towards `target` as voters and `followers` as learners, both sorted. Returns `None` if
+    /// the target is reached or a member must catch up first.
     pub fn next_change(
         &self,
         target: &[u64],
@@ -159,8 +158,8 @@ impl Membership {
         } else if let Some(old) = self.learners.iter().find(|id| !is_wanted(id)) {
             Some(MembershipChange::RemoveLearner(*old))
         } else {
-            // From then on a majority of the new ones is needed: one that lacks files would hold all up that it would need to get
-            // them.
+            // Commits will need a majority of the new voters. A voter that needs a snapshot could block the commits
+            // that the snapshot depends on.
             let ready = target.iter().filter(|id| has_caught_up(**id));
             let has_majority = 2 * ready.count() > target.len();
             let new = || target.iter().filter(|id| !self.voters.contains(id));
@@ -176,22 +175,22 @@ mod tests {
     use crate::member::member_of;
 
     #[test]
-    fn a_node_is_indispensable_where_the_others_have_no_majority() {
-        let of = |voters: &[u64], outgoing: &[u64], there: &[u64]| {
+    fn node_is_indispensable_if_others_lack_majority() {
+        let of = |voters: &[u64], outgoing: &[u64], alive: &[u64]| {
             let members = Membership {
                 voters: voters.to_vec(),
                 outgoing: outgoing.to_vec(),
                 learners: Vec::new(),
             };
-            members.indispensable(|id| there.contains(&id))
+            members.indispensable(|id| alive.contains(&id))
         };
         assert_eq!(of(&[1], &[], &[1]), [1]);
         assert_eq!(of(&[1, 2], &[], &[1, 2]), [1, 2]);
         assert_eq!(of(&[1, 2, 3], &[], &[1, 2, 3]), []);
         assert_eq!(of(&[1, 2, 3], &[], &[1, 2]), [1, 2]);
-        // Both halves need one.
+        // A joint configuration needs a majority of both voter sets.
         assert_eq!(of(&[1, 2, 3], &[3, 4], &[1, 2, 3, 4]), [3, 4]);
-        // The node has come back with another disk, and votes not yet.
+        // Node 3 has rejoined with a new disk and is not a voter yet.
         let new = member_of(3, 7);
         assert_eq!(of(&[1, 2, 3], &[], &[1, 2, new]), [1, 2]);
     }

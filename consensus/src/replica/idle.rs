@@ -15,7 +15,7 @@ use raft::eraftpb::{Message, MessageType};
 
 use super::{Core, ELECTION_TICKS, HEARTBEAT_TICKS, PeerMessage, Replica, State};
 
-/// A replica may become idle after it has applied nothing for so many ticks.
+/// A replica may become idle after this many ticks without applying an entry.
 const IDLE_AFTER_TICKS: usize = 2 * ELECTION_TICKS;
 /// In the otherwise unused `reject_hint` of a heartbeat response: the follower's node understands coalesced heartbeats. Release
 /// 7690576f does not set it, so a group with a follower of that release keeps its leader from becoming idle.
@@ -24,20 +24,17 @@ const CAN_COALESCE: u64 = 1;
 /// A heartbeat without a read context, or the response to one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Heartbeat {
-    /// The member that sends it.
     pub from: u64,
-    /// The member that it is for.
     pub to: u64,
-    /// The sender's term.
     pub term: u64,
     /// The sender's commit index.
     pub commit: u64,
-    /// Whether it goes from a follower to the leader.
+    /// `true` for a follower's response to the leader.
     pub is_response: bool,
 }
 
 impl Heartbeat {
-    /// The message as a response that an idle leader can take, if it is one.
+    /// Returns `None` unless `peer` is a heartbeat response that an idle leader can handle.
     pub fn from_response(peer: &PeerMessage) -> Option<Self> {
         let message = &peer.message;
         (can_coalesce(message) && message.context.is_empty()).then_some(Heartbeat {
@@ -49,7 +46,7 @@ impl Heartbeat {
         })
     }
 
-    /// The Raft message that it stands for.
+    /// Converts to the equivalent Raft message.
     pub fn into_message(self) -> PeerMessage {
         let mut message = Message {
             msg_type: match self.is_response {
@@ -62,7 +59,7 @@ impl Heartbeat {
             commit: self.commit,
             ..Message::default()
         };
-        offer_coalescing(&mut message);
+        advertise_coalescing(&mut message);
         let batches = Vec::new();
         PeerMessage { message, batches }
     }
@@ -87,28 +84,27 @@ struct Timers {
 #[derive(Debug)]
 struct IdleFollower {
     member: u64,
-    /// It has answered since the last quorum check.
+    /// The follower has responded since the last quorum check.
     recent_active: bool,
-    has_answered_last: bool,
+    acked_heartbeat: bool,
 }
 
 impl IdleTimers {
-    /// Whether the replica is idle.
     pub fn is_idle(&self) -> bool {
         self.lock().is_some()
     }
 
-    /// Takes a tick. If it returns `false`, nothing has changed and the tick is for [`Replica::tick`].
+    /// Handles a tick. If this returns `false`, nothing has changed and the caller must use [`Replica::tick`].
     pub fn tick(&self, send: impl FnMut(Heartbeat)) -> bool {
         self.lock().as_mut().is_some_and(|timers| timers.tick(send))
     }
 
-    /// Takes a heartbeat or a response. If it returns `false`, nothing has changed and the message is for [`Replica::step`].
+    /// Handles a heartbeat or response. If this returns `false`, nothing has changed and the caller must use
+    /// [`Replica::step`].
     pub fn step(&self, heartbeat: Heartbeat, send: impl FnOnce(Heartbeat)) -> bool {
         self.lock().as_mut().is_some_and(|timers| timers.step(heartbeat, send))
     }
 
-    /// The replica is out of service.
     pub(super) fn stop(&self) {
         *self.lock() = None;
     }
@@ -129,16 +125,17 @@ impl Timers {
             return true;
         }
         let heartbeat_elapsed = (self.heartbeat_elapsed + 1) % HEARTBEAT_TICKS;
-        if heartbeat_elapsed == 0 && self.followers.iter().any(|it| !it.has_answered_last) {
+        if heartbeat_elapsed == 0 && self.followers.iter().any(|it| !it.acked_heartbeat) {
             return false;
         }
         (self.election_elapsed, self.heartbeat_elapsed) = (election_elapsed % ELECTION_TICKS, heartbeat_elapsed);
         if self.election_elapsed == 0 {
-            // The quorum check passes: two heartbeats were sent since the last one, so all have answered the first.
+            // The quorum check passes: two heartbeats were sent since the last check, so every follower acknowledged
+            // the first.
             self.followers.iter_mut().for_each(|it| it.recent_active = false);
         }
         if heartbeat_elapsed == 0 {
-            self.followers.iter_mut().for_each(|it| it.has_answered_last = false);
+            self.followers.iter_mut().for_each(|it| it.acked_heartbeat = false);
             self.followers.iter().for_each(|it| send(self.heartbeat_to(it.member)));
         }
         true
@@ -151,7 +148,7 @@ impl Timers {
         if heartbeat.is_response {
             let follower = self.followers.iter_mut().find(|it| it.member == heartbeat.from);
             let Some(follower) = follower else { return false };
-            (follower.recent_active, follower.has_answered_last) = (true, true);
+            (follower.recent_active, follower.acked_heartbeat) = (true, true);
             return true;
         }
         let is_from_leader = heartbeat.from == self.leader && self.member != self.leader;
@@ -173,11 +170,11 @@ impl Timers {
     }
 }
 
-/// The replica's own record of this, which is read without the timers' lock.
+/// The part of the idle state that the replica reads without the timers' lock.
 #[derive(Debug, Default)]
-pub(super) struct Idleness {
+pub(super) struct IdleState {
     is_idle: bool,
-    /// The followers that have answered Raft's last heartbeat with [`CAN_COALESCE`].
+    /// The followers that responded to Raft's last heartbeat with [`CAN_COALESCE`].
     coalescing: Vec<u64>,
 }
 
@@ -186,7 +183,7 @@ impl Replica {
     /// [`Leadership::idle_timers`](super::Leadership::idle_timers). Every call that can change the replica takes them back.
     pub fn suspend_if_idle(&mut self) {
         if let State::Up(core) = &mut self.state
-            && !core.idleness.is_idle
+            && !core.idle.is_idle
             && core.has_nothing_to_do()
             && core.is_group_steady()
         {
@@ -198,7 +195,7 @@ impl Replica {
 impl Core {
     /// Gives Raft its timers back, if the replica is idle. A leader sends a heartbeat at its next tick.
     pub(super) fn resume(&mut self) {
-        if !std::mem::take(&mut self.idleness.is_idle) {
+        if !std::mem::take(&mut self.idle.is_idle) {
             return;
         }
         let timers = self.leadership.idle_timers().lock().take();
@@ -212,19 +209,19 @@ impl Core {
         }
     }
 
-    /// Before a message is stepped.
-    pub(super) fn note_coalescing(&mut self, message: &Message) {
-        let coalescing = &mut self.idleness.coalescing;
+    /// Call before stepping a message. Records whether the sender supports coalesced heartbeats.
+    pub(super) fn track_coalescing(&mut self, message: &Message) {
+        let coalescing = &mut self.idle.coalescing;
         let is_member = || self.node.raft.prs().get(message.from).is_some();
         if can_coalesce(message) && is_member() && !coalescing.contains(&message.from) {
             coalescing.push(message.from);
         }
     }
 
-    /// After Raft's tick. A follower may restart with another release, so each heartbeat asks again.
-    pub(super) fn forget_coalescing(&mut self) {
+    /// Call after Raft's tick. A follower may restart with another release, so support is rechecked on each heartbeat.
+    pub(super) fn reset_coalescing(&mut self) {
         if self.node.raft.heartbeat_elapsed() == 0 {
-            self.idleness.coalescing.clear();
+            self.idle.coalescing.clear();
         }
     }
 
@@ -234,11 +231,11 @@ impl Core {
             && [raft_log.committed, raft_log.persisted, self.applied] == [raft_log.last_index(); 3]
             && self.is_persisted()
             && self.queued.is_empty()
-            && self.flights.is_empty()
+            && self.flushes.is_empty()
             && self.outbound.is_empty()
-            && self.by_vote.is_empty()
+            && self.awaiting_hard_state.is_empty()
             && self.fast_election.is_none()
-            && !self.cache.noted.is_on
+            && !self.cache.journaled.is_on
             && !self.needs_flush()
     }
 
@@ -255,7 +252,7 @@ impl Core {
                     && followers.all(|(member, progress)| {
                         (progress.matched, progress.committed_index) == (commit, commit)
                             && progress.recent_active
-                            && self.idleness.coalescing.contains(member)
+                            && self.idle.coalescing.contains(member)
                     })
             }
             _ => false,
@@ -263,14 +260,14 @@ impl Core {
     }
 
     fn suspend(&mut self) {
-        self.release_now();
+        self.evict_now();
         let raft = &self.node.raft;
         let members = raft.prs().iter().map(|(member, _)| *member);
         let followers = members.filter(|member| raft.state == StateRole::Leader && *member != raft.id);
         let followers = followers.map(|member| IdleFollower {
             member,
             recent_active: true,
-            has_answered_last: true,
+            acked_heartbeat: true,
         });
         *self.leadership.idle_timers().lock() = Some(Timers {
             member: raft.id,
@@ -281,12 +278,12 @@ impl Core {
             heartbeat_elapsed: raft.heartbeat_elapsed(),
             followers: followers.collect(),
         });
-        self.idleness.is_idle = true;
+        self.idle.is_idle = true;
     }
 }
 
 /// Marks a heartbeat response with [`CAN_COALESCE`].
-pub(super) fn offer_coalescing(message: &mut Message) {
+pub(super) fn advertise_coalescing(message: &mut Message) {
     if message.msg_type == MessageType::MsgHeartbeatResponse {
         message.reject_hint = CAN_COALESCE;
     }

@@ -8,9 +8,9 @@ use storage::log::{LogError, LogPosition};
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, verify_crc};
 
-use super::log_start::is_start;
+use super::log_start::is_start_entry;
 use super::membership;
-use super::read_index::{as_raft_has_it, is_of_reading};
+use super::read_index::{is_read_index, read_context_from_wire};
 use super::remote_state::pointer_of;
 use super::{Core, Replica};
 use crate::descriptor::Descriptor;
@@ -18,24 +18,22 @@ use crate::error::ReplicaError;
 
 const LOG_TARGET: &str = "consensus::replica::peer";
 
-/// Batches that may wait for the journal, or for room on the disk; a follower that has more takes no further entries,
-/// and is sent them again.
+/// Maximum batches waiting for a journal sync or disk space. Beyond this the follower drops appends, and the leader
+/// resends them.
 const MAX_QUEUED: usize = 256;
 
-/// Their bytes.
 const MAX_QUEUED_BYTES: usize = 32 << 20;
 
-/// A Raft message and the batches that its entries name, in their order.
+/// A Raft message and the batches that its entries refer to.
 #[derive(Debug, Clone)]
 pub struct PeerMessage {
-    /// Raft's part.
     pub message: Message,
-    /// One batch for each entry that names one.
+    /// One batch per batch entry, in order.
     pub batches: Vec<Bytes>,
 }
 
 impl PeerMessage {
-    /// If it gives a vote: the member that does, and in which term for whom.
+    /// Returns `(voter, (term, candidate))` if the message grants a vote.
     pub fn vote(&self) -> Option<(u64, (u64, u64))> {
         let message = &self.message;
         let is_vote = message.msg_type == MessageType::MsgRequestVoteResponse && !message.reject;
@@ -44,15 +42,15 @@ impl PeerMessage {
 }
 
 /// A batch that is in Raft's log, and not yet in the segment.
-pub(crate) struct Queued {
+pub(crate) struct QueuedBatch {
     entry: u64,
     header: BatchHeader,
     bytes: Bytes,
-    /// When it came: by that its producer is remembered, as by the leader.
-    came_ms: i64,
+    /// The arrival time, which is the producer's last activity time, as on the leader.
+    received_ms: i64,
 }
 
-impl Queued {
+impl QueuedBatch {
     pub(super) fn expected_end(&self) -> LogPosition {
         LogPosition {
             offset: self.header.next_offset(),
@@ -63,37 +61,37 @@ impl Queued {
 }
 
 impl Replica {
-    /// Takes a peer's message, which came at `now_ms`. Messages of one peer must come in the order in which it sent them.
+    /// Handles a peer's message received at `now_ms`. Messages from one peer must arrive in order.
     pub fn step(&mut self, mut peer: PeerMessage, now_ms: i64) -> Result<(), ReplicaError> {
         self.run(|core| {
             if !core.admit(&peer) {
                 return Ok(());
             }
-            core.check_history(&peer.message)?;
-            as_raft_has_it(&mut peer.message);
-            core.heard_at_ms = now_ms;
-            core.give_way(&peer.message);
-            core.waive_backlog(&mut peer.message);
-            core.note_coalescing(&peer.message);
-            let (from, is_of_leader) = (peer.message.from, is_of_leader(&peer.message));
-            // A refused message (an unknown peer's, say) changes nothing.
-            if let Err(error) = core.step_in_doubt(peer.message) {
+            core.check_divergence(&peer.message)?;
+            read_context_from_wire(&mut peer.message);
+            core.last_message_ms = now_ms;
+            core.yield_to_candidate(&peer.message);
+            core.allow_successor_vote(&mut peer.message);
+            core.track_coalescing(&peer.message);
+            let (from, from_leader) = (peer.message.from, is_leader_message(&peer.message));
+            // A rejected message, e.g. from an unknown peer, changes nothing.
+            if let Err(error) = core.step_loss_aware(peer.message) {
                 tracing::debug!(target: LOG_TARGET, group = %core.group, %error, "Raft rejected a message");
-            } else if is_of_leader && core.node.raft.leader_id == from {
-                core.heard_leader();
+            } else if from_leader && core.node.raft.leader_id == from {
+                core.on_leader_contact();
             }
-            core.go_on_behind(from);
-            core.pump()?;
+            core.clamp_next_index(from);
+            core.drive_raft()?;
             core.incoming.clear();
             Ok(())
         })
     }
 
-    /// Gives up the lead, to nobody in particular. That needs no disk.
+    /// Steps down without choosing a successor. Needs no disk I/O.
     pub fn resign(&mut self) -> Result<(), ReplicaError> {
         self.run(|core| {
             core.resign();
-            core.pump()
+            core.drive_raft()
         })
     }
 
@@ -101,42 +99,43 @@ impl Replica {
     pub fn transfer_leader(&mut self, peer: u64) -> Result<(), ReplicaError> {
         self.run(|core| {
             core.node.transfer_leader(peer);
-            core.pump()
+            core.drive_raft()
         })
     }
 }
 
 impl Core {
-    /// Raft may take the next entry for a follower to be one that it has already, and would send that for nothing; or one
-    /// from before the log's beginning, though the follower has more than it could report: then it is asked for that.
-    fn go_on_behind(&mut self, follower: u64) {
-        let Some(known) = self.node.raft.prs().get(follower) else {
+    /// Raft's next index for a follower may be an entry that the follower already has. It may also precede the log
+    /// start although the follower has more than it could report. Raising it avoids a needless resend or snapshot.
+    fn clamp_next_index(&mut self, follower: u64) {
+        let Some(progress) = self.node.raft.prs().get(follower) else {
             return;
         };
         let raft_log = self.node.store();
-        let next = match known.next_idx.max(known.matched + 1) {
-            1 => raft_log.first_sent(),
+        let next = match progress.next_idx.max(progress.matched + 1) {
+            1 => raft_log.first_sendable(),
             next => next.max(raft_log.first()),
         };
-        if let Some(known) = self.node.raft.mut_prs().get_mut(follower) {
-            known.next_idx = next;
+        if let Some(progress) = self.node.raft.mut_prs().get_mut(follower) {
+            progress.next_idx = next;
         }
     }
 
-    /// What is committed here, every later leader has, unless the group was founded anew without it. Raft would not always notice.
-    fn check_history(&self, message: &Message) -> Result<(), ReplicaError> {
+    /// Fails if the leader's log conflicts with an entry committed here, as after an unclean recovery. Raft does not
+    /// always detect this.
+    fn check_divergence(&self, message: &Message) -> Result<(), ReplicaError> {
         let raft = &self.node.raft;
         if message.msg_type != MessageType::MsgAppend || message.term < raft.term {
             return Ok(());
         }
         let entries = message.entries.iter().map(|entry| (entry.index, entry.term));
-        // Of an entry before its log a leader knows no term.
+        // The leader sends term 0 for an entry before the start of its log.
         let before = Some((message.index, message.log_term)).filter(|(_, term)| *term > 0);
         let mut committed = before
             .into_iter()
             .chain(entries)
             .take_while(|(index, _)| *index <= raft.raft_log.committed);
-        match committed.find(|(index, term)| self.node.store().term_at(*index).is_some_and(|own| own != *term)) {
+        match committed.find(|(index, term)| self.node.store().term_at(*index).is_some_and(|local| local != *term)) {
             Some((index, _)) => Err(ReplicaError::Damaged(format!(
                 "committed entry {index} differs from the leader's: the other replicas continued without it"
             ))),
@@ -144,8 +143,8 @@ impl Core {
         }
     }
 
-    /// Checks a message and keeps its batches for the entries; whether it is to be stepped at all. Nothing that a peer
-    /// sends reaches the log, or Raft's assertions, unchecked.
+    /// Validates a message and stores its batches. Returns `false` if it must be dropped. No peer input reaches the log
+    /// or Raft's assertions unchecked.
     fn admit(&mut self, peer: &PeerMessage) -> bool {
         let message = &peer.message;
         let own = self.node.raft.id;
@@ -153,31 +152,31 @@ impl Core {
             tracing::debug!(target: LOG_TARGET, group = %self.group, to = message.to, own, "dropping a message addressed to a former member on this node");
             return false;
         }
-        let is_kept_away = match message.msg_type {
-            // Proposals come from this node alone; who is behind the log's beginning gets files.
+        let is_forbidden = match message.msg_type {
+            // Proposals are always local, and snapshots are transferred as files.
             MessageType::MsgPropose | MessageType::MsgSnapshot => true,
-            _ if is_of_reading(message) => !message.entries.is_empty(),
+            _ if is_read_index(message) => !message.entries.is_empty(),
             MessageType::MsgTimeoutNow => self.node.raft.state != StateRole::Leader && !self.is_persisted(),
             _ => false,
         };
-        // A leader whose term is over has to hear that.
+        // A stale leader's heartbeat is let through, so that the response tells it the new term.
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.node.raft.term;
         if is_heartbeat && message.commit > self.node.store().last() {
-            // Raft would not survive it: a tail that was reported to that leader is gone.
+            // Raft would panic: entries that this replica acknowledged to the leader are missing.
             tracing::error!(target: LOG_TARGET, group = %self.group, commit = message.commit, "the leader's commit index is beyond the end of this replica's log");
             return false;
         }
         let is_full = self.queued.len() >= MAX_QUEUED || self.queued_bytes >= MAX_QUEUED_BYTES;
-        let is_absurd = message.index >= i64::MAX as u64;
-        if is_kept_away || is_absurd || (is_full && !message.entries.is_empty()) {
+        let is_out_of_range = message.index >= i64::MAX as u64;
+        if is_forbidden || is_out_of_range || (is_full && !message.entries.is_empty()) {
             return false;
         }
         self.incoming.clear();
         let mut batches = peer.batches.iter();
         for (entry, index) in message.entries.iter().zip(message.index + 1..) {
-            let is_sound = entry.index == index && (1..=message.term).contains(&entry.term);
-            let is_sound = is_sound && (is_batch(entry) || is_own(entry));
-            if !is_sound {
+            let is_valid = entry.index == index && (1..=message.term).contains(&entry.term);
+            let is_valid = is_valid && (is_batch(entry) || is_journal_entry(entry));
+            if !is_valid {
                 tracing::warn!(target: LOG_TARGET, group = %self.group, index, from = message.from, "a peer sent an invalid entry");
                 return false;
             }
@@ -187,7 +186,7 @@ impl Core {
             let (Some(descriptor), Some(bytes)) = (Descriptor::decode(&entry.data), batches.next()) else {
                 return false;
             };
-            if !names(&descriptor, entry.term, bytes) {
+            if !matches_descriptor(&descriptor, entry.term, bytes) {
                 tracing::warn!(target: LOG_TARGET, group = %self.group, index, from = message.from, "a peer sent a batch that does not match its entry");
                 return false;
             }
@@ -196,41 +195,40 @@ impl Core {
         true
     }
 
-    /// Takes a leader's batch: written now, or once the journal is synced.
-    pub(super) fn take_replicated(&mut self, entry: Entry) -> Result<(), ReplicaError> {
+    /// Queues a batch from the leader, to be written as soon as the journal is synced.
+    pub(super) fn queue_replicated(&mut self, entry: Entry) -> Result<(), ReplicaError> {
         let bytes = self.incoming.remove(&entry.index);
         let bytes =
             bytes.ok_or_else(|| ReplicaError::Panicked(format!("entry {} arrived without its batch", entry.index)))?;
         let header = BatchHeader::parse(&bytes).map_err(|error| ReplicaError::Panicked(error.to_string()))?;
         self.queued_bytes += bytes.len();
-        let queued = Queued {
+        let queued = QueuedBatch {
             entry: entry.index,
             header,
             bytes,
-            came_ms: self.heard_at_ms,
+            received_ms: self.last_message_ms,
         };
-        // The place in the segment is known when it is written; Raft needs only that the entry is there.
+        // The file position is unknown until the write, but Raft needs only the entry.
         let end = queued.expected_end();
         self.raft_log().push(entry, end);
         self.queued.push_back(queued);
         Ok(())
     }
 
-    /// Writes what waits, as far as the journal allows; whether anything was written. A write that the disk refuses for
-    /// the moment is tried again at the next tick: a failed one leaves something to sync, so that the end of each flush would
-    /// begin another.
+    /// Writes queued batches if the journal is synced, and returns whether any was written. A transient write failure
+    /// is retried only on the next tick: a failed write dirties the log, so retrying after each flush would loop.
     pub(super) fn write_queued(&mut self) -> Result<bool, ReplicaError> {
-        let tries_refused = std::mem::take(&mut self.tries_refused);
-        if self.is_refused && !tries_refused {
+        let retry_due = std::mem::take(&mut self.retry_due);
+        if self.write_failed && !retry_due {
             return Ok(false);
         }
-        let mut any = false;
+        let mut wrote_any = false;
         while !self.queued.is_empty() && self.is_synced(self.barrier) {
             let Some(queued) = self.queued.front() else { break };
             let (header, index) = (queued.header, queued.entry);
-            let came_ms = match is_planted(Bug::ProducersByRecordTime) {
+            let received_ms = match is_planted(Bug::ProducersByRecordTime) {
                 true => header.max_timestamp,
-                false => queued.came_ms,
+                false => queued.received_ms,
             };
             let before = self.node.store().log.end().segment_base;
             let log = &mut self.node.mut_store().log;
@@ -241,47 +239,48 @@ impl Core {
                     "received a batch for offset {base}, but the log ends at {end}"
                 )));
             }
-            let appended = match log.append(&header, &queued.bytes, header.leader_epoch, came_ms) {
+            let appended = match log.append(&header, &queued.bytes, header.leader_epoch, received_ms) {
                 Ok(appended) => appended,
                 Err(error @ (LogError::Full { .. } | LogError::Io { .. })) if !log.is_poisoned() => {
                     tracing::debug!(target: LOG_TARGET, group = %self.group, %error, "a batch is waiting for the disk");
-                    self.is_refused = true;
-                    self.note_roll(before, index - 1);
+                    self.write_failed = true;
+                    self.anchor_if_rolled(before, index - 1);
                     break;
                 }
                 Err(error) => return Err(error.into()),
             };
             self.queued_bytes -= queued.bytes.len();
             self.queued.pop_front();
-            self.is_refused = false;
+            self.write_failed = false;
             if appended.rolled {
-                self.note_anchor(appended.start.segment_base, index - 1);
+                self.add_anchor(appended.start.segment_base, index - 1);
             }
-            self.wrote(index, appended.end);
-            any = true;
+            self.on_batch_written(index, appended.end);
+            wrote_any = true;
         }
-        Ok(any)
+        Ok(wrote_any)
     }
 
-    /// The batch at `index` is written, and with it the journal's entries behind it have their place.
-    fn wrote(&mut self, index: u64, end: LogPosition) {
+    /// Records the position of the batch written at `index`, and of the journal entries directly after it.
+    fn on_batch_written(&mut self, index: u64, end: LogPosition) {
         let raft_log = self.node.mut_store();
         raft_log.set_end(index, end);
-        self.written_index = raft_log.last_own_after(index);
-        let epoch = raft_log.own_after(index).last().map(|own| own.term);
+        self.written_index = raft_log.skip_journal_entries(index);
+        let epoch = raft_log.journal_entries_after(index).last().map(|entry| entry.term);
         if let Some(epoch) = epoch {
             raft_log.log.begin_epoch(epoch as i32);
         }
     }
 
-    /// Another leader overrules entries from `index` on: the segment is cut first and synced, then the journal.
-    pub(super) fn cut_from(&mut self, index: u64) -> Result<(), ReplicaError> {
+    /// Removes the entries from `index` on, which conflict with a new leader's. The segment is truncated and synced
+    /// before the journal.
+    pub(super) fn truncate_from(&mut self, index: u64) -> Result<(), ReplicaError> {
         self.queued.retain(|queued| queued.entry < index);
         self.queued_bytes = self.queued.iter().map(|queued| queued.bytes.len()).sum();
-        self.is_refused &= !self.queued.is_empty();
+        self.write_failed &= !self.queued.is_empty();
         self.proposed.clear();
         if self.queued.is_empty() {
-            let to = self.node.store().place_of_cut(index)?;
+            let to = self.node.store().truncation_point(index)?;
             let from = self.node.store().log.end().offset;
             if to.offset < from {
                 self.lower_mark(index - 1, to)?;
@@ -290,26 +289,26 @@ impl Core {
             }
         }
         let raft_log = self.raft_log();
-        raft_log.cut(index);
+        raft_log.truncate(index);
         if self.queued.is_empty() {
             let raft_log = self.raft_log();
             let epoch = raft_log.epoch_at_end().map(|term| term as i32);
             raft_log.log.settle_epochs(epoch);
         }
         self.written_index = self.written_index.min(index - 1);
-        self.cut_flights(index);
-        self.cache.cut(index);
+        self.clamp_flushes(index);
+        self.cache.truncate(index);
         for waiting in &mut self.unpersisted {
             waiting.last_batch = waiting.last_batch.min(index - 1);
-            waiting.is_overruled |= waiting.last_entry >= index;
+            waiting.is_truncated |= waiting.last_entry >= index;
         }
-        self.write_journal_cut(index)
+        self.journal_truncation(index)
     }
 
-    fn write_journal_cut(&mut self, index: u64) -> Result<(), ReplicaError> {
+    fn journal_truncation(&mut self, index: u64) -> Result<(), ReplicaError> {
         let mut records = vec![(self.group, Record::Cut { from_index: index })];
-        // The cut takes a mark that covered it along: the new one comes with it.
-        self.marked = None;
+        // The truncation invalidates a synced mark that covers it, so write a new mark with it.
+        self.last_mark = None;
         let mark = self.take_mark();
         records.extend(mark.into_iter().map(|record| (self.group, record)));
         self.write_journal(&records)?;
@@ -321,22 +320,21 @@ pub(super) fn is_batch(entry: &Entry) -> bool {
     entry.entry_type == EntryType::EntryNormal && Descriptor::decode(&entry.data).is_some()
 }
 
-/// Whether only a leader sends such a message.
-fn is_of_leader(message: &Message) -> bool {
+fn is_leader_message(message: &Message) -> bool {
     matches!(message.msg_type, MessageType::MsgAppend | MessageType::MsgHeartbeat)
 }
 
-/// Whether the entry is one of Raft's own, in our coding.
-fn is_own(entry: &Entry) -> bool {
+/// Whether the entry is a well-formed entry without an offset.
+fn is_journal_entry(entry: &Entry) -> bool {
     match entry.entry_type {
-        EntryType::EntryNormal => entry.data.is_empty() || is_start(entry) || pointer_of(entry).is_some(),
+        EntryType::EntryNormal => entry.data.is_empty() || is_start_entry(entry) || pointer_of(entry).is_some(),
         EntryType::EntryConfChange => false,
         EntryType::EntryConfChangeV2 => membership::decode(&entry.data).is_some(),
     }
 }
 
-/// Whether these bytes are the batch that a descriptor names, whole.
-pub(super) fn names(descriptor: &Descriptor, term: u64, bytes: &[u8]) -> bool {
+/// Whether `bytes` is the complete, intact batch that `descriptor` refers to.
+pub(super) fn matches_descriptor(descriptor: &Descriptor, term: u64, bytes: &[u8]) -> bool {
     BatchHeader::parse(bytes).is_ok_and(|header| {
         Descriptor::of(&header) == *descriptor
             && header.leader_epoch as u64 == term

@@ -14,26 +14,25 @@ use crate::error::{AppendError, ReplicaError};
 
 const LOG_TARGET: &str = "consensus::replica::lead";
 
-/// What became of a produced batch.
+/// The outcome of a successful append.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Append {
-    /// It is in the log; it counts once the high watermark passes it.
+    /// The batch was written. It is committed when the high watermark passes it.
     Written(Appended),
-    /// An exact repeat of a batch in the log; it counts once the high watermark passes `last_offset`.
+    /// An exact retry of a batch in the log, which is committed when the high watermark passes `last_offset`.
     Duplicate {
-        /// The first offset that the original got.
+        /// The base offset of the original batch.
         base_offset: i64,
-        /// Its last offset.
         last_offset: i64,
-        /// The epoch in which it was written.
+        /// The leader epoch of the original batch.
         epoch: i32,
-        /// When it was appended, in milliseconds since the epoch.
+        /// The append time of the original batch, in Unix milliseconds.
         timestamp: i64,
     },
 }
 
 impl Append {
-    /// The end of the batch: what its producer waits for.
+    /// The position whose commit the producer waits for.
     pub fn end(&self) -> BatchEnd {
         match self {
             Append::Written(appended) => BatchEnd {
@@ -49,12 +48,12 @@ impl Append {
 }
 
 impl Replica {
-    /// Appends one validated batch as the leader. After an error nothing of it is in the log.
+    /// Appends one validated batch as the leader. An error leaves the log unchanged.
     pub fn append(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) -> Result<Append, AppendError> {
         self.append_admitted((header, bytes), Admitted::IfOpen, now_ms)
     }
 
-    /// The same for one that may begin or end a transaction.
+    /// Like [`Replica::append`], for a batch that may begin or end a transaction.
     pub fn append_admitted(
         &mut self,
         (header, bytes): (&BatchHeader, &[u8]),
@@ -64,16 +63,16 @@ impl Replica {
         if let State::Up(core) = &mut self.state {
             core.check_writable()?;
             if let Admitted::Copied { leader_epoch } = admitted {
-                core.check_place(header, leader_epoch)?;
-            } else if let Some(repeat) = core.check_sequence((header, bytes), admitted, now_ms)? {
-                return Ok(repeat);
+                core.check_copied_offset(header, leader_epoch)?;
+            } else if let Some(duplicate) = core.check_sequence((header, bytes), admitted, now_ms)? {
+                return Ok(duplicate);
             }
         }
-        // An error inside is the caller's; only a failed replica is out of service.
-        self.run_append(|core| match core.write_and_propose(header, bytes, now_ms) {
+        // The inner error goes to the caller. Only the outer error takes the replica out of service.
+        self.run_guarded(|core| match core.write_and_propose(header, bytes, now_ms) {
             Ok(appended) => {
                 if !core.is_alone() || core.durability == Durability::Written {
-                    core.pump()?;
+                    core.drive_raft()?;
                 }
                 Ok(Ok(Append::Written(appended)))
             }
@@ -87,7 +86,7 @@ impl Replica {
         self.core().map(|core| core.barrier)
     }
 
-    /// The batch in the log that this one repeats, if it does. Nothing is appended.
+    /// Returns the original batch if `batch` is a retry. Appends nothing.
     pub fn repeat_of(
         &mut self,
         batch: (&BatchHeader, &[u8]),
@@ -100,7 +99,7 @@ impl Replica {
         }
     }
 
-    /// As the leader: whether a producer's coordinator has to be asked before its transactional batch is appended.
+    /// Whether the leader must verify a transactional batch with the producer's coordinator before appending it.
     pub fn admission(&mut self, producer_id: i64, producer_epoch: i16) -> Result<Admission, AppendError> {
         self.run(|core| {
             let raft = &core.node.raft;
@@ -134,10 +133,10 @@ impl Core {
         Ok(())
     }
 
-    /// A copied batch keeps its offset, or stays out.
-    fn check_place(&self, header: &BatchHeader, leader_epoch: i32) -> Result<(), AppendError> {
-        let place = (self.node.raft.term as i32, self.node.store().log.end().offset);
-        match place == (leader_epoch, header.base_offset) {
+    /// Rejects a mirrored batch unless it would keep its source offset.
+    fn check_copied_offset(&self, header: &BatchHeader, leader_epoch: i32) -> Result<(), AppendError> {
+        let current = (self.node.raft.term as i32, self.node.store().log.end().offset);
+        match current == (leader_epoch, header.base_offset) {
             true => Ok(()),
             false => Err(AppendError::NotLeader),
         }
@@ -156,8 +155,8 @@ impl Core {
         let admit = |log: &Log| Ok(log.producers().admit((header, bytes), admitted, epoch)?);
         let log = &mut self.node.mut_store().log;
         let mut check: Result<_, LogError> = admit(log);
-        // While one batch waits at a leader that hangs, the next leader takes any number of later ones. A replica by itself meets
-        // no such thing, and answers as Kafka does.
+        // While a batch is stuck at a stalled leader, the next leader may accept any number of later batches. This
+        // cannot happen to a sole replica, which responds as Kafka does.
         if check.is_err()
             && !is_alone
             && let Some(later) = log.producers().forgotten_repeat(header)
@@ -196,15 +195,15 @@ impl Core {
         })
     }
 
-    /// A proposal cannot be taken back, a written batch can: so the write comes first.
+    /// Writes before proposing, because a write can be rolled back and a proposal cannot.
     fn write_and_propose(&mut self, header: &BatchHeader, bytes: &[u8], now_ms: i64) -> Result<Appended, AppendError> {
         let term = self.node.raft.term;
         let index = self.node.raft.raft_log.last_index() + 1;
         let before = self.node.store().log.end().segment_base;
         let appended = self.raft_log().log.append(header, bytes, term as i32, now_ms);
-        let appended = appended.inspect_err(|_| self.note_roll(before, index - 1))?;
+        let appended = appended.inspect_err(|_| self.anchor_if_rolled(before, index - 1))?;
         if appended.rolled {
-            self.note_anchor(appended.start.segment_base, index - 1);
+            self.add_anchor(appended.start.segment_base, index - 1);
         }
         let descriptor = Descriptor::of(&appended.header).encode();
         if let Err(error) = self.node.propose(Vec::new(), descriptor) {

@@ -1,7 +1,7 @@
-//! A view of who leads a group, which can be read without locking its replica.
+//! A group's leadership state, readable without locking its replica.
 //!
-//! Invariant: a replica that steps down, or fails, has withdrawn its epoch before anything that follows from it is carried
-//! out. Nobody answers in its name a moment too long.
+//! Invariant: a replica that steps down or fails clears its leader epoch before any resulting action, so no request is
+//! served under the old leadership.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
@@ -10,16 +10,15 @@ use raft::StateRole;
 use super::{Core, IdleTimers, SharedRemoteState};
 use crate::member::node_of;
 
-/// This replica does not lead.
-const NOT_OWN: i64 = -1;
+const NOT_LEADER: i64 = -1;
 
-/// Who leads a group, as one of its replicas knows it. The replica alone writes it.
+/// A replica's view of the current leader. Only the replica writes it.
 #[derive(Debug)]
 pub struct Leadership {
-    /// While this replica leads: its epoch, times two, and 1 once it is established.
-    own: AtomicI64,
-    /// The member that leads, 0 while that is not known: its low half, and the epoch.
-    known: AtomicU64,
+    /// `epoch << 1 | is_established` while this replica is the leader.
+    own_epoch: AtomicI64,
+    /// The low 32 bits of the leader's member id (0 if unknown), followed by the epoch.
+    leader: AtomicU64,
     idle_timers: IdleTimers,
     remote: SharedRemoteState,
 }
@@ -27,8 +26,8 @@ pub struct Leadership {
 impl Default for Leadership {
     fn default() -> Self {
         Leadership {
-            own: AtomicI64::new(NOT_OWN),
-            known: AtomicU64::new(0),
+            own_epoch: AtomicI64::new(NOT_LEADER),
+            leader: AtomicU64::new(0),
             idle_timers: IdleTimers::default(),
             remote: SharedRemoteState::default(),
         }
@@ -36,65 +35,65 @@ impl Default for Leadership {
 }
 
 impl Leadership {
-    /// The epoch in which this replica leads.
+    /// The leader epoch, if this replica is the leader.
     pub fn own_epoch(&self) -> Option<i32> {
-        let own = self.own.load(Ordering::Acquire);
-        (own != NOT_OWN).then_some((own >> 1) as i32)
+        let own = self.own_epoch.load(Ordering::Acquire);
+        (own != NOT_LEADER).then_some((own >> 1) as i32)
     }
 
-    /// The same, once the first entry of that epoch is committed and applied, and with it all before.
+    /// Like [`Self::own_epoch`], but `None` until the epoch's first entry is committed and applied.
     pub fn established_epoch(&self) -> Option<i32> {
-        let own = self.own.load(Ordering::Acquire);
-        (own != NOT_OWN && own & 1 == 1).then_some((own >> 1) as i32)
+        let own = self.own_epoch.load(Ordering::Acquire);
+        (own != NOT_LEADER && own & 1 == 1).then_some((own >> 1) as i32)
     }
 
-    /// The node that leads, which may be another one, and its epoch.
+    /// The node id and epoch of the current leader, if known.
     pub fn leader(&self) -> Option<(i32, i32)> {
-        let known = self.known.load(Ordering::Acquire);
-        node_of(known >> 32).map(|node| (node, known as u32 as i32))
+        let packed = self.leader.load(Ordering::Acquire);
+        node_of(packed >> 32).map(|node| (node, packed as u32 as i32))
     }
 
-    /// What takes ticks and heartbeats while the replica is idle.
+    /// The timers that handle ticks and heartbeats while the replica is idle.
     pub fn idle_timers(&self) -> &IdleTimers {
         &self.idle_timers
     }
 
-    /// What the group has committed about its remote log.
+    /// The committed state of the remote log.
     pub fn remote(&self) -> &SharedRemoteState {
         &self.remote
     }
 
-    /// The replica is out of service.
-    pub(super) fn withdraw(&self) {
+    /// Call when the replica goes out of service.
+    pub(super) fn clear(&self) {
         self.idle_timers.stop();
-        self.own.store(NOT_OWN, Ordering::Release);
-        self.known.store(0, Ordering::Release);
+        self.own_epoch.store(NOT_LEADER, Ordering::Release);
+        self.leader.store(0, Ordering::Release);
     }
 }
 
 impl Core {
-    /// Publishes who leads, as Raft knows it now.
+    /// Publishes Raft's current leader and term.
     pub(super) fn publish_leadership(&self) {
         let raft = &self.node.raft;
-        // A term is an epoch on the wire and in the batches.
+        // The Raft term is Kafka's leader epoch, on the wire and in batches.
         let epoch = raft.term as i32;
         let own = match raft.state {
             StateRole::Leader => i64::from(epoch) << 1 | i64::from(self.is_established()),
-            _ => NOT_OWN,
+            _ => NOT_LEADER,
         };
-        self.leadership.own.store(own, Ordering::Release);
-        let known = u64::from(raft.leader_id as u32) << 32 | u64::from(epoch as u32);
-        self.leadership.known.store(known, Ordering::Release);
+        self.leadership.own_epoch.store(own, Ordering::Release);
+        let leader = u64::from(raft.leader_id as u32) << 32 | u64::from(epoch as u32);
+        self.leadership.leader.store(leader, Ordering::Release);
     }
 
-    /// Gives up the lead, to nobody in particular.
+    /// Steps down without choosing a successor.
     pub(super) fn resign(&mut self) {
         let term = self.node.raft.term;
         self.node.raft.become_follower(term, raft::INVALID_ID);
         self.publish_leadership();
     }
 
-    /// Whether the first entry of Raft's present term is applied.
+    /// Whether the first entry of the current term is applied.
     fn is_established(&self) -> bool {
         self.node.store().term_at(self.applied) == Some(self.node.raft.term)
     }

@@ -1,8 +1,8 @@
-//! Where the log is to begin, as an entry of Raft's own: what was deleted under one leader stays deleted under the next.
+//! Replicates the log start offset as a Raft entry, so that deleted records stay deleted after a leader change.
 //!
-//! The entry says what is wanted. The owner has each replica's log begin there once that can be noted in the journal, and until
-//! then goes by [`Replica::wanted_start`]. A restart finds it in the entry, which retention drops only with all batches before it.
-//! Compaction keeps batches, so it [writes the offset to the journal](Replica::note_replacement) first.
+//! The entry sets a target. The owner advances each replica's log start offset as soon as it can be journaled, and uses
+//! [`Replica::wanted_start`] until then. A restart recovers the target from the entry, which retention drops only with
+//! all earlier batches. Compaction keeps batches, so it [journals the offset](Replica::note_replacement) first.
 
 use raft::StateRole;
 use raft::eraftpb::{Entry, EntryType};
@@ -14,45 +14,44 @@ use super::remote_state::pointer_of;
 use super::{Core, Replica, State};
 use crate::error::AppendError;
 
-/// What such an entry begins with; an offset follows, i64, big-endian. None is as long as a batch's descriptor.
-const START: u8 = b'S';
+/// The first byte of a log start entry, followed by the offset as a big-endian i64. The entry is shorter than a batch
+/// descriptor.
+const START_TAG: u8 = b'S';
 
-/// What is known of the log's beginning.
 #[derive(Debug, Default)]
 pub(super) struct LogStart {
-    /// By the entries that are committed and applied.
-    wanted: i64,
-    /// What this replica has proposed last as a leader: the term, and the offset.
+    /// The highest start offset in the applied entries.
+    committed: i64,
+    /// The term and offset of this leader's last proposal.
     proposed: (u64, i64),
 }
 
 impl LogStart {
-    /// As the journal's entries say that were applied before. Raft's log may begin behind one of them while older batches are there:
-    /// those that came as files.
-    pub(super) fn of(own: &[RaftEntry], applied: u64) -> Self {
+    /// Restores the offset from the applied journal entries, including those before the start of the Raft log: batches
+    /// installed from a snapshot may be older than such an entry.
+    pub(super) fn restore(own: &[RaftEntry], applied: u64) -> Self {
         let is_applied = |own: &&RaftEntry| own.kind == EntryKind::Empty && own.index <= applied;
         let entries = own.iter().filter(is_applied);
         let starts = entries.filter_map(|own| decode(&own.payload));
         LogStart {
-            wanted: starts.max().unwrap_or(0),
+            committed: starts.max().unwrap_or(0),
             ..LogStart::default()
         }
     }
 
-    /// Where the log is to begin, by what is committed.
-    pub(super) fn wanted(&self) -> i64 {
-        self.wanted
+    pub(super) fn committed(&self) -> i64 {
+        self.committed
     }
 
-    /// Takes a committed log start offset.
+    /// Applies a committed log start offset.
     pub(super) fn raise(&mut self, offset: i64) {
-        self.wanted = self.wanted.max(offset);
+        self.committed = self.committed.max(offset);
     }
 }
 
 impl Replica {
-    /// Proposes as the leader that the log begins at this offset, which is committed. It holds once [`Replica::wanted_start`] says
-    /// so; what is under way is not proposed again.
+    /// As the leader, proposes a new log start offset within the committed log. It takes effect when
+    /// [`Replica::wanted_start`] returns it. A pending proposal is not repeated.
     pub fn propose_start(&mut self, offset: i64) -> Result<(), AppendError> {
         if let State::Up(core) = &mut self.state {
             let (term, last) = core.log_start.proposed;
@@ -60,33 +59,33 @@ impl Replica {
                 return Ok(());
             }
             match core.check_writable() {
-                // It takes no room.
+                // The entry adds nothing to the backlog.
                 Ok(()) | Err(AppendError::Backlog { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
-        let is_taken = self.run(|core| {
-            let is_taken = core.node.propose(Vec::new(), encode(offset)).is_ok();
-            if is_taken {
+        let is_accepted = self.run(|core| {
+            let is_accepted = core.node.propose(Vec::new(), encode(offset)).is_ok();
+            if is_accepted {
                 core.log_start.proposed = (core.node.raft.term, offset);
             }
-            core.pump()?;
-            Ok(is_taken)
+            core.drive_raft()?;
+            Ok(is_accepted)
         })?;
-        match is_taken {
+        match is_accepted {
             true => Ok(()),
             false => Err(AppendError::NotLeader),
         }
     }
 
-    /// Where the log is to begin, by what is committed; 0 where nobody has said that.
+    /// The committed log start offset, or 0 if none was committed.
     pub fn wanted_start(&self) -> i64 {
-        self.core().map_or(0, |core| core.log_start.wanted)
+        self.core().map_or(0, |core| core.log_start.committed)
     }
 }
 
 impl Core {
-    /// A committed entry that is no batch, and no change of members.
+    /// Applies a committed entry that is neither a batch nor a membership change.
     pub(super) fn apply_start(&mut self, entry: &Entry) {
         if is_planted(Bug::DeletionKeptToItself) && self.node.raft.state != StateRole::Leader {
             return;
@@ -98,13 +97,12 @@ impl Core {
     }
 }
 
-/// Whether an entry says where the log is to begin.
-pub(super) fn is_start(entry: &Entry) -> bool {
+pub(super) fn is_start_entry(entry: &Entry) -> bool {
     entry.entry_type == EntryType::EntryNormal && decode(&entry.data).is_some()
 }
 
 fn encode(offset: i64) -> Vec<u8> {
-    let mut bytes = vec![START];
+    let mut bytes = vec![START_TAG];
     bytes.extend_from_slice(&offset.to_be_bytes());
     bytes
 }
@@ -112,7 +110,7 @@ fn encode(offset: i64) -> Vec<u8> {
 fn decode(bytes: &[u8]) -> Option<i64> {
     let (kind, offset) = bytes.split_first()?;
     let offset = i64::from_be_bytes(offset.try_into().ok()?);
-    (*kind == START && offset >= 0).then_some(offset)
+    (*kind == START_TAG && offset >= 0).then_some(offset)
 }
 
 #[cfg(test)]
@@ -121,19 +119,22 @@ mod tests {
     use crate::replica::{MembershipChange, membership};
 
     #[test]
-    fn a_start_finds_what_was_applied_among_all_of_the_journal_s_entries() {
-        let own = [(1, 173), (9, 200)].map(|(index, offset)| RaftEntry {
+    fn restores_start_offset_from_applied_entries() {
+        let entries = [(1, 173), (9, 200)].map(|(index, offset)| RaftEntry {
             index,
             term: 1,
             next_offset: 278,
             kind: EntryKind::Empty,
             payload: encode(offset).into(),
         });
-        assert_eq!([0, 8, 9].map(|it| LogStart::of(&own, it).wanted()), [0, 173, 200]);
+        assert_eq!(
+            [0, 8, 9].map(|it| LogStart::restore(&entries, it).committed()),
+            [0, 173, 200]
+        );
     }
 
     #[test]
-    fn no_other_entry_passes_for_a_start() {
+    fn other_entries_do_not_decode_as_start_offset() {
         assert_eq!(decode(&encode(7)), Some(7));
         for change in [
             MembershipChange::AddLearner(7),

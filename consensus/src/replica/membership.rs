@@ -1,12 +1,11 @@
-//! Who is in the group, and changes of it.
+//! Raft membership and membership changes.
 //!
-//! Invariant: one change is under way at a time, and there is always a voter. The voters are replaced in two steps: while
-//! the group goes from the old to the new ones, a majority of each decides, so that it survives the loss of any minority at
-//! every moment. A change acts when it is committed, on every replica at the same entry. Only the
-//! [demotion](Replica::propose_demotion) of one of two voters takes a single step.
+//! Invariant: at most one change is in progress, and there is always a voter. Voters are replaced by joint consensus,
+//! so the group tolerates the loss of any minority throughout. A change takes effect when committed, at the same entry
+//! on every replica. Only the [demotion](Replica::propose_demotion) of one of two voters takes a single step.
 //!
-//! A change has a form of its own on disk and between nodes; Raft's protobuf is parsed only where this node wrote it a
-//! moment before.
+//! Changes use Weir's own encoding on disk and on the wire. Raft's protobuf is parsed only if this node has just
+//! encoded it.
 
 use raft::StateRole;
 use raft::eraftpb::{
@@ -17,18 +16,16 @@ use storage::planted::{Bug, is_planted};
 use super::{Core, Replica, State};
 use crate::error::{AppendError, MembershipError, ReplicaError};
 
-/// A change of the members: see [`crate::member_of`] for what their numbers mean.
+/// A membership change. See [`crate::member_of`] for the member ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MembershipChange {
-    /// This one, which is no member yet, follows from now on.
     AddLearner(u64),
-    /// This one follows no longer.
     RemoveLearner(u64),
-    /// These are to be the voters. Each of them votes already, or follows.
+    /// Enters joint consensus with these new voters. Each must already be a voter or learner.
     Enter(Vec<u64>),
-    /// The voters from before [`MembershipChange::Enter`] have no say any more.
+    /// Leaves joint consensus, removing the outgoing voters.
     Leave,
-    /// This one is the only member. Nobody proposes that: see [`Replica::refound`].
+    /// Makes this member the only one (unclean recovery). Never proposed: see [`Replica::refound`].
     Refound(u64),
 }
 
@@ -49,39 +46,36 @@ impl std::fmt::Display for MembershipChange {
     }
 }
 
-/// The members of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Membership {
-    /// Those that vote, and make a majority.
     pub voters: Vec<u64>,
-    /// While the voters are being replaced: those from before, whose majority is needed as well.
+    /// During joint consensus, the old voters, whose majority is also required.
     pub outgoing: Vec<u64>,
-    /// Those that only follow.
     pub learners: Vec<u64>,
 }
 
-/// An entry behind the last change of the members: see [`Replica::confirm_members`].
+/// An empty entry after the last membership change: see [`Replica::confirm_members`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Confirmation {
     term: u64,
     index: u64,
 }
 
-/// Whether others vote in a group with these members, which are as the journal has them.
+/// Whether a membership, in the journal's encoding, has more than one voter.
 pub fn has_other_voters(membership: &[u8]) -> bool {
-    // What cannot be read is nothing to build on.
+    // If the membership is unreadable, assume that there are other voters.
     !membership.is_empty()
         && decode_membership(membership).map_or(true, |members| {
             members.voters.len() > 1 || !members.voters_outgoing.is_empty()
         })
 }
 
-/// The members of a group of one, as the journal has them.
+/// Encodes a single-voter membership for the journal.
 pub fn sole_voter(member: u64) -> Vec<u8> {
     encode_membership(&ConfState::from((vec![member], Vec::new())))
 }
 
-/// Whether somebody is among these members, which are as the journal has them.
+/// Whether a membership, in the journal's encoding, includes `member`.
 pub fn is_member(membership: &[u8], member: u64) -> bool {
     decode_membership(membership).is_ok_and(|all| {
         [all.voters, all.voters_outgoing, all.learners]
@@ -91,7 +85,7 @@ pub fn is_member(membership: &[u8], member: u64) -> bool {
 }
 
 impl Replica {
-    /// Proposes a change of the members. It acts once it is committed: see [`Replica::membership`].
+    /// Proposes a membership change, which takes effect when committed: see [`Replica::membership`].
     pub fn propose_membership(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
         if let State::Up(core) = &mut self.state {
             core.check_membership(change)?;
@@ -122,9 +116,9 @@ impl Replica {
 
     fn propose_change(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
         self.run(|core| {
-            let in_raft = to_raft(change, &core.node.store().conf_state);
-            let proposed = core.node.propose_conf_change(encode(change), in_raft);
-            core.pump()?;
+            let conf_change = to_raft(change, &core.node.store().conf_state);
+            let proposed = core.node.propose_conf_change(encode(change), conf_change);
+            core.drive_raft()?;
             Ok(proposed.map_err(|error| {
                 tracing::debug!(group = %core.group, %error, "Raft rejected a membership change");
                 MembershipError::NotLeader
@@ -132,7 +126,7 @@ impl Replica {
         })?
     }
 
-    /// The members, as far as the committed changes are known here. Empty where the replica is out of service.
+    /// The committed membership as known to this replica. Empty if the replica is out of service.
     pub fn membership(&self) -> Membership {
         let State::Up(core) = &self.state else {
             return Membership::default();
@@ -150,8 +144,8 @@ impl Replica {
         }
     }
 
-    /// Proposes an empty entry behind the present members' last change. Once that is confirmed, see
-    /// [`Replica::confirmed`], whoever has it knows that the change is committed: a member that left may forget all.
+    /// Proposes an empty entry after the last membership change. Every replica with that entry knows that the change is
+    /// committed, so after it is [confirmed](Replica::confirmed), a removed member may delete its state.
     pub fn confirm_members(&mut self) -> Result<Confirmation, MembershipError> {
         if let State::Up(core) = &mut self.state {
             core.check_changeable()?;
@@ -160,15 +154,15 @@ impl Replica {
             let index = core.node.raft.raft_log.last_index() + 1;
             let proposed = core.node.propose(Vec::new(), Vec::new());
             let term = core.node.raft.term;
-            core.pump()?;
+            core.drive_raft()?;
             Ok(proposed
                 .map(|()| Confirmation { term, index })
                 .map_err(|_| MembershipError::NotLeader))
         })?
     }
 
-    /// Whether the entry is committed; `None` if this replica can no longer tell, or the members change again: ask for another
-    /// one then.
+    /// Whether the confirmation entry is committed. Returns `None` if the leadership or membership has changed since;
+    /// the caller must then request a new confirmation.
     pub fn confirmed(&self, confirmation: Confirmation) -> Option<bool> {
         let State::Up(core) = &self.state else { return None };
         let raft = &core.node.raft;
@@ -178,26 +172,26 @@ impl Replica {
         can_tell.then_some(core.applied >= confirmation.index || is_planted(Bug::SettledWithoutConfirmation))
     }
 
-    /// Whether this member has all that the leader has, as far as the leader knows: then it can vote without holding the
-    /// group up.
+    /// Whether the leader knows that `member` has all committed entries, so that it can become a voter without delaying
+    /// commits.
     pub fn has_caught_up(&self, member: u64) -> bool {
         let State::Up(core) = &self.state else { return false };
         let raft = &core.node.raft;
-        let known = raft.prs().get(member);
-        raft.state == StateRole::Leader && known.is_some_and(|known| known.matched >= raft.raft_log.committed)
+        let progress = raft.prs().get(member);
+        raft.state == StateRole::Leader && progress.is_some_and(|progress| progress.matched >= raft.raft_log.committed)
     }
 }
 
 impl Core {
     fn check_membership(&mut self, change: &MembershipChange) -> Result<(), MembershipError> {
         self.check_changeable()?;
-        match misfit(change, &self.node.store().conf_state) {
+        match validation_error(change, &self.node.store().conf_state) {
             Some(reason) => Err(MembershipError::Misfit(reason)),
             None => Ok(()),
         }
     }
 
-    /// Whether it leads, and no change is under way.
+    /// Fails unless this replica is the leader and no change is in progress.
     fn check_changeable(&mut self) -> Result<(), MembershipError> {
         match self.check_writable() {
             Ok(()) | Err(AppendError::Backlog { .. }) => {}
@@ -210,17 +204,17 @@ impl Core {
         }
     }
 
-    /// A committed change. One that does not fit is passed over, on every replica alike.
+    /// Applies a committed change. Every replica skips an invalid change in the same way.
     pub(super) fn apply_membership(&mut self, entry: &Entry) -> Result<(), ReplicaError> {
-        // The files of another replica came with its newer members.
+        // An installed snapshot already included this change.
         if entry.index <= self.node.store().members_index {
             return Ok(());
         }
-        let damaged = || ReplicaError::Panicked(format!("unreadable membership change at index {}", entry.index));
-        let change = decode(&entry.data).ok_or_else(damaged)?;
-        for step in steps(&change, &self.node.store().conf_state) {
-            let in_raft = to_raft(&step, &self.node.store().conf_state);
-            match self.node.apply_conf_change(&in_raft) {
+        let unreadable = || ReplicaError::Panicked(format!("unreadable membership change at index {}", entry.index));
+        let change = decode(&entry.data).ok_or_else(unreadable)?;
+        for step in expand_change(&change, &self.node.store().conf_state) {
+            let conf_change = to_raft(&step, &self.node.store().conf_state);
+            match self.node.apply_conf_change(&conf_change) {
                 Ok(state) => {
                     assert!(state.learners_next.is_empty(), "a voter was made a learner: {state:?}");
                     self.raft_log().conf_state = state;
@@ -238,7 +232,7 @@ impl Core {
         Ok(())
     }
 
-    /// Raft lets a leader that is no voter any more stay in office, where it can propose nothing.
+    /// raft-rs lets a leader that is no longer a voter remain leader, although it cannot propose anything.
     fn resign_if_removed(&mut self) {
         let members = &self.node.store().conf_state;
         let own = self.node.raft.id;
@@ -248,35 +242,35 @@ impl Core {
         }
     }
 
-    /// Whether it is the group's only member, with none on its way out.
+    /// Whether this replica is the only member, with no learners or outgoing voters.
     pub(super) fn is_alone(&self) -> bool {
         let members = &self.node.store().conf_state;
         members.voters == [self.node.raft.id] && members.learners.is_empty() && members.voters_outgoing.is_empty()
     }
 }
 
-/// Why a change makes no sense for these members; `None` if it does.
-fn misfit(change: &MembershipChange, members: &ConfState) -> Option<&'static str> {
-    let votes = |id: &u64| members.voters.contains(id) || members.voters_outgoing.contains(id);
-    let is_between = !members.voters_outgoing.is_empty();
+/// Returns the reason if `change` is invalid for `members`.
+fn validation_error(change: &MembershipChange, members: &ConfState) -> Option<&'static str> {
+    let is_voter = |id: &u64| members.voters.contains(id) || members.voters_outgoing.contains(id);
+    let is_joint = !members.voters_outgoing.is_empty();
     match change {
-        MembershipChange::AddLearner(id) if votes(id) => Some("a voter cannot become a learner"),
-        MembershipChange::RemoveLearner(id) if votes(id) => {
+        MembershipChange::AddLearner(id) if is_voter(id) => Some("a voter cannot become a learner"),
+        MembershipChange::RemoveLearner(id) if is_voter(id) => {
             Some("a voter can be removed only by changing the voter set")
         }
-        MembershipChange::Enter(_) if is_between => Some("a change of voters is already in progress"),
+        MembershipChange::Enter(_) if is_joint => Some("a change of voters is already in progress"),
         MembershipChange::Enter(voters) if voters.is_empty() => Some("a group needs at least one voter"),
-        MembershipChange::Enter(voters) if !voters.iter().all(|id| votes(id) || members.learners.contains(id)) => {
+        MembershipChange::Enter(voters) if !voters.iter().all(|id| is_voter(id) || members.learners.contains(id)) => {
             Some("a new voter is not a member yet: add it as a learner first")
         }
-        MembershipChange::Leave if !is_between => Some("no change of voters is in progress"),
+        MembershipChange::Leave if !is_joint => Some("no change of voters is in progress"),
         MembershipChange::Refound(_) => Some("unclean recovery is not allowed while the group has a leader"),
         _ => None,
     }
 }
 
-/// The change as those that Raft knows, for a group with these members.
-fn steps(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange> {
+/// Expands an unclean recovery into changes that Raft supports. Other changes are returned as they are.
+fn expand_change(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange> {
     use MembershipChange::{Enter, Leave, Refound, RemoveLearner};
     let Refound(only) = *change else {
         return vec![change.clone()];
@@ -294,7 +288,7 @@ fn steps(change: &MembershipChange, members: &ConfState) -> Vec<MembershipChange
         .collect()
 }
 
-/// The change in Raft's words, for a group with these members.
+/// Converts a change of `members` to raft-rs's type.
 fn to_raft(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
     let single = |change_type, node_id| ConfChangeSingle {
         change_type,
@@ -310,7 +304,7 @@ fn to_raft(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
             let old = members.voters.iter().filter(|id| !voters.contains(id));
             let new = new.map(|&id| single(ConfChangeType::AddNode, id));
             let old = old.map(|&id| single(ConfChangeType::RemoveNode, id));
-            // Raft may forget to leave by itself after a change of leaders.
+            // raft-rs may fail to leave joint consensus automatically after a leader change.
             transition = ConfChangeTransition::Explicit;
             new.chain(old).collect()
         }
@@ -324,39 +318,39 @@ fn to_raft(change: &MembershipChange, members: &ConfState) -> ConfChangeV2 {
     }
 }
 
-/// What Raft proposed carries Raft's coding as its data and ours as its context: from here on ours alone.
-pub(super) fn in_own_form(entry: &mut Entry) {
+/// A proposed change has Raft's protobuf in `data` and Weir's encoding in `context`. Keeps only the latter, as `data`.
+pub(super) fn strip_protobuf(entry: &mut Entry) {
     if entry.entry_type != EntryType::EntryNormal && !entry.context.is_empty() {
         entry.data = std::mem::take(&mut entry.context);
     }
 }
 
-/// A change in our own form: what u8 (1 remove a learner, 2 add one, 3 enter, 4 leave, 5 refound), and the members that it names, each
-/// u64, big-endian.
+/// Format: tag u8 (1 `RemoveLearner`, 2 `AddLearner`, 3 `Enter`, 4 `Leave`, 5 `Refound`), then the member ids as
+/// big-endian u64.
 pub(super) fn encode(change: &MembershipChange) -> Vec<u8> {
-    let (what, members) = match change {
+    let (tag, members) = match change {
         MembershipChange::RemoveLearner(id) => (1, std::slice::from_ref(id)),
         MembershipChange::AddLearner(id) => (2, std::slice::from_ref(id)),
         MembershipChange::Enter(voters) => (3, &voters[..]),
         MembershipChange::Leave => (4, &[][..]),
         MembershipChange::Refound(id) => (5, std::slice::from_ref(id)),
     };
-    let mut bytes = vec![what];
+    let mut bytes = vec![tag];
     members
         .iter()
         .for_each(|member| bytes.extend_from_slice(&member.to_be_bytes()));
     bytes
 }
 
-/// The reverse; `None` for anything but an encoded change.
+/// Returns `None` if `bytes` is not an encoded change.
 pub(super) fn decode(bytes: &[u8]) -> Option<MembershipChange> {
-    let (what, rest) = bytes.split_first()?;
+    let (tag, rest) = bytes.split_first()?;
     let (members, rest) = rest.as_chunks::<8>();
     let members: Vec<u64> = members.iter().map(|id| u64::from_be_bytes(*id)).collect();
     if !rest.is_empty() || members.contains(&raft::INVALID_ID) {
         return None;
     }
-    match (what, &members[..]) {
+    match (tag, &members[..]) {
         (1, &[id]) => Some(MembershipChange::RemoveLearner(id)),
         (2, &[id]) => Some(MembershipChange::AddLearner(id)),
         (3, [_, ..]) => Some(MembershipChange::Enter(members)),
@@ -366,8 +360,8 @@ pub(super) fn decode(bytes: &[u8]) -> Option<MembershipChange> {
     }
 }
 
-/// Membership in a checkpoint: count of voters u16, each u64; the same for learners; while the voters are being replaced
-/// the same for those from before; big-endian.
+/// Checkpoint format: the voters, the learners and, during joint consensus, the outgoing voters. Each list is a u16
+/// count followed by u64 ids, big-endian.
 pub(super) fn encode_membership(state: &ConfState) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut put = |members: &[u64]| {
@@ -387,7 +381,7 @@ pub(super) fn decode_membership(bytes: &[u8]) -> Result<ConfState, ReplicaError>
     Ok(split_membership(bytes).ok_or_else(unreadable)?.0)
 }
 
-/// The members, and what follows them: see [`crate::RemoteState`].
+/// Decodes the membership and returns the remaining bytes: see [`crate::RemoteState`].
 pub(super) fn split_membership(bytes: &[u8]) -> Option<(ConfState, &[u8])> {
     let mut rest = bytes;
     let mut members = || -> Option<Vec<u64>> {
@@ -415,7 +409,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_and_members_are_read_as_they_were_written() {
+    fn changes_and_membership_round_trip() {
         let changes = [
             MembershipChange::AddLearner(7),
             MembershipChange::RemoveLearner(u64::MAX),

@@ -1,16 +1,16 @@
-//! One replica of one partition: Raft's decisions, carried out on the log and the journal.
+//! One replica of a partition: applies Raft's decisions to the log and the journal.
 //!
-//! The owner calls [`Replica::append`] (a leader's produce), [`Replica::step`] (a peer's message) and [`Replica::tick`];
-//! takes a [`ReplicaFlush`], syncs it outside any lock, and hands it back with [`Replica::flushed`]. Every call ends with
-//! the high watermark moved as far as Raft's commit index allows. Where an append can move nothing (nobody else is to be
-//! told, and the batch counts only once it is synced), it leaves Raft's part to the next call of another kind: one Ready,
-//! then, for all that a flush takes.
+//! The owner calls [`Replica::append`] (a produce on the leader), [`Replica::step`] (a peer's message) and
+//! [`Replica::tick`]. It takes a [`ReplicaFlush`], syncs it outside any lock, and reports the result to
+//! [`Replica::flushed`]. Every call advances the high watermark as far as Raft's commit index allows. If the group has
+//! one member and batches must be synced to commit, appends defer Raft's processing to the next non-append call, so one
+//! Ready covers a whole flush.
 //!
-//! Order on disk: what a Ready asks for is durable in journal **and** segments before its messages leave or its entries
-//! count ([`Durability::Written`] waives the segments). No batch is written before every journal record of its group
-//! with a lower index is synced.
+//! Write ordering: a Ready is durable in the journal **and** the segments before its messages are sent or its entries
+//! count as persisted ([`Durability::Written`] skips the segment sync). A batch is written only after all of its
+//! group's journal records with a lower index are synced.
 //!
-//! Absent: how the files of an [`Offer`] get to a follower.
+//! Transferring the files of an [`Offer`] to a follower is up to the caller.
 
 mod compaction;
 mod election_timeout;
@@ -63,65 +63,58 @@ pub use snapshot_offer::Offer;
 pub use unclean_recovery::{LogProgress, TERMS_SKIPPED};
 
 use crate::error::ReplicaError;
-use crate::raft_log::{RaftLog, own_entry};
+use crate::raft_log::{RaftLog, to_raft_entry};
 use election_timeout::ElectionTimeout;
 use fast_election::FastElection;
 use flush::FlushInFlight;
-use idle::Idleness;
+use idle::IdleState;
 use log_start::LogStart;
 use membership::decode_membership;
 use read_index::ReadIndexRounds;
 use remote_state::pointer_of;
 use stall_timeout::StallTimeout;
-use votes_after_loss::Ballot;
-use write_caching::Cache;
+use votes_after_loss::VoteTally;
+use write_caching::WriteCache;
 
-/// When a replica counts as having a batch (`write.caching`).
+/// When a replica may acknowledge a batch (`write.caching`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Durability {
-    /// When it is synced.
+    /// After fsync.
     #[default]
     Synced,
-    /// When it is in the page cache.
+    /// After the write to the page cache.
     Written,
 }
 
-/// A replica's part in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// It leads, in this term.
+    /// Leader in the given term.
     Leader(u64),
-    /// It follows, or campaigns.
+    /// Follower or candidate.
     Follower,
-    /// It is out of service: failed, or quarantined.
+    /// Out of service: failed or quarantined.
     Down,
 }
 
-/// What it takes to open a replica.
 pub struct OpenReplica<'a> {
-    /// The group.
     pub group: GroupId,
-    /// The member that this replica is: see [`crate::member_of`].
+    /// This replica's member id: see [`crate::member_of`].
     pub member: u64,
-    /// The group's voters, where the journal has no membership yet.
+    /// The initial voters, used if the journal has no membership yet.
     pub voters: &'a [u64],
-    /// The node's journal.
     pub journal: Arc<Journal>,
-    /// What the journal says of the group.
+    /// The group's state as recovered from the journal.
     pub state: &'a GroupState,
-    /// The opened log.
     pub recovered: Recovered,
-    /// How its last life ended.
+    /// How the previous process stopped.
     pub stop: StopKind,
-    /// When a batch counts as held.
     pub durability: Durability,
     /// Bytes that may be appended and not yet committed.
     pub max_uncommitted_bytes: u64,
-    /// Of a log with so many bytes a member that has nothing gets files, and not entries: see [`Replica::offer`].
+    /// From this log size on, an empty member gets segment files instead of entries: see [`Replica::offer`].
     pub files_from_bytes: u64,
 }
 
-/// One replica.
 pub struct Replica {
     group: GroupId,
     reader: Arc<LogReader>,
@@ -142,64 +135,62 @@ pub(crate) struct Core {
     node: RawNode<RaftLog>,
     journal: Arc<Journal>,
     durability: Durability,
-    /// Up to here batches were reported as held when they were only written.
-    vouched: i64,
-    cache: Cache,
-    ballot: Ballot,
+    /// Batches below this offset may have been acknowledged before they were synced.
+    acked_unsynced_end: i64,
+    cache: WriteCache,
+    votes: VoteTally,
     /// Readies that are not durable yet, in order.
     unpersisted: VecDeque<Unpersisted>,
     /// Every batch up to this index is written.
     written_index: u64,
-    /// Every batch up to this index is synced, and the log's end there.
+    /// The index and log position up to which all batches are synced.
     synced: (u64, LogPosition),
-    /// The same for batches that are synced or in the write-ahead ring; never below `synced`.
+    /// Like `synced`, but includes batches in the write-ahead ring. Never below `synced`.
     durable: (u64, LogPosition),
-    /// How often entries were cut.
-    cuts: u64,
+    truncations: u64,
     /// No batch is written before the journal is synced up to here.
     barrier: JournalPosition,
-    /// How far the journal was synced when this replica last asked: most calls need not ask again.
+    /// The journal's synced position, cached so that most calls need not query the journal.
     journal_synced: JournalPosition,
-    /// A leader's batches that are written and not yet in a Ready: index and end.
+    /// Index and end position of the leader's batches that are written but not yet in a Ready.
     proposed: VecDeque<(u64, LogPosition)>,
-    /// A follower's batches that wait for the barrier.
-    queued: VecDeque<inbound::Queued>,
-    /// Their bytes.
+    /// A follower's batches that cannot be written until the journal is synced up to `barrier`.
+    queued: VecDeque<inbound::QueuedBatch>,
     queued_bytes: usize,
-    /// The disk refused the first of them.
-    is_refused: bool,
-    /// That one is to be tried again.
-    tries_refused: bool,
+    /// Writing the first queued batch failed.
+    write_failed: bool,
+    /// Set by a tick, to retry the failed write.
+    retry_due: bool,
     /// Batches that came with the message being stepped, by index.
     incoming: BTreeMap<u64, Bytes>,
     outbound: Vec<Message>,
-    /// Messages that promise nothing but the term and the vote: they leave once those are synced.
-    by_vote: Vec<Message>,
-    /// Where the journal has the newest term and vote.
-    vote: JournalPosition,
-    /// When the last peer's message came.
-    heard_at_ms: i64,
+    /// Messages that depend only on the hard state (term and vote). They are sent after it is synced.
+    awaiting_hard_state: Vec<Message>,
+    /// The journal position of the latest hard state.
+    hard_state_position: JournalPosition,
+    /// When the last message from a peer arrived.
+    last_message_ms: i64,
     stall_timeout: StallTimeout,
     log_start: LogStart,
-    turns: ElectionTimeout,
+    election_timeout: ElectionTimeout,
     fast_election: Option<FastElection>,
-    idleness: Idleness,
-    reading: ReadIndexRounds,
+    idle: IdleState,
+    read_rounds: ReadIndexRounds,
     applied: u64,
-    /// The commit index that the journal was told with the last of Raft's own entries.
-    commit_beside_entries: u64,
-    /// Since something was applied last.
+    /// The commit index that was checkpointed together with the last journal entry.
+    journaled_commit: u64,
+    /// Ticks since an entry was last applied.
     idle_ticks: usize,
     uncommitted_bytes: u64,
     max_uncommitted_bytes: u64,
-    /// Flushes that are taken and not reported, in order.
-    flights: VecDeque<FlushInFlight>,
-    next_flight: u64,
-    /// The mark that the journal was last given.
-    marked: Option<(u64, LogPosition, u64)>,
-    /// How far the journal's mark may reach, as an index.
+    /// Flushes in progress, oldest first.
+    flushes: VecDeque<FlushInFlight>,
+    next_flush_id: u64,
+    /// The synced index, synced position and applied index last written to the journal.
+    last_mark: Option<(u64, LogPosition, u64)>,
+    /// An upper bound on the index of the synced mark in the journal.
     mark_index: u64,
-    /// Segments whose anchors the journal gets with the next mark.
+    /// Segments whose anchors will be journaled with the next synced mark.
     new_anchors: Vec<i64>,
 }
 
@@ -207,20 +198,20 @@ struct Unpersisted {
     ready: u64,
     journal: JournalPosition,
     last_batch: u64,
-    /// It has an entry of Raft's own, which no power cut may take: all batches up to `last_batch` have to be synced.
-    has_own: bool,
-    /// Its last entry of any kind, 0 for none.
+    /// A journal entry must survive a power loss, so all batches up to `last_batch` must be synced too.
+    has_journal_entry: bool,
+    /// The index of the Ready's last entry, or 0 if it has none.
     last_entry: u64,
-    /// Some of its entries were cut since. Raft may hear that it is durable only together with the Ready that cut them:
-    /// the same entries may have come again meanwhile, and those are not durable yet.
-    is_overruled: bool,
+    /// Some of the Ready's entries were truncated since. It may be reported as persisted only together with the
+    /// truncating Ready, because the same entries may have been received again and not be durable yet.
+    is_truncated: bool,
     messages: Vec<Message>,
 }
 
 impl Replica {
-    /// Opens a replica on a recovered log. After an orderly stop the journal has been told before that the node runs again
-    /// ([`Journal::started`]): no batch is written before that is durable. A damaged log is only read. A group's single voter campaigns at once; it leads
-    /// when its own term's entry is durable ([`Replica::take_flush`]).
+    /// Opens a replica on a recovered log. After a clean shutdown, call [`Journal::started`] first: no batch is written
+    /// until that record is durable. A corrupt log is opened read-only. A sole voter campaigns immediately, and accepts
+    /// writes after its term's first entry is durable ([`Replica::take_flush`]).
     pub fn open(open: OpenReplica<'_>) -> Result<Replica, ReplicaError> {
         let group = open.group;
         let reader = open.recovered.log.reader().clone();
@@ -239,7 +230,8 @@ impl Replica {
         if let Some(index) = open.recovered.drop_entries_from {
             open.journal.append(&[(group, Record::Cut { from_index: index })])?;
         }
-        // A log that was repaired may end below what was deleted: what it gets there from now on is not deleted.
+        // A repaired log may end below its recorded start offset. Lower that offset, so new records do not count as
+        // deleted.
         let end = open.recovered.log.end().offset;
         if open.state.start_offset.is_some_and(|start| start > end) {
             open.journal.append(&[(group, Record::StartOffset { offset: end })])?;
@@ -260,7 +252,7 @@ impl Replica {
         let start = log.first_uncleaned();
         let mut raft_log = RaftLog::new(log, open.state, conf_state, last_index)?;
         raft_log.files_from_bytes = open.files_from_bytes;
-        let mut cache = Cache::new(
+        let mut cache = WriteCache::new(
             open.state.caching.unwrap_or_default(),
             open.journal.written(),
             last_index,
@@ -272,8 +264,8 @@ impl Replica {
                 open.journal.append(&records)?;
             }
         }
-        // Before this is durable no batch may stand where a dropped entry stood, nor may the journal still say that the
-        // node stopped in order.
+        // No batch may be written until this position is durable. Until then the journal may still contain dropped
+        // entries, or record a clean shutdown.
         let barrier = open.journal.written();
         let mark = open
             .state
@@ -291,35 +283,37 @@ impl Replica {
             .map(|anchor| anchor.applied)
             .fold(applied, u64::max);
         let applied = applied.clamp(raft_log.first() - 1, raft_log.hard_state.commit);
-        raft_log.fill(applied, mark, &open.recovered.tail)?;
+        raft_log.load_unapplied(applied, mark, &open.recovered.tail)?;
         let visible = if applied == mark.last_index {
             LogPosition::from(mark)
         } else {
             raft_log.end_of(applied)?
         };
         if visible.offset > end.offset {
-            // Offsets lie outside the batches' CRCs.
+            // The batch CRC does not cover the base offset.
             let (offset, end) = (visible.offset, end.offset);
             let reason = format!("a batch ends at offset {offset}, but the log ends at {end}");
             return Err(ReplicaError::Damaged(reason));
         }
         raft_log.log.set_high_watermark(visible);
-        let mut log_start = LogStart::of(&open.state.entries, applied);
-        // An anchor may know of a later applied index than the checkpoint.
-        let applied_entries = open.state.entries.iter().filter(|own| own.index <= applied);
-        let pointer = applied_entries.filter_map(|own| pointer_of(&own_entry(own))).max();
+        let mut log_start = LogStart::restore(&open.state.entries, applied);
+        // An anchor may have a later applied index than the checkpoint.
+        let applied_entries = open.state.entries.iter().filter(|entry| entry.index <= applied);
+        let pointer = applied_entries
+            .filter_map(|entry| pointer_of(&to_raft_entry(entry)))
+            .max();
         let new_anchors = raft_log
-            .anchored()
+            .anchored_segments()
             .filter(|base| !open.state.anchors.contains_key(base))
             .collect();
         let members = &raft_log.conf_state;
-        let single = members.voters == [open.member] && members.voters_outgoing.is_empty();
+        let is_sole_voter = members.voters == [open.member] && members.voters_outgoing.is_empty();
         if let Some(remote) = remote {
-            // After an unclean recovery or a repair the log may end below what was deleted.
-            log_start.raise(remote.log_start.min(if single { end.offset } else { i64::MAX }));
+            // After an unclean recovery or a repair, the log may end below the committed start offset.
+            log_start.raise(remote.log_start.min(if is_sole_voter { end.offset } else { i64::MAX }));
         }
-        if single {
-            // What a power cut took was nobody else's: its indexes are given again.
+        if is_sole_voter {
+            // No other replica has the entries lost in a power failure, so their indexes are reused.
             raft_log.members_index = raft_log.members_index.min(last_index);
         }
         let config = Config {
@@ -344,40 +338,40 @@ impl Replica {
             node,
             journal: open.journal,
             durability: open.durability,
-            vouched: 0,
+            acked_unsynced_end: 0,
             cache,
-            ballot: Ballot::default(),
+            votes: VoteTally::default(),
             unpersisted: VecDeque::new(),
             written_index: last_index,
             synced: (last_index, end),
             durable: (last_index, end),
-            cuts: 0,
+            truncations: 0,
             barrier,
             journal_synced: JournalPosition::default(),
             proposed: VecDeque::new(),
             queued: VecDeque::new(),
             queued_bytes: 0,
-            is_refused: false,
-            tries_refused: false,
+            write_failed: false,
+            retry_due: false,
             incoming: BTreeMap::new(),
             outbound: Vec::new(),
-            by_vote: Vec::new(),
-            vote: barrier,
-            heard_at_ms: 0,
+            awaiting_hard_state: Vec::new(),
+            hard_state_position: barrier,
+            last_message_ms: 0,
             stall_timeout: StallTimeout::default(),
             log_start,
-            turns: ElectionTimeout::default(),
+            election_timeout: ElectionTimeout::default(),
             fast_election: None,
-            idleness: Idleness::default(),
-            reading: ReadIndexRounds::new(RandomState::new().build_hasher().finish()),
+            idle: IdleState::default(),
+            read_rounds: ReadIndexRounds::new(RandomState::new().build_hasher().finish()),
             applied,
-            commit_beside_entries: 0,
+            journaled_commit: 0,
             idle_ticks: 0,
             uncommitted_bytes: 0,
             max_uncommitted_bytes: open.max_uncommitted_bytes,
-            flights: VecDeque::new(),
-            next_flight: 0,
-            marked: None,
+            flushes: VecDeque::new(),
+            next_flush_id: 0,
+            last_mark: None,
             mark_index: mark.last_index,
             new_anchors,
         };
@@ -389,32 +383,30 @@ impl Replica {
         };
         replica.run(|core| {
             core.merge_remote_state(pointer);
-            if single {
+            if is_sole_voter {
                 core.node
                     .campaign()
                     .map_err(|error| ReplicaError::Panicked(error.to_string()))?;
             }
-            core.pump()
+            core.drive_raft()
         })?;
         Ok(replica)
     }
 
-    /// The group.
     pub fn group(&self) -> GroupId {
         self.group
     }
 
-    /// The reading half of the log, which outlives a failed replica.
+    /// The log's reader, which remains usable after the replica fails.
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }
 
-    /// Who leads, to be read without the replica.
+    /// The leadership state, readable without the replica's lock.
     pub fn leadership(&self) -> &Arc<Leadership> {
         &self.leadership
     }
 
-    /// The replica's part in its group.
     pub fn role(&self) -> Role {
         match &self.state {
             State::Up(core) if core.node.raft.state == StateRole::Leader => Role::Leader(core.node.raft.term),
@@ -423,7 +415,7 @@ impl Replica {
         }
     }
 
-    /// Whether it leads and takes batches: its term's first entry is durable and committed.
+    /// Whether this replica is the leader and accepts appends: its term's first entry must be durable and committed.
     pub fn is_writable(&mut self) -> bool {
         match &mut self.state {
             State::Up(core) => core.check_writable().is_ok(),
@@ -431,7 +423,7 @@ impl Replica {
         }
     }
 
-    /// The damage that keeps it out of service.
+    /// The corruption for which the replica is quarantined, if any.
     pub fn damage(&self) -> Option<&Corruption> {
         match &self.state {
             State::Quarantined(damage) => Some(damage),
@@ -439,7 +431,7 @@ impl Replica {
         }
     }
 
-    /// One that stands for a partition that could not be opened, for `reason`: its log cannot be read either.
+    /// Creates a failed placeholder for a partition that could not be opened. Its log is unreadable too.
     pub fn unopened(group: GroupId, reader: Arc<LogReader>, reason: ReplicaError) -> Replica {
         Replica {
             group,
@@ -449,7 +441,7 @@ impl Replica {
         }
     }
 
-    /// Why it is out of service, if it failed.
+    /// The error that took the replica out of service, if any.
     pub fn failure(&self) -> Option<&ReplicaError> {
         match &self.state {
             State::Failed(error) => Some(error),
@@ -457,24 +449,24 @@ impl Replica {
         }
     }
 
-    /// One tick of Raft's clock. A follower or candidate that has not persisted all it has is not ticked.
+    /// Advances Raft's clock by one tick, except on a follower or candidate with unpersisted state.
     pub fn tick(&mut self) -> Result<(), ReplicaError> {
         self.run(|core| {
             core.check_stalls()?;
             core.tick_cache();
-            core.release_if_idle();
-            core.tries_refused = true;
+            core.evict_if_idle();
+            core.retry_due = true;
             if core.node.raft.state == StateRole::Leader || core.is_persisted() {
-                core.keep_fast_election();
+                core.tick_fast_election();
                 core.node.tick();
-                core.forget_coalescing();
-                core.beat_between();
+                core.reset_coalescing();
+                core.send_extra_heartbeat();
             }
-            core.pump()
+            core.drive_raft()
         })
     }
 
-    /// Sets the ticks until the next election, in place of the replica's own draw.
+    /// Overrides the randomized election timeout.
     pub fn set_election_timeout(&mut self, ticks: usize) {
         if let State::Up(core) = &mut self.state {
             core.resume();
@@ -484,45 +476,45 @@ impl Replica {
         }
     }
 
-    /// Changes when a batch counts as held.
     pub fn set_durability(&mut self, durability: Durability) -> Result<(), ReplicaError> {
         self.run(|core| {
             if core.durability == Durability::Written && durability == Durability::Synced {
-                core.vouched = core.node.store().log.end().offset;
+                core.acked_unsynced_end = core.node.store().log.end().offset;
             }
             core.durability = durability;
-            core.pump()
+            core.drive_raft()
         })
     }
 
-    /// Whether followers are told at once what is committed, or with the next append or heartbeat, which saves half of the messages.
+    /// Sets whether a new commit index is broadcast immediately. Sending it with the next append or heartbeat halves
+    /// the messages.
     pub fn set_tells_commits(&mut self, at_once: bool) {
         if let State::Up(core) = &mut self.state {
             core.node.skip_bcast_commit(!at_once);
         }
     }
 
-    /// The writing half of the log, for what is not Raft's (settings, retention).
+    /// Gives mutable access to the log, for operations outside Raft (settings, retention).
     pub fn with_log<T>(&mut self, act: impl FnOnce(&mut Log) -> T) -> Result<T, ReplicaError> {
         self.run(|core| Ok(act(&mut core.node.mut_store().log)))
     }
 
-    /// A sync of the filesystem failed: where the log has new names that no flush has taken yet, no later sync proves that
-    /// they are durable, and the replica goes out of service. Whether it did.
+    /// Call after a failed filesystem sync. If the log has new directory entries that no flush has taken yet, no later
+    /// sync can prove them durable, so this poisons the replica and returns `true`.
     pub fn doubt_names(&mut self) -> bool {
-        let is_in_doubt = matches!(&self.state, State::Up(core) if core.node.store().log.has_new_names());
-        if is_in_doubt {
+        let has_new_files = matches!(&self.state, State::Up(core) if core.node.store().log.has_new_names());
+        if has_new_files {
             self.poison("the filesystem sync failed, so new files may not be durable".to_string());
         }
-        is_in_doubt
+        has_new_files
     }
 
-    /// Whether it is in service, and its log takes writes: a flush may have found out since that it does not.
+    /// Fails if the replica is out of service, or if its log was poisoned in the meantime, e.g. by a flush.
     pub fn check_sound(&mut self) -> Result<(), ReplicaError> {
-        self.run_append(|_| Ok(()))
+        self.run_guarded(|_| Ok(()))
     }
 
-    /// Damage was found in the log while it served: from now on it is only read, up to `end`, where the good batches end.
+    /// Makes a log that was found corrupt at runtime read-only. `end` is the end of its valid batches.
     pub fn quarantine(&mut self, damage: Corruption, end: LogPosition) {
         if let State::Up(core) = &mut self.state {
             tracing::error!(group = %self.group, %damage, "the partition is quarantined");
@@ -531,21 +523,20 @@ impl Replica {
             if committed.offset < end.offset {
                 core.raft_log().log.quarantine(damage.clone(), committed);
             }
-            self.end(State::Quarantined(damage));
+            self.take_offline(State::Quarantined(damage));
         }
     }
 
-    /// Takes the replica out of service for good.
+    /// Takes the replica out of service until a restart.
     pub fn poison(&mut self, reason: String) {
         if let State::Up(_) = self.state {
             tracing::error!(group = %self.group, reason, "the partition is out of service until a restart");
-            self.end(State::Failed(ReplicaError::Poisoned(reason)));
+            self.take_offline(State::Failed(ReplicaError::Poisoned(reason)));
         }
     }
 
-    /// From now on it is out of service.
-    fn end(&mut self, state: State) {
-        self.leadership.withdraw();
+    fn take_offline(&mut self, state: State) {
+        self.leadership.clear();
         self.state = state;
     }
 
@@ -557,18 +548,18 @@ impl Replica {
         }
     }
 
-    /// Runs one step, once what earlier appends left for Raft is carried out.
+    /// Processes the Raft work that earlier appends deferred, then runs `step`.
     fn run<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
-        self.run_append(|core| {
+        self.run_guarded(|core| {
             if !core.proposed.is_empty() {
-                core.pump()?;
+                core.drive_raft()?;
             }
             step(core)
         })
     }
 
-    /// Runs one step; an error or a panic takes the replica out of service, so that nothing half-done goes on.
-    fn run_append<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
+    /// Runs `step`. An error or panic takes the replica out of service, because its state may be partly updated.
+    fn run_guarded<T>(&mut self, step: impl FnOnce(&mut Core) -> Result<T, ReplicaError>) -> Result<T, ReplicaError> {
         let core = match &mut self.state {
             State::Up(core) => core,
             State::Failed(error) => return Err(error.clone()),
@@ -577,25 +568,25 @@ impl Replica {
         core.resume();
         let result = catch_unwind(AssertUnwindSafe(|| step(core)))
             .unwrap_or_else(|panic| Err(ReplicaError::Panicked(panic_text(&*panic))));
-        // A log that takes nothing more is a replica that has failed, whatever the step made of it.
+        // A poisoned log fails the replica, even if the step succeeded.
         let result = match core.node.store().log.why_poisoned() {
             Some(reason) if result.is_ok() => Err(ReplicaError::Poisoned(reason.to_owned())),
             _ => result,
         };
         if let Err(error) = &result {
             tracing::error!(group = %self.group, %error, "a replica failed");
-            self.end(State::Failed(error.clone()));
+            self.take_offline(State::Failed(error.clone()));
         }
         result
     }
 }
 
 const ELECTION_TICKS: usize = 10;
-/// Of a group in which all have everything; in another one heartbeats come twice as often.
+/// The heartbeat interval if all followers are caught up. Otherwise the interval is halved.
 const HEARTBEAT_TICKS: usize = 4;
-/// Bytes of descriptors in one message; the batches that they name are bounded apart.
+/// Maximum descriptor bytes per message. Batch bytes have a separate limit.
 const MAX_MESSAGE_BYTES: u64 = 1 << 20;
-/// Messages with entries on their way to one follower.
+/// Maximum unacknowledged append messages per follower.
 const MAX_MESSAGES_IN_FLIGHT: usize = 32;
 
 impl Core {

@@ -1,4 +1,4 @@
-//! What goes out to the peers: messages, and the batches that their entries name. The disk is read without the replica.
+//! Outgoing Raft messages and their batches, which are read from disk without the replica's lock.
 
 use std::sync::Arc;
 
@@ -9,124 +9,125 @@ use storage::disk::read_exact_at;
 use storage::log::{LogReader, Slice};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 
-use super::idle::offer_coalescing;
-use super::inbound::{PeerMessage, is_batch, names};
-use super::membership::in_own_form;
-use super::read_index::to_be_sent;
+use super::idle::advertise_coalescing;
+use super::inbound::{PeerMessage, is_batch, matches_descriptor};
+use super::membership::strip_protobuf;
+use super::read_index::read_context_to_wire;
 use super::{Core, Replica, State};
 use crate::descriptor::Descriptor;
 use crate::error::ReplicaError;
 use crate::raft_log::{CatchUp, CaughtUp};
 
-/// About what a message takes beside its batches.
-const HEAD: usize = 128;
-/// Appends become one up to so many bytes,
-const JOINED_BYTES: usize = 1 << 20;
-/// and so many entries.
-const JOINED_ENTRIES: usize = 128;
-/// From so many bytes on it costs less to send batches from their files than to read them.
-const UNREAD_FROM: usize = 32 << 10;
+/// Approximate size of a message without its batches.
+const MESSAGE_OVERHEAD: usize = 128;
+/// Limits for merging consecutive appends into one message.
+const MAX_MERGED_BYTES: usize = 1 << 20;
+const MAX_MERGED_ENTRIES: usize = 128;
+/// From this size on, sending batches directly from their files is cheaper than reading them.
+const MIN_SENDFILE_BYTES: usize = 32 << 10;
 
 /// A message whose batches are still to be read.
 #[derive(Debug)]
 pub struct Outbound {
     message: Message,
     reader: Arc<LogReader>,
-    /// Where the batch of each entry that names one stands, if that is known.
-    places: Vec<Option<Slice>>,
-    /// The bytes of those batches.
+    /// The file range of each entry's batch, if known.
+    slices: Vec<Option<Slice>>,
+    /// The total size of the batches.
     bytes: usize,
-    /// The member has taken what it was sent before.
-    is_flowing: bool,
-    /// Its batches were written just now: they are not committed yet.
+    /// The follower is in Raft's `Replicate` state: it has accepted the previous appends.
+    is_replicating: bool,
+    /// The batches were just written and are not committed yet.
     is_fresh: bool,
 }
 
 impl Outbound {
-    /// The member that it is for.
+    /// The recipient's member id.
     pub fn to(&self) -> u64 {
         self.message.to
     }
 
-    /// Whether it brings entries, or their place: those keep their order, and others may overtake them.
+    /// Whether this is an append, even an empty one. Appends must stay in order; other messages may overtake them.
     pub fn is_append(&self) -> bool {
         self.message.msg_type == MessageType::MsgAppend
     }
 
-    /// About the bytes that it has on its way.
+    /// The approximate size on the wire.
     pub fn size(&self) -> usize {
-        HEAD + self.bytes
+        MESSAGE_OVERHEAD + self.bytes
     }
 
-    /// Whether it can be sent without a wait for the disk, and in little time.
+    /// Whether the message can be sent quickly, without waiting for the disk.
     pub fn is_light(&self) -> bool {
-        self.bytes == 0 || (self.is_fresh && self.bytes < UNREAD_FROM)
+        self.bytes == 0 || (self.is_fresh && self.bytes < MIN_SENDFILE_BYTES)
     }
 
-    /// Takes in the append that comes next, if that goes on where this one ends; else it is given back. Together they are what the
-    /// leader could have sent in the place of the second.
+    /// Merges `next` into this append if they are contiguous and within the limits, and otherwise returns it. The
+    /// leader could have sent the merged message instead of `next`.
     pub fn join(&mut self, mut next: Outbound) -> Option<Outbound> {
-        let fits = next.bytes == 0 || self.bytes == 0 || self.bytes + next.bytes <= JOINED_BYTES;
-        let fits = fits && self.message.entries.len() + next.message.entries.len() <= JOINED_ENTRIES;
-        if !fits || !Arc::ptr_eq(&self.reader, &next.reader) || !goes_on(&self.message, &next.message) {
+        let fits = next.bytes == 0 || self.bytes == 0 || self.bytes + next.bytes <= MAX_MERGED_BYTES;
+        let fits = fits && self.message.entries.len() + next.message.entries.len() <= MAX_MERGED_ENTRIES;
+        if !fits || !Arc::ptr_eq(&self.reader, &next.reader) || !are_contiguous(&self.message, &next.message) {
             return Some(next);
         }
         self.message.commit = next.message.commit;
         for entry in next.message.take_entries() {
             self.message.entries.push(entry);
         }
-        self.places.append(&mut next.places);
+        self.slices.append(&mut next.slices);
         self.bytes += next.bytes;
-        self.is_flowing &= next.is_flowing;
+        self.is_replicating &= next.is_replicating;
         self.is_fresh &= next.is_fresh;
         None
     }
 
-    /// The message without its batches, and where these lie, if they are to be sent from there. Only the last header is looked at,
-    /// which any cut would have taken. The member checks each batch: where it drops the message it refuses the next one, and what
-    /// is sent after a refusal is [read](Self::read), so that damage here is found.
+    /// Returns the message and its batches' file range, if they qualify for zero-copy sending. Only the last header is
+    /// checked, which detects any truncation. The follower verifies each batch. If it drops the message it rejects the
+    /// next append, and the resend uses [`Self::read`], which detects local corruption.
     pub fn unread(&self) -> Option<(PeerMessage, Slice)> {
-        if !self.is_flowing || self.bytes < UNREAD_FROM {
+        if !self.is_replicating || self.bytes < MIN_SENDFILE_BYTES {
             return None;
         }
-        let whole = self.in_one_piece()?;
+        let whole = self.contiguous_slice()?;
         let entry = self.message.entries.iter().rfind(|entry| is_batch(entry))?;
         let header = Slice {
             len: HEADER_LEN as u64,
-            ..self.places.last()?.clone()?
+            ..self.slices.last()?.clone()?
         };
-        header_of(entry, &header.read().ok()?)?;
+        matching_header(entry, &header.read().ok()?)?;
         let (message, batches) = (self.message.clone(), Vec::new());
         Some((PeerMessage { message, batches }, whole))
     }
 
-    /// Writes Raft's part, as [`PeerMessage::encode`] does.
+    /// Encodes the Raft message without its batches, like [`PeerMessage::encode`].
     pub fn encode(&self, out: &mut BytesMut) -> bool {
         PeerMessage::encode_raft(&self.message, out)
     }
 
-    /// The bytes of its batches, if it has some and they were written just now.
+    /// The total size of the batches, if there are any and they were just written.
     pub fn fresh_len(&self) -> Option<usize> {
         Some(self.bytes).filter(|bytes| self.is_fresh && *bytes > 0)
     }
 
-    /// Appends such batches to `out` with one read. As with [`Self::unread`], their checksums are left to the follower. If it returns
-    /// `false`, discard what it appended and use [`Self::read`].
+    /// Appends the just-written batches to `out` with one read. As with [`Self::unread`], the follower verifies the
+    /// checksums. If this returns `false`, discard the appended bytes and use [`Self::read`].
     pub fn copy_fresh(&self, out: &mut BytesMut) -> bool {
-        let Some(whole) = self.in_one_piece() else { return false };
+        let Some(whole) = self.contiguous_slice() else {
+            return false;
+        };
         let start = out.len();
         out.resize(start + whole.len as usize, 0);
         if read_exact_at(&*whole.file, &mut out[start..], whole.position).is_err() {
             return false;
         }
-        let mut named = self.message.entries.iter().filter(|entry| is_batch(entry));
-        let skip_batch = |at: usize, entry| Some(at + header_of(entry, &out[at..])?.size());
-        named.try_fold(start, skip_batch).is_some()
+        let mut batch_entries = self.message.entries.iter().filter(|entry| is_batch(entry));
+        let skip_batch = |at: usize, entry| Some(at + matching_header(entry, &out[at..])?.size());
+        batch_entries.try_fold(start, skip_batch).is_some()
     }
 
-    /// All its batches, if they are known to lie behind each other in one file.
-    fn in_one_piece(&self) -> Option<Slice> {
-        let (first, others) = self.places.split_first()?;
+    /// The range of all batches, if they are known to be contiguous in one file.
+    fn contiguous_slice(&self) -> Option<Slice> {
+        let (first, others) = self.slices.split_first()?;
         others.iter().try_fold(first.clone()?, |mut whole, next| {
             let next = next.as_ref()?;
             let follows = Arc::ptr_eq(&whole.file, &next.file) && whole.position + whole.len == next.position;
@@ -135,24 +136,25 @@ impl Outbound {
         })
     }
 
-    /// The message with its batches, each checked. `None` where one cannot be read, or was overruled meanwhile: then it stays
-    /// here, and Raft sends it again.
+    /// Reads and verifies the batches. Returns `None` if a batch is unreadable or was truncated meanwhile; the message
+    /// is then dropped and Raft retries.
     pub fn read(self) -> Option<PeerMessage> {
-        let mut whole = self.in_one_piece().and_then(|all| all.read().ok()).map(Bytes::from);
-        let mut batches = Vec::with_capacity(self.places.len());
-        let named = self.message.entries.iter().filter(|entry| is_batch(entry));
-        for (entry, place) in named.zip(self.places) {
+        let mut whole = self.contiguous_slice().and_then(|all| all.read().ok()).map(Bytes::from);
+        let mut batches = Vec::with_capacity(self.slices.len());
+        let batch_entries = self.message.entries.iter().filter(|entry| is_batch(entry));
+        for (entry, slice) in batch_entries.zip(self.slices) {
             let descriptor = Descriptor::decode(&entry.data)?;
             let find = || self.reader.read_for_replica(descriptor.base_offset).ok().flatten();
             let bytes = match &mut whole {
                 Some(whole) => whole.split_to(descriptor.size as usize),
-                None => place.or_else(find)?.read().ok()?.into(),
+                None => slice.or_else(find)?.read().ok()?.into(),
             };
-            if !names(&descriptor, entry.term, &bytes) {
-                // Unless it was overruled, or cleaned. One who leads on a damaged log would keep it from all that lack it.
-                let is_there =
+            if !matches_descriptor(&descriptor, entry.term, &bytes) {
+                // Report corruption unless the batch was truncated or compacted. A leader with a corrupt log would
+                // block every follower that needs the batch.
+                let is_in_log =
                     (self.reader.first_uncleaned()..self.reader.end_offset()).contains(&descriptor.base_offset);
-                if is_there && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
+                if is_in_log && self.reader.epoch_of(descriptor.base_offset) == Some(entry.term as i32) {
                     self.reader.doubt(
                         descriptor.base_offset,
                         "a batch to send to another replica has changed on disk",
@@ -169,32 +171,32 @@ impl Outbound {
     }
 }
 
-/// The header at the start of `bytes`, if it is that of the batch that the entry names.
-fn header_of(entry: &Entry, bytes: &[u8]) -> Option<BatchHeader> {
+/// Parses the header at the start of `bytes`, if it matches the entry's descriptor and term.
+fn matching_header(entry: &Entry, bytes: &[u8]) -> Option<BatchHeader> {
     let header = BatchHeader::parse(bytes).ok()?;
-    let is_named = Descriptor::of(&header) == Descriptor::decode(&entry.data)?;
-    (is_named && header.leader_epoch as u64 == entry.term).then_some(header)
+    let is_match = Descriptor::of(&header) == Descriptor::decode(&entry.data)?;
+    (is_match && header.leader_epoch as u64 == entry.term).then_some(header)
 }
 
-/// Whether both are of this type, and of the same talk between two members.
-fn are_both(kind: MessageType, first: &Message, next: &Message) -> bool {
+/// Whether both messages have type `kind`, no rejection or context, and the same sender, recipient and term.
+fn are_mergeable(kind: MessageType, first: &Message, next: &Message) -> bool {
     let is_plain = |it: &Message| it.msg_type == kind && !it.reject && it.context.is_empty();
     is_plain(first) && is_plain(next) && (first.from, first.to, first.term) == (next.from, next.to, next.term)
 }
 
-/// Whether an append begins where the one before it ends.
-fn goes_on(first: &Message, next: &Message) -> bool {
-    are_both(MessageType::MsgAppend, first, next) && first.index + first.entries.len() as u64 == next.index
+/// Whether append `next` starts where `first` ends.
+fn are_contiguous(first: &Message, next: &Message) -> bool {
+    are_mergeable(MessageType::MsgAppend, first, next) && first.index + first.entries.len() as u64 == next.index
 }
 
-/// Of answers that accept, one behind the other, the last says it all.
-fn drop_outdone(messages: &mut Vec<Message>) {
+/// Keeps only the last of consecutive successful append responses.
+fn drop_superseded_acks(messages: &mut Vec<Message>) {
     messages.dedup_by(|next, first| {
-        let is_outdone = are_both(MessageType::MsgAppendResponse, first, next) && first.index <= next.index;
-        if is_outdone {
+        let is_superseded = are_mergeable(MessageType::MsgAppendResponse, first, next) && first.index <= next.index;
+        if is_superseded {
             std::mem::swap(first, next);
         }
-        is_outdone
+        is_superseded
     });
 }
 
@@ -204,67 +206,72 @@ impl Replica {
         matches!(&self.state, State::Up(core) if !core.outbound.is_empty())
     }
 
-    /// Whether a slow follower lacks what memory has no more: see [`Replica::take_catch_up`].
+    /// Whether a slow follower needs entries that are no longer cached: see [`Replica::take_catch_up`].
     pub fn wants_catch_up(&self) -> bool {
-        matches!(&self.state, State::Up(core) if core.node.store().is_wanted())
+        matches!(&self.state, State::Up(core) if core.node.store().has_pending_reads())
     }
 
     /// The messages for the peers. Read and send them in this order.
     pub fn take_outbound(&mut self) -> Vec<Outbound> {
         self.run(|core| {
             let mut messages = std::mem::take(&mut core.outbound);
-            drop_outdone(&mut messages);
-            Ok(messages.into_iter().map(|message| core.placed(message)).collect())
+            drop_superseded_acks(&mut messages);
+            Ok(messages
+                .into_iter()
+                .map(|message| core.prepare_outbound(message))
+                .collect())
         })
         .unwrap_or_default()
     }
 
-    /// What a slow follower lacks and memory has no more. Read it without the replica, and hand it to
+    /// Takes a pending disk read for a slow follower. Run it without the replica's lock and pass the result to
     /// [`Replica::caught_up`].
     pub fn take_catch_up(&mut self) -> Option<CatchUp> {
-        self.run(|core| Ok(core.raft_log().take_wanted())).ok().flatten()
+        self.run(|core| Ok(core.raft_log().take_pending_read())).ok().flatten()
     }
 
-    /// What was read for a slow follower, which is sent to it now.
+    /// Sends a slow follower the entries that were read for it.
     pub fn caught_up(&mut self, read: CaughtUp) -> Result<(), ReplicaError> {
         self.run(|core| {
-            if let Some(context) = core.raft_log().take_fetched(read) {
+            if let Some(context) = core.raft_log().complete_read(read) {
                 core.node.on_entries_fetched(context);
             }
-            core.pump()
+            core.drive_raft()
         })
     }
 }
 
 impl Core {
-    fn placed(&self, mut message: Message) -> Outbound {
-        to_be_sent(&mut message);
-        offer_coalescing(&mut message);
+    fn prepare_outbound(&self, mut message: Message) -> Outbound {
+        read_context_to_wire(&mut message);
+        advertise_coalescing(&mut message);
         let progress = self.node.raft.prs().get(message.to);
-        // Who is asked how far he is refuses most often, and for as long as he waits for files: that needs no batches.
+        // Send probes without batches: most are rejected, and all are while the follower waits for a snapshot.
         let is_probe = progress.is_some_and(|it| it.state == ProgressState::Probe && message.index > it.matched);
         if is_probe && message.entries.iter().any(is_batch) {
             message.entries.clear();
         }
-        message.entries.iter_mut().for_each(in_own_form);
-        let named = message.entries.iter().filter(|entry| is_batch(entry));
-        let descriptors = named.clone().filter_map(|entry| Descriptor::decode(&entry.data));
+        message.entries.iter_mut().for_each(strip_protobuf);
+        let batch_entries = message.entries.iter().filter(|entry| is_batch(entry));
+        let descriptors = batch_entries
+            .clone()
+            .filter_map(|entry| Descriptor::decode(&entry.data));
         let bytes = descriptors.map(|descriptor| descriptor.size as usize).sum();
-        let is_flowing = progress.is_some_and(|it| it.state == ProgressState::Replicate);
-        let places = named.map(|entry| self.place_of(entry)).collect();
+        let is_replicating = progress.is_some_and(|it| it.state == ProgressState::Replicate);
+        let slices = batch_entries.map(|entry| self.batch_slice(entry)).collect();
         let reader = self.node.store().log.reader().clone();
         Outbound {
-            is_fresh: is_flowing && message.index >= self.node.raft.raft_log.committed,
+            is_fresh: is_replicating && message.index >= self.node.raft.raft_log.committed,
             message,
             reader,
-            places,
+            slices,
             bytes,
-            is_flowing,
+            is_replicating,
         }
     }
 
-    /// Where the batch of an entry stands, if memory has the entry.
-    fn place_of(&self, entry: &Entry) -> Option<Slice> {
+    /// The file range of an entry's batch, if the entry is cached.
+    fn batch_slice(&self, entry: &Entry) -> Option<Slice> {
         let raft_log = self.node.store();
         let end = raft_log.slot(entry.index)?.end;
         let segments = raft_log.log.reader().segments();

@@ -11,109 +11,107 @@ use storage::planted::{Bug, is_planted};
 use super::{Replica, State};
 use crate::error::ReplicaError;
 
-/// Bytes of what a round is known by: whose it is, and its number.
-const CONTEXT: usize = 16;
+/// A round's context is the requester id followed by the round number.
+const CONTEXT_LEN: usize = 16;
 
 /// The unfinished ReadIndex rounds of one replica.
 #[derive(Debug)]
 pub(super) struct ReadIndexRounds {
-    /// No other replica has this, nor this one in another life: an old round must not answer for a new one.
-    asker: u64,
-    /// Rounds that were answered, each with the index that has to be applied.
-    answered: Vec<(u64, u64)>,
+    /// Unique per replica and restart, so that a stale response cannot complete a new round.
+    requester_id: u64,
+    /// Rounds that the leader has confirmed, each with its read index.
+    confirmed: Vec<(u64, u64)>,
 }
 
 impl ReadIndexRounds {
-    pub(super) fn new(asker: u64) -> Self {
+    pub(super) fn new(requester_id: u64) -> Self {
         ReadIndexRounds {
-            asker,
-            answered: Vec::new(),
+            requester_id,
+            confirmed: Vec::new(),
         }
     }
 
-    /// The context of a round.
     fn context(&self, round: u64) -> Vec<u8> {
-        [self.asker.to_be_bytes(), round.to_be_bytes()].concat()
+        [self.requester_id.to_be_bytes(), round.to_be_bytes()].concat()
     }
 
-    /// Raft has the answers to some rounds.
-    pub(super) fn note(&mut self, states: Vec<ReadState>) {
+    /// Records the read indexes that Raft returned for this replica's rounds.
+    pub(super) fn record(&mut self, states: Vec<ReadState>) {
         for state in states {
-            let context: Result<[u8; CONTEXT], _> = state.request_ctx.try_into();
+            let context: Result<[u8; CONTEXT_LEN], _> = state.request_ctx.try_into();
             let Ok(context) = context else { continue };
-            let (asker, round) = context.split_at(CONTEXT / 2);
-            if asker == self.asker.to_be_bytes() {
+            let (requester_id, round) = context.split_at(CONTEXT_LEN / 2);
+            if requester_id == self.requester_id.to_be_bytes() {
                 let round = u64::from_be_bytes(round.try_into().expect("8 bytes"));
-                self.answered.push((round, state.index));
+                self.confirmed.push((round, state.index));
             }
         }
     }
 
-    /// The last of the rounds whose index is applied.
-    fn take(&mut self, applied: u64) -> Option<u64> {
-        let is_there = |(_, index): &(u64, u64)| *index <= applied;
+    /// Removes the rounds whose read index is applied, and returns the latest.
+    fn take_completed(&mut self, applied: u64) -> Option<u64> {
+        let is_applied = |(_, index): &(u64, u64)| *index <= applied;
         let last = self
-            .answered
+            .confirmed
             .iter()
-            .filter(|it| is_there(it))
+            .filter(|it| is_applied(it))
             .map(|(round, _)| *round)
             .max();
-        self.answered.retain(|it| !is_there(it));
+        self.confirmed.retain(|it| !is_applied(it));
         last
     }
 }
 
 impl Replica {
-    /// Begins a round, whose number is higher than those before. It may be lost, as any message: then a later one does.
+    /// Starts a ReadIndex round. Round numbers must increase. If a round's message is lost, a later round covers it.
     pub fn begin_reading(&mut self, round: u64) -> Result<(), ReplicaError> {
         self.run(|core| {
-            let context = core.reading.context(round);
+            let context = core.read_rounds.context(round);
             if is_planted(Bug::ReadWithoutMajority) && core.leadership.established_epoch().is_some() {
                 let index = core.applied;
-                core.reading.note(vec![ReadState {
+                core.read_rounds.record(vec![ReadState {
                     index,
                     request_ctx: context,
                 }]);
                 return Ok(());
             }
             core.node.read_index(context);
-            core.pump()
+            core.drive_raft()
         })
     }
 
-    /// The last round that is over: all is applied here that was committed anywhere when it began.
+    /// Returns the latest completed round: every entry committed before that round began is applied on this replica.
     pub fn take_read(&mut self) -> Option<u64> {
         match &mut self.state {
-            State::Up(core) => core.reading.take(core.applied),
+            State::Up(core) => core.read_rounds.take_completed(core.applied),
             _ => None,
         }
     }
 
-    /// Whether this replica leads, nobody else has a say in that, and all is applied that was committed before.
+    /// Whether this replica is the leader and only member, and has applied all entries of earlier terms.
     pub fn leads_alone(&self) -> bool {
         self.is_alone() && self.leadership.established_epoch().is_some()
     }
 }
 
-/// Whether it is about a round.
-pub(super) fn is_of_reading(message: &Message) -> bool {
+pub(super) fn is_read_index(message: &Message) -> bool {
     matches!(
         message.msg_type,
         MessageType::MsgReadIndex | MessageType::MsgReadIndexResp
     )
 }
 
-/// Raft has a round's context where batches are named. Between nodes it stands apart.
-pub(super) fn to_be_sent(message: &mut Message) {
-    if is_of_reading(message) {
+/// raft-rs puts a ReadIndex context in `entries`. On the wire, entries refer to batches, so it moves to `context`.
+pub(super) fn read_context_to_wire(message: &mut Message) {
+    if is_read_index(message) {
         let entry = message.take_entries().into_iter().next();
         message.context = entry.map_or_else(Bytes::new, |entry| entry.data);
     }
 }
 
-/// The same back.
-pub(super) fn as_raft_has_it(message: &mut Message) {
-    if is_of_reading(message) {
+/// The inverse of [`read_context_to_wire`].
+pub(super) fn read_context_from_wire(message: &mut Message) {
+    if is_read_index(message) {
         let entry = Entry {
             data: std::mem::take(&mut message.context),
             ..Entry::default()
@@ -127,23 +125,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_round_is_over_when_what_it_needs_is_applied() {
-        let mut reading = ReadIndexRounds::new(7);
-        let state = |asker: u64, round: u64, index| ReadState {
+    fn round_completes_when_read_index_is_applied() {
+        let mut rounds = ReadIndexRounds::new(7);
+        let state = |requester_id: u64, round: u64, index| ReadState {
             index,
-            request_ctx: ReadIndexRounds::new(asker).context(round),
+            request_ctx: ReadIndexRounds::new(requester_id).context(round),
         };
-        reading.note(vec![state(7, 1, 10), state(7, 2, 12), state(8, 9, 1)]);
-        assert_eq!(reading.take(9), None);
-        assert_eq!(reading.take(11), Some(1));
-        assert_eq!(reading.take(11), None);
-        reading.note(vec![state(7, 3, 12)]);
-        assert_eq!(reading.take(12), Some(3));
-        assert!(reading.answered.is_empty());
+        rounds.record(vec![state(7, 1, 10), state(7, 2, 12), state(8, 9, 1)]);
+        assert_eq!(rounds.take_completed(9), None);
+        assert_eq!(rounds.take_completed(11), Some(1));
+        assert_eq!(rounds.take_completed(11), None);
+        rounds.record(vec![state(7, 3, 12)]);
+        assert_eq!(rounds.take_completed(12), Some(3));
+        assert!(rounds.confirmed.is_empty());
     }
 
     #[test]
-    fn a_round_goes_to_the_leader_and_back() {
+    fn read_context_round_trips() {
         let mut message = Message {
             msg_type: MessageType::MsgReadIndex,
             entries: vec![Entry {
@@ -153,10 +151,10 @@ mod tests {
             .into(),
             ..Message::default()
         };
-        let as_it_was = message.clone();
-        to_be_sent(&mut message);
+        let original = message.clone();
+        read_context_to_wire(&mut message);
         assert!(message.entries.is_empty() && &message.context[..] == b"round");
-        as_raft_has_it(&mut message);
-        assert_eq!(message, as_it_was);
+        read_context_from_wire(&mut message);
+        assert_eq!(message, original);
     }
 }

@@ -2,9 +2,9 @@
 //!
 //! The pointer is an entry without an offset. It is opaque here, except that the greater of two, compared as bytes, is the newer.
 //!
-//! Invariant: the state is committed, never goes back, and is published before the high watermark moves past its entry. Each
-//! checkpoint and each offer has it after the members. A checkpoint precedes every journal record that drops entries, so the state
-//! outlives the entries that it came from.
+//! Invariant: the state is committed, monotonic, and published before the high watermark passes its entry. Every
+//! checkpoint and snapshot offer stores it after the membership. A checkpoint precedes every journal record that drops
+//! entries, so the state outlives its entries.
 
 use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,11 +18,11 @@ use super::{Core, Replica, State};
 use crate::error::{AppendError, ReplicaError};
 
 /// The first byte of a pointer's entry.
-const POINTER: u8 = b'R';
+const POINTER_TAG: u8 = b'R';
 /// The entry must be longer than a batch's descriptor.
 const POINTER_LEN: std::ops::RangeInclusive<usize> = 32..=1_024;
 
-/// What a group has committed about its remote log.
+/// The committed state of a partition's remote log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemoteState {
     /// The newest pointer.
@@ -32,12 +32,12 @@ pub struct RemoteState {
 }
 
 impl RemoteState {
-    /// The log start offset i64, big-endian, and the pointer.
+    /// Format: the log start offset as a big-endian i64, then the pointer.
     pub fn encode(&self) -> Vec<u8> {
         [&self.log_start.to_be_bytes(), &self.pointer[..]].concat()
     }
 
-    /// The reverse; `None` for anything else.
+    /// Returns `None` if `bytes` is not an encoded state.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (log_start, pointer) = bytes.split_first_chunk()?;
         POINTER_LEN.contains(&pointer.len()).then(|| RemoteState {
@@ -46,12 +46,12 @@ impl RemoteState {
         })
     }
 
-    /// The state in the `membership` of a checkpoint, or the `members` of an offer.
+    /// Extracts the state from a checkpoint's `membership` or an offer's `members`.
     pub fn of_membership(membership: &[u8]) -> Option<Self> {
         Self::decode(split_membership(membership)?.1)
     }
 
-    /// The same members with this state.
+    /// Re-encodes `membership` with this state appended.
     pub fn with_membership(&self, membership: &[u8]) -> Vec<u8> {
         let (members, _) = split_membership(membership).expect("the members were encoded here");
         let mut bytes = encode_membership(&members);
@@ -63,7 +63,7 @@ impl RemoteState {
     }
 }
 
-/// The state, for readers that do not lock the replica. It stays if the replica fails.
+/// The remote state, readable without the replica's lock, even after the replica fails.
 #[derive(Debug, Default)]
 pub struct SharedRemoteState {
     is_set: AtomicBool,
@@ -88,7 +88,8 @@ impl SharedRemoteState {
 }
 
 impl Replica {
-    /// As the leader of `epoch`, proposes a pointer. It counts once [`Leadership::remote`](crate::Leadership::remote) has it.
+    /// Proposes a pointer as the leader of `epoch`. It is committed when
+    /// [`Leadership::remote`](crate::Leadership::remote) returns it.
     pub fn propose_pointer(&mut self, epoch: i32, pointer: &[u8]) -> Result<(), AppendError> {
         assert!(POINTER_LEN.contains(&pointer.len()), "a pointer has an invalid length");
         if let State::Up(core) = &mut self.state {
@@ -101,13 +102,13 @@ impl Replica {
             }
         }
         self.run(|core| {
-            let proposed = core.node.propose(Vec::new(), [&[POINTER], pointer].concat());
-            core.pump()?;
+            let proposed = core.node.propose(Vec::new(), [&[POINTER_TAG], pointer].concat());
+            core.drive_raft()?;
             Ok(proposed.map_err(|_| AppendError::NotLeader))
         })?
     }
 
-    /// Takes the committed state of another replica, for one that cannot take entries.
+    /// Adopts another replica's committed state. Used if this replica cannot accept entries.
     pub fn learn_remote_state(&mut self, state: RemoteState) -> Result<(), ReplicaError> {
         self.run(|core| {
             core.log_start.raise(state.log_start);
@@ -120,17 +121,17 @@ impl Replica {
 impl Core {
     /// Publishes the log start offset, and this pointer if it is newer.
     pub(super) fn merge_remote_state(&mut self, pointer: Option<Bytes>) {
-        let known = self.leadership.remote().get();
-        let newest = pointer.max(known.as_ref().map(|it| it.pointer.clone()));
-        let log_start = self.log_start.wanted();
+        let current = self.leadership.remote().get();
+        let newest = pointer.max(current.as_ref().map(|it| it.pointer.clone()));
+        let log_start = self.log_start.committed();
         let state = newest.map(|pointer| RemoteState { pointer, log_start });
-        if state != known {
+        if state != current {
             self.leadership.remote().set(state);
-            self.marked = None;
+            self.last_mark = None;
         }
     }
 
-    /// The members and the remote state, as a checkpoint or an offer has them.
+    /// Encodes the membership and remote state for a checkpoint or snapshot offer.
     pub(super) fn replicated_state(&self, is_remote_dropped: Defect) -> Vec<u8> {
         let members = encode_membership(&self.node.store().conf_state);
         match self.leadership.remote().get() {
@@ -140,10 +141,10 @@ impl Core {
     }
 }
 
-/// The pointer in an entry.
+/// Returns the remote log pointer that `entry` carries, if any.
 pub(super) fn pointer_of(entry: &Entry) -> Option<Bytes> {
     let (kind, pointer) = entry.data.split_first()?;
-    let is_pointer = entry.entry_type == EntryType::EntryNormal && *kind == POINTER;
+    let is_pointer = entry.entry_type == EntryType::EntryNormal && *kind == POINTER_TAG;
     (is_pointer && POINTER_LEN.contains(&pointer.len())).then(|| entry.data.slice(1..))
 }
 
@@ -153,7 +154,7 @@ mod tests {
     use crate::replica::{has_other_voters, is_member, sole_voter};
 
     #[test]
-    fn the_state_follows_the_members_and_leaves_them_readable() {
+    fn membership_stays_readable_with_remote_state_appended() {
         let state = |log_start| RemoteState {
             pointer: Bytes::from_static(&[7; 40]),
             log_start,

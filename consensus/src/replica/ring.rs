@@ -1,7 +1,8 @@
 //! Batches that become durable in the write-ahead ring, before their segment is synced.
 //!
-//! They count for Raft like synced ones. The synced mark, retention and the cleaner still go by the segments. A ring flush takes
-//! nothing from the log, so it may be dropped, and it may run beside a [`ReplicaFlush`](super::ReplicaFlush).
+//! Raft treats them as persisted. The synced mark, retention and compaction still depend on the segment sync. A ring
+//! flush does not change the log, so it may be dropped or run concurrently with a
+//! [`ReplicaFlush`](super::ReplicaFlush).
 
 use storage::log::{AppendedRange, LogPosition};
 use storage::planted::Defect;
@@ -10,36 +11,36 @@ use storage::ring::EntryHeader;
 use super::{Core, Durability, Replica, State};
 use crate::error::ReplicaError;
 
-/// What a replica needs written to the ring.
+/// Batches to write to the write-ahead ring.
 #[derive(Debug)]
 pub struct RingFlush {
-    /// Which Raft entries the batches are.
+    /// The group, first Raft index and term of the batches.
     pub header: EntryHeader,
-    /// The batches.
     pub batches: AppendedRange,
     last_index: u64,
     end: LogPosition,
-    /// How often the replica had cut entries when this was taken.
-    cuts: u64,
+    /// The replica's truncation count when this flush was taken.
+    truncations: u64,
 }
 
 impl Replica {
-    /// The batches that are not durable yet. `None` if there are none, or if more than they has to be synced.
+    /// Returns the batches that are not durable yet. `None` if there are none, or if other state needs a sync too.
     pub fn take_ring_flush(&mut self) -> Option<RingFlush> {
         self.run(|core| Ok(core.take_ring_flush())).ok().flatten()
     }
 
-    /// Reports that the ring has the batches, durably. The caller keeps them there until a flush that is taken later succeeds.
+    /// Reports that the batches are durable in the ring. The caller must keep them there until a segment flush taken
+    /// later succeeds.
     pub fn ring_flushed(&mut self, flush: &RingFlush) -> Result<(), ReplicaError> {
         self.run(|core| {
-            if flush.cuts == core.cuts && flush.last_index > core.durable.0 {
+            if flush.truncations == core.truncations && flush.last_index > core.durable.0 {
                 core.durable = (flush.last_index, flush.end);
             }
-            core.pump()
+            core.drive_raft()
         })
     }
 
-    /// Whether the segment is not synced, and nothing waits for that because the ring has its batches.
+    /// Whether the segment is dirty but needs no flush, because its batches are in the ring.
     pub fn is_durable_in_ring(&self) -> bool {
         matches!(&self.state, State::Up(core) if core.node.store().log.is_dirty() && !core.needs_flush())
     }
@@ -51,16 +52,16 @@ impl Replica {
 }
 
 impl Core {
-    /// Whether the ring has all that the next sync of the segment would make durable.
+    /// Whether all unsynced changes to the segment are in the ring.
     pub(super) fn is_all_in_ring(&self) -> bool {
         let log = &self.node.store().log;
         log.has_only_appends() && self.durable.1 == log.end()
     }
 
-    /// Recovery numbers the batches of an entry consecutively, so no entry of the journal may lie between them.
+    /// Recovery gives the batches of a ring entry consecutive indexes, so no journal entry may lie between them.
     fn take_ring_flush(&self) -> Option<RingFlush> {
         let (raft_log, (index, durable)) = (self.node.store(), self.durable);
-        let needs_journal = self.is_journal_behind() || raft_log.has_own_above(index);
+        let needs_journal = self.is_journal_behind() || raft_log.has_journal_entry_above(index);
         if self.durability != Durability::Synced || (needs_journal && !Defect::RingIgnoresJournalEntries.is_planted()) {
             return None;
         }
@@ -73,7 +74,7 @@ impl Core {
             },
             last_index: self.written_index,
             end: raft_log.log.end(),
-            cuts: self.cuts,
+            truncations: self.truncations,
         })
     }
 }

@@ -1,5 +1,5 @@
-//! The snapshot for a member that is behind the leader's log start, or has none of a large log: files, up to the point where
-//! entries take over.
+//! Raft snapshots, which consist of segment files. They serve members that are behind the leader's log start, and empty
+//! members if the log is large.
 
 use std::sync::Arc;
 
@@ -14,43 +14,41 @@ use crate::error::ReplicaError;
 
 const LOG_TARGET: &str = "consensus::replica::offer";
 
-/// The committed log below a place.
+/// A snapshot: the committed log below an offset.
 #[derive(Debug, Clone)]
 pub struct Offer {
-    /// Index and term of the entry that a member needs to go on without files.
+    /// Index and term of the entry that a member must have to catch up without this snapshot.
     pub needed: (u64, u64),
-    /// Where it ends: for who takes it a segment begins there.
+    /// The end offset, at which the receiver starts a new segment.
     pub end: i64,
-    /// The index of the last entry below, and its term.
+    /// The index of the last included entry.
     pub index: u64,
-    /// See `index`.
+    /// The term of the last included entry.
     pub term: u64,
-    /// The members, as the journal has them, with all changes up to `members_index`, and the [remote state](crate::RemoteState).
+    /// The membership as of `members_index` and the [remote state](crate::RemoteState), in the journal's encoding.
     pub members: Vec<u8>,
-    /// See `members`.
     pub members_index: u64,
-    /// All segments below, the last one as far as it lies below. Those bytes stay as they are.
+    /// The segments below `end`, the last one possibly in part. These bytes are immutable.
     pub segments: Vec<(Outline, Arc<dyn DiskFile>)>,
-    /// The log that they are of.
+    /// The log that owns the segments.
     pub reader: Arc<LogReader>,
-    /// Where the terms below began.
+    /// The start offsets of the leader epochs below `end`.
     pub epochs: Vec<EpochStart>,
     /// The first offset that can be read.
     pub start_offset: i64,
-    /// What was remembered of producers at `producers_from`.
+    /// The producer state snapshot at offset `producers_from`.
     pub producers: Vec<u8>,
-    /// See `producers`.
     pub producers_from: i64,
 }
 
 impl Replica {
-    /// Members that get no entries before they have files, since the last call.
+    /// Returns the members found to need a snapshot since the last call.
     pub fn take_lagging(&mut self) -> Vec<u64> {
         self.run(|core| Ok(core.raft_log().take_lagging())).unwrap_or_default()
     }
 
-    /// Offers what is committed and synced: all behind it goes as entries. A leader that cannot commit anything has to have something
-    /// to offer, for it may need the one that lags for that. `None`: this replica does not lead.
+    /// Returns a snapshot of the committed, durable log, or `None` if this replica is not the leader. This must work
+    /// even if the leader cannot commit, because its quorum may depend on the lagging member.
     pub fn offer(&mut self) -> Result<Option<Offer>, ReplicaError> {
         self.run(|core| {
             Ok((core.node.raft.state == StateRole::Leader)
@@ -59,14 +57,14 @@ impl Replica {
         })
     }
 
-    /// The same from a follower too, for a member that lacks older records.
+    /// Like [`Replica::offer`], but also on a follower. For a member that lacks older records.
     #[doc(hidden)]
     pub fn offer_in_any_role(&mut self) -> Result<Option<Offer>, ReplicaError> {
         self.run(|core| Ok(core.offer()))
     }
 
-    /// Whether the log has this entry: then it has all that one offers who has it, too. One that is out of service cannot
-    /// tell, and may have it.
+    /// Whether the log has this entry, and so matches the sender's log up to it. A replica that is out of service
+    /// cannot tell, and returns `true`.
     pub fn has_entry(&self, index: u64, term: u64) -> bool {
         let State::Up(core) = &self.state else { return true };
         let raft_log = core.node.store();
@@ -78,13 +76,13 @@ impl Core {
     fn offer(&self) -> Option<Offer> {
         let raft_log = self.node.store();
         let reader = raft_log.log.reader();
-        // What is only cached may be lost by all before the files are in their place.
-        let (index, place) = match self.durable {
-            (index, place) if index < self.applied => (index, place),
+        // Exclude unsynced batches: every replica could lose them before the snapshot is installed.
+        let (index, position) = match self.durable {
+            (index, position) if index < self.applied => (index, position),
             _ => (self.applied, reader.high_watermark()),
         };
-        let (end, term) = (place.offset, raft_log.term_at(index)?);
-        let needed = raft_log.first_sent() - 1;
+        let (end, term) = (position.offset, raft_log.term_at(index)?);
+        let needed = raft_log.first_sendable() - 1;
         let needed = (needed, raft_log.term_at(needed).filter(|_| needed <= index)?);
         let (producers, producers_from) = match raft_log.log.producers_below(end) {
             Ok(producers) => producers,
@@ -100,11 +98,11 @@ impl Core {
             term,
             members: self.replicated_state(Defect::RemoteInstallWithoutPointer),
             members_index: self.applied.max(raft_log.members_index),
-            segments: segments_below(reader, place),
+            segments: segments_below(reader, position),
             reader: reader.clone(),
             epochs: reader.epoch_starts(end),
-            // What the group has deleted is gone, though this replica may still have to note that.
-            start_offset: reader.start_offset().max(self.log_start.wanted()).min(end),
+            // Use the committed start offset, even if the local log has not advanced to it yet.
+            start_offset: reader.start_offset().max(self.log_start.committed()).min(end),
             producers,
             producers_from,
         })
@@ -117,12 +115,12 @@ fn segments_below(reader: &LogReader, end: LogPosition) -> Vec<(Outline, Arc<dyn
     let ends = below.iter().skip(1).map(|next| next.base_offset()).chain([end.offset]);
     let outlined = below.iter().zip(ends).map(|(segment, end_offset)| {
         let stamps = segment.cleaned().map(|cleaned| cleaned.stamps);
-        // A place in a segment that the cleaner has replaced since is its end.
-        let is_cut = segment.base_offset() == end.segment_base && stamps.is_none();
+        // If the segment was compacted since, the position refers to its end.
+        let is_partial = segment.base_offset() == end.segment_base && stamps.is_none();
         let outline = Outline {
             base_offset: segment.base_offset(),
             end_offset,
-            size: if is_cut { end.position } else { segment.size() },
+            size: if is_partial { end.position } else { segment.size() },
             stamps,
         };
         (outline, segment.file().clone())

@@ -13,19 +13,17 @@ use super::{MembershipChange, Replica, State};
 /// [`storage::leader_epochs::recovery_epoch`] gives its first term.
 pub const TERMS_SKIPPED: u64 = storage::leader_epochs::RECOVERY_GAP as u64;
 
-/// How far a replica's log has advanced. The greater of two has more entries.
+/// How far a replica's log has advanced. A greater value is more up to date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct LogProgress {
-    /// The term of its last entry.
     pub last_term: u64,
-    /// That entry's index.
     pub last_index: u64,
-    /// The newest term that it has heard of.
+    /// The replica's current term.
     pub term: u64,
 }
 
 impl Replica {
-    /// How far it has come; `None` where it is out of service.
+    /// Returns the log's progress, or `None` if the replica is out of service.
     pub fn reach(&self) -> Option<LogProgress> {
         let State::Up(core) = &self.state else { return None };
         let raft = &core.node.raft;
@@ -36,9 +34,9 @@ impl Replica {
         })
     }
 
-    /// The journal's records that make a replica, just opened from `state`, its group's only member, in `term` or later. They are
-    /// one write; once that is synced the replica is to be opened again. A damaged one is only rid of the others, so that it can be
-    /// repaired, and has to be refounded after that.
+    /// Returns the journal records that make a replica, just opened from `state`, its group's only member in `term` or
+    /// later. Append them in one write, sync, and reopen the replica. For a corrupt replica they only remove the other
+    /// members, so that it can be repaired; call this again after the repair.
     pub fn refound(self, state: &GroupState, member: u64, term: u64) -> Vec<Record> {
         let alone = ConfState {
             voters: vec![member],
@@ -58,10 +56,10 @@ impl Replica {
                 membership_index,
             })
         };
-        let Some(reach) = self.reach() else {
+        let Some(progress) = self.reach() else {
             return vec![checkpoint(commit, applied)];
         };
-        let (index, term) = (reach.last_index + 1, term.max(reach.term + 1));
+        let (index, term) = (progress.last_index + 1, term.max(progress.term + 1));
         let entry = RaftEntry {
             index,
             term,
@@ -73,7 +71,7 @@ impl Replica {
             Record::Member(member),
             Record::HardState(HardState { term, vote: member }),
             Record::Entry(entry),
-            checkpoint(reach.last_index, index),
+            checkpoint(progress.last_index, index),
         ]
     }
 }

@@ -16,52 +16,52 @@ use super::Core;
 
 const LOG_TARGET: &str = "consensus::replica::doubt";
 
-/// The votes that a candidate has got in one election.
+/// The votes that a candidate has received in one election.
 #[derive(Debug, Default)]
-pub(super) struct Ballot {
-    /// Whether they are pre-votes, and the term.
-    of: Option<(MessageType, u64)>,
+pub(super) struct VoteTally {
+    /// The vote type (pre-vote or vote) and term.
+    election: Option<(MessageType, u64)>,
     granted: BTreeSet<u64>,
-    /// The last term that it has led in this life: of that it has all.
-    led: u64,
+    /// The last term in which this replica was leader since it was opened. It has all entries of that term.
+    last_led_term: u64,
 }
 
 impl Core {
-    /// Whether this replica's log may lack what was lost in that term.
-    fn may_lack(&self, lost_in: u64) -> bool {
-        lost_in > self.ballot.led && self.node.raft.raft_log.last_term() <= lost_in
+    /// Whether this replica's log may lack entries that were lost in term `lost_in`.
+    fn may_lack_entries(&self, lost_in: u64) -> bool {
+        lost_in > self.votes.last_led_term && self.node.raft.raft_log.last_term() <= lost_in
     }
 
-    /// Has its answers say that it is in doubt, if it is.
-    pub(super) fn tell_doubt(&self, messages: &mut [Message]) {
-        let lost_in = self.cache.noted.lost_in;
-        if self.may_lack(lost_in) {
-            let tells = |it: &&mut Message| is_vote(it) || it.msg_type == MessageType::MsgAppendResponse;
-            for message in messages.iter_mut().filter(tells) {
+    /// Adds the term of a possible data loss, if any, to votes and append responses.
+    pub(super) fn attach_loss_term(&self, messages: &mut [Message]) {
+        let lost_in = self.cache.journaled.lost_in;
+        if self.may_lack_entries(lost_in) {
+            let needs_term = |it: &&mut Message| is_vote(it) || it.msg_type == MessageType::MsgAppendResponse;
+            for message in messages.iter_mut().filter(needs_term) {
                 message.context = Bytes::copy_from_slice(&lost_in.to_be_bytes());
             }
         }
     }
 
-    /// Has Raft take a peer's message; a vote once it counts.
-    pub(super) fn step_in_doubt(&mut self, message: Message) -> raft::Result<()> {
+    /// Passes a message to Raft, but holds back votes until it is safe to count them.
+    pub(super) fn step_loss_aware(&mut self, message: Message) -> raft::Result<()> {
         if is_vote(&message) {
             return self
-                .count(message)
+                .tally_vote(message)
                 .into_iter()
                 .try_for_each(|vote| self.node.step(vote));
         }
         let raft = &self.node.raft;
         if raft.state == StateRole::Leader {
-            self.ballot.led = raft.term;
+            self.votes.last_led_term = raft.term;
         }
         let ends_term = message.msg_type == MessageType::MsgAppendResponse
             && raft.state == StateRole::Leader
             && message.term == raft.term + 1
-            && lost_in(&message) > 0;
+            && loss_term(&message) > 0;
         self.node.step(message)?;
         if ends_term && self.node.store().conf_state.voters.len() > 1 {
-            // Nobody else wants to lead: the others need not wait until they miss this one.
+            // There is no other candidate, so campaign now instead of waiting for an election timeout.
             let msg_type = MessageType::MsgTimeoutNow;
             self.node.raft.step(Message {
                 msg_type,
@@ -71,8 +71,8 @@ impl Core {
         Ok(())
     }
 
-    /// The votes that count, now that this one has come.
-    fn count(&mut self, vote: Message) -> Vec<Message> {
+    /// Records `vote` and returns the votes that Raft may now count.
+    fn tally_vote(&mut self, vote: Message) -> Vec<Message> {
         let raft = &self.node.raft;
         let election = match raft.state {
             StateRole::PreCandidate => (MessageType::MsgRequestPreVoteResponse, raft.term + 1),
@@ -82,35 +82,35 @@ impl Core {
         if election != (vote.msg_type, vote.term) {
             return Vec::new();
         }
-        if self.ballot.of.replace(election) != Some(election) {
-            self.ballot.granted.clear();
+        if self.votes.election.replace(election) != Some(election) {
+            self.votes.granted.clear();
         }
-        self.ballot.granted.insert(vote.from);
+        self.votes.granted.insert(vote.from);
         let members = &self.node.store().conf_state;
         let mut voters = members.voters.iter().chain(&members.voters_outgoing);
-        if voters.all(|id| *id == raft.id || self.ballot.granted.contains(id)) {
-            if raft.state == StateRole::Candidate && self.may_lack(self.cache.noted.lost_in) {
+        if voters.all(|id| *id == raft.id || self.votes.granted.contains(id)) {
+            if raft.state == StateRole::Candidate && self.may_lack_entries(self.cache.journaled.lost_in) {
                 let end = self.node.store().log.end().offset;
                 tracing::warn!(target: LOG_TARGET, group = %self.group, end, "elected the longest log after a power loss with write.caching; records after its end may be lost");
             }
-            let granted = std::mem::take(&mut self.ballot.granted).into_iter();
+            let granted = std::mem::take(&mut self.votes.granted).into_iter();
             return granted.map(|from| Message { from, ..vote.clone() }).collect();
         }
         // Raft has counted this replica's own vote already.
-        match self.may_lack(lost_in(&vote).max(self.cache.noted.lost_in)) {
+        match self.may_lack_entries(loss_term(&vote).max(self.cache.journaled.lost_in)) {
             true => Vec::new(),
             false => vec![vote],
         }
     }
 }
 
-/// Whether it grants a vote, or a pre-vote.
+/// Whether the message grants a vote or pre-vote.
 fn is_vote(message: &Message) -> bool {
     use MessageType::{MsgRequestPreVoteResponse, MsgRequestVoteResponse};
     matches!(message.msg_type, MsgRequestPreVoteResponse | MsgRequestVoteResponse) && !message.reject
 }
 
-/// The term of which who answers may have lost batches; 0 for none.
-fn lost_in(answer: &Message) -> u64 {
-    answer.context[..].try_into().map_or(0, u64::from_be_bytes)
+/// The term in which the sender may have lost batches, or 0.
+fn loss_term(response: &Message) -> u64 {
+    response.context[..].try_into().map_or(0, u64::from_be_bytes)
 }

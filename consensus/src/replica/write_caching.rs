@@ -1,9 +1,10 @@
-//! Write caching in a replicated group: batches count as soon as they are written ([`Durability::Written`]).
+//! Write caching in a replicated group: batches are acknowledged before they are synced ([`Durability::Written`]).
 //!
-//! Invariant: the journal says so, synced, before the first one is reported, and until the last one is synced: so a start after a
-//! power cut knows whether it may lack any, and [`votes_after_loss`](super::votes_after_loss) follows from that. Raft's own entries
-//! count only when all before them is synced, and while members change all batches do. What can be lost, then, are the last batches
-//! of one term, and none but the voters have them.
+//! Invariant: the journal durably records that caching is on from before the first such acknowledgement until the last
+//! such batch is synced. After a power loss a replica therefore knows whether it may have lost data: see
+//! [`votes_after_loss`](super::votes_after_loss). Journal entries, and all batches during a membership change, are
+//! acknowledged only after the log is synced up to them. So only the last batches of one term can be lost, and only
+//! voters have them.
 
 use storage::journal::{Anchor, Caching, Checkpoint, GroupState, HardState, JournalPosition, Record};
 use storage::planted::{Bug, is_planted};
@@ -13,79 +14,83 @@ use crate::raft_log::RaftLog;
 
 const LOG_TARGET: &str = "consensus::replica::caching";
 
-/// After so many ticks with everything synced a power cut casts no doubt on a replica.
+/// After this many ticks without a batch, a synced replica journals that caching is off, so a power loss implies no
+/// data loss.
 const IDLE_TICKS: usize = 5 * ELECTION_TICKS;
 
-/// What a replica knows of its batches that count before their sync.
+/// Tracks batches that are acknowledged before they are synced.
 #[derive(Debug, Default)]
-pub(super) struct Cache {
-    /// What the journal was told.
-    pub(super) noted: Caching,
-    /// Where it has that.
-    pub(super) noted_at: JournalPosition,
-    /// The index of the last batch that was taken in this life.
+pub(super) struct WriteCache {
+    /// The caching state last written to the journal.
+    pub(super) journaled: Caching,
+    /// The journal position of that record.
+    pub(super) journaled_at: JournalPosition,
+    /// The index of the last batch appended since the replica was opened.
     pub(super) last_batch: u64,
-    /// The same of those that have counted without a sync.
-    pub(super) counted: u64,
-    /// No change of the members stands behind this index.
+    /// The index of the last batch acknowledged without a sync.
+    pub(super) last_acked_unsynced: u64,
+    /// An upper bound on the index of the last membership change.
     pub(super) last_change: u64,
-    /// Ticks since a batch came.
+    /// Ticks since the last batch.
     idle_ticks: usize,
-    /// Ticks since something was written that no flush has taken.
+    /// Ticks for which the log has been dirty since the last flush.
     pub(super) dirty_ticks: u64,
 }
 
-impl Cache {
-    /// Of a log that is synced, and may have a change of the members anywhere up to `last_change`.
-    pub(super) fn new(noted: Caching, noted_at: JournalPosition, last_change: u64) -> Self {
-        Cache {
-            noted,
-            noted_at,
+impl WriteCache {
+    /// The log must be fully synced. It may have a membership change at any index up to `last_change`.
+    pub(super) fn new(journaled: Caching, journaled_at: JournalPosition, last_change: u64) -> Self {
+        WriteCache {
+            journaled,
+            journaled_at,
             last_change,
-            ..Cache::default()
+            ..WriteCache::default()
         }
     }
 
-    /// The entries from `index` on are gone.
-    pub(super) fn cut(&mut self, index: u64) {
+    /// Call after the entries from `index` on were truncated.
+    pub(super) fn truncate(&mut self, index: u64) {
         self.last_batch = self.last_batch.min(index - 1);
-        self.counted = self.counted.min(index - 1);
+        self.last_acked_unsynced = self.last_acked_unsynced.min(index - 1);
         self.last_change = self.last_change.min(index - 1);
     }
 
-    /// The power was cut, or a sync has failed. Where that may have taken what was reported: the records that say so, and take back what the journal
-    /// knows to be committed beyond the log's end, since other entries may come to stand there.
+    /// Call after a power loss or failed sync. If acknowledged batches may be lost, returns journal records that say so
+    /// and that clamp the commit index to the log end, because later indexes may be reused.
     pub(super) fn after_power_cut(&mut self, raft_log: &mut RaftLog, state: &GroupState) -> Vec<Record> {
-        if !self.noted.is_on {
+        if !self.journaled.is_on {
             return Vec::new();
         }
         let last = raft_log.last();
-        self.noted.is_on = false;
+        self.journaled.is_on = false;
         if !is_planted(Bug::LossForgotten) {
-            self.noted.lost_in = self.noted.lost_in.max(raft_log.term_at(last).unwrap_or(0));
+            self.journaled.lost_in = self.journaled.lost_in.max(raft_log.term_at(last).unwrap_or(0));
         }
-        // A leader counts on what was reported for as long as its term lasts: this ends it.
+        // A leader relies on acknowledgements for its whole term, so force a new term.
         if !is_planted(Bug::LeaderNotToldOfLoss) {
             raft_log.hard_state.term += 1;
             raft_log.hard_state.vote = raft::INVALID_ID;
         }
         raft_log.members_index = raft_log.members_index.min(last);
         let (term, vote) = (raft_log.hard_state.term, raft_log.hard_state.vote);
-        let mut records = vec![Record::Caching(self.noted), Record::HardState(HardState { term, vote })];
-        records.extend(state.checkpoint.iter().map(|known| {
+        let mut records = vec![
+            Record::Caching(self.journaled),
+            Record::HardState(HardState { term, vote }),
+        ];
+        records.extend(state.checkpoint.iter().map(|stored| {
             Record::Checkpoint(Checkpoint {
-                commit: known.commit.min(last),
-                applied: known.applied.min(last),
-                membership: known.membership.clone(),
+                commit: stored.commit.min(last),
+                applied: stored.applied.min(last),
+                membership: stored.membership.clone(),
                 membership_index: raft_log.members_index,
             })
         }));
         let is_ahead = |anchor: &&Anchor| anchor.index <= last && anchor.commit > last;
-        records.extend(state.anchors.values().filter(is_ahead).map(|known| {
+        records.extend(state.anchors.values().filter(is_ahead).map(|stored| {
             Record::Anchor(Anchor {
                 commit: last,
-                applied: known.applied.min(last),
-                ..*known
+                applied: stored.applied.min(last),
+                ..*stored
             })
         }));
         records
@@ -93,10 +98,10 @@ impl Cache {
 }
 
 impl Replica {
-    /// Whether something is to be synced now: it does not count before, or was written so many ticks ago.
+    /// Whether to flush now, because an acknowledgement waits for the sync or the log has been dirty for `after_ticks`.
     pub fn is_flush_due(&self, after_ticks: u64) -> bool {
         let State::Up(core) = &self.state else { return false };
-        match core.caches() && core.cache.dirty_ticks < after_ticks {
+        match core.is_caching() && core.cache.dirty_ticks < after_ticks {
             true => core.waits_for_sync(),
             false => core.needs_flush(),
         }
@@ -104,9 +109,10 @@ impl Replica {
 }
 
 impl Core {
-    /// Whether a batch counts once it is written.
-    pub(super) fn caches(&self) -> bool {
-        self.may_cache() && (self.is_alone() || (self.cache.noted.is_on && self.journal_synced >= self.cache.noted_at))
+    /// Whether batches are currently acknowledged without a sync.
+    pub(super) fn is_caching(&self) -> bool {
+        self.may_cache()
+            && (self.is_alone() || (self.cache.journaled.is_on && self.journal_synced >= self.cache.journaled_at))
     }
 
     fn may_cache(&self) -> bool {
@@ -117,37 +123,37 @@ impl Core {
             && members.voters_outgoing.is_empty()
     }
 
-    /// Batches have come, up to this index: the journal is told if such are to count without a sync. They do not wait for that:
-    /// until it is synced they count by their own sync.
-    pub(super) fn note_batches(&mut self, last: u64) {
+    /// Call after appending batches up to index `last`. Journals that caching is on, if necessary. Until that record is
+    /// synced, batches are acknowledged after their own sync.
+    pub(super) fn track_cached_batches(&mut self, last: u64) {
         (self.cache.last_batch, self.cache.idle_ticks) = (last, 0);
-        if self.may_cache() && !self.cache.noted.is_on && !self.is_alone() {
-            self.note_caching(true);
+        if self.may_cache() && !self.cache.journaled.is_on && !self.is_alone() {
+            self.journal_caching(true);
         }
     }
 
-    /// At each tick: the journal is told when all is synced that has counted, and nothing has come for a while or is to count before its sync. While
-    /// that is not durable a power cut casts a doubt too many.
+    /// Call on each tick. Journals that caching is off if all acknowledged batches are synced, and the replica is idle
+    /// or may no longer cache. Losing this record only causes a false suspicion of data loss.
     pub(super) fn tick_cache(&mut self) {
-        if !self.cache.noted.is_on {
+        if !self.cache.journaled.is_on {
             return;
         }
         self.cache.dirty_ticks += u64::from(self.node.store().log.is_dirty());
         self.cache.idle_ticks += 1;
-        let is_over = self.cache.idle_ticks > IDLE_TICKS || !self.may_cache();
-        if is_over && self.durable.0 >= self.cache.counted {
-            self.note_caching(false);
+        let should_stop = self.cache.idle_ticks > IDLE_TICKS || !self.may_cache();
+        if should_stop && self.durable.0 >= self.cache.last_acked_unsynced {
+            self.journal_caching(false);
         }
     }
 
-    /// Where the journal refuses, all stays as it is.
-    fn note_caching(&mut self, is_on: bool) {
-        let noted = Caching {
+    /// If the journal write fails, the state is unchanged.
+    fn journal_caching(&mut self, is_on: bool) {
+        let journaled = Caching {
             is_on,
-            ..self.cache.noted
+            ..self.cache.journaled
         };
-        match self.journal.append(&[(self.group, Record::Caching(noted))]) {
-            Ok(position) => (self.cache.noted, self.cache.noted_at) = (noted, position),
+        match self.journal.append(&[(self.group, Record::Caching(journaled))]) {
+            Ok(position) => (self.cache.journaled, self.cache.journaled_at) = (journaled, position),
             Err(error) => {
                 tracing::debug!(target: LOG_TARGET, group = %self.group, %error, "cannot record the write caching state in the journal; will retry")
             }

@@ -1,4 +1,4 @@
-//! Examples, and what the property tests share.
+//! Example-based tests, and helpers shared with the property tests.
 
 mod properties;
 
@@ -15,7 +15,7 @@ fn broker(id: i32, rack: &str) -> Broker {
     }
 }
 
-/// Brokers from 1 on, each in its rack.
+/// One broker per entry of `racks`, with ids from 1.
 fn cluster(racks: &[&str], topics: Vec<Topic>) -> Cluster {
     Cluster {
         brokers: (1..).zip(racks).map(|(id, rack)| broker(id, rack)).collect(),
@@ -36,7 +36,7 @@ fn topic(partitions: &[(&[i32], u64)]) -> Topic {
     }
 }
 
-/// Placed in turns on the first `brokers` brokers.
+/// A topic placed round-robin on the first `brokers` brokers.
 fn round_robin(partitions: i32, replicas: i32, brokers: i32, bytes: u64) -> Topic {
     let partition = |index: i32| Partition {
         replicas: (0..replicas).map(|it| 1 + (index + it) % brokers).collect(),
@@ -76,7 +76,7 @@ fn column(loads: &[Load], of: fn(&Load) -> u64) -> Vec<u64> {
 }
 
 #[test]
-fn three_new_brokers_get_half_of_everything_and_give_it_back() {
+fn rebalances_from_three_to_six_brokers_and_back() {
     let topics = vec![
         round_robin(48, 3, 3, 1_000),
         round_robin(6, 3, 3, 50_000),
@@ -101,7 +101,7 @@ fn three_new_brokers_get_half_of_everything_and_give_it_back() {
 }
 
 #[test]
-fn a_large_replica_changes_places_with_a_small_one() {
+fn swaps_large_replica_with_small_replica() {
     let sizes: [(&[i32], u64); 4] = [(&[1], 900), (&[1], 800), (&[2], 100), (&[2], 200)];
     let balanced = plan(&cluster(&["", ""], vec![topic(&sizes)]), Goal::Balance);
     assert_eq!(column(&balanced.after, |it| it.bytes), [1_000, 1_000]);
@@ -109,7 +109,7 @@ fn a_large_replica_changes_places_with_a_small_one() {
 }
 
 #[test]
-fn nothing_is_traded_for_a_negligible_gain() {
+fn skips_swaps_with_negligible_gain() {
     let sizes: [(&[i32], u64); 4] = [(&[1], 1_000_000), (&[1], 90), (&[2], 10), (&[2], 20)];
     assert_eq!(plan(&cluster(&["", ""], vec![topic(&sizes)]), Goal::Balance).moves, []);
 }
@@ -122,14 +122,14 @@ fn topics_are_spread_although_the_totals_are_even() {
 }
 
 #[test]
-fn a_partition_gets_a_rack_that_it_lacks() {
+fn moves_replica_to_unused_rack() {
     let crowded = cluster(&["a", "a", "b", "c"], vec![topic(&[(&[1, 2, 3], 5)])]);
     assert_eq!(plan(&crowded, Goal::Balance).moves[0].replicas, [4, 2, 3]);
     assert_eq!(plan(&crowded, Goal::Evacuate).moves, []);
 }
 
 #[test]
-fn a_replica_waits_for_room_in_its_rack_but_not_for_a_rack_that_is_gone() {
+fn evacuation_stays_in_rack_unless_whole_rack_is_leaving() {
     let mut full = cluster(&["a", "b", "a", "b"], vec![topic(&[(&[1, 2], 5)])]);
     full.brokers[1].state = BrokerState::Leaving;
     full.brokers[3].room = 4;
@@ -139,7 +139,7 @@ fn a_replica_waits_for_room_in_its_rack_but_not_for_a_rack_that_is_gone() {
 }
 
 #[test]
-fn leaderships_pass_along_a_chain() {
+fn balances_leaders_through_intermediate_broker() {
     let ring: [&[i32]; 3] = [&[1, 2], &[1, 2], &[2, 3]];
     let mut chain = cluster(&["", "", ""], ring.map(|it| topic(&[(it, 1)])).into());
     // No replica can move.
@@ -148,7 +148,7 @@ fn leaderships_pass_along_a_chain() {
 }
 
 #[test]
-fn a_tie_breaker_does_not_lead() {
+fn tie_breaker_is_never_preferred_leader() {
     let mut two = topic(&[(&[1, 2, 3][..], 1); 6]);
     two.partitions.iter_mut().for_each(|it| it.has_tie_breaker = true);
     let balanced = plan(&cluster(&["", "", ""], vec![two]), Goal::Balance);

@@ -1,4 +1,4 @@
-//! What holds for every plan.
+//! Property tests of the planner.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +56,7 @@ fn any_broker(racks: usize) -> impl Strategy<Value = Broker> {
     })
 }
 
-/// Anything, with some brokers that hold nothing yet.
+/// An arbitrary cluster, with some empty brokers.
 fn any_cluster() -> impl Strategy<Value = Cluster> {
     (1..=6usize, 0..=4usize, 1..=RACKS.len()).prop_flat_map(|(old, new, racks)| {
         let brokers = prop::collection::vec(any_broker(racks), old + new);
@@ -72,7 +72,8 @@ fn any_cluster() -> impl Strategy<Value = Cluster> {
     })
 }
 
-/// Without racks, full disks, tables or anything else that can rule out an even assignment. All partitions have three replicas.
+/// A cluster without racks, full disks, tables or other constraints that could prevent an even assignment. All
+/// partitions have three replicas.
 fn free_cluster(partitions: std::ops::Range<usize>, bytes: std::ops::Range<u64>) -> impl Strategy<Value = Cluster> {
     (3..=6usize, 0..=4usize).prop_flat_map(move |(old, new)| {
         let partition = (replicas(old, 3), bytes.clone()).prop_map(|(replicas, bytes)| Partition {
@@ -98,7 +99,7 @@ fn broker_of(cluster: &Cluster, id: i32) -> &Broker {
     &cluster.brokers[id as usize - 1]
 }
 
-/// The number of racks with a replica that stays, and the most replicas in one of them.
+/// The number of racks that have a replica, and the maximum replicas per rack. Ignores leaving brokers.
 fn racks_of(cluster: &Cluster, partition: &Partition) -> (usize, usize) {
     let mut racks: BTreeMap<_, usize> = BTreeMap::new();
     let brokers = partition.replicas.iter().map(|id| broker_of(cluster, *id));
@@ -158,7 +159,7 @@ proptest! {
     }
 
     #[test]
-    fn moves_are_allowed(before in any_cluster(), goal in goals()) {
+    fn moves_respect_pins_and_broker_states(before in any_cluster(), goal in goals()) {
         let (plan, after) = planned(&before, goal);
         let mut added = 0;
         for (old, new) in pairs(&before, &after) {
@@ -177,7 +178,7 @@ proptest! {
     }
 
     #[test]
-    fn no_disk_is_filled(before in any_cluster(), goal in goals()) {
+    fn plan_never_exceeds_disk_space(before in any_cluster(), goal in goals()) {
         let (_, after) = planned(&before, goal);
         for (old, new) in before.brokers.iter().zip(&after.brokers) {
             prop_assert!(new.room >= old.room.min(0), "{:?} became {:?}", old, new);
@@ -195,7 +196,7 @@ proptest! {
     }
 
     #[test]
-    fn a_leaving_broker_is_emptied_into_as_many_racks(mut before in any_cluster(), goal in goals()) {
+    fn evacuation_preserves_rack_count(mut before in any_cluster(), goal in goals()) {
         before.brokers.iter_mut().for_each(|broker| broker.room = 1 << 40);
         before.topics.iter_mut().for_each(|topic| topic.together = false);
         let (_, after) = planned(&before, goal);
@@ -214,7 +215,7 @@ proptest! {
     }
 
     #[test]
-    fn a_table_stays_together(before in any_cluster(), goal in goals()) {
+    fn table_partitions_stay_colocated(before in any_cluster(), goal in goals()) {
         let (_, after) = planned(&before, goal);
         let with_all = |topic: &Topic| {
             let counts = counts_of(&before, topic).into_iter();
@@ -227,7 +228,7 @@ proptest! {
     }
 
     #[test]
-    fn a_tie_breaker_that_stays_is_still_one(mut before in any_cluster()) {
+    fn leader_balancing_keeps_tie_breaker_last(mut before in any_cluster()) {
         // Only leaders can change.
         before.brokers.iter_mut().for_each(|broker| broker.room = 0);
         before.topics.iter_mut().flat_map(|it| &mut it.partitions).for_each(|it| it.bytes += 1);
@@ -263,14 +264,14 @@ proptest! {
         prop_assert_eq!(copies(&plan), fewest_moves(replica_counts(&plan.before)));
     }
 
-    /// No plan that evens out the totals and the large topics has fewer moves than either of those goals needs.
+    /// The lower bound is the larger of the moves needed to balance the totals and the large topics.
     #[test]
     fn all_goals_take_at_most_twice_the_fewest_moves(before in free_cluster(1..40, 500..1_000)) {
         let plan = plan(&before, Goal::Balance);
         let large = before.topics.iter().filter(|it| it.partitions.len() >= before.brokers.len());
         let for_topics = large.map(|topic| fewest_moves(counts_of(&before, topic))).sum();
         let fewest = fewest_moves(replica_counts(&plan.before)).max(for_topics);
-        // A swap for each broker's bytes.
+        // Allow one swap per broker for balancing bytes.
         let most = 2 * fewest + 2 * before.brokers.len();
         prop_assert!(copies(&plan) <= most, "{} moves, and {} are needed", copies(&plan), fewest);
     }

@@ -1,12 +1,12 @@
-//! A configuration with what requests have set while the broker ran.
+//! Applies dynamic broker configuration.
 
 use super::error::ConfigError;
 use crate::image::Overrides;
 
 const LOG_TARGET: &str = "broker::node::config::dynamic";
 
-/// `config` with these values in force, cluster-wide ones under the broker's own, whatever was in force before. `with` gives it
-/// new ones. Stored values that this release, or the broker's file, no longer allows are left out, with a warning.
+/// Replaces the dynamic settings of `config` by calling `with`; per-broker values override cluster-wide values. Stored
+/// values that this release or the broker's file no longer allows are skipped with a warning.
 pub fn with_sound<C: Clone>(
     config: &C,
     with: impl Fn(&C, &Overrides, &Overrides) -> Result<C, ConfigError>,
@@ -18,16 +18,20 @@ pub fn with_sound<C: Clone>(
         Err(error) => error,
     };
     tracing::warn!(target: LOG_TARGET, %error, "the dynamic broker configuration is invalid; applying only its valid settings");
-    let nothing = Overrides::new();
+    let empty = Overrides::new();
     let mut kept = (Overrides::new(), Overrides::new());
-    let mut best = with(config, &nothing, &nothing).unwrap_or_else(|_| config.clone());
+    let mut best = with(config, &empty, &empty).unwrap_or_else(|_| config.clone());
     let all = cluster_wide.iter().map(|value| (true, value));
-    for (for_all, (name, value)) in all.chain(this_broker.iter().map(|value| (false, value))) {
-        let mut more = kept.clone();
-        let layer = if for_all { &mut more.0 } else { &mut more.1 };
+    for (is_cluster_wide, (name, value)) in all.chain(this_broker.iter().map(|value| (false, value))) {
+        let mut candidate = kept.clone();
+        let layer = if is_cluster_wide {
+            &mut candidate.0
+        } else {
+            &mut candidate.1
+        };
         layer.insert(name.clone(), value.clone());
-        match with(config, &more.0, &more.1) {
-            Ok(config) => (best, kept) = (config, more),
+        match with(config, &candidate.0, &candidate.1) {
+            Ok(config) => (best, kept) = (config, candidate),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %name, %error, "ignoring an invalid dynamic broker setting")
             }

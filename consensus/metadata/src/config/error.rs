@@ -1,4 +1,4 @@
-//! What can be wrong with a configuration. Each message is one sentence that says what to do.
+//! Configuration errors. Each message is one sentence that says how to fix the problem.
 
 use std::fmt;
 
@@ -7,13 +7,13 @@ use thiserror::Error;
 use super::properties::{self, Reason};
 use super::settings::Origin;
 
-/// What is wrong with a value.
+/// Why a value is invalid.
 #[derive(Debug, Clone, PartialEq, Error)]
 pub enum InvalidValue {
     /// Not a number of the property's type.
     #[error("expected a number of type {kind}")]
     NotANumber {
-        /// Kafka's word for the type.
+        /// Kafka's name for the type.
         kind: &'static str,
     },
     /// Neither `true` nor `false`.
@@ -22,37 +22,31 @@ pub enum InvalidValue {
     /// A number outside its bounds.
     #[error("expected a number {}", Range(*.least, *.most, *.exception))]
     OutOfRange {
-        /// The least number.
+        /// The minimum.
         least: f64,
-        /// The greatest number.
+        /// The maximum.
         most: f64,
-        /// A number outside the bounds that is allowed all the same.
+        /// A special value that is allowed outside the range.
         exception: Option<i64>,
     },
-    /// Not one of the known words.
+    /// Not one of the allowed values.
     #[error("expected one of: {allowed}")]
     NotOneOf {
-        /// The words, separated by commas.
+        /// The allowed values, separated by commas.
         allowed: String,
     },
-    /// Nothing, where something is needed.
+    /// A required value is empty.
     #[error("it must not be empty")]
     Empty,
-    /// Two commas of a list without a value between them.
+    /// A list has an empty element.
     #[error("the list has an empty element; remove the extra comma")]
     EmptyElement,
-    /// Not in its form.
+    /// The value has the wrong format.
     #[error("expected {expected}")]
-    Malformed {
-        /// The form.
-        expected: &'static str,
-    },
-    /// Another problem, or a text that would pass, with what was probably meant.
+    Malformed { expected: &'static str },
+    /// The value is invalid or suspicious, and a correction can be suggested.
     #[error("{hint}")]
-    Hinted {
-        /// What to write.
-        hint: String,
-    },
+    Hinted { hint: String },
 }
 
 struct Range(f64, f64, Option<i64>);
@@ -68,8 +62,8 @@ impl fmt::Display for Range {
     }
 }
 
-/// A file may be another broker's, too, and stay as it is.
-fn other_way(origin: &Origin, name: &str) -> String {
+/// Suggests `--set`, because the file may be shared with another broker and must then stay unchanged.
+fn override_hint(origin: &Origin, name: &str) -> String {
     let property = properties::broker_property(name).filter(|_| matches!(origin, Origin::File { .. }));
     property.map_or_else(String::new, |property| {
         let default = property.default.unwrap_or_default();
@@ -90,64 +84,49 @@ fn suggestion(nearest: &str) -> String {
 pub enum ConfigError {
     /// A line of a properties file, or a `--set`, that is not an assignment.
     #[error("{origin}: {problem}")]
-    Syntax {
-        /// Where it stands.
-        origin: Origin,
-        /// What is wrong.
-        problem: String,
-    },
-    /// A name that nobody knows.
+    Syntax { origin: Origin, problem: String },
+    /// An unknown property name.
     #[error("{origin}: unknown property {name}{}", suggestion(.nearest))]
     Unknown {
-        /// Where it stands.
         origin: Origin,
-        /// The name.
         name: String,
-        /// The known name that is nearest; empty where none is near.
+        /// The most similar known name, or empty if none is close.
         nearest: String,
     },
-    /// A value that is not one of the property's.
+    /// An invalid value for a known property.
     #[error("{origin}: invalid value {value:?} for {name}: {problem}")]
     Invalid {
-        /// Where it stands.
         origin: Origin,
-        /// The property.
         name: String,
         /// The value, or `(hidden)`.
         value: String,
-        /// What is wrong with it.
         problem: InvalidValue,
     },
-    /// A value that would promise what is not there.
-    #[error("{origin}: {name} is not supported ({}); remove it{}", .reason.text(), other_way(.origin, .name))]
+    /// The value asks for a feature that Weir does not support.
+    #[error("{origin}: {name} is not supported ({}); remove it{}", .reason.text(), override_hint(.origin, .name))]
     Refused {
-        /// Where it stands.
         origin: Origin,
-        /// The property.
         name: String,
-        /// What is not there.
         reason: Reason,
     },
-    /// A value that does not fit the others.
+    /// The value conflicts with other settings.
     #[error("{origin}: {problem}")]
     Conflict {
-        /// Where it stands.
         origin: Origin,
-        /// What does not fit, and what to do.
+        /// Describes the conflict and how to fix it.
         problem: String,
     },
-    /// A change of a running broker that needs a restart, or that is for one broker only.
+    /// A dynamic change of a property that needs a restart, or a cluster-wide change of a per-broker property.
     #[error("{name} cannot be changed {how}")]
     NotDynamic {
-        /// The property.
         name: String,
-        /// In what way it was to be changed.
+        /// The kind of change that was attempted, for the message.
         how: &'static str,
     },
 }
 
 impl ConfigError {
-    /// Where the value stands that is wrong.
+    /// Where the offending value was set.
     pub fn origin(&self) -> Option<&Origin> {
         match self {
             ConfigError::Syntax { origin, .. }

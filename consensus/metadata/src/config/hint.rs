@@ -1,33 +1,33 @@
-//! What a value was probably meant to say, where it is not written as a properties file wants it.
+//! Suggests corrections for values that are not in properties-file syntax.
 //!
-//! Nothing is taken as what it was probably meant to be: the message names the right way to write it.
+//! Values are never corrected automatically: the error message shows the right syntax.
 
 use super::properties::{self, ConfigType, Property};
 use super::settings::Origin;
 use super::unit::{bytes, milliseconds};
 
-/// Properties whose value may be any text, so that no check would notice a slip.
+/// Properties that accept any text, so validation would not catch a mistake.
 const FREE_TEXTS: [&str; 3] = ["broker.rack", "log.dir", "log.dirs"];
 
 const UNRESOLVED: &str = "unresolved ${…} reference: use the value itself, or list its provider in config.providers";
 
-/// What to write in place of a value that was refused.
+/// Suggests a replacement for a rejected value.
 pub fn of_refused(property: &Property, text: &str, origin: &Origin) -> Option<String> {
     let text = text.trim();
     let is_number = matches!(
         property.kind,
         ConfigType::Int | ConfigType::Short | ConfigType::Long | ConfigType::Double
     );
-    of_form(text, origin).or_else(|| is_number.then(|| number(property.name, text)).flatten())
+    of_form(text, origin).or_else(|| is_number.then(|| number_hint(property.name, text)).flatten())
 }
 
-/// The same for a value that a broker has refused to a tool.
+/// Like [`of_refused`], for command-line tools whose value a broker has rejected.
 pub fn of_value(name: &str, text: &str) -> Option<String> {
     let property = properties::topic_property(name).or_else(|| properties::broker_property(name))?;
     of_refused(property, text, &Origin::Set)
 }
 
-/// A reference that was not resolved would be a secret that everybody can guess.
+/// Detects an unresolved `${…}` reference, which would be a guessable secret.
 pub fn of_secret(text: &str) -> Option<String> {
     let mut references = text.split("${").skip(1).filter_map(|rest| rest.split_once('}'));
     references
@@ -35,7 +35,7 @@ pub fn of_secret(text: &str) -> Option<String> {
         .then(|| UNRESOLVED.to_owned())
 }
 
-/// What is probably wrong with a value that every check lets pass.
+/// Detects likely mistakes in the value of a free-text property.
 pub fn of_free_text(name: &str, text: &str, origin: &Origin) -> Option<String> {
     if !FREE_TEXTS.contains(&name) {
         return None;
@@ -62,7 +62,7 @@ pub fn of_free_text(name: &str, text: &str, origin: &Origin) -> Option<String> {
     of_form(text, origin)
 }
 
-/// The same for what quotes, comments and references look like, whatever the property is.
+/// Detects quotes, trailing comments and unresolved references in any value.
 pub fn of_form(text: &str, origin: &Origin) -> Option<String> {
     let is_quoted = |quote: char| text.len() > 1 && text.starts_with(quote) && text.ends_with(quote);
     if is_quoted('"') || is_quoted('\'') {
@@ -78,8 +78,8 @@ pub fn of_form(text: &str, origin: &Origin) -> Option<String> {
     None
 }
 
-/// A number as people write it: with a unit, or with something between its digits.
-fn number(name: &str, text: &str) -> Option<String> {
+/// Suggests the plain form of a number written with a unit or digit separators.
+fn number_hint(name: &str, text: &str) -> Option<String> {
     let joined: String = text.chars().filter(|c| !matches!(c, '_' | ',' | ' ' | '\'')).collect();
     let digits = joined
         .find(|c: char| !c.is_ascii_digit() && c != '.')
@@ -94,16 +94,12 @@ fn number(name: &str, text: &str) -> Option<String> {
         .rsplit('.')
         .find_map(|word| Some((word, bytes(word).or_else(|| milliseconds(word))?)));
     let is_size = name.contains("bytes") || name.ends_with("buffer.size");
-    let (of_property, factor, own) = match own_unit {
+    let (unit_name, factor, own) = match own_unit {
         _ if is_size => ("bytes", bytes(&unit.to_ascii_lowercase())?, 1.0),
         Some((word, own)) => (word, milliseconds(&unit.to_ascii_lowercase())?, own),
         None => return None,
     };
     let value = amount * factor / own;
-    let of_property = if of_property == "ms" {
-        "milliseconds"
-    } else {
-        of_property
-    };
-    (value.fract() == 0.0).then(|| format!("the unit is {of_property}: write {text} as {value}"))
+    let unit_name = if unit_name == "ms" { "milliseconds" } else { unit_name };
+    (value.fract() == 0.0).then(|| format!("the unit is {unit_name}: write {text} as {value}"))
 }

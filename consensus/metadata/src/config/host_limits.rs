@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_maximum_warns_if_the_limit_cannot_serve_it() {
+    fn warns_if_max_partitions_exceeds_file_limit() {
         assert_eq!(too_few_descriptors(512, 1_024), None);
         assert_eq!(too_few_descriptors(10_000, 20_000), None);
         assert!(too_few_descriptors(10_001, 20_000).is_some());

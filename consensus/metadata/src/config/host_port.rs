@@ -1,33 +1,32 @@
-//! A host and a port, in the one form in which they are read and written.
+//! Parses and formats `HOST:PORT`.
 
 use std::fmt;
 use std::str::FromStr;
 
 use super::error::InvalidValue;
 
-/// A host, by name or number, and a port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
-    /// A name, an IPv4 address, or an IPv6 address without brackets. Empty where none was given.
+    /// A name, an IPv4 address, or an IPv6 address without brackets. Empty if omitted.
     pub host: String,
-    /// The port; 0 is a free one.
+    /// 0 selects any free port.
     pub port: u16,
 }
 
 impl HostPort {
-    /// Whether it stands for every address of the host, so that no client can connect to it by this name.
+    /// Whether the host is a wildcard address, which clients cannot connect to.
     pub fn is_wildcard(&self) -> bool {
         matches!(self.host.as_str(), "" | "0.0.0.0" | "::")
     }
 
-    /// Whether it leads to the machine where it is used.
+    /// Whether the host is `localhost` or a loopback address.
     pub fn is_loopback(&self) -> bool {
-        let is_so = |address: std::net::IpAddr| address.is_loopback();
-        self.host == "localhost" || self.host.parse().is_ok_and(is_so)
+        let is_loopback = |address: std::net::IpAddr| address.is_loopback();
+        self.host == "localhost" || self.host.parse().is_ok_and(is_loopback)
     }
 }
 
-/// As it is written: an IPv6 address stands in brackets.
+/// IPv6 addresses are written in brackets.
 impl fmt::Display for HostPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {

@@ -6,7 +6,7 @@ use super::{Origin, Settings};
 
 #[doc(hidden)]
 impl Settings {
-    /// `weir.memory.bytes`, or else the total of this process.
+    /// `weir.memory.bytes`, or else the memory available to this process.
     pub fn total_memory(&self) -> Option<usize> {
         let explicit = self.optional_int("weir.memory.bytes");
         explicit
@@ -39,7 +39,7 @@ mod tests {
     }
 
     #[test]
-    fn budgets_follow_the_total_unless_they_are_set() {
+    fn budgets_scale_with_total_memory_unless_set() {
         let [small, large] = [1 << 30, 16 << 30].map(|bytes| ("weir.memory.bytes", bytes));
         for budget in Budget::ALL.iter().copied() {
             let full = settings(&[large]).memory(budget);

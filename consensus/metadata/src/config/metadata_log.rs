@@ -18,12 +18,12 @@ pub struct SnapshotSettings {
     pub retention_bytes: Option<u64>,
     /// `metadata.max.retention.ms`.
     pub retention_ms: Option<u64>,
-    /// The most bytes of a snapshot in one batch.
+    /// The maximum snapshot bytes per batch.
     pub batch_bytes: usize,
 }
 
 impl SnapshotSettings {
-    /// As a broker's configuration has them.
+    /// Reads the values from a broker's settings.
     pub fn of(settings: &Settings) -> Self {
         let unless_negative = |name: &str| u64::try_from(settings.long(name)).ok();
         SnapshotSettings {

@@ -1,8 +1,7 @@
-//! The table of Kafka's properties, their values with where they were set, and what they mean for a node and its topics.
+//! The table of Kafka properties, their values and origins, and the resulting node and topic configuration.
 //!
-//! Invariant: a name that a user sets is served, or ignored with a warning, or refused with a reason; none is dropped
-//! without a word, the unknown ones included. One table (`properties.tsv`, read by [`properties`]) says which, with type,
-//! default and check.
+//! Invariant: every property that a user sets, known or not, is applied, ignored with a warning, or rejected with a
+//! reason. `properties.tsv`, read by [`properties`], gives each property's treatment, type, default and validation.
 
 mod dynamic;
 mod error;

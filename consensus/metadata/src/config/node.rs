@@ -1,25 +1,22 @@
-//! What a node needs of a broker's configuration: its logs, their cleaner, and the producers that they remember.
+//! The part of the broker configuration that a node uses: logs, the log cleaner and producer state.
 //!
-//! Invariant: all values were checked, alone and against each other; nobody who reads a field checks it again.
+//! Invariant: all values are validated, individually and against each other, so readers need not check them.
 
 use super::error::ConfigError;
 use super::settings::Settings;
 use super::topic::{self, TopicConfig, TopicKind};
 use crate::image::Overrides;
 
-/// The configuration of a node. Each field is the property of its name unless said otherwise.
+/// The configuration of a node. Fields are named after their properties unless documented otherwise.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NodeConfig {
-    /// Logs.
     pub log: LogConfig,
-    /// The log cleaner.
     pub cleaner: CleanerConfig,
-    /// Idempotent producers.
     pub producers: ProducersConfig,
     settings: Settings,
 }
 
-/// Logs.
+/// Node-wide log settings.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LogConfig {
     pub retention_check_interval_ms: u64,
@@ -52,7 +49,7 @@ pub struct CleanerConfig {
     pub io_max_bytes_per_second: f64,
 }
 
-/// Idempotent producers.
+/// Limits on the state of idempotent producers.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ProducersConfig {
     pub id_expiration_ms: u64,
@@ -64,7 +61,7 @@ pub struct ProducersConfig {
 }
 
 impl NodeConfig {
-    /// Builds the configuration.
+    /// Validates `settings` and builds the configuration.
     pub fn new(settings: Settings) -> Result<Self, ConfigError> {
         check_values(&settings)?;
         let defaults = TopicConfig::resolve(&settings, &Overrides::new(), TopicKind::User);
@@ -99,12 +96,12 @@ impl NodeConfig {
         })
     }
 
-    /// The same node after requests have set values on all brokers of the cluster and on this one.
+    /// Returns this configuration with cluster-wide and per-broker dynamic overrides applied.
     pub fn with_dynamic(&self, cluster_wide: &Overrides, this_broker: &Overrides) -> Result<Self, ConfigError> {
         NodeConfig::new(self.settings.with_dynamic(cluster_wide, this_broker)?)
     }
 
-    /// What holds for a topic with these overrides.
+    /// The effective configuration of a topic with these overrides.
     pub fn topic(&self, overrides: &Overrides, kind: TopicKind) -> TopicConfig {
         TopicConfig::resolve(&self.settings, overrides, kind)
     }
@@ -115,14 +112,14 @@ impl NodeConfig {
     }
 }
 
-/// Of each thread of the log cleaner.
-const LEAST_DEDUPE_BYTES: i64 = 1 << 20;
-/// More would only wait for each other. Kafka has no limit, and takes as many as the machine gives.
+/// Per log cleaner thread.
+const MIN_DEDUPE_BYTES: i64 = 1 << 20;
+/// More threads would only contend with each other. Kafka has no limit.
 const MAX_CLEANER_THREADS: i64 = 256;
 
-/// What Kafka's broker checks of these beyond each property's own check.
+/// The checks that Kafka's broker makes beyond per-property validation.
 fn check_values(settings: &Settings) -> Result<(), ConfigError> {
-    // The table gives log.retention.* no bounds, as Kafka does, which yet refuses 0.
+    // As in Kafka, log.retention.* has no declared bounds, but 0 is rejected.
     for name in ["log.retention.ms", "log.retention.minutes", "log.retention.hours"] {
         if settings.optional_int(name) == Some(0) {
             return conflict(
@@ -140,12 +137,12 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
         let problem = format!("log.cleaner.threads must be at most {MAX_CLEANER_THREADS}");
         return conflict(settings, "log.cleaner.threads", problem);
     }
-    if bytes / threads.max(1) <= LEAST_DEDUPE_BYTES {
+    if bytes / threads.max(1) <= MIN_DEDUPE_BYTES {
         let name = "log.cleaner.dedupe.buffer.size";
         return conflict(
             settings,
             name,
-            format!("{name} must be more than {LEAST_DEDUPE_BYTES} per cleaner thread (log.cleaner.threads)"),
+            format!("{name} must be more than {MIN_DEDUPE_BYTES} per cleaner thread (log.cleaner.threads)"),
         );
     }
     if settings.optional_int("log.roll.ms").is_some_and(|ms| ms < 1) {
@@ -162,7 +159,7 @@ fn check_values(settings: &Settings) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// A LONG or INT that its check keeps from being negative.
+/// Reads a LONG or INT that was validated as non-negative.
 fn unsigned(settings: &Settings, name: &str) -> u64 {
     u64::try_from(settings.long(name)).expect("the table says that it is at least 0")
 }

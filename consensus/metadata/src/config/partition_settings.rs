@@ -9,58 +9,56 @@ use storage::record_batch::ProduceRules;
 use super::RemoteRules;
 use crate::image::Overrides;
 
-/// What the configuration means for a topic's partitions.
+/// Resolves topic configuration into partition settings.
 pub trait TopicSettings: Send + Sync {
-    /// The settings of a partition of `topic`, whose own configuration is `overrides`. `broker` are the broker-level
-    /// overrides in force: the cluster's default, under the node's own.
+    /// Resolves the settings of a partition of `topic` from its `overrides`. `broker` has the dynamic broker overrides,
+    /// with per-broker values taking precedence over cluster-wide values.
     fn partition_settings(&self, topic: &str, overrides: &Overrides, broker: &Overrides) -> Arc<PartitionSettings>;
 
-    /// The tiering settings that go with these settings of a partition.
+    /// Resolves a partition's tiered storage settings.
     fn remote_rules(&self, settings: &PartitionSettings, overrides: &Overrides, _broker: &Overrides) -> RemoteRules {
         RemoteRules::resolve(settings, overrides, |_| None)
     }
 }
 
-/// What the topic's configuration means for a partition. Partitions that are configured alike share it.
+/// A partition's effective settings, shared by partitions with the same configuration.
 #[derive(Debug, Clone)]
 pub struct PartitionSettings {
-    /// The log's part.
     pub log: Arc<LogConfig>,
-    /// What produced batches are checked against.
+    /// Validation rules for produced batches.
     pub rules: ProduceRules,
-    /// What producers' records are checked for beyond that.
+    /// Additional validation of produced records, for tables.
     pub row_check: RowCheck,
-    /// Whether values have to fit a registered schema (`weir.schema.validation`).
+    /// Whether values must match a registered schema (`weir.schema.validation`).
     pub checks_schemas: bool,
-    /// Whether a Kafka transaction holds the rows that it writes, until its end (`kv.isolation=strict`).
+    /// Whether a Kafka transaction locks the rows that it writes until it ends (`kv.isolation=strict`).
     pub is_strict: bool,
-    /// How long the rows of a table live that have no end of their own (`kv.ttl.ms`).
+    /// The TTL of table rows that have no per-row TTL (`kv.ttl.ms`).
     pub ttl_ms: Option<i64>,
-    /// The link that alone writes the log, which is a copy of another cluster's (`weir.link`).
+    /// If the log mirrors another cluster's, the link that is its only writer (`weir.link`).
     pub link: Option<String>,
-    /// Whether a batch counts once it is synced, or once it is written (`write.caching`).
+    /// Whether a batch is acknowledged after the sync or after the write (`write.caching`).
     pub durability: Durability,
     /// With caching: how long a written batch may stay unsynced, in milliseconds (`write.caching.flush.ms`, `flush.ms`).
     pub flush_ms: u64,
     /// With caching: how many records may stay unsynced (`flush.messages`).
     pub flush_messages: u64,
-    /// Bytes that may be appended and not yet committed (`weir.max.uncommitted.bytes`); beyond, producers are told to try
-    /// again. Takes effect when the partition is opened.
+    /// The uncommitted bytes above which producers must retry (`weir.max.uncommitted.bytes`). Takes effect when the
+    /// partition is opened.
     pub max_uncommitted_bytes: u64,
-    /// What acks=all asks of the replicas.
     pub in_sync: InSyncRules,
-    /// How replicas get what they lack.
     pub catch_up: CatchUpRules,
-    /// Whether anybody reads at followers: then they are told at once what is committed.
+    /// Whether followers serve reads, and so must learn the commit index immediately.
     pub followers_serve: bool,
 }
 
-/// A replica that lacks records gets them as entries of Raft, or all of the log as files.
+/// Decides whether a lagging replica catches up through Raft entries or a snapshot of segment files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CatchUpRules {
-    /// Of a log with so many bytes an empty replica gets files, on a connection of their own. Takes effect when the partition is opened.
+    /// From this log size on, an empty replica gets files over a separate connection. Takes effect when the partition
+    /// is opened.
     pub files_from_bytes: u64,
-    /// So long the cleaner waits for a replica that is away, which would need files after it.
+    /// How long compaction waits for an offline replica, which would need a snapshot afterwards.
     pub spared_ms: u64,
 }
 
@@ -72,26 +70,26 @@ impl CatchUpRules {
     };
 }
 
-/// What the records of a topic are checked for if it is a table.
+/// Validation of the records produced to a table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum RowCheck {
-    /// It is none, or takes any records.
+    /// The topic is not a table, or accepts any record.
     #[default]
     None,
-    /// That each lies in the partition of its key.
+    /// Each record must be in its key's partition.
     Keys,
-    /// That, and that its value is a JSON object.
+    /// Like `Keys`, and the value must be a JSON object.
     Json,
-    /// That, and that its value is an object of the schema that it names.
+    /// Like `Keys`, and the value must be an object of the schema that it references.
     Schema,
 }
 
-/// When acks=all is answered.
+/// The conditions for acknowledging acks=all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct InSyncRules {
-    /// So many replicas have to be in sync, and to have the batch; or all, where there are fewer (`min.insync.replicas`).
+    /// How many replicas must be in sync and have the batch (`min.insync.replicas`), capped at the replica count.
     pub min_replicas: usize,
-    /// So long a replica counts as in sync that had everything, and lags behind now (`replica.lag.time.max.ms`).
+    /// How long a replica stays in sync after it was last caught up (`replica.lag.time.max.ms`).
     pub max_lag_ms: u64,
 }
 

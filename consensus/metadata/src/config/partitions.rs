@@ -1,7 +1,7 @@
-//! What a topic's configuration means for its partitions.
+//! Resolves topic configuration into partition settings.
 //!
-//! Invariant: equal overrides of equal brokers give equal settings, which are computed once: opening 10,000 partitions
-//! of topics without overrides resolves the configuration once.
+//! Invariant: equal topic and broker overrides give equal settings, which are cached. Opening 10,000 partitions without
+//! overrides resolves the configuration once.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,26 +21,26 @@ use crate::config::{CatchUpRules, InSyncRules, PartitionSettings, RemoteRules, R
 use crate::image::Overrides;
 use crate::topic_name::is_internal_topic;
 
-/// Different sets of overrides whose settings are remembered; when there are more, all are forgotten.
-const MAX_REMEMBERED: usize = 256;
-/// Bytes of names and values in such a set; larger ones are resolved each time.
-const MAX_REMEMBERED_BYTES: usize = 4096;
-/// The property that lets consumers read at followers.
+/// The maximum number of cached override sets. The cache is cleared when it is full.
+const MAX_CACHED: usize = 256;
+/// Override sets whose names and values exceed this size are not cached.
+const MAX_CACHED_BYTES: usize = 4096;
+/// The property that enables fetching from followers.
 const SELECTOR: &str = "replica.selector.class";
-/// Less is sent as entries in about the time that files need to take a replica's place.
+/// A smaller log replicates as entries about as fast as a snapshot can be installed.
 pub(crate) const FILES_FROM_BYTES: u64 = 16 << 20;
-/// Enough for a machine to be started anew, or looked after.
-const SPARED_MS: u64 = 3_600_000;
+/// How long compaction waits for an offline replica: enough for a reboot or maintenance.
+const OFFLINE_GRACE_MS: u64 = 3_600_000;
 
-/// Settings of partitions by a node's configuration.
+/// Resolves and caches partition settings from a node's configuration.
 pub struct ConfiguredTopics {
-    at_start: Arc<NodeConfig>,
-    /// What the producers of all partitions may hold together.
+    static_config: Arc<NodeConfig>,
+    /// The limit on producer ids across all partitions.
     producers: ProducerBudget,
     resolved: Mutex<Resolved>,
 }
 
-/// What was computed for one set of broker-level overrides.
+/// The cached settings for one set of broker overrides.
 struct Resolved {
     overrides: Overrides,
     config: Arc<NodeConfig>,
@@ -49,14 +49,13 @@ struct Resolved {
 }
 
 impl ConfiguredTopics {
-    /// Settings by the configuration that the broker was started with; what requests set on brokers comes with each
-    /// question.
-    pub fn new(at_start: NodeConfig) -> Self {
-        let at_start = Arc::new(at_start);
-        let resolved = Resolved::new(at_start.clone(), Overrides::new());
+    /// Takes the broker's startup configuration. Dynamic overrides are passed with each call.
+    pub fn new(static_config: NodeConfig) -> Self {
+        let static_config = Arc::new(static_config);
+        let resolved = Resolved::new(static_config.clone(), Overrides::new());
         ConfiguredTopics {
-            producers: ProducerBudget::new(at_start.producers.max_ids),
-            at_start,
+            producers: ProducerBudget::new(static_config.producers.max_ids),
+            static_config,
             resolved: Mutex::new(resolved),
         }
     }
@@ -64,7 +63,12 @@ impl ConfiguredTopics {
     fn resolved(&self, broker: &Overrides) -> MutexGuard<'_, Resolved> {
         let mut resolved = self.resolved.lock();
         if resolved.overrides != *broker {
-            let config = with_sound(&*self.at_start, NodeConfig::with_dynamic, &Overrides::new(), broker);
+            let config = with_sound(
+                &*self.static_config,
+                NodeConfig::with_dynamic,
+                &Overrides::new(),
+                broker,
+            );
             *resolved = Resolved::new(Arc::new(config), broker.clone());
         }
         resolved
@@ -112,28 +116,28 @@ impl Resolved {
         kind: TopicKind,
         producers: &ProducerBudget,
     ) -> Arc<PartitionSettings> {
-        let remembered = match kind {
+        let cache = match kind {
             TopicKind::User => &mut self.users,
             TopicKind::Internal => &mut self.internals,
         };
-        if let Some(settings) = remembered.get(overrides) {
+        if let Some(settings) = cache.get(overrides) {
             return settings.clone();
         }
         let config = self.config.topic(overrides, kind);
         let settings = Arc::new(settings_of(&self.config, &config, kind, producers));
         let bytes = overrides.iter().map(|(name, value)| name.len() + value.len());
-        if bytes.sum::<usize>() > MAX_REMEMBERED_BYTES {
+        if bytes.sum::<usize>() > MAX_CACHED_BYTES {
             return settings;
         }
-        if remembered.len() >= MAX_REMEMBERED {
-            remembered.clear();
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
         }
-        remembered.insert(overrides.clone(), settings.clone());
+        cache.insert(overrides.clone(), settings.clone());
         settings
     }
 }
 
-/// The settings of the metadata's own log: always synced, never deleted from, its batches checked by nobody else.
+/// The settings of the metadata log: always synced, with no retention and no extra record validation.
 pub fn metadata_partition() -> PartitionSettings {
     PartitionSettings {
         log: Arc::new(LogConfig {
@@ -184,16 +188,16 @@ fn settings_of(
         link: topic.weir_link.clone().filter(|_| kind == TopicKind::User),
         durability,
         max_uncommitted_bytes: node.log.max_uncommitted_bytes as u64,
-        flush_ms: node.log.write_caching_flush_ms.min(positive(topic.flush_ms)),
-        flush_messages: positive(topic.flush_messages),
+        flush_ms: node.log.write_caching_flush_ms.min(unsigned(topic.flush_ms)),
+        flush_messages: unsigned(topic.flush_messages),
         in_sync: InSyncRules {
-            min_replicas: positive(topic.min_insync_replicas.into()) as usize,
+            min_replicas: unsigned(topic.min_insync_replicas.into()) as usize,
             max_lag_ms: node.log.max_replica_lag_ms,
         },
         followers_serve: topic.kv_enable || kind == TopicKind::Internal || node.settings().text(SELECTOR).is_some(),
         catch_up: CatchUpRules {
             files_from_bytes: FILES_FROM_BYTES,
-            spared_ms: SPARED_MS.min(positive(topic.max_compaction_lag_ms)),
+            spared_ms: OFFLINE_GRACE_MS.min(unsigned(topic.max_compaction_lag_ms)),
         },
     }
 }
@@ -201,14 +205,14 @@ fn settings_of(
 fn log_config(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerBudget) -> LogConfig {
     let policy = cleanup_policy(topic);
     LogConfig {
-        segment_bytes: positive(topic.segment_bytes.into()),
+        segment_bytes: unsigned(topic.segment_bytes.into()),
         // Nothing is compacted while it is in the active segment (KIP-354).
         segment_ms: match policy.compact {
             true => topic.segment_ms.min(topic.max_compaction_lag_ms),
             false => topic.segment_ms,
         },
-        segment_index_bytes: positive(topic.segment_index_bytes.into()),
-        index_interval_bytes: positive(topic.index_interval_bytes.into()),
+        segment_index_bytes: unsigned(topic.segment_index_bytes.into()),
+        index_interval_bytes: unsigned(topic.index_interval_bytes.into()),
         retention_ms: topic.retention_ms,
         retention_bytes: topic.retention_bytes,
         delete: policy.delete,
@@ -226,7 +230,7 @@ fn log_config(node: &NodeConfig, topic: &TopicConfig, producers: &ProducerBudget
     }
 }
 
-/// The latest record of each key of a table stays, even if the broker's policy for topics without one has become another since.
+/// Tables are always compact-only, even if the broker's default cleanup policy has changed since their creation.
 fn cleanup_policy(topic: &TopicConfig) -> CleanupPolicy {
     match topic.kv_enable {
         true => CleanupPolicy {
@@ -249,7 +253,7 @@ fn rules(node: &NodeConfig, topic: &TopicConfig) -> ProduceRules {
         after_max_ms: topic.message_timestamp_after_max_ms,
         compression: compression(topic.compression),
         compacted: cleanup_policy(topic).compact,
-        // A request of an older version narrows this.
+        // Disabled per request for older Produce versions.
         zstd_allowed: true,
         max_decompressed_bytes: node.log.max_decompressed_batch_bytes,
     }
@@ -268,7 +272,7 @@ fn compression(compression: Compression) -> TopicCompression {
     TopicCompression::Codec { kind, level }
 }
 
-/// A number that its check keeps from being negative.
-fn positive(value: i64) -> u64 {
+/// Converts a value that was validated as non-negative.
+fn unsigned(value: i64) -> u64 {
     u64::try_from(value).unwrap_or(0)
 }

@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 pub use super::property::{Check, Class, ConfigType, Property, Reason, Scope, Update};
-use super::similarity::Typed;
+use super::similarity::TypedName;
 use super::topic::SYNONYMS;
 
-/// What the name of a broker's property stands for.
+/// The kind of property that a broker configuration name refers to.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum BrokerName {
-    /// A property.
+    /// A regular broker property.
     Property(&'static Property),
     /// A property for one listener (`listener.name.<listener>.…`), possibly for one SASL mechanism of it.
     OfListener(&'static Property),
-    /// A name below a prefix that belongs to a plug-in, whose names nobody lists.
+    /// A name under a plugin's prefix. Such names are not listed in the table.
     OfPlugin(Reason),
 }
 
@@ -47,7 +47,7 @@ static TABLE: LazyLock<Table> = LazyLock::new(|| {
     table
 });
 
-/// Prefixes below which plug-ins have their own names, with the reason why those have no effect.
+/// Prefixes of plugin properties, each with the reason why they have no effect.
 const PLUGIN_PREFIXES: [(&str, Reason); 6] = [
     ("config.providers.", Reason::ConfigProvider),
     ("log4j.", Reason::Logging),
@@ -57,10 +57,10 @@ const PLUGIN_PREFIXES: [(&str, Reason); 6] = [
     ("rsm.config.", Reason::RemoteStorage),
 ];
 
-/// What names the nodes of the metadata quorum. They are counted at the start, though they have no other effect.
-const COUNTED: [&str; 2] = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
+/// Properties that list the metadata quorum. Their only effect is that the nodes are counted at startup.
+const QUORUM_PROPERTIES: [&str; 2] = ["controller.quorum.voters", "controller.quorum.bootstrap.servers"];
 
-/// Beside `ssl.*` and `sasl.*`, what can be set for one listener.
+/// The per-listener properties other than `ssl.*` and `sasl.*`.
 const LISTENER_PROPERTIES: [&str; 5] = [
     "connections.max.reauth.ms",
     "max.connection.creation.rate",
@@ -69,12 +69,12 @@ const LISTENER_PROPERTIES: [&str; 5] = [
     "principal.builder.class",
 ];
 
-/// Every property of a broker, ordered by name, the unreported ones included.
+/// All broker properties, including internal ones, ordered by name.
 pub fn broker_properties() -> impl Iterator<Item = &'static Property> {
     TABLE.broker.values()
 }
 
-/// Every property of a topic, ordered by name, the unreported ones included.
+/// All topic properties, including internal ones, ordered by name.
 pub fn topic_properties() -> impl Iterator<Item = &'static Property> {
     TABLE.topic.values()
 }
@@ -84,32 +84,32 @@ pub fn group_properties() -> impl Iterator<Item = &'static Property> {
     TABLE.group.values()
 }
 
-/// Every property of a subscription to client metrics, ordered by name.
+/// All client metrics properties, ordered by name.
 pub fn client_metrics_properties() -> impl Iterator<Item = &'static Property> {
     TABLE.client_metrics.values()
 }
 
-/// The broker's property of exactly this name.
+/// Looks up a broker property by exact name.
 pub fn broker_property(name: &str) -> Option<&'static Property> {
     TABLE.broker.get(name)
 }
 
-/// The topic's property of exactly this name.
+/// Looks up a topic property by exact name.
 pub fn topic_property(name: &str) -> Option<&'static Property> {
     TABLE.topic.get(name)
 }
 
-/// The group's property of exactly this name.
+/// Looks up a group property by exact name.
 pub fn group_property(name: &str) -> Option<&'static Property> {
     TABLE.group.get(name)
 }
 
-/// The property of this name of a subscription to client metrics.
+/// Looks up a client metrics property by exact name.
 pub fn client_metrics_property(name: &str) -> Option<&'static Property> {
     TABLE.client_metrics.get(name)
 }
 
-/// What a name in `server.properties` stands for; `None` where nobody knows it.
+/// Resolves a name in `server.properties`. Returns `None` if it is unknown.
 pub fn find_broker_name(name: &str) -> Option<BrokerName> {
     if let Some(property) = broker_property(name) {
         return Some(BrokerName::Property(property));
@@ -122,18 +122,18 @@ pub fn find_broker_name(name: &str) -> Option<BrokerName> {
     Some(BrokerName::OfPlugin(*reason))
 }
 
-/// Whether anything here depends on what a name is set to; an unknown one may be a slip for one that has an effect.
+/// Whether the property affects Weir. An unknown name counts as effective, because it may be a typo.
 pub fn has_effect(name: &str) -> bool {
     match find_broker_name(name) {
         Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => {
-            !matches!(property.class, Class::Ignored(_)) || COUNTED.contains(&property.name)
+            !matches!(property.class, Class::Ignored(_)) || QUORUM_PROPERTIES.contains(&property.name)
         }
         Some(BrokerName::OfPlugin(_)) => false,
         None => true,
     }
 }
 
-/// The property behind `listener.name.<listener>.`; a SASL property may stand behind its mechanism.
+/// Resolves the part after `listener.name.<listener>.`. A SASL property may have a mechanism prefix.
 fn listener_property(rest: &str) -> Option<&'static Property> {
     let of_listener =
         |name: &str| name.starts_with("ssl.") || name.starts_with("sasl.") || LISTENER_PROPERTIES.contains(&name);
@@ -148,12 +148,13 @@ fn listener_property(rest: &str) -> Option<&'static Property> {
     }
 }
 
-/// Every property that can be set for one listener, behind `listener.name.<listener>.`.
+/// All properties that accept the prefix `listener.name.<listener>.`.
 pub fn listener_properties() -> impl Iterator<Item = &'static Property> {
     broker_properties().filter(|property| listener_property(property.name).is_some())
 }
 
-/// The known name that a user most likely meant; empty where none is near. A topic's name leads to the broker's name for the same thing.
+/// The broker property that the user most likely meant, or empty if none is close. A topic property maps to its broker
+/// synonym.
 pub fn nearest_broker_name(name: &str) -> String {
     if let Some((_, brokers)) = SYNONYMS.iter().find(|(topic, _)| *topic == name) {
         return brokers[0].name.to_owned();
@@ -182,12 +183,12 @@ pub fn nearest_topic_name(name: &str) -> &'static str {
     nearest(name, topic_properties().map(|property| property.name))
 }
 
-/// The name nearest to one that is not known; empty where half of it would have to change.
+/// The known name most similar to `name`, or empty if half of its characters would have to change.
 pub fn nearest(name: &str, known: impl Iterator<Item = &'static str>) -> &'static str {
-    // A hostile name can be long, and the distance costs the product of both lengths.
+    // Truncate hostile input: the edit distance costs the product of both lengths.
     let name: String = name.chars().take(128).collect();
     let less_than_half = name.chars().count().saturating_sub(1) / 2;
-    let typed = Typed::new(&name);
+    let typed = TypedName::new(&name);
     known
         .filter_map(|known| Some((typed.distance(known, less_than_half)?, known)))
         .min_by_key(|(distance, _)| *distance)

@@ -1,16 +1,15 @@
-//! One property: its type, what it belongs to, what its value must satisfy, and what Weir does with it.
+//! The definition of a property: its type, scope, validation, and whether Weir supports it.
 //!
-//! Invariant: a property without effect says why ([`Reason`]), in the warning, the refusal and the documentation alike.
+//! Invariant: every property without effect has a [`Reason`], which warnings, errors and documentation all share.
 
 use std::borrow::Cow;
 
-/// The type of a property's value, numbered as DescribeConfigs v3+ answers it (KIP-569).
+/// A property's type, numbered as in DescribeConfigs v3+ (KIP-569).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigType {
     /// `true` or `false`.
     Boolean = 1,
-    /// Text.
     String = 2,
     /// A 32-bit number.
     Int = 3,
@@ -20,11 +19,11 @@ pub enum ConfigType {
     Long = 5,
     /// A floating-point number.
     Double = 6,
-    /// Texts separated by commas.
+    /// Comma-separated strings.
     List = 7,
     /// The name of a Java class.
     Class = 8,
-    /// Text that is never shown.
+    /// A string that is never displayed.
     Password = 9,
 }
 
@@ -34,7 +33,7 @@ impl ConfigType {
         self as i8
     }
 
-    /// Kafka's word for the type.
+    /// Kafka's name for the type.
     pub fn word(self) -> &'static str {
         match self {
             ConfigType::Boolean => "BOOLEAN",
@@ -66,26 +65,24 @@ impl ConfigType {
     }
 }
 
-/// What a property belongs to. The internal ones are known, and reported only where they are set.
+/// The resource type that a property applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
-    /// A broker's, in `server.properties`.
+    /// A broker property, as in `server.properties`.
     Broker,
-    /// A broker's that DescribeConfigs does not list by itself.
+    /// A broker property that DescribeConfigs lists only if it is set.
     BrokerInternal,
-    /// A topic's.
     Topic,
-    /// A topic's that DescribeConfigs does not list by itself.
+    /// A topic property that DescribeConfigs lists only if it is set.
     TopicInternal,
-    /// A consumer, share or streams group's.
+    /// A property of consumer, share or streams groups.
     Group,
-    /// A subscription to client metrics.
     ClientMetrics,
-    /// A broker's in Kafka before 4.0.
+    /// A broker property that Kafka 4.0 no longer has.
     Retired,
 }
 
-/// How a running broker can be given another value.
+/// How a property can be changed at runtime.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Update {
     /// Only by a restart.
@@ -98,14 +95,14 @@ pub enum Update {
     Dynamic,
 }
 
-/// What Weir does with a property.
+/// Whether Weir implements a property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
-    /// It has its effect.
+    /// Implemented.
     Served,
-    /// It is accepted without effect, and warned about where it is set to another value than its default.
+    /// Accepted without effect. A non-default value causes a warning.
     Ignored(Reason),
-    /// Another value than its default is an error: without effect it would give false safety.
+    /// A non-default value is an error, because ignoring it would give a false sense of safety.
     Refused(Reason),
 }
 
@@ -159,37 +156,34 @@ reasons! {
     ZooKeeper = "zookeeper", "Weir does not use ZooKeeper and stores the metadata itself";
 }
 
-/// What a value must satisfy beside its type. In the table:
-/// `LEAST..MAX` with either end open, `N|LEAST..MAX`, `one-of A B`, `one-of-any-case A B`, `any-of A B` (each element
-/// of a list), `any-of! A B` (and not empty), `non-empty`, and names for the rest.
+/// A constraint on a value, in addition to its type. Syntax in the table: `MIN..MAX` with either end open,
+/// `N|MIN..MAX`, `one-of A B`, `one-of-any-case A B`, `any-of A B` (for each list element), `any-of! A B` (also not
+/// empty), `non-empty`, and keywords for the rest.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Check {
-    /// Nothing.
     Any,
-    /// A number within bounds, both included, or the one exception.
+    /// A number in an inclusive range, or equal to `exception`.
     Range {
-        /// A value outside the bounds that is allowed all the same.
+        /// A special value that is allowed outside the range.
         exception: Option<i64>,
-        /// The least value.
+        /// The minimum.
         least: f64,
-        /// The greatest value.
+        /// The maximum.
         most: f64,
     },
-    /// One of these texts.
+    /// One of the `allowed` strings.
     OneOf {
-        /// The texts.
         allowed: Vec<&'static str>,
-        /// Whether upper and lower case are the same.
+        /// Whether the comparison ignores case.
         any_case: bool,
     },
-    /// A list of these texts.
+    /// A list of `allowed` strings.
     AnyOf {
-        /// The texts.
         allowed: Vec<&'static str>,
         /// Whether the list may be empty.
         may_be_empty: bool,
     },
-    /// A text or a list that is not empty.
+    /// A non-empty string or list.
     NonEmpty,
     /// A list of `HOST:PORT`.
     HostPorts,
@@ -201,28 +195,22 @@ pub enum Check {
     OffsetReset,
 }
 
-/// One property.
+/// A row of the property table.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Property {
-    /// Its name.
     pub name: &'static str,
-    /// What it belongs to.
     pub scope: Scope,
-    /// The type of its value.
     pub kind: ConfigType,
-    /// Its default as it would be written, `None` where there is none.
+    /// The default value as text, if there is one.
     pub default: Option<&'static str>,
-    /// How it can be changed.
     pub update: Update,
-    /// What its value must satisfy.
     pub check: Check,
-    /// What Weir does with it.
     pub class: Class,
     text: &'static str,
 }
 
 impl Property {
-    /// What it is, in a sentence; of one without effect, why.
+    /// A one-sentence description, or the reason why the property has no effect.
     pub fn documentation(&self) -> Cow<'static, str> {
         match self.class {
             Class::Served => Cow::Borrowed(self.text),
@@ -231,7 +219,7 @@ impl Property {
         }
     }
 
-    /// Whether DescribeConfigs lists it where it is not set.
+    /// Whether DescribeConfigs lists the property even if it is not set.
     pub fn is_reported(&self) -> bool {
         !matches!(
             self.scope,
@@ -239,12 +227,12 @@ impl Property {
         )
     }
 
-    /// Whether no request changes it. Kafka can move its listeners while it runs; Weir's sockets are opened once.
+    /// Whether the property cannot be changed dynamically. Unlike Kafka, Weir opens its listeners only at startup.
     pub fn needs_restart(&self) -> bool {
         self.update == Update::ReadOnly || (self.scope == Scope::Broker && self.name.starts_with("listener"))
     }
 
-    /// Whether its value is never shown.
+    /// Whether the value must never be displayed.
     pub fn is_sensitive(&self) -> bool {
         self.kind == ConfigType::Password
     }

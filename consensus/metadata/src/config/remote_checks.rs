@@ -16,7 +16,8 @@ pub fn says_tiered(overrides: &Overrides) -> bool {
         .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
-/// Checks the settings that a topic is created with, or changed to from `current`. Each value was checked by itself before.
+/// Validates a topic's new settings, given its `current` ones. Each value must already have been validated
+/// individually.
 pub fn check_tiering(
     broker: &Settings,
     topic: &str,
@@ -36,7 +37,7 @@ pub fn check_tiering(
              read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to disable remote storage \
              and delete all remote data, please set `remote.storage.enable=false,remote.log.delete.on.disable=true`.",
         )
-        .and_then(|()| check_not_made_table(overrides, current)),
+        .and_then(|()| reject_table_conversion(overrides, current)),
         (false, true) => require(
             broker.bool("remote.log.storage.system.enable"),
             "Tiered Storage functionality is disabled in the broker. Topic cannot be configured with remote log storage.",
@@ -47,8 +48,8 @@ pub fn check_tiering(
     checked.map_err(|problem| Refusal::new(RefusalKind::Config, problem))
 }
 
-/// Checks that local retention and the upload lag fit into the total retention. `value` returns a topic property, and the messages put
-/// `prefix` before its name.
+/// Checks that local retention and the upload lag do not exceed the total retention. `value` looks up a topic property;
+/// error messages prepend `prefix` to its name.
 pub fn check_local_retention(prefix: &str, value: impl Fn(&str) -> i64) -> Result<(), String> {
     let of = |unit| {
         (
@@ -123,7 +124,7 @@ fn check_tiered(values: &Effective<'_>, topic: &str) -> Result<(), String> {
     })
 }
 
-fn check_not_made_table(overrides: &Overrides, current: &Overrides) -> Result<(), String> {
+fn reject_table_conversion(overrides: &Overrides, current: &Overrides) -> Result<(), String> {
     require(
         !says_table(overrides) || says_table(current),
         "A tiered topic cannot become a table, because a table needs its whole log on the local disk: copy it to a new table.",
@@ -131,7 +132,7 @@ fn check_not_made_table(overrides: &Overrides, current: &Overrides) -> Result<()
 }
 
 fn check_change(broker: &Settings, overrides: &Overrides, current: &Overrides) -> Result<(), String> {
-    check_not_made_table(overrides, current)?;
+    reject_table_conversion(overrides, current)?;
     let is_compacted = |overrides| {
         TopicConfig::resolve(broker, overrides, TopicKind::User)
             .cleanup_policy

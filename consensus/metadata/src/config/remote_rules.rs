@@ -1,4 +1,4 @@
-//! What a topic's configuration says about tiered storage.
+//! A topic's resolved tiered storage settings.
 
 use super::PartitionSettings;
 use crate::decide::says_table;
@@ -25,7 +25,7 @@ pub struct RemoteRules {
     pub local_retention_bytes: i64,
     /// `remote.copy.lag.ms`: a closed segment is uploaded at this age. -1 is no limit.
     pub copy_lag_ms: i64,
-    /// `remote.copy.lag.bytes`: it is also uploaded once so many bytes follow it. -1 is no limit.
+    /// `remote.copy.lag.bytes`: a closed segment is also uploaded once this many bytes follow it. -1 is no limit.
     pub copy_lag_bytes: i64,
 }
 
@@ -95,7 +95,7 @@ impl RemoteRules {
         self.local_retention_ms >= 0 || self.local_retention_bytes >= 0
     }
 
-    /// Whether a closed segment of this age, which so many bytes follow, is to be uploaded.
+    /// Whether to upload a closed segment, given its age and the log bytes after it.
     pub fn is_upload_due(&self, age_ms: i64, bytes_after: u64) -> bool {
         let (by_age, by_size) = (self.copy_lag_ms >= 0, self.copy_lag_bytes >= 0);
         !(by_age || by_size)

@@ -1,8 +1,8 @@
-//! The values that were set for a broker, each with where it was set, over the table's defaults.
+//! A broker's configured values and their origins, layered over the defaults.
 //!
-//! Invariant: every value of a known name in here passed its check and is not a refused one. What the start was given
-//! under an unknown name is kept as text, for the warning and for what DescribeConfigs lists. Of a setting without effect,
-//! whose value stops nobody, a wrong one is kept as [`Value::Null`]: the default holds.
+//! Invariant: every stored value of a known property is valid and supported. Unknown startup properties are kept as
+//! text, for the warning and for DescribeConfigs. An invalid value of a property without effect does not prevent
+//! startup: it is stored as [`Value::Null`], so the default applies.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,36 +11,35 @@ use super::error::{ConfigError, InvalidValue};
 use super::hint;
 use super::properties::{self, BrokerName, Class, ConfigType, Property, Reason, Update};
 use super::source::ConfigSource;
-use super::typing_error::refused_typing_error;
+use super::typing_error::fatal_typo;
 use super::value::Value;
 
 /// Where a value was set.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Origin {
-    /// Nowhere: the table's default.
+    /// Not set: the default from the property table.
     Default,
-    /// By a flag that stands for other defaults, named here.
+    /// By the named flag, which selects different defaults.
     Preset(&'static str),
     /// In a properties file.
     File {
         /// The file's name, as the user gave it.
         name: String,
-        /// The line, from 1.
+        /// The 1-based line number.
         line: usize,
     },
     /// In the environment variable named here.
     Environment(String),
     /// By `--set` on the command line.
     Set,
-    /// By a flag of its own on the command line, named here.
+    /// By the named command-line flag.
     Flag(&'static str),
-    /// By a request to the running broker, on the resource named here.
+    /// Dynamically, on the named resource type.
     Request(&'static str),
 }
 
 impl Origin {
-    /// How strong the place is: flags win over `--set`, that over the environment, that over the file, that over
-    /// presets and defaults.
+    /// The precedence. From highest to lowest: dynamic, flags, `--set`, environment, file, presets, defaults.
     pub fn layer(&self) -> u8 {
         match self {
             Origin::Default => 0,
@@ -67,14 +66,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// A name that was given a value.
+/// A `name=value` pair and its origin.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Assignment {
-    /// The property's name.
     pub name: String,
-    /// Its value, as it was written.
+    /// The unparsed value.
     pub value: String,
-    /// Where.
     pub origin: Origin,
 }
 
@@ -84,23 +81,23 @@ struct Setting {
     origin: Origin,
 }
 
-/// A checked configuration of a broker.
+/// A validated broker configuration.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Settings {
-    /// Set at start.
-    fixed: BTreeMap<String, Setting>,
-    /// Set by request for every broker of the cluster.
+    /// Static configuration, set at startup.
+    startup: BTreeMap<String, Setting>,
+    /// Dynamic cluster-wide configuration.
     cluster_wide: BTreeMap<String, Value>,
-    /// Set by request for this broker.
+    /// Dynamic per-broker configuration.
     this_broker: BTreeMap<String, Value>,
-    /// Set at start, and replaced by a stronger layer: not checked.
-    hidden: Vec<Assignment>,
-    /// Sentences about what was set at start and was passed over for a stronger or a later value, where that may surprise.
-    remarks: Vec<String>,
+    /// Static values overridden by a higher-precedence layer. They are not validated.
+    overridden: Vec<Assignment>,
+    /// Warnings about static values that were overridden in a possibly surprising way.
+    warnings: Vec<String>,
 }
 
 impl Settings {
-    /// Checks what was set; the first of several problems is told. See [`Settings::read`].
+    /// Validates the assignments and fails with the first error. See [`Settings::read`].
     pub fn new(assignments: impl IntoIterator<Item = Assignment>) -> Result<Self, ConfigError> {
         let (settings, problems) = Settings::read(assignments);
         problems
@@ -109,39 +106,39 @@ impl Settings {
             .map_or(Ok(settings), |(_, problem)| Err(problem))
     }
 
-    /// Checks what was set, and gives what is sound with all problems, each with the name that has it, in the order of
-    /// where they stand. Of several assignments of a name, the one of the strongest layer holds, within a layer the last;
-    /// the others are not even looked at, so that a stronger layer can mend a weaker one.
+    /// Returns the valid settings, and all errors with their property names, ordered by origin. If a name is assigned
+    /// more than once, the highest-precedence layer wins, and within a layer the last assignment. Overridden values are
+    /// not validated, so a higher layer can fix an error in a lower one.
     pub fn read(assignments: impl IntoIterator<Item = Assignment>) -> (Self, Vec<(String, ConfigError)>) {
         let mut settings = Settings::default();
-        let mut strongest: BTreeMap<String, Assignment> = BTreeMap::new();
+        let mut effective: BTreeMap<String, Assignment> = BTreeMap::new();
         let mut hidden = Vec::new();
         for assignment in assignments {
-            let earlier = strongest.get(&assignment.name);
+            let earlier = effective.get(&assignment.name);
             if earlier.is_some_and(|earlier| earlier.origin.layer() > assignment.origin.layer()) {
                 hidden.push(assignment);
                 continue;
             }
             settings
-                .remarks
-                .extend(earlier.and_then(|earlier| said_twice(earlier, &assignment)));
-            hidden.extend(strongest.insert(assignment.name.clone(), assignment));
+                .warnings
+                .extend(earlier.and_then(|earlier| duplicate_warning(earlier, &assignment)));
+            hidden.extend(effective.insert(assignment.name.clone(), assignment));
         }
-        hidden.retain(|hidden| hidden.origin.layer() < strongest[&hidden.name].origin.layer());
-        settings.hidden = hidden;
-        let remark = drop_advertised(&mut strongest, &settings.hidden);
-        settings.remarks.extend(remark);
+        hidden.retain(|hidden| hidden.origin.layer() < effective[&hidden.name].origin.layer());
+        settings.overridden = hidden;
+        let remark = drop_advertised(&mut effective, &settings.overridden);
+        settings.warnings.extend(remark);
         let names_directory = |it: &Assignment| ["log.dir", "log.dirs"].contains(&&*it.name) && it.origin.layer() > 1;
-        let has_directory = strongest.values().any(names_directory);
+        let has_directory = effective.values().any(names_directory);
         let mut problems = Vec::new();
-        for (name, Assignment { value, origin, .. }) in strongest {
-            match checked_at_start(&name, &value, &origin, has_directory) {
+        for (name, Assignment { value, origin, .. }) in effective {
+            match parse_static(&name, &value, &origin, has_directory) {
                 Ok(value) => {
-                    settings.fixed.insert(name, Setting { value, origin });
+                    settings.startup.insert(name, Setting { value, origin });
                 }
                 Err(_) if !properties::has_effect(&name) => {
                     let value = Value::Null;
-                    settings.fixed.insert(name, Setting { value, origin });
+                    settings.startup.insert(name, Setting { value, origin });
                 }
                 Err(problem) => problems.push((name, problem)),
             }
@@ -150,38 +147,38 @@ impl Settings {
         (settings, problems)
     }
 
-    /// What was set at start, with where, ordered by name.
+    /// The static settings and their origins, ordered by name.
     pub fn set_at_start(&self) -> impl Iterator<Item = (&str, &Value, &Origin)> {
-        self.fixed
+        self.startup
             .iter()
             .map(|(name, setting)| (name.as_str(), &setting.value, &setting.origin))
     }
 
-    /// Sentences about values that were passed over at start.
+    /// Warnings about values that were overridden at startup.
     pub fn remarks(&self) -> &[String] {
-        &self.remarks
+        &self.warnings
     }
 
-    /// What was set at start and does not hold, for a stronger layer sets the same.
+    /// The static assignments that a higher-precedence layer overrides.
     pub fn hidden(&self) -> &[Assignment] {
-        &self.hidden
+        &self.overridden
     }
 
-    /// Takes back what was set at start under a name.
+    /// Removes a static setting.
     pub fn forget(&mut self, name: &str) {
-        self.fixed.remove(name);
+        self.startup.remove(name);
     }
 
-    /// The same, with what requests have set on the cluster and on this broker.
+    /// Returns these settings with the given dynamic configuration.
     pub fn with_dynamic(
         &self,
         cluster_wide: &BTreeMap<String, String>,
         this_broker: &BTreeMap<String, String>,
     ) -> Result<Self, ConfigError> {
-        let checked_all = |texts: &BTreeMap<String, String>, for_all: bool| {
+        let checked_all = |texts: &BTreeMap<String, String>, is_cluster_wide: bool| {
             let check = |(name, text): (&String, &String)| {
-                let value = checked(name, text, &Origin::Request("broker"))?;
-                // References are resolved at startup only, so the value would promise what does not happen.
+                let value = parse_broker_value(name, text, &Origin::Request("broker"))?;
+                // Provider references are resolved only at startup, so a dynamic value would have no effect.
                 if name == "config.providers" && !value.to_string().is_empty() {
                     return Err(ConfigError::Refused {
                         origin: Origin::Request("broker"),
@@ -189,44 +186,44 @@ impl Settings {
                         reason: Reason::ConfigProvider,
                     });
                 }
-                check_dynamic(name, for_all)?;
+                check_dynamic(name, is_cluster_wide)?;
                 Ok((name.clone(), value))
             };
             texts.iter().map(check).collect::<Result<BTreeMap<_, _>, ConfigError>>()
         };
         let (cluster_wide, this_broker) = (checked_all(cluster_wide, true)?, checked_all(this_broker, false)?);
         Ok(Settings {
-            fixed: self.fixed.clone(),
+            startup: self.startup.clone(),
             cluster_wide,
             this_broker,
-            hidden: self.hidden.clone(),
-            remarks: self.remarks.clone(),
+            overridden: self.overridden.clone(),
+            warnings: self.warnings.clone(),
         })
     }
 
-    /// Where the value that holds was set.
+    /// Where the effective value was set.
     pub fn origin(&self, name: &str) -> Origin {
         if self.this_broker.contains_key(name) || self.cluster_wide.contains_key(name) {
             return Origin::Request("broker");
         }
-        self.fixed
+        self.startup
             .get(name)
             .map_or(Origin::Default, |setting| setting.origin.clone())
     }
 
-    /// What a source alone says of a name, `None` where it says nothing.
+    /// The value from one particular source, if it is set there.
     pub fn at(&self, source: ConfigSource, name: &str) -> Option<Value> {
         match source {
             ConfigSource::DynamicBroker => self.this_broker.get(name).cloned(),
             ConfigSource::DynamicDefaultBroker => self.cluster_wide.get(name).cloned(),
-            ConfigSource::StaticBroker => self.fixed.get(name).map(|setting| setting.value.clone()),
+            ConfigSource::StaticBroker => self.startup.get(name).map(|setting| setting.value.clone()),
             ConfigSource::Default => properties::broker_property(name).map(Property::default_value),
             ConfigSource::DynamicTopic | ConfigSource::ClientMetrics | ConfigSource::Group => None,
         }
         .filter(|value| *value != Value::Null)
     }
 
-    /// The value that holds; `Null` where none does.
+    /// The effective value, or `Null` if there is none.
     pub fn value(&self, name: &str) -> Value {
         ConfigSource::OF_BROKERS
             .into_iter()
@@ -234,10 +231,10 @@ impl Settings {
             .unwrap_or(Value::Null)
     }
 
-    /// The names that were set, at start or by request, ordered.
+    /// The sorted names of all static and dynamic settings.
     pub fn names(&self) -> Vec<&str> {
         let all = self
-            .fixed
+            .startup
             .keys()
             .chain(self.cluster_wide.keys())
             .chain(self.this_broker.keys());
@@ -247,7 +244,7 @@ impl Settings {
         names
     }
 
-    /// A number that may have no value.
+    /// Reads an integer property that may be unset.
     pub fn optional_int(&self, name: &str) -> Option<i64> {
         match self.value(name) {
             Value::Int(value) => Some(value),
@@ -255,23 +252,23 @@ impl Settings {
         }
     }
 
-    /// A LONG.
+    /// Reads a LONG property.
     pub fn long(&self, name: &str) -> i64 {
         self.optional_int(name)
             .expect("a number with a default: a test reads them all")
     }
 
-    /// A SHORT or an INT.
+    /// Reads a SHORT or INT property.
     pub fn int(&self, name: &str) -> i32 {
         i32::try_from(self.long(name)).expect("the table says INT, and the value was read as one")
     }
 
-    /// An INT that its check keeps from being negative.
+    /// Reads an INT property that was validated as non-negative.
     pub fn count(&self, name: &str) -> usize {
         usize::try_from(self.long(name)).expect("the table says that it is at least 0")
     }
 
-    /// A DOUBLE.
+    /// Reads a DOUBLE property.
     pub fn double(&self, name: &str) -> f64 {
         match self.value(name) {
             Value::Double(value) => value,
@@ -279,17 +276,17 @@ impl Settings {
         }
     }
 
-    /// A BOOLEAN.
+    /// Reads a BOOLEAN property.
     pub fn bool(&self, name: &str) -> bool {
         self.value(name) == Value::Bool(true)
     }
 
-    /// A STRING that is not empty.
+    /// Reads a STRING property. Returns `None` if it is unset or empty.
     pub fn text(&self, name: &str) -> Option<String> {
         self.value(name).to_text().filter(|text| !text.is_empty())
     }
 
-    /// A LIST.
+    /// Reads a LIST property.
     pub fn list(&self, name: &str) -> Vec<String> {
         match self.value(name) {
             Value::List(values) => values,
@@ -298,8 +295,8 @@ impl Settings {
     }
 }
 
-/// A file that gives a name two values: the later one holds, as in Kafka.
-fn said_twice(earlier: &Assignment, later: &Assignment) -> Option<String> {
+/// Warns if a file sets a property to two different values. The last wins, as in Kafka.
+fn duplicate_warning(earlier: &Assignment, later: &Assignment) -> Option<String> {
     let (Origin::File { line, .. }, Origin::File { .. }) = (&earlier.origin, &later.origin) else {
         return None;
     };
@@ -308,26 +305,27 @@ fn said_twice(earlier: &Assignment, later: &Assignment) -> Option<String> {
         .then(|| format!("{}: {name} overrides the different value on line {line}", later.origin))
 }
 
-/// If the environment overrides a file's listeners, the file's advertised addresses belong to the overridden ones.
-fn drop_advertised(strongest: &mut BTreeMap<String, Assignment>, hidden: &[Assignment]) -> Option<String> {
+/// If the environment overrides a file's `listeners`, the file's `advertised.listeners` no longer match them and are
+/// dropped.
+fn drop_advertised(effective: &mut BTreeMap<String, Assignment>, hidden: &[Assignment]) -> Option<String> {
     const NAME: &str = "advertised.listeners";
-    let listeners = strongest.get("listeners")?.origin.clone();
-    let advertised = strongest.get(NAME)?.origin.clone();
+    let listeners = effective.get("listeners")?.origin.clone();
+    let advertised = effective.get(NAME)?.origin.clone();
     let are_apart = matches!((&listeners, &advertised), (Origin::Environment(_), Origin::File { .. }));
     let is_overridden = |it: &Assignment| it.name == "listeners" && matches!(it.origin, Origin::File { .. });
     (are_apart && hidden.iter().any(is_overridden)).then(|| {
-        strongest.remove(NAME);
+        effective.remove(NAME);
         format!("{advertised}: {NAME} is ignored because {listeners} is set without KAFKA_ADVERTISED_LISTENERS")
     })
 }
 
-/// Reads a value that was set at start. An unknown name is an error only if it is a dangerous typing error: Kafka ignores
-/// what it does not know, and plug-ins, other releases and distributions have names of their own.
-fn checked_at_start(name: &str, text: &str, origin: &Origin, has_directory: bool) -> Result<Value, ConfigError> {
+/// Parses a static setting. An unknown name is an error only if it is a dangerous typo: Kafka ignores unknown names,
+/// and plugins, other releases and distributions define their own.
+fn parse_static(name: &str, text: &str, origin: &Origin, has_directory: bool) -> Result<Value, ConfigError> {
     if let Some(known) = properties::find_broker_name(name) {
-        return checked_with_hint(known, name, text, origin);
+        return parse_with_hint(known, name, text, origin);
     }
-    match refused_typing_error(name, origin, has_directory) {
+    match fatal_typo(name, origin, has_directory) {
         Some(nearest) => Err(ConfigError::Unknown {
             origin: origin.clone(),
             name: name.to_owned(),
@@ -337,11 +335,10 @@ fn checked_at_start(name: &str, text: &str, origin: &Origin, has_directory: bool
     }
 }
 
-/// Reads the value of a known name. What people's files have and Kafka's types have not is told with the right way to
-/// write it, but for a comma too many, which means nothing.
-fn checked_with_hint(known: BrokerName, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
+/// Parses a known property, and suggests a correction for common syntax mistakes. Extra commas in lists are ignored.
+fn parse_with_hint(known: BrokerName, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
     let (BrokerName::Property(property) | BrokerName::OfListener(property)) = known else {
-        return checked(name, text, origin);
+        return parse_broker_value(name, text, origin);
     };
     let hinted = |hint| InvalidValue::Hinted { hint };
     if let Some(hint) = hint::of_free_text(name, text, origin) {
@@ -352,7 +349,7 @@ fn checked_with_hint(known: BrokerName, name: &str, text: &str, origin: &Origin)
         ConfigType::List => &listed.join(","),
         _ => text,
     };
-    checked(name, text, origin).map_err(|error| match (error, hint::of_refused(property, text, origin)) {
+    parse_broker_value(name, text, origin).map_err(|error| match (error, hint::of_refused(property, text, origin)) {
         (ConfigError::Invalid { .. }, Some(hint)) => invalid(property, name, text, origin, hinted(hint)),
         (error, _) => error,
     })
@@ -371,8 +368,8 @@ fn invalid(property: &Property, name: &str, text: &str, origin: &Origin, problem
     }
 }
 
-/// Reads the value of a broker's property, unless it is unknown, wrong or refused.
-fn checked(name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
+/// Parses a broker property. Fails if it is unknown, invalid or unsupported.
+fn parse_broker_value(name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
     let property = match properties::find_broker_name(name) {
         Some(BrokerName::Property(property) | BrokerName::OfListener(property)) => property,
         Some(BrokerName::OfPlugin(_)) => return Ok(Value::Text(text.to_owned())),
@@ -388,11 +385,11 @@ fn checked(name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError
     checked_property(property, name, text, origin)
 }
 
-/// Reads the value of a property that is written under `name`, unless it is wrong or refused.
+/// Parses a value of `property`, which was set as `name`. Fails if it is invalid or unsupported.
 pub fn checked_property(property: &Property, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
-    let value = parsed(property, name, text, origin)?;
+    let value = parse_value(property, name, text, origin)?;
     match property.class {
-        // An empty text promises nothing, whatever the default is.
+        // An empty value enables nothing, so it is accepted whatever the default is.
         Class::Refused(reason) if value != property.default_value() && !value.to_string().is_empty() => {
             Err(ConfigError::Refused {
                 origin: origin.clone(),
@@ -404,14 +401,14 @@ pub fn checked_property(property: &Property, name: &str, text: &str, origin: &Or
     }
 }
 
-fn parsed(property: &Property, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
+fn parse_value(property: &Property, name: &str, text: &str, origin: &Origin) -> Result<Value, ConfigError> {
     property
         .parse(text)
         .map_err(|problem| invalid(property, name, text, origin, problem))
 }
 
-fn check_dynamic(name: &str, for_all: bool) -> Result<(), ConfigError> {
-    let not = |how| {
+fn check_dynamic(name: &str, is_cluster_wide: bool) -> Result<(), ConfigError> {
+    let reject = |how| {
         Err(ConfigError::NotDynamic {
             name: name.to_owned(),
             how,
@@ -420,12 +417,12 @@ fn check_dynamic(name: &str, for_all: bool) -> Result<(), ConfigError> {
     match properties::find_broker_name(name) {
         Some(BrokerName::Property(property)) => match property.update {
             _ if property.needs_restart() => {
-                not("at run time: set it in the configuration file and restart the broker")
+                reject("at run time: set it in the configuration file and restart the broker")
             }
-            Update::PerBroker if for_all => not("cluster-wide: specify a broker"),
+            Update::PerBroker if is_cluster_wide => reject("cluster-wide: specify a broker"),
             _ => Ok(()),
         },
-        Some(BrokerName::OfListener(_)) if for_all => not("cluster-wide: specify a broker"),
+        Some(BrokerName::OfListener(_)) if is_cluster_wide => reject("cluster-wide: specify a broker"),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! The places that a value can come from.
+//! The sources of configuration values.
 
 /// Where a value comes from, numbered as in a DescribeConfigs response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -6,13 +6,13 @@
 pub enum ConfigSource {
     /// Set on the topic.
     DynamicTopic = 1,
-    /// Set by request on the broker.
+    /// Set dynamically on this broker.
     DynamicBroker = 2,
-    /// Set by request on all brokers.
+    /// Set dynamically for all brokers.
     DynamicDefaultBroker = 3,
     /// Set in the broker's file or on its command line.
     StaticBroker = 4,
-    /// Set nowhere.
+    /// Not set.
     Default = 5,
     /// Set on the subscription to client metrics.
     ClientMetrics = 7,
@@ -21,7 +21,7 @@ pub enum ConfigSource {
 }
 
 impl ConfigSource {
-    /// The sources of a broker's values, the strongest first.
+    /// The sources of a broker's values, highest precedence first.
     pub const OF_BROKERS: [ConfigSource; 4] = [
         ConfigSource::DynamicBroker,
         ConfigSource::DynamicDefaultBroker,

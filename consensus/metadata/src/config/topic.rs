@@ -1,7 +1,7 @@
-//! What holds for one topic: its own overrides over the broker's configuration.
+//! A topic's effective configuration: its overrides, layered over the broker's configuration.
 //!
-//! Invariant: [`TopicConfig::resolve`] always answers. An override is checked when it is made ([`validate`]); one that
-//! no longer passes (a stored one, after the broker's own settings changed) counts as not set.
+//! Invariant: [`TopicConfig::resolve`] never fails. Overrides are checked when they are set ([`validate`]); a stored
+//! override that has since become invalid counts as unset.
 
 use super::error::ConfigError;
 use super::properties::{self, Property};
@@ -9,12 +9,11 @@ use super::settings::{Origin, Settings, checked_property};
 use super::value::Value;
 use crate::image::Overrides;
 
-/// A broker's property that gives a topic's property its default.
+/// A broker property that supplies the default of a topic property.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BrokerSynonym {
-    /// The broker's name for it.
     pub name: &'static str,
-    /// How many of the topic's units make one of the broker's: milliseconds in an hour or a minute, else 1.
+    /// The factor that converts the broker's unit to the topic's: milliseconds per hour or minute, or 1.
     pub unit: i64,
 }
 
@@ -28,8 +27,8 @@ const fn hours(name: &'static str) -> BrokerSynonym {
     BrokerSynonym { name, unit: 3_600_000 }
 }
 
-/// The broker's names for each property of a topic that has any; the first one with a value holds
-/// (Kafka's `ServerTopicConfigSynonyms`, and `write.caching`).
+/// The broker synonyms of each topic property; the first with a value wins (Kafka's `ServerTopicConfigSynonyms`, plus
+/// `write.caching`).
 pub const SYNONYMS: &[(&str, &[BrokerSynonym])] = &[
     ("cleanup.policy", &[same("log.cleanup.policy")]),
     ("compression.gzip.level", &[same("compression.gzip.level")]),
@@ -90,7 +89,7 @@ pub const SYNONYMS: &[(&str, &[BrokerSynonym])] = &[
     ("write.caching", &[same("write.caching")]),
 ];
 
-/// The broker's names for a topic's property, the finest first.
+/// The broker synonyms of a topic property, finest unit first.
 pub fn synonyms_of(topic_name: &str) -> &'static [BrokerSynonym] {
     SYNONYMS
         .iter()
@@ -98,17 +97,15 @@ pub fn synonyms_of(topic_name: &str) -> &'static [BrokerSynonym] {
         .map_or(&[], |(_, synonyms)| synonyms)
 }
 
-/// Whether the topic is a user's or one that the broker keeps for itself.
+/// Distinguishes user topics from internal topics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum TopicKind {
-    /// A user's.
     User,
-    /// The broker's own, as `__consumer_offsets`: of the broker's `write.caching` it hears only what is set on the
-    /// topic itself.
+    /// An internal topic such as `__consumer_offsets`. It does not inherit the broker's `write.caching`.
     Internal,
 }
 
-/// What happens to old segments. Neither keeps them all.
+/// `cleanup.policy`. If neither flag is set, all segments are kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanupPolicy {
     /// Compacted to the latest record of each key.
@@ -117,42 +114,37 @@ pub struct CleanupPolicy {
     pub delete: bool,
 }
 
-/// How batches are stored.
+/// `compression.type`, with the codec's level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Compression {
     /// As the producer sent them.
     Producer,
-    /// Uncompressed.
     Uncompressed,
-    /// With gzip.
     Gzip {
         /// From 1 to 9, or -1 for the codec's own default.
         level: i32,
     },
-    /// With snappy.
     Snappy,
-    /// With lz4.
     Lz4 {
         /// From 1 to 17.
         level: i32,
     },
-    /// With zstd.
     Zstd {
         /// From -131072 to 22.
         level: i32,
     },
 }
 
-/// Whose timestamp a record keeps.
+/// `message.timestamp.type`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MessageTimestampType {
-    /// The producer's.
+    /// The timestamp set by the producer.
     CreateTime,
-    /// The broker's, of the moment of the append.
+    /// The broker's time at the append.
     LogAppendTime,
 }
 
-/// The values that hold for a topic. Each field is the property of its name; milliseconds and bytes as the names say.
+/// A topic's effective configuration. Fields are named after their properties.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TopicConfig {
     pub cleanup_policy: CleanupPolicy,
@@ -163,14 +155,14 @@ pub struct TopicConfig {
     pub flush_ms: i64,
     pub index_interval_bytes: i32,
     pub kv_enable: bool,
-    /// Whether it is `reject`.
+    /// `kv.invalid=reject`.
     pub kv_invalid: bool,
-    /// Whether it is `strict`.
+    /// `kv.isolation=strict`.
     pub kv_isolation: bool,
     pub kv_ttl_ms: i64,
-    /// Whether it is `json`.
+    /// `kv.value=json`.
     pub kv_value: bool,
-    /// Whether that is `schema`.
+    /// `kv.value=schema`.
     pub kv_by_schema: bool,
     pub max_compaction_lag_ms: i64,
     pub max_message_bytes: i32,
@@ -182,9 +174,9 @@ pub struct TopicConfig {
     pub min_insync_replicas: i32,
     /// -1 is no limit.
     pub retention_bytes: i64,
-    /// -1 is for ever.
+    /// -1 is no limit.
     pub retention_ms: i64,
-    /// `internal.segment.bytes` where that is set.
+    /// Overridden by `internal.segment.bytes`.
     pub segment_bytes: i32,
     pub segment_index_bytes: i32,
     pub segment_jitter_ms: i64,
@@ -196,7 +188,7 @@ pub struct TopicConfig {
 }
 
 impl TopicConfig {
-    /// What holds for a topic with these overrides.
+    /// Computes the effective configuration of a topic with these overrides.
     pub fn resolve(broker: &Settings, overrides: &Overrides, kind: TopicKind) -> Self {
         let values = Effective {
             broker,
@@ -273,8 +265,8 @@ impl TopicConfig {
     }
 }
 
-/// Checks overrides that are to be stored: every name known, every value valid and not refused, and all of them
-/// together with the broker's without contradiction. A failure is Kafka's INVALID_CONFIG.
+/// Validates overrides before they are stored: names must be known, and values valid, supported, and consistent with
+/// each other and the broker's. Failures map to Kafka's INVALID_CONFIG.
 pub fn validate(broker: &Settings, overrides: &Overrides) -> Result<(), ConfigError> {
     let origin = Origin::Request("topic");
     for (name, text) in overrides {
@@ -315,28 +307,25 @@ pub fn check_together(config: &TopicConfig, origin: &Origin) -> Result<(), Confi
     Ok(())
 }
 
-/// The value that holds for each property of a topic.
+/// Looks up the effective value of topic properties.
 pub struct Effective<'a> {
-    /// The broker's configuration.
     pub broker: &'a Settings,
-    /// What was set on the topic.
     pub overrides: &'a Overrides,
-    /// Whose the topic is.
     pub kind: TopicKind,
 }
 
 impl Effective<'_> {
-    /// The topic's own value.
+    /// The topic's override, if it is set and valid.
     pub fn overridden(&self, property: &Property) -> Option<Value> {
         let text = self.overrides.get(property.name)?;
         checked_property(property, property.name, text, &Origin::Request("topic")).ok()
     }
 
-    /// What the topic's property has from the broker, in the topic's units, or from the table.
+    /// The value inherited from the broker, converted to the topic's unit, or else the default.
     pub fn inherited(&self, property: &Property) -> Value {
         let of_broker = |synonym: &BrokerSynonym| match self.broker.value(synonym.name) {
             Value::Null => None,
-            // Negative hours are, like -1 ms, no limit.
+            // Negative hours or minutes mean no limit, like -1 ms.
             Value::Int(value) if synonym.unit != 1 && value < 0 => Some(Value::Int(-1)),
             Value::Int(value) => Some(Value::Int(value.saturating_mul(synonym.unit))),
             value => Some(value),
@@ -347,7 +336,7 @@ impl Effective<'_> {
             .unwrap_or_else(|| property.default_value())
     }
 
-    /// The broker's names that count for this topic.
+    /// The broker synonyms that apply to this kind of topic.
     pub fn synonyms(&self, topic_name: &str) -> &'static [BrokerSynonym] {
         match self.kind {
             TopicKind::Internal if topic_name == "write.caching" => &[],

@@ -1,21 +1,21 @@
-//! Whether an unknown name of a broker's property is a typing error.
+//! Detects typos in broker property names.
 //!
-//! It is one where it is a letter or two off a known name, or abbreviates its unit. All other unknown names are somebody's: a
-//! plug-in's, a distribution's, another release's.
+//! An unknown name is a typo if it differs from a known name by one or two characters, or only in the spelling of its
+//! unit. Other unknown names are assumed to belong to a plugin, a distribution or another release.
 
 use super::properties::{self, Scope};
 use super::settings::Origin;
-use super::similarity::Typed;
+use super::similarity::TypedName;
 
-/// Names of Kafka's clients that are two letters off a broker's.
-const OF_CLIENTS: [&str; 1] = ["fetch.min.bytes"];
-/// Names shorter than this may be one letter off, longer ones two.
+/// Kafka client properties that would look like typos of broker properties.
+const CLIENT_PROPERTIES: [&str; 1] = ["fetch.min.bytes"];
+/// A typo has edit distance 1 in names shorter than this, and up to 2 otherwise.
 const LONG_NAME: usize = 8;
-/// No known name is longer. What is, is no typing error, and would take long to compare.
-const MAX_NAME: usize = 128;
+/// Longer than any known name. Longer names cannot be typos and would be slow to compare.
+const MAX_NAME_LEN: usize = 128;
 
 /// Parts of the names of settings that protect data or access, or decide which cluster a node joins.
-const PROTECTIVE: [&str; 29] = [
+const CRITICAL_NAME_PARTS: [&str; 29] = [
     "allow.everyone",
     "authorizer.",
     "auto.create.",
@@ -48,27 +48,28 @@ const PROTECTIVE: [&str; 29] = [
     "weir.",
 ];
 
-/// The name that was meant, if a typing error prevents startup; otherwise it gets a warning.
+/// Returns the intended name if a typo must prevent startup. Other typos only cause a warning.
 ///
-/// `--set` is typed for Weir, so every error counts. A file may have worked with Kafka for years, so an error counts only if the
-/// default of the intended setting could lose or expose data. The environment also has other programs' variables.
-pub(super) fn refused_typing_error(name: &str, origin: &Origin, has_directory: bool) -> Option<String> {
-    // Bitnami's chart writes it, for Kafka's own log files, next to `log.dir`.
+/// A typo in `--set` is always fatal. A file may have worked with Kafka for years, so a typo there is fatal only if the
+/// intended setting's default could lose or expose data. The environment is exempt, because it also has other programs'
+/// variables.
+pub(super) fn fatal_typo(name: &str, origin: &Origin, has_directory: bool) -> Option<String> {
+    // Bitnami's chart sets `logs.dir`, for Kafka's application logs, next to `log.dir`.
     if matches!(origin, Origin::Environment(_)) || (name == "logs.dir" && has_directory) {
         return None;
     }
-    let is_protective = |meant: &str| properties::has_effect(meant) && PROTECTIVE.iter().any(|it| meant.contains(it));
-    typing_error(name).filter(|meant| !matches!(origin, Origin::File { .. }) || is_protective(meant))
+    let is_critical =
+        |meant: &str| properties::has_effect(meant) && CRITICAL_NAME_PARTS.iter().any(|it| meant.contains(it));
+    typing_error(name).filter(|meant| !matches!(origin, Origin::File { .. }) || is_critical(meant))
 }
 
-/// The known name that was most likely meant, where `name` is a typing error. Case does not count, nor whether words are
-/// parted by `.`, `_` or `-`.
+/// Returns the intended name if `name` is a typo. Ignores case, and treats `.`, `_` and `-` as equal.
 pub fn typing_error(name: &str) -> Option<String> {
-    let is_known_elsewhere = properties::topic_property(name).is_some() || OF_CLIENTS.contains(&name);
-    if is_known_elsewhere || name.len() > MAX_NAME {
+    let is_known_elsewhere = properties::topic_property(name).is_some() || CLIENT_PROPERTIES.contains(&name);
+    if is_known_elsewhere || name.len() > MAX_NAME_LEN {
         return None;
     }
-    let folded = fold(name);
+    let folded = normalize(name);
     if let Some((listener, rest)) = folded
         .strip_prefix("listener.name.")
         .and_then(|rest| rest.split_once('.'))
@@ -80,16 +81,16 @@ pub fn typing_error(name: &str) -> Option<String> {
     nearest(&folded, all).map(str::to_owned)
 }
 
-fn fold(name: &str) -> String {
+fn normalize(name: &str) -> String {
     name.to_lowercase().replace(['_', '-'], ".")
 }
 
-/// A name near to one that has gone from Kafka has no effect either way.
+/// Typos of retired properties are ignored, because those have no effect anyway.
 fn nearest(folded: &str, known: impl Iterator<Item = (&'static str, Scope)>) -> Option<&'static str> {
-    let may_differ = if folded.chars().count() < LONG_NAME { 1 } else { 2 };
-    let typed = Typed::new(folded);
+    let max_distance = if folded.chars().count() < LONG_NAME { 1 } else { 2 };
+    let typed = TypedName::new(folded);
     known
-        .filter_map(|(known, scope)| Some((typed.distance(&fold(known), may_differ)?, known, scope)))
+        .filter_map(|(known, scope)| Some((typed.distance(&normalize(known), max_distance)?, known, scope)))
         .min_by_key(|(distance, ..)| *distance)
         .filter(|(_, _, scope)| *scope != Scope::Retired)
         .map(|(_, known, _)| known)

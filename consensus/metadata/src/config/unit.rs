@@ -1,13 +1,11 @@
-//! Units, as people write them behind a number and as properties have them at the end of their names.
+//! Unit suffixes of numbers and property names.
 
-/// What a value is counted in.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Unit {
-    /// So many milliseconds.
+    /// A duration, in milliseconds.
     Time(f64),
-    /// So many bytes.
+    /// A size, in bytes.
     Size(f64),
-    /// Records.
     Messages,
 }
 
@@ -22,7 +20,7 @@ const TIMES: [(f64, &[&str]); 6] = [
     (6.048e8, &["w", "week", "weeks"]),
 ];
 
-/// As everywhere in Kafka's documentation, by powers of two.
+/// Powers of two, as throughout Kafka's documentation.
 const SIZES: [(f64, &[&str]); 5] = [
     (1.0, &["b", "byte", "bytes"]),
     (1024.0, &["k", "kb", "kib"]),
@@ -31,12 +29,12 @@ const SIZES: [(f64, &[&str]); 5] = [
     (1_099_511_627_776.0, &["t", "tb", "tib"]),
 ];
 
-/// Of a unit of time, its milliseconds.
+/// The number of milliseconds in the time unit `word`.
 pub(super) fn milliseconds(word: &str) -> Option<f64> {
     find(&TIMES, word)
 }
 
-/// Of a unit of memory, its bytes.
+/// The number of bytes in the size unit `word`.
 pub(super) fn bytes(word: &str) -> Option<f64> {
     find(&SIZES, word)
 }
@@ -46,27 +44,26 @@ fn find(units: &[(f64, &[&str])], word: &str) -> Option<f64> {
     Some(*factor)
 }
 
-/// The unit that a word of a name says. `m` is minutes.
-pub(super) fn named(word: &str) -> Option<Unit> {
+/// Parses a unit in a property name. `m` means minutes.
+pub(super) fn parse(word: &str) -> Option<Unit> {
     let (_, unit) = spellings().find(|(spelling, _)| *spelling == word)?;
     Some(unit)
 }
 
-/// The unit that a word of a name was most likely meant to say, and how many letters it is off. `None` where that may be one
-/// unit or another.
-pub(super) fn meant(word: &str) -> Option<(Unit, usize)> {
-    if let Some(unit) = named(word) {
+/// The unit closest to `word`, with its edit distance. `None` if there is none or it is ambiguous.
+pub(super) fn closest(word: &str) -> Option<(Unit, usize)> {
+    if let Some(unit) = parse(word) {
         return Some((unit, 0));
     }
     let near = |(spelling, unit): (&str, Unit)| {
-        let may_differ = if spelling.len() < 5 { 1 } else { 2 };
-        let differs = strsim::damerau_levenshtein(word, spelling);
-        (differs <= may_differ).then_some((unit, differs))
+        let max_distance = if spelling.len() < 5 { 1 } else { 2 };
+        let distance = strsim::damerau_levenshtein(word, spelling);
+        (distance <= max_distance).then_some((unit, distance))
     };
     let near: Vec<(Unit, usize)> = spellings().filter_map(near).collect();
-    let (nearest, least) = *near.iter().min_by_key(|(_, differs)| *differs)?;
-    let is_clear = near.iter().all(|(unit, differs)| *unit == nearest || *differs > least);
-    is_clear.then_some((nearest, least))
+    let (nearest, min) = *near.iter().min_by_key(|(_, distance)| *distance)?;
+    let is_unique = near.iter().all(|(unit, distance)| *unit == nearest || *distance > min);
+    is_unique.then_some((nearest, min))
 }
 
 /// Every spelling of every unit.

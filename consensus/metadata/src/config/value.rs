@@ -1,4 +1,4 @@
-//! A property's value: read from text as Kafka's `ConfigDef` reads it, checked, and written back in one form.
+//! Property values: parsed as by Kafka's `ConfigDef`, validated, and formatted canonically.
 
 use std::fmt;
 
@@ -6,24 +6,20 @@ use super::error::InvalidValue;
 use super::host_port::HostPort;
 use super::properties::{Check, ConfigType, Property};
 
-/// A value of a property.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Value {
-    /// No value.
     Null,
-    /// A BOOLEAN.
     Bool(bool),
     /// A SHORT, an INT or a LONG.
     Int(i64),
-    /// A DOUBLE.
     Double(f64),
     /// A STRING, a CLASS or a PASSWORD.
     Text(String),
-    /// A LIST, without repetitions (but for throttled replicas).
+    /// A LIST, deduplicated except for throttled replicas.
     List(Vec<String>),
 }
 
-/// As DescribeConfigs shows it: a list joined by commas, no value as an empty text.
+/// Formats as DescribeConfigs does: lists are comma-separated, and `Null` is empty.
 impl fmt::Display for Value {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -38,13 +34,14 @@ impl fmt::Display for Value {
 }
 
 impl Value {
-    /// The text of the value, `None` for no value.
+    /// The value as text, or `None` for `Null`.
     pub fn to_text(&self) -> Option<String> {
         (*self != Value::Null).then(|| self.to_string())
     }
 }
 
-/// As Java writes a double: plain from 0.001 to 10,000,000, with an exponent beyond, and always a fraction.
+/// Formats a double as Java does: plain from 0.001 to 10,000,000, otherwise with an exponent, and always with a
+/// fraction.
 fn double_text(value: f64) -> String {
     let plain = value == 0.0 || (1e-3..1e7).contains(&value.abs());
     let text = if plain {
@@ -64,14 +61,14 @@ fn double_text(value: f64) -> String {
 }
 
 impl Property {
-    /// Reads and checks a value. White space around it does not count.
+    /// Parses and validates a value, ignoring surrounding whitespace.
     pub fn parse(&self, text: &str) -> Result<Value, InvalidValue> {
         let value = self.parse_type(text.trim())?;
         self.check.verify(&value)?;
         Ok(value)
     }
 
-    /// The default's value.
+    /// The parsed default value.
     pub fn default_value(&self) -> Value {
         self.default
             .map_or(Value::Null, |text| self.parse_type(text).unwrap_or(Value::Null))
@@ -94,14 +91,14 @@ impl Property {
     }
 }
 
-/// A decimal number; as in Java, one letter may say which type it is.
+/// Accepts a type suffix (`f` or `d`), as Java does.
 fn parse_double(text: &str) -> Option<f64> {
     let is_number = |text: &&str| text.ends_with(|last: char| last.is_ascii_digit() || last == '.');
     let digits = text.strip_suffix(['f', 'F', 'd', 'D']).filter(is_number);
     digits.unwrap_or(text).parse().ok()
 }
 
-/// A list as it stands, repetitions and empty elements included.
+/// Splits a list, keeping duplicates and empty elements.
 fn all_elements(text: &str) -> Vec<String> {
     match text {
         "" => Vec::new(),
@@ -128,9 +125,9 @@ impl Check {
             (Check::Any, _) | (_, Value::Null) => Ok(()),
             (Check::Range { exception, .. }, Value::Int(number)) if Some(*number) == *exception => Ok(()),
             (Check::Range { exception, least, most }, Value::Int(number)) => {
-                within(*number as f64, *least, *most, *exception)
+                check_range(*number as f64, *least, *most, *exception)
             }
-            (Check::Range { least, most, .. }, Value::Double(number)) => within(*number, *least, *most, None),
+            (Check::Range { least, most, .. }, Value::Double(number)) => check_range(*number, *least, *most, None),
             (Check::OneOf { allowed, any_case }, Value::Text(text)) => {
                 let same = |word: &&str| word == text || (*any_case && word.eq_ignore_ascii_case(text));
                 one_of(allowed.iter().any(same), allowed)
@@ -145,11 +142,11 @@ impl Check {
             (Check::NonEmpty, Value::Text(text)) if text.is_empty() => Err(InvalidValue::Empty),
             (Check::NonEmpty, Value::List(list)) if list.is_empty() => Err(InvalidValue::Empty),
             (Check::NonEmpty, _) => Ok(()),
-            (Check::HostPorts, Value::List(list)) => each(list, "a list of HOST:PORT", is_host_port),
-            (Check::Voters, Value::List(list)) => each(list, "a list of ID@HOST:PORT", is_voter),
+            (Check::HostPorts, Value::List(list)) => check_each(list, "a list of HOST:PORT", is_host_port),
+            (Check::Voters, Value::List(list)) => check_each(list, "a list of ID@HOST:PORT", is_voter),
             (Check::ThrottledReplicas, Value::List(list)) if list.concat() == "*" => Ok(()),
             (Check::ThrottledReplicas, Value::List(list)) => {
-                each(list, "* or a list of PARTITION:BROKER", is_throttled_replica)
+                check_each(list, "* or a list of PARTITION:BROKER", is_throttled_replica)
             }
             (Check::OffsetReset, Value::Text(text)) => {
                 let is_duration = |text: &str| text.starts_with(['P', 'p']);
@@ -158,14 +155,14 @@ impl Check {
                     || text.strip_prefix("by_duration:").is_some_and(is_duration);
                 one_of(known, &["earliest", "latest", "by_duration:PnDTnHnMn.nS"])
             }
-            // A check that does not fit its property's type; a test shows that the table has none.
+            // The check does not match the property's type. A test ensures that the table has no such row.
             (_, _) => Ok(()),
         }
     }
 }
 
-fn within(number: f64, least: f64, most: f64, exception: Option<i64>) -> Result<(), InvalidValue> {
-    // Written so that NaN is outside.
+fn check_range(number: f64, least: f64, most: f64, exception: Option<i64>) -> Result<(), InvalidValue> {
+    // Written this way so that NaN is rejected.
     if number >= least && number <= most {
         Ok(())
     } else {
@@ -179,8 +176,8 @@ fn one_of(is_allowed: bool, allowed: &[&str]) -> Result<(), InvalidValue> {
     })
 }
 
-fn each(list: &[String], expected: &'static str, fits: fn(&str) -> bool) -> Result<(), InvalidValue> {
-    if list.iter().all(|element| fits(element)) {
+fn check_each(list: &[String], expected: &'static str, is_valid: fn(&str) -> bool) -> Result<(), InvalidValue> {
+    if list.iter().all(|element| is_valid(element)) {
         Ok(())
     } else {
         Err(InvalidValue::Malformed { expected })

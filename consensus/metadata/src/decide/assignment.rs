@@ -1,4 +1,4 @@
-//! Which brokers hold a partition: placed here, or given by the user and checked.
+//! Replica assignment: automatic placement, and validation of manual assignments.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::{Refusal, RefusalKind};
 use crate::image::{Image, Partition};
 use crate::topic_name::INTERNAL_TOPICS;
 
-/// Places `count` partitions after the first `first` ones, in turns: each partition's preferred leader is the running broker after
-/// the one before it, its other replicas are brokers that follow. As in Kafka no rack gets a second replica before each has one,
-/// and a broker that is away, or cordoned, gets one only where there are too few others. `start` spreads topics: it is where the first partition
-/// begins.
+/// Places `count` partitions from index `first` on, round-robin: preferred leaders rotate over the running brokers, and
+/// the other replicas go to the brokers that follow. As in Kafka, no rack gets a second replica before each has one.
+/// Fenced or cordoned brokers are used only if there are too few others. `start` offsets the rotation, to spread
+/// topics.
 pub fn place(
     image: &Image,
     start: usize,
@@ -20,33 +20,35 @@ pub fn place(
     count: usize,
     replication_factor: i16,
 ) -> Result<Vec<Partition>, Refusal> {
-    let refused = |why: String| {
-        let message = format!("A replication factor of {replication_factor} cannot be reached: {why}");
+    let reject = |reason: String| {
+        let message = format!("A replication factor of {replication_factor} cannot be reached: {reason}");
         Err(Refusal::new(RefusalKind::ReplicationFactor, message))
     };
     let Some(replicas) = usize::try_from(replication_factor)
         .ok()
         .filter(|replicas| *replicas > 0)
     else {
-        return refused("a partition needs at least one replica.".into());
+        return reject("a partition needs at least one replica.".into());
     };
-    let sites = sites(image);
-    let running: Vec<usize> = (0..sites.len()).filter(|place| sites[*place].is_running).collect();
-    if replicas > sites.len() {
-        return refused(format!("only {} broker(s) are registered.", sites.len()));
+    let hosts = hosts(image);
+    let running: Vec<usize> = (0..hosts.len())
+        .filter(|position| hosts[*position].is_running)
+        .collect();
+    if replicas > hosts.len() {
+        return reject(format!("only {} broker(s) are registered.", hosts.len()));
     }
-    // A majority of them has to found it.
+    // Bootstrapping the Raft group needs a majority of its replicas.
     if 2 * running.len() <= replicas {
-        return refused(format!("only {} broker(s) are registered and running.", running.len()));
+        return reject(format!("only {} broker(s) are registered and running.", running.len()));
     }
-    let mut leaders: Vec<usize> = running.iter().copied().filter(|it| !sites[*it].is_cordoned).collect();
+    let mut leaders: Vec<usize> = running.iter().copied().filter(|it| !hosts[*it].is_cordoned).collect();
     if leaders.is_empty() {
         leaders = running;
     }
     let partitions = (first..first + count).map(|index| {
         let leader = leaders[(start % leaders.len() + index) % leaders.len()];
-        let nodes = replicas_from(&sites, leader, replicas);
-        let is_running = |id: &i32| sites.iter().any(|site| site.id == *id && site.is_running);
+        let nodes = replicas_from(&hosts, leader, replicas);
+        let is_running = |id: &i32| hosts.iter().any(|host| host.id == *id && host.is_running);
         let isr: Vec<i32> = nodes.iter().copied().filter(is_running).collect();
         Partition::created(&nodes, &isr)
     });
@@ -54,19 +56,19 @@ pub fn place(
 }
 
 /// A broker that can get replicas.
-pub(super) struct Site<'i> {
+pub(super) struct Host<'i> {
     pub(super) id: i32,
     pub(super) rack: Option<&'i str>,
     pub(super) is_running: bool,
     pub(super) is_cordoned: bool,
 }
 
-/// The registered brokers, such that neighbours are in different racks as far as possible.
-pub(super) fn sites(image: &Image) -> Vec<Site<'_>> {
-    let mut racks: BTreeMap<Option<&str>, Vec<Site<'_>>> = BTreeMap::new();
+/// The registered brokers, interleaved by rack.
+pub(super) fn hosts(image: &Image) -> Vec<Host<'_>> {
+    let mut racks: BTreeMap<Option<&str>, Vec<Host<'_>>> = BTreeMap::new();
     for broker in image.replica_hosts().filter(|broker| broker.has_registered()) {
         let rack = broker.rack.as_deref();
-        racks.entry(rack).or_default().push(Site {
+        racks.entry(rack).or_default().push(Host {
             id: broker.id,
             rack,
             is_running: !broker.fenced,
@@ -74,47 +76,47 @@ pub(super) fn sites(image: &Image) -> Vec<Site<'_>> {
         });
     }
     let mut racks: Vec<_> = racks.into_values().map(Vec::into_iter).collect();
-    let mut sites = Vec::new();
+    let mut hosts = Vec::new();
     loop {
-        let before = sites.len();
-        sites.extend(racks.iter_mut().filter_map(Iterator::next));
-        if sites.len() == before {
-            return sites;
+        let before = hosts.len();
+        hosts.extend(racks.iter_mut().filter_map(Iterator::next));
+        if hosts.len() == before {
+            return hosts;
         }
     }
 }
 
-/// The preferred leader, and the brokers that follow it: first those that run, of these first those that are not cordoned, then those
-/// of racks that have fewer.
-fn replicas_from(sites: &[Site<'_>], leader: usize, count: usize) -> Vec<i32> {
+/// The preferred leader and the brokers after it. Prefers running brokers, then uncordoned brokers, then racks with
+/// fewer replicas.
+fn replicas_from(hosts: &[Host<'_>], leader: usize, count: usize) -> Vec<i32> {
     let mut chosen = vec![leader];
     while chosen.len() < count {
-        let in_rack = |rack| chosen.iter().filter(|place| sites[**place].rack == rack).count();
-        let behind = (1..sites.len()).map(|distance| (leader + distance) % sites.len());
-        let free = behind.filter(|place| !chosen.contains(place));
-        let next = free.min_by_key(|place| {
-            let site = &sites[*place];
-            (!site.is_running, site.is_cordoned, in_rack(site.rack))
+        let in_rack = |rack| chosen.iter().filter(|index| hosts[**index].rack == rack).count();
+        let following = (1..hosts.len()).map(|distance| (leader + distance) % hosts.len());
+        let free = following.filter(|index| !chosen.contains(index));
+        let next = free.min_by_key(|index| {
+            let host = &hosts[*index];
+            (!host.is_running, host.is_cordoned, in_rack(host.rack))
         });
         chosen.push(next.expect("there are as many brokers as replicas"));
     }
-    chosen.iter().map(|place| sites[*place].id).collect()
+    chosen.iter().map(|index| hosts[*index].id).collect()
 }
 
-/// The same partitions on the nodes of the first one, which take turns in leading: the node that has one partition of a table has all,
-/// and can answer who asks for any rows.
+/// Colocates all partitions on the first partition's nodes and rotates the preferred leader, so that each of these
+/// nodes can serve any row of a table.
 pub fn together(partitions: Vec<Partition>) -> Vec<Partition> {
     let nodes = partitions.first().map_or(Vec::new(), |first| first.replicas.to_vec());
-    let turned = (0..partitions.len()).map(|turn| {
+    let rotated = (0..partitions.len()).map(|index| {
         let mut nodes = nodes.clone();
-        let places = turn % nodes.len().max(1);
-        nodes.rotate_left(places);
+        let shift = index % nodes.len().max(1);
+        nodes.rotate_left(shift);
         Partition::created(&nodes, &nodes)
     });
-    turned.collect()
+    rotated.collect()
 }
 
-/// Refuses a table of which no node has all partitions.
+/// Rejects a table unless one node has all its partitions.
 pub fn check_together(partitions: &[Partition]) -> Result<(), Refusal> {
     let has_all = |node: &i32| partitions.iter().all(|it| it.target().any(|has| has == *node));
     match partitions
@@ -130,39 +132,40 @@ pub fn check_together(partitions: &[Partition]) -> Result<(), Refusal> {
     }
 }
 
-/// [`check_together`] for an existing topic. Tie-breakers do not count, since they move and go independently.
+/// [`check_together`] for an existing topic. Tie-breakers do not count, because they are moved and removed
+/// independently.
 pub fn check_listed_together(image: &Image, topic_id: Uuid) -> Result<(), Refusal> {
     let placements = (0..).map_while(|index| image.placement(GroupId::new(topic_id, index)));
     let partitions: Vec<_> = placements.map(|it| Partition::created(&it.listed, &[])).collect();
     check_together(&partitions)
 }
 
-/// A partition on the brokers that the user gave, if they can hold it. `replication_factor` is that of the topic's
-/// other partitions, where there are some.
+/// Validates a manual assignment of one partition. `replication_factor` is that of the topic's other partitions, if
+/// any.
 pub fn manual(
     image: &Image,
     index: i32,
     brokers: &[i32],
     replication_factor: Option<usize>,
 ) -> Result<Partition, Refusal> {
-    let refused = |why: String| {
-        let message = format!("The manual partition assignment of partition {index} {why}");
+    let reject = |reason: String| {
+        let message = format!("The manual partition assignment of partition {index} {reason}");
         Err(Refusal::new(RefusalKind::ReplicaAssignment, message))
     };
     if brokers.is_empty() {
-        return refused("has an empty replica list.".into());
+        return reject("has an empty replica list.".into());
     }
     let mut sorted = brokers.to_vec();
     sorted.sort_unstable();
     let is_broker = |id: i32| image.broker(id).is_some() && image.hosts_replicas(id);
     if let Some(unknown) = sorted.iter().find(|id| !is_broker(**id)) {
-        return refused(format!("names broker {unknown}, but no such broker is registered."));
+        return reject(format!("names broker {unknown}, but no such broker is registered."));
     }
     if let Some(pair) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
-        return refused(format!("names broker {} more than once.", pair[0]));
+        return reject(format!("names broker {} more than once.", pair[0]));
     }
     if let Some(expected) = replication_factor.filter(|expected| *expected != brokers.len()) {
-        return refused(format!(
+        return reject(format!(
             "has {} replica(s), while other partitions have {expected}.",
             brokers.len()
         ));
@@ -170,13 +173,13 @@ pub fn manual(
     let is_active = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
     let isr: Vec<i32> = brokers.iter().copied().filter(is_active).collect();
     if isr.is_empty() {
-        return refused("names only fenced brokers.".into());
+        return reject("names only fenced brokers.".into());
     }
     Ok(Partition::created(brokers, &isr))
 }
 
-/// The partitions that count against how many may exist: those of internal topics do not, so that groups work at any
-/// limit.
+/// The number of partitions that count towards `weir.max.partitions`. Internal topics are exempt, so that groups work
+/// under any limit.
 pub fn limited_partitions(image: &Image) -> usize {
     let internal = INTERNAL_TOPICS
         .iter()
@@ -185,7 +188,7 @@ pub fn limited_partitions(image: &Image) -> usize {
     image.partition_count() - internal.sum::<usize>()
 }
 
-/// Refuses partitions that would be more than may exist at once.
+/// Rejects new partitions that would exceed `weir.max.partitions`.
 pub fn check_room(existing: usize, additional: usize, limit: usize) -> Result<(), Refusal> {
     if additional == 0 || existing.saturating_add(additional) <= limit {
         return Ok(());
@@ -204,7 +207,7 @@ mod tests {
     use crate::decide::{Registration, register_broker, set_fenced};
     use crate::record::BrokerEndpoint;
 
-    /// Brokers from 1 on, each in its rack.
+    /// One broker per entry of `racks`, with ids from 1.
     fn cluster(racks: &[Option<&str>]) -> Image {
         let mut image = Image::empty("cluster");
         for (rack, node_id) in racks.iter().zip(1..) {
@@ -221,12 +224,12 @@ mod tests {
                 rack: rack.map(str::to_owned),
             };
             let decision = register_broker(&image, &registration);
-            image = after(&image, &decision.records);
+            image = apply(&image, &decision.records);
         }
         image
     }
 
-    fn after(image: &Image, records: &[crate::record::Record]) -> Image {
+    fn apply(image: &Image, records: &[crate::record::Record]) -> Image {
         let end = image.offset() + records.len() as i64;
         image.after(records, end, 1).expect("they fit")
     }
@@ -247,12 +250,12 @@ mod tests {
             let used: BTreeSet<_> = replicas.iter().map(|id| racks[*id as usize - 1]).collect();
             assert_eq!(used.len(), 3, "{partitions:?}");
         }
-        // Each broker has as many as any other.
+        // All brokers have the same number of replicas.
         for id in 1..=6 {
             let held = partitions.iter().filter(|replicas| replicas.contains(&id)).count();
             assert_eq!(held, 3, "{partitions:?}");
         }
-        // With more replicas than racks none has three before another has two.
+        // With more replicas than racks, no rack gets a third replica before each has two.
         for replicas in placed(&image, 6, 5) {
             let most =
                 ["a", "b", "c"].map(|rack| replicas.iter().filter(|id| racks[**id as usize - 1] == rack).count());
@@ -269,11 +272,11 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_that_is_away_is_only_taken_where_it_is_needed() {
+    fn fenced_broker_is_used_only_if_necessary() {
         let image = cluster(&[None; 4]);
-        let image = after(&image, &set_fenced(&image, 2, true).records);
+        let image = apply(&image, &set_fenced(&image, 2, true).records);
         assert!(placed(&image, 4, 3).iter().all(|replicas| !replicas.contains(&2)));
-        let image = after(&image, &set_fenced(&image, 3, true).records);
+        let image = apply(&image, &set_fenced(&image, 3, true).records);
         for partition in place(&image, 0, 0, 4, 3).expect("two are a majority") {
             assert!([1, 4].contains(&partition.replicas[0]), "{partition:?}");
             assert_eq!((partition.replicas.len(), partition.isr.len()), (3, 2));
@@ -283,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn a_table_lies_on_the_same_nodes_which_take_turns() {
+    fn table_partitions_are_colocated_with_rotating_leaders() {
         let spread = [&[1, 2][..], &[2, 3], &[3, 1]].map(|nodes| Partition::created(nodes, nodes));
         assert!(check_together(&spread).is_err());
         let together = together(spread.into());

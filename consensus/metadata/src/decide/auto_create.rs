@@ -1,7 +1,7 @@
-//! Topics that are created because somebody asked for them: by a Metadata request (`auto.create.topics.enable`), or,
-//! for the brokers' own topics, by FindCoordinator (Kafka's `AutoTopicCreationManager`).
+//! Automatic topic creation, by a Metadata request (`auto.create.topics.enable`) or, for internal topics, by
+//! FindCoordinator (Kafka's `AutoTopicCreationManager`).
 //!
-//! Whether they may be created at all is the caller's question: the brokers' own always may.
+//! The caller checks whether auto-creation is allowed. For internal topics it always is.
 
 use std::collections::BTreeSet;
 
@@ -16,20 +16,19 @@ use crate::Decision;
 use crate::image::Overrides;
 use crate::topic_name::{CONSUMER_OFFSETS_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC};
 
-/// The least `segment.bytes` that a topic can be given.
-const LEAST_SEGMENT_BYTES: i32 = 1 << 20;
+/// The minimum of the topic property `segment.bytes`.
+const MIN_SEGMENT_BYTES: i32 = 1 << 20;
 
-/// One topic that was asked for: created now or before, or why it cannot be.
+/// The result of auto-creating one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatedTopic {
-    /// Its name.
     pub name: String,
-    /// Whether it exists, once the records have committed.
+    /// `Ok` if the topic will exist after the records commit.
     pub result: Result<(), Refusal>,
 }
 
-/// Creates those of the topics that do not exist, with the broker's defaults. One answer for each name, in the order
-/// in which they were first named. Topics beyond what one batch can hold are refused with 44; a client asks again.
+/// Creates the missing topics with the broker's defaults. Returns one result per distinct name, in request order.
+/// Topics that do not fit in one batch fail with POLICY_VIOLATION, and the client retries.
 pub fn auto_create_topics<'n>(
     context: &Context<'_>,
     names: impl IntoIterator<Item = &'n str>,
@@ -37,7 +36,7 @@ pub fn auto_create_topics<'n>(
 ) -> Decision<Vec<CreatedTopic>> {
     let mut ids = TopicIds::new(context.image, new_topic_id);
     let (mut records, mut counted) = (Vec::new(), 0);
-    let mut room = ConfigBudget::new(context);
+    let mut budget = ConfigBudget::new(context);
     let mut partitions = limited_partitions(context.image);
     let mut seen = BTreeSet::new();
     let mut topics = Vec::new();
@@ -47,7 +46,14 @@ pub fn auto_create_topics<'n>(
         }
         let result = match context.image.topic(name) {
             Some(_) => Ok(()),
-            None => create_topic(context, &topic(context, name), partitions, &mut room, &mut ids).and_then(|created| {
+            None => create_topic(
+                context,
+                &default_topic(context, name),
+                partitions,
+                &mut budget,
+                &mut ids,
+            )
+            .and_then(|created| {
                 let added = counted_records(&created.records);
                 if counted + added > MAX_RECORDS_PER_OPERATION {
                     return Err(too_many_records());
@@ -66,21 +72,21 @@ pub fn auto_create_topics<'n>(
     Decision::new(records, topics)
 }
 
-fn topic(context: &Context<'_>, name: &str) -> NewTopic {
+fn default_topic(context: &Context<'_>, name: &str) -> NewTopic {
     let settings = context.settings;
-    // Those that are away count, too: a topic that is made meanwhile is to survive the next loss.
+    // Count fenced brokers too, so that a topic created during an outage survives the next failure.
     let registered = context.image.replica_hosts().filter(|broker| broker.has_registered());
     let brokers = i16::try_from(registered.count()).unwrap_or(i16::MAX);
-    let possible = |wanted: i16| match brokers {
+    let cap_replicas = |wanted: i16| match brokers {
         brokers if wanted <= brokers => wanted,
-        // Two survive no loss either, and meet one sooner.
+        // Two replicas tolerate no failure either, and are more likely to have one.
         0..=2 => 1,
         brokers => brokers,
     };
     let internal = |wanted: &InternalTopicSettings, configs: &[(&str, String)]| {
-        // Smaller segments than a topic's are for tests, and have a name of their own.
+        // Sizes below the minimum are for tests, and use a separate property.
         let property = match wanted.segment_bytes {
-            LEAST_SEGMENT_BYTES.. => "segment.bytes",
+            MIN_SEGMENT_BYTES.. => "segment.bytes",
             _ => "internal.segment.bytes",
         };
         let segment_bytes = (property, wanted.segment_bytes.to_string());
@@ -88,7 +94,7 @@ fn topic(context: &Context<'_>, name: &str) -> NewTopic {
         NewTopic {
             name: name.to_owned(),
             partitions: Some(wanted.num_partitions),
-            replicas: Some(possible(wanted.replication_factor)),
+            replicas: Some(cap_replicas(wanted.replication_factor)),
             assignments: Vec::new(),
             configs: Overrides::from_iter(all.map(|(name, value)| ((*name).to_owned(), value.clone()))),
         }
@@ -102,7 +108,7 @@ fn topic(context: &Context<'_>, name: &str) -> NewTopic {
             internal(&settings.offsets_topic, &configs)
         }
         TRANSACTION_STATE_TOPIC => {
-            let replicas = possible(settings.transaction_topic.replication_factor);
+            let replicas = cap_replicas(settings.transaction_topic.replication_factor);
             let min_isr = settings.transaction_topic_min_isr.min(i32::from(replicas));
             let configs = [
                 ("cleanup.policy", "compact".to_owned()),
@@ -113,7 +119,7 @@ fn topic(context: &Context<'_>, name: &str) -> NewTopic {
             internal(&settings.transaction_topic, &configs)
         }
         SHARE_GROUP_STATE_TOPIC => {
-            let replicas = possible(settings.share_topic.replication_factor);
+            let replicas = cap_replicas(settings.share_topic.replication_factor);
             let min_isr = settings.share_topic_min_isr.min(i32::from(replicas));
             let configs = [
                 ("cleanup.policy", "compact".to_owned()),

@@ -1,4 +1,4 @@
-//! What is set on a topic, a broker, a group, a subscription or a link.
+//! Changes the configuration of a topic, broker, group, subscription or link.
 
 use super::assignment::check_listed_together;
 use super::{ConfigBudget, Context, Refusal, RefusalKind, needs_common_node, says_table};
@@ -7,49 +7,49 @@ use crate::features::{NEEDS_LEVEL_2, SETTINGS_OF_KAFKA_4_4, WEIR_VERSION, finali
 use crate::image::{Overrides, ResourceType};
 use crate::record::{MAX_STRING_LEN, ProducerIdsRecord, Record};
 
-/// At least so many producer ids are passed over when a link is made.
+/// The minimum number of producer ids skipped when a link is created.
 pub const SKIPPED_PRODUCER_IDS: i64 = 1 << 40;
 
-/// The records that give a resource these overrides in place of all that it has, if it may have them. `properties`: those that
-/// may become others.
+/// Validates `overrides` and returns the records that make them the resource's complete configuration. `properties`
+/// lists the names that may have changed.
 pub fn configure<'a>(
     context: &Context<'_>,
-    room: &mut ConfigBudget,
+    budget: &mut ConfigBudget,
     kind: ResourceType,
     name: &str,
     overrides: &Overrides,
     properties: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<Record>, Refusal> {
     let current = context.image.overrides(kind, name);
-    room.check(kind, name, current, overrides)?;
+    budget.check(kind, name, current, overrides)?;
     context.rules.validate(kind, name, overrides, current)?;
-    check_known_everywhere(context, overrides)?;
+    check_cluster_support(context, overrides)?;
     let mut level = None;
     if kind == ResourceType::Topic {
         let topic = context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?;
-        level = level_for(context, overrides, topic.partitions.len())?;
+        level = required_feature_level(context, overrides, topic.partitions.len())?;
         if needs_common_node(context.image, overrides) && !says_table(current) {
             check_listed_together(context.image, topic.id)?;
         }
     }
     let is_new_link = kind == ResourceType::Link && current.is_empty() && !overrides.is_empty();
-    let far_ids = is_new_link.then(|| skip_producer_ids(context)).flatten();
-    room.take(kind, name, current, overrides);
+    let skipped_ids = is_new_link.then(|| skip_producer_ids(context)).flatten();
+    budget.take(kind, name, current, overrides);
 
     let changed = properties.filter(|property| overrides.get(*property) != current.get(*property));
     Ok(changed
         .map(|property| Record::config(kind, name, property, overrides.get(property)))
         .chain(level)
-        .chain(far_ids)
+        .chain(skipped_ids)
         .collect())
 }
 
-/// A link brings batches of another cluster's producers. One of this cluster with the same id would have its batches taken for repeats
-/// of theirs: so ids go on far from those of Kafka, and from those of any other cluster with a link.
+/// A link mirrors batches with another cluster's producer ids. A local producer with the same id would have its batches
+/// dropped as duplicates, so local ids jump far from those of Kafka and of any other linked cluster.
 fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
     let image = context.image;
-    let chance = crc32c::crc32c(format!("{} {}", image.cluster_id(), image.offset()).as_bytes());
-    let skipped = SKIPPED_PRODUCER_IDS + (i64::from(chance) << 12);
+    let hash = crc32c::crc32c(format!("{} {}", image.cluster_id(), image.offset()).as_bytes());
+    let skipped = SKIPPED_PRODUCER_IDS + (i64::from(hash) << 12);
     let next_producer_id = image.next_producer_id().checked_add(skipped)?;
     let broker_id = context.settings.node_id;
     (next_producer_id < i64::MAX / 2).then(|| {
@@ -61,8 +61,8 @@ fn skip_producer_ids(context: &Context<'_>) -> Option<Record> {
     })
 }
 
-/// Refuses settings that a node of an earlier release would not know.
-fn check_known_everywhere(context: &Context<'_>, overrides: &Overrides) -> Result<(), Refusal> {
+/// Rejects settings that a node of an earlier release would not know.
+fn check_cluster_support(context: &Context<'_>, overrides: &Overrides) -> Result<(), Refusal> {
     let new = SETTINGS_OF_KAFKA_4_4.iter().find(|name| overrides.contains_key(**name));
     let new = new.or(says_tiered(overrides).then_some(&"remote.storage.enable"));
     match new.filter(|_| !knows_kafka_4_4(context.image)) {
@@ -74,13 +74,14 @@ fn check_known_everywhere(context: &Context<'_>, overrides: &Overrides) -> Resul
     }
 }
 
-/// The record that keeps earlier releases out, where they would misread a topic. It is refused while one may be in the cluster.
-pub(super) fn level_for(
+/// Returns the feature level record that locks out earlier releases, if they would misread the topic. Fails if such a
+/// release may still be in the cluster.
+pub(super) fn required_feature_level(
     context: &Context<'_>,
     overrides: &Overrides,
     partitions: usize,
 ) -> Result<Option<Record>, Refusal> {
-    check_known_everywhere(context, overrides)?;
+    check_cluster_support(context, overrides)?;
     if context.image.feature_level(WEIR_VERSION) >= 1 {
         return Ok(None);
     }
@@ -91,7 +92,7 @@ pub(super) fn level_for(
     }
 }
 
-/// Refuses a property that no metadata record can hold.
+/// Rejects a name or value that is too long for a metadata record.
 pub fn check_lengths(name: &str, value: Option<&str>) -> Result<(), Refusal> {
     if name.len().max(value.map_or(0, str::len)) <= MAX_STRING_LEN {
         return Ok(());

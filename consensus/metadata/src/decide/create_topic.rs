@@ -1,11 +1,11 @@
-//! A new topic: its name, where its partitions lie, what is set on it.
+//! Topic creation: validates the name and configuration, and places the partitions.
 
 use std::collections::BTreeMap;
 
 use uuid::Uuid;
 
 use super::assignment::{check_room, check_together, manual, place, together};
-use super::configure::level_for;
+use super::configure::required_feature_level;
 use super::{
     ConfigBudget, Context, MAX_PARTITIONS_PER_OPERATION, Refusal, RefusalKind, TieBreakerPlacer, TopicIds,
     needs_common_node,
@@ -14,57 +14,53 @@ use crate::image::{Overrides, Partition, ResourceType};
 use crate::record::{Record, TopicRecord};
 use crate::topic_name::{CLUSTER_METADATA_TOPIC, is_internal_topic, validate_topic_name};
 
-/// A topic that is asked for.
+/// A request to create a topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
-    /// How many partitions; `None` for the default, and where they are assigned.
+    /// `None` for the default, or with manual assignments.
     pub partitions: Option<i32>,
-    /// How many replicas each has; `None` as above.
+    /// The replication factor. `None` for the default, or with manual assignments.
     pub replicas: Option<i16>,
-    /// The brokers of each partition by its index, where the user gives them.
+    /// Manual assignments: partition index and brokers.
     pub assignments: Vec<(i32, Vec<i32>)>,
-    /// What is set on it.
     pub configs: Overrides,
 }
 
-/// A topic that can be created.
+/// A validated topic and the records that create it.
 #[derive(Debug)]
 pub struct MadeTopic {
-    /// Its id.
     pub id: Uuid,
-    /// The topic, its configuration, its partitions.
+    /// The topic, config and partition records.
     pub records: Vec<Record>,
-    /// How many partitions it has.
     pub partitions: usize,
-    /// How many of them count against the limit.
+    /// The number of partitions that count towards `weir.max.partitions`.
     pub limited_partitions: usize,
-    /// How many replicas each has, without a tie-breaker.
+    /// The replication factor, excluding any tie-breaker.
     pub replicas: usize,
 }
 
-/// Decides one topic, where there are `existing` partitions that count against the limit.
+/// Validates a new topic and builds its records. `existing` is the current count towards `weir.max.partitions`.
 pub fn create_topic(
     context: &Context<'_>,
     topic: &NewTopic,
     existing: usize,
-    room: &mut ConfigBudget,
+    budget: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
 ) -> Result<MadeTopic, Refusal> {
     let (name, overrides) = (topic.name.as_str(), &topic.configs);
     check_name(context, name)?;
     let none = Overrides::new();
-    // The brokers' own topics are made whatever others have taken.
+    // Internal topics are exempt from the limits.
     let is_limited = !is_internal_topic(name);
     if is_limited {
-        room.check(ResourceType::Topic, name, &none, overrides)?;
+        budget.check(ResourceType::Topic, name, &none, overrides)?;
     }
     context.rules.validate(ResourceType::Topic, name, overrides, &none)?;
 
     let id = ids.next()?;
     let partitions = partitions_of(context, topic, id)?;
-    let level = level_for(context, overrides, partitions.len())?;
+    let level = required_feature_level(context, overrides, partitions.len())?;
     if needs_common_node(context.image, overrides) {
         check_together(&partitions)?;
     }
@@ -74,7 +70,7 @@ pub fn create_topic(
         check_case(context, name, &ids.created_names)?;
         ids.created_names.push(name.to_owned());
     }
-    room.take(ResourceType::Topic, name, &none, overrides);
+    budget.take(ResourceType::Topic, name, &none, overrides);
 
     let mut records = vec![Record::Topic(TopicRecord {
         name: name.to_owned(),
@@ -158,12 +154,12 @@ fn partitions_of(context: &Context<'_>, topic: &NewTopic, id: Uuid) -> Result<Ve
         false => placed,
     };
     placed.map_err(|error| match topic.replicas {
-        None => error.and("The request specifies no replication factor, so default.replication.factor applies."),
+        None => error.with_note("The request specifies no replication factor, so default.replication.factor applies."),
         Some(_) => error,
     })
 }
 
-/// Where the placement of a topic's partitions begins: its id is random, so topics spread over the brokers.
+/// The starting position for placing a topic's partitions. Topic ids are random, so topics spread over the brokers.
 pub fn start_of(topic_id: Uuid) -> usize {
     topic_id.as_u64_pair().1 as u32 as usize
 }
@@ -191,7 +187,7 @@ fn assigned_partitions(context: &Context<'_>, topic: &NewTopic) -> Result<Vec<Pa
     Ok(partitions.into_values().collect())
 }
 
-/// Refuses an operation that would create too many partitions.
+/// The error for an operation that would create too many partitions.
 pub fn too_many_partitions() -> Refusal {
     Refusal::new(
         RefusalKind::Limit,

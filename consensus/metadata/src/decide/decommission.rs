@@ -7,23 +7,25 @@ use crate::image::{Broker, CORDONED, Image, ResourceType};
 use crate::quorum::{Quorum, forget};
 use crate::record::{Directory, Record, UnregisterBrokerRecord};
 
-/// What becomes of a node that is given up.
+/// The result of decommissioning a node's data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GivenUp {
-    /// It has left the cluster.
+    /// The node was removed from the cluster.
     Left,
-    /// It has replicas, or a [reserved](Quorum::reserves) vote: the next empty directory that comes with its id takes them over.
+    /// The node has replicas or a [reserved](Quorum::reserves) vote. The next empty directory that joins with its id
+    /// takes them over.
     ToBeReplaced,
     /// No such node is known.
     Unknown,
 }
 
-/// Gives a node's data directory up: nobody takes its word any more. A node that holds nothing leaves the cluster.
+/// Declares a node's data directory lost, so that the cluster no longer trusts it. A node without replicas or a
+/// reserved vote is removed.
 pub fn give_up(image: &Image, node_id: i32) -> Decision<GivenUp> {
     let Some(known) = image.broker(node_id) else {
         return Decision::without_records(GivenUp::Unknown);
     };
-    // The next node of this id is to take replicas again.
+    // The next node with this id must be able to take replicas.
     let uncordoned = image
         .is_cordoned(node_id)
         .then(|| Record::config(ResourceType::Broker, &node_id.to_string(), CORDONED, None));
@@ -66,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_directory_makes_room_for_the_next_one_once() {
+    fn lost_directory_is_replaced_exactly_once() {
         let (old, new, third) = (Uuid::from_u128(1), Uuid::from_u128(2), Uuid::from_u128(3));
         let empty = Image::empty("c");
         let admitted = admit(&empty, 3, old);
@@ -79,8 +81,8 @@ mod tests {
             topic_id,
         });
         let partition = Partition::created(&[3, 1], &[3, 1]).record(topic_id, 0);
-        let made = Decision::new(vec![topic, Record::Partition(partition)], ());
-        let image = apply(&image, &made);
+        let created = Decision::new(vec![topic, Record::Partition(partition)], ());
+        let image = apply(&image, &created);
 
         let given_up = give_up(&image, 3);
         assert_eq!(given_up.response, GivenUp::ToBeReplaced);
@@ -110,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_holds_nothing_leaves() {
+    fn node_without_replicas_is_unregistered() {
         let empty = Image::empty("c");
         let admitted = admit(&empty, 3, Uuid::from_u128(1));
         let image = apply(&empty, &admitted);

@@ -1,9 +1,9 @@
-//! Decisions: what a change of the metadata is in records. What is asked comes in plain types; a protocol makes them of its
-//! requests, and its answers of what comes out.
+//! Controller decisions: pure functions from a requested metadata change to records. Inputs and outputs are plain
+//! types, which each protocol converts from its requests and to its responses.
 //!
-//! Invariant: the records of a decision, appended as one batch, apply without error to the image that it was made from. The
-//! caller decides one at a time, on the image with all records appended so far (committed or not), answers once the batch has
-//! committed, and drops the answer if it never does.
+//! Invariant: a decision's records, appended as one batch, apply without error to the image that it was based on. The
+//! caller makes one decision at a time, against an image of all appended records (committed or not), and responds only
+//! after the batch commits.
 
 pub mod assignment;
 mod auto_create;
@@ -38,19 +38,19 @@ pub use topic_ids::TopicIds;
 use super::image::{Image, Overrides, ResourceType, Topic};
 use super::record::{Record, RemoveTopicRecord};
 
-// Released names.
+// Alias kept for API compatibility.
 pub use ConfigBudget as ConfigRoom;
 
-/// The most records that one operation may make: they are one batch. Kafka's `MAX_RECORDS_PER_USER_OP`.
+/// The maximum records per operation, which form one batch. Kafka's `MAX_RECORDS_PER_USER_OP`.
 pub const MAX_RECORDS_PER_OPERATION: usize = 10_000;
 
-/// The most partitions that one operation may create. Kafka's bound of the same size.
+/// The maximum partitions created per operation, as in Kafka.
 pub const MAX_PARTITIONS_PER_OPERATION: usize = 10_000;
 
-/// What decisions ask about configuration properties.
+/// The configuration validation that decisions depend on.
 pub trait ConfigRules {
-    /// Whether a resource may have these overrides, which are all that it would have. `resource` is its name: the empty
-    /// broker name stands for all brokers. `current` is what it has now: what stays as it is need not be refused.
+    /// Validates a resource's complete new set of overrides. An empty broker name means all brokers. Values that are
+    /// unchanged from `current` need not be rejected.
     fn validate(
         &self,
         kind: ResourceType,
@@ -59,7 +59,8 @@ pub trait ConfigRules {
         current: &Overrides,
     ) -> Result<(), Refusal>;
 
-    /// Whether releases without a level of `weir.version` can have a topic with these overrides and so many partitions.
+    /// Fails if releases that predate `weir.version` cannot handle a topic with these overrides and this partition
+    /// count.
     fn validate_partitions(&self, _overrides: &Overrides, _partitions: usize) -> Result<(), Refusal> {
         Ok(())
     }
@@ -70,14 +71,13 @@ pub trait ConfigRules {
     }
 }
 
-/// What every decision reads.
+/// The inputs common to all decisions.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// The newest image, with all records that were appended.
+    /// The latest image, including uncommitted records.
     pub image: &'a Image,
-    /// The node's own configuration, as far as decisions need it.
+    /// The relevant part of this node's configuration.
     pub settings: &'a Settings,
-    /// What is known of configuration properties.
     pub rules: &'a dyn ConfigRules,
 }
 
@@ -110,7 +110,7 @@ pub fn counted_records(records: &[Record]) -> usize {
     records.iter().filter(|record| !record.marks_tie_breaker()).count()
 }
 
-/// Refuses an operation of too many records.
+/// The error for an operation with too many records.
 pub fn too_many_records() -> Refusal {
     Refusal::new(
         RefusalKind::Limit,

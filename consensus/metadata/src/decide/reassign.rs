@@ -1,24 +1,24 @@
-//! Which nodes are to hold a partition from now on.
+//! Partition reassignment.
 //!
-//! The record has all that take part until the partition's leader says that the change is over: those that are wanted, and those
-//! that go. So none removes its replica while the group may still need it.
+//! The replica list includes both the target and the outgoing replicas until the partition's leader reports completion.
+//! So no node deletes its replica while the group may still need it.
 
 use storage::journal::GroupId;
 use storage::planted::{Bug, is_planted};
 
 use crate::Decision;
-use crate::image::{Image, Marking, Partition, Placement};
+use crate::image::{Image, Partition, Placement, TieBreakerEntry};
 use crate::record::{PartitionChangeRecord, Record};
 
-/// The record that gives a partition these replicas, the preferred leader first; `None` where it has them, or gets them already. A
-/// new target drops nobody who takes part in an earlier one. It ignores tie-breakers: see [`move_replicas`].
+/// The record that reassigns a partition to `target`, preferred leader first, or `None` if that is already its target.
+/// Replicas of an unfinished earlier reassignment stay in the list. Ignores tie-breakers: see [`move_replicas`].
 pub fn reassign(partition: &Partition, group: GroupId, target: &[i32]) -> Option<Record> {
     if partition.target().eq(target.iter().copied()) {
         return None;
     }
     let stays = |node: &&i32| !target.contains(node) && !is_planted(Bug::TargetDropsMembers);
     let rest = || partition.replicas.iter().filter(stays).copied();
-    // Also one that was about to go: the group may have let it go already.
+    // A replica that was being removed counts as new, because the Raft group may have removed it already.
     let is_new = |node: &&i32| {
         let (adding, removing) = (&partition.adding_replicas, &partition.removing_replicas);
         !partition.replicas.contains(node) || adding.contains(node) || removing.contains(node)
@@ -48,14 +48,14 @@ pub fn move_replicas(image: &Image, group: GroupId, target: &[i32], tie_breaker:
     }
     let origin = origin(image, group, partition);
     let needs_origin = |origin: &Placement| after.is_changing() && tie_breaker.or(origin.tie_breaker).is_some();
-    let marking = Marking {
+    let marking = TieBreakerEntry {
         tie_breaker,
         origin: origin.filter(needs_origin),
     };
     if change.is_none() && tie_breaker == image.tie_breaker(group) {
         return Vec::new();
     }
-    change.into_iter().chain(mark(image, group, &marking)).collect()
+    change.into_iter().chain(state_record(image, group, &marking)).collect()
 }
 
 /// The records that move a partition back to where it was before its current reassignment, tie-breaker included. `None` if no replica
@@ -83,12 +83,12 @@ fn origin(image: &Image, group: GroupId, partition: &Partition) -> Option<Placem
     })
 }
 
-/// The record that stores a marking, unless the partition has it already.
-fn mark(image: &Image, group: GroupId, marking: &Marking) -> Option<Record> {
-    (image.marking(group).unwrap_or(&Marking::default()) != marking).then(|| marking.record(group))
+/// The record that stores a partition's tie-breaker state, if that has changed.
+fn state_record(image: &Image, group: GroupId, marking: &TieBreakerEntry) -> Option<Record> {
+    (image.tie_breaker_entry(group).unwrap_or(&TieBreakerEntry::default()) != marking).then(|| marking.record(group))
 }
 
-/// The partition's leader has seen a change to its end, which was at this partition epoch: who was to go has no part any more.
+/// Completes a reassignment that the leader has finished at `partition_epoch`, and drops the outgoing replicas.
 pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<()> {
     let partition = image.partition(group);
     let partition = partition.filter(|it| it.partition_epoch == partition_epoch && it.is_changing());
@@ -101,16 +101,17 @@ pub fn settle(image: &Image, group: GroupId, partition_epoch: i32) -> Decision<(
             ..PartitionChangeRecord::unchanged(group.partition, group.topic_id)
         })
     });
-    let marking = Marking {
+    let marking = TieBreakerEntry {
         tie_breaker: image.tie_breaker(group),
         origin: None,
     };
-    let marked = partition.and_then(|_| mark(image, group, &marking));
+    let marked = partition.and_then(|_| state_record(image, group, &marking));
     record.into_iter().chain(marked).collect()
 }
 
-/// Whether the partitions of a table must keep their old replicas for now. Queries need one node with all partitions, so one that is
-/// to have them all must have caught up on each. `has_caught_up` is asked with a partition's index and a node that is being added.
+/// Whether a table's partitions must keep their old replicas for now. Queries need one node with all partitions, so a
+/// target node must first catch up on all of them. `has_caught_up` takes a partition index and a node that is being
+/// added.
 pub fn awaits_whole_table(partitions: &[Partition], has_caught_up: impl Fn(i32, i32) -> bool) -> bool {
     let gets_all = |node: &i32| partitions.iter().all(|it| it.target().any(|id| id == *node));
     let has_all = |node: &i32| {
@@ -129,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_table_keeps_its_old_replicas_until_a_new_node_has_all_of_it() {
+    fn table_keeps_old_replicas_until_new_node_has_all_partitions() {
         let moved = |from: &[i32], to: &[i32]| {
             let before = Partition::created(from, from);
             applied(&before, reassign(&before, GROUP, to))
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn who_takes_part_in_a_change_stays_until_it_is_over() {
+    fn replicas_stay_listed_until_reassignment_completes() {
         let partition = Partition::created(&[1, 2, 3], &[1, 2, 3]);
         assert_eq!(reassign(&partition, GROUP, &[1, 2, 3]), None);
         let moving = applied(&partition, reassign(&partition, GROUP, &[4, 2]));
@@ -167,7 +168,7 @@ mod tests {
         );
         assert_eq!(moving.founders(), [1, 2, 3]);
         assert_eq!((moving.replica_epoch(4), moving.replica_epoch(2)), (Some(1), Some(0)));
-        // Another target, before the first one is reached.
+        // Change the target before the first reassignment completes.
         let other = applied(&moving, reassign(&moving, GROUP, &[5, 2]));
         assert_eq!(*other.replicas, [5, 2, 4, 1, 3]);
         assert_eq!(
@@ -175,7 +176,7 @@ mod tests {
             (&[5][..], &[4, 1, 3][..])
         );
         assert_eq!((other.replica_epoch(4), other.replica_epoch(5)), (Some(1), Some(2)));
-        // Back to the beginning, where some may have no part any more.
+        // Return to the original replicas, which the group may have removed already.
         let back = applied(&moving, reassign(&moving, GROUP, &[1, 2, 3]));
         assert_eq!(
             (&*back.adding_replicas, &*back.removing_replicas),

@@ -6,8 +6,8 @@ use storage::journal::GroupId;
 use crate::image::Image;
 use crate::record::{PartitionChangeRecord, Record, Renewal};
 
-/// The record for a renewal that rests on what this member has said of itself; `None` where it is none any more, as when that
-/// was decided before.
+/// The record for a recovery based on `member`'s report. Returns `None` if it is no longer a member, e.g. because this
+/// recovery was already recorded.
 pub fn renew(image: &Image, group: GroupId, member: u64, renewal: Renewal) -> Option<Record> {
     let is_member = image.partition(group)?.member(node_of(member)?) == Some(member);
     is_member.then_some(Record::PartitionChange(PartitionChangeRecord {
@@ -26,16 +26,16 @@ mod tests {
 
     const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 
-    /// A partition on the nodes 1 to 3 after a renewal that rests on node 2, with all records read back from their bytes.
-    fn after(renewal: Renewal) -> Partition {
+    /// A partition on nodes 1 to 3 after a recovery reported by node 2. Also checks that the records round-trip.
+    fn recovered(renewal: Renewal) -> Partition {
         let topic_id = GROUP.topic_id;
         let read_back = |record: Record| Record::decode(&record.encode().unwrap()).unwrap();
         let topic = Record::Topic(TopicRecord {
             name: "t".to_owned(),
             topic_id,
         });
-        let made = Record::Partition(Partition::created(&[1, 2, 3], &[1, 2, 3]).record(topic_id, 0));
-        let image = Image::empty("c").after(&[topic, made], 1, 1).unwrap();
+        let created = Record::Partition(Partition::created(&[1, 2, 3], &[1, 2, 3]).record(topic_id, 0));
+        let image = Image::empty("c").after(&[topic, created], 1, 1).unwrap();
         let record = read_back(renew(&image, GROUP, 2, renewal).unwrap());
         let image = image.after(&[record], 2, 1).unwrap();
         assert_eq!(renew(&image, GROUP, 2, renewal), None, "it is decided once");
@@ -46,15 +46,15 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_replica_joins_as_another_member() {
-        let partition = after(Renewal::Replica { node: 2 });
+    fn corrupt_replica_rejoins_with_new_member_id() {
+        let partition = recovered(Renewal::Replica { node: 2 });
         assert_eq!(*partition.adding_replicas, [2]);
         assert_eq!((partition.member(1), partition.refounded()), (Some(1), None));
     }
 
     #[test]
-    fn a_group_that_begins_anew_has_none_of_its_old_members() {
-        let partition = after(Renewal::Group { node: 2, term: 1_007 });
+    fn unclean_recovery_replaces_all_member_ids() {
+        let partition = recovered(Renewal::Group { node: 2, term: 1_007 });
         assert_eq!(*partition.adding_replicas, [1, 3]);
         assert!((1..=3).all(|node| partition.replica_epoch(node) == Some(1)));
         let refounded = partition.refounded().unwrap();

@@ -1,42 +1,39 @@
-//! Why a change of the metadata is refused.
+//! Errors of rejected metadata changes.
 
-/// Of which kind a refusal is: a protocol has a code for each.
+/// The error category, which each protocol maps to its own error code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RefusalKind {
-    /// It makes no sense as it is asked.
+    /// The request is invalid.
     Request,
-    /// A topic may not have this name.
+    /// The topic name is invalid.
     TopicName,
-    /// There is a topic of this name.
     TopicExists,
     /// There is no such topic.
     NoTopic,
-    /// A property may not have this value, or does not exist.
+    /// An unknown property or an invalid value.
     Config,
-    /// A number of partitions that cannot be.
+    /// The partition count is invalid.
     Partitions,
-    /// More replicas than there can be, or none.
+    /// The replication factor is below 1 or exceeds the available brokers.
     ReplicationFactor,
-    /// Brokers that cannot hold a partition.
+    /// The replica assignment is invalid.
     ReplicaAssignment,
-    /// More than a limit allows.
+    /// A limit would be exceeded.
     Limit,
-    /// Nothing is wrong with it, and it cannot be done.
+    /// The request is valid but could not be carried out.
     Failed,
 }
 
-/// Why something is refused, and what to do.
+/// A rejected metadata change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Refusal {
-    /// Its kind.
     pub kind: RefusalKind,
-    /// A sentence for the user.
+    /// Tells the user the cause and the remedy.
     pub message: String,
 }
 
 impl Refusal {
-    /// A refusal with its sentence.
     pub fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
         Refusal {
             kind,
@@ -44,14 +41,14 @@ impl Refusal {
         }
     }
 
-    /// There is no topic of that name, told in words that scripts look for.
+    /// An unknown topic. Scripts match on this wording.
     pub fn no_topic(name: &str) -> Self {
         let message = format!("Topic '{name}' does not exist: this server does not host this topic-partition.");
         Self::new(RefusalKind::NoTopic, message)
     }
 
-    /// With one more sentence.
-    pub(super) fn and(mut self, sentence: &str) -> Self {
+    /// Appends a sentence to the message.
+    pub(super) fn with_note(mut self, sentence: &str) -> Self {
         self.message.push(' ');
         self.message.push_str(sentence);
         self

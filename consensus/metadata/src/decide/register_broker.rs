@@ -1,4 +1,4 @@
-//! A node comes: its directory is admitted, and its broker registers when it starts.
+//! Joining the cluster: a node's data directory is admitted once, and its broker registers at each startup.
 
 use uuid::Uuid;
 
@@ -8,32 +8,32 @@ use crate::features::SUPPORTED;
 use crate::image::{Broker, Image};
 use crate::record::{BrokerEndpoint, Directory, Record};
 
-/// What a broker says of itself.
+/// A broker's registration request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registration {
-    /// Its `node.id`.
     pub node_id: i32,
-    /// A random id of the life of its process.
+    /// Random for each process start.
     pub incarnation_id: Uuid,
-    /// The addresses at which clients reach it, one per listener, ports as they were bound.
+    /// The advertised address of each listener, with the port that was actually bound.
     pub endpoints: Vec<BrokerEndpoint>,
     /// `broker.rack`.
     pub rack: Option<String>,
 }
 
-/// Registers a broker, unfenced, and answers the epoch of its registration. Nothing is written if it stands there as it
-/// is already: an ordinary restart adds no record. A new cluster begins with every feature at its highest level. The record's epoch is the offset that it will get.
+/// Registers and unfences a broker, and returns its broker epoch, which is the record's offset. An unchanged
+/// registration, as after an ordinary restart, writes nothing. A new cluster starts with every feature at its highest
+/// level.
 pub fn register_broker(image: &Image, registration: &Registration) -> Decision<i64> {
     register_with_dirs(image, registration, 0)
 }
 
-/// The same for one of several nodes that has so many `log.dirs` beside its first.
+/// Like [`register_broker`], for a cluster node with `further_dirs` additional `log.dirs`.
 pub fn register_with_dirs(image: &Image, registration: &Registration, further_dirs: u32) -> Decision<i64> {
     let known = image.broker(registration.node_id);
-    let is_as_before =
+    let is_unchanged =
         |known: &&Broker| known.endpoints == registration.endpoints && known.rack == registration.rack && !known.fenced;
-    if let Some(known) = known.filter(is_as_before).filter(|it| it.further_dirs == further_dirs) {
-        return Decision::new(first_features(image).collect(), known.epoch);
+    if let Some(known) = known.filter(is_unchanged).filter(|it| it.further_dirs == further_dirs) {
+        return Decision::new(initial_features(image).collect(), known.epoch);
     }
     let broker = Broker {
         id: registration.node_id,
@@ -46,35 +46,35 @@ pub fn register_with_dirs(image: &Image, registration: &Registration, further_di
         further_dirs,
     };
     let mut records = vec![broker.record()];
-    records.extend(first_features(image));
+    records.extend(initial_features(image));
     Decision::new(records, broker.epoch)
 }
 
-/// Admits a node's data directory to the cluster, and answers by which epoch the metadata's group knows its replica. A directory
-/// that is admitted already is answered the same again. One that comes in the place of a lost one gets the replicas that were there.
+/// Admits a node's data directory to the cluster, and returns its replica epoch in the metadata group. Idempotent. A
+/// directory that replaces a lost one inherits its replicas.
 pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Directory, Refusal>> {
-    let answer = Decision::without_records;
+    let respond = Decision::without_records;
     match image.broker(node_id) {
         Some(known) if known.directory.is_some_and(|known| known.id == directory) => {
-            return answer(Ok(known.directory.expect("just seen")));
+            return respond(Ok(known.directory.expect("just seen")));
         }
         Some(known) if known.directory.is_some_and(|known| known.is_given_up()) => {}
         Some(_) => {
-            return answer(Err(Refusal::new(
+            return respond(Err(Refusal::new(
                 RefusalKind::ReplicaAssignment,
-                is_known_with_other(node_id),
+                directory_mismatch(node_id),
             )));
         }
         None => {}
     }
     let seeded = match seeding::check_directory(image, node_id, directory) {
         Ok(seeded) => seeded,
-        Err(reason) => return answer(Err(Refusal::new(RefusalKind::ReplicaAssignment, reason))),
+        Err(reason) => return respond(Err(Refusal::new(RefusalKind::ReplicaAssignment, reason))),
     };
     let epoch = image.offset() + 1;
     let directory = Directory {
         id: directory,
-        // 0 is the founder's.
+        // Epoch 0 is reserved for the bootstrap node.
         epoch: u32::try_from(epoch + 1).unwrap_or(u32::MAX),
     };
     let broker = Broker {
@@ -83,7 +83,7 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
         incarnation_id: Uuid::nil(),
         endpoints: Vec::new(),
         rack: None,
-        // Until it registers.
+        // Fenced until the broker registers.
         fenced: true,
         directory: Some(directory),
         further_dirs: 0,
@@ -91,8 +91,8 @@ pub fn admit(image: &Image, node_id: i32, directory: Uuid) -> Decision<Result<Di
     Decision::new([broker.record()].into_iter().chain(seeded).collect(), Ok(directory))
 }
 
-/// Why a node with this data directory does not belong to the cluster any more; `None` where it does, as far as this image knows. One that
-/// was admitted later than what the image knows does.
+/// Returns the reason if this data directory no longer belongs to the cluster. A replacement directory that is newer
+/// than the image is accepted.
 pub fn is_out(image: &Image, node_id: i32, directory: Directory) -> Option<String> {
     let Some(known) = image.broker(node_id) else {
         return Some(format!(
@@ -104,18 +104,19 @@ pub fn is_out(image: &Image, node_id: i32, directory: Directory) -> Option<Strin
         known if known.is_given_up() => Some(format!(
             "the data directory of node {node_id} was declared lost: start the node with an empty one, which takes over its replicas"
         )),
-        _ => Some(is_known_with_other(node_id)),
+        _ => Some(directory_mismatch(node_id)),
     }
 }
 
-fn is_known_with_other(node_id: i32) -> String {
+fn directory_mismatch(node_id: i32) -> String {
     format!(
         "node {node_id} is registered with a different data directory: start it with that one. If that disk is lost, stop the \
          node, run `weir cluster replace {node_id}`, and start it with an empty directory"
     )
 }
 
-/// A broker that was not heard for too long is fenced: it gets no new replicas, and clients do not see it, until it is heard again.
+/// Fences a broker whose heartbeats have stopped, or unfences it. A fenced broker gets no new replicas and is hidden
+/// from clients.
 pub fn set_fenced(image: &Image, node_id: i32, fenced: bool) -> Decision<()> {
     let known = image.broker(node_id).filter(|known| known.fenced != fenced);
     let fenced = known.map(|known| Broker {
@@ -125,21 +126,21 @@ pub fn set_fenced(image: &Image, node_id: i32, fenced: bool) -> Decision<()> {
     fenced.iter().map(Broker::record).collect()
 }
 
-/// The founder of a cluster of several notes its own directory, which needs no epoch.
+/// Records the data directory of a multi-node cluster's bootstrap node, with epoch 0.
 pub fn note_founder(image: &Image, node_id: i32, directory: Uuid) -> Decision<()> {
     let known = image.broker(node_id).filter(|known| known.directory.is_none());
-    let noted = known.map(|known| Broker {
+    let updated = known.map(|known| Broker {
         directory: Some(Directory {
             id: directory,
             epoch: consensus::FOUNDER,
         }),
         ..known.clone()
     });
-    noted.iter().map(Broker::record).collect()
+    updated.iter().map(Broker::record).collect()
 }
 
-/// The records that give a new cluster's features their levels. Those of an older one stay until somebody raises them.
-fn first_features(image: &Image) -> impl Iterator<Item = Record> {
+/// The feature level records for a new cluster. An existing cluster keeps its levels until they are upgraded.
+fn initial_features(image: &Image) -> impl Iterator<Item = Record> {
     let is_new = image.features().next().is_none();
     let unset = SUPPORTED.iter().filter(move |_| is_new);
     unset.map(|feature| feature.at_max())

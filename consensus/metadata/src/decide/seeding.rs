@@ -1,7 +1,7 @@
-//! Forms one cluster of data directories that `weir adopt` or `weir restore` has written separately for each broker.
+//! Forms a cluster from data directories that `weir adopt` or `weir restore` has written separately for each broker.
 //!
-//! Each partition is seeded on one broker. One node, the founder, has the metadata. Its controller state lists the brokers that have yet
-//! to join, and the replicas that each partition gets by reassignment after they all have.
+//! Each partition is seeded on one broker. The bootstrap node (`founder`) has the metadata. Its controller state lists
+//! the brokers that have yet to join, and the replicas to which each partition is reassigned afterwards.
 //!
 //! Invariant: a listed broker is admitted only with a directory that was seeded from the same plan, and only once. An empty directory in
 //! its place would start its partitions again without their records.
@@ -19,13 +19,13 @@ use crate::image::{Broker, Image};
 use crate::record::Record;
 pub use layout::{SeedLayout, SeedNodes};
 
-/// The brokers that have yet to join: by node id, the fingerprint of the plan.
+/// Controller state section for the brokers that have yet to join: node id to plan fingerprint.
 const AWAITED: &str = "seeding/brokers";
-/// The replicas that partitions are to get: by `TOPIC_ID/PARTITION`, node ids separated by commas.
+/// Controller state section for the target replicas: `TOPIC_ID/PARTITION` to comma-separated node ids.
 const REPLICAS: &str = "seeding/replicas";
-/// The first bytes of a seeded directory's id. The plan's fingerprint follows in four more.
+/// The first four bytes of a seeded directory's id. The next four are the plan's fingerprint.
 const MAGIC: [u8; 4] = *b"seed";
-/// The most partitions that one pass of [`add_replicas`] changes.
+/// The maximum partitions changed per call of [`add_replicas`].
 const MAX_MOVES: usize = 1_000;
 
 /// The id of a directory that was seeded from the plan with this fingerprint.
@@ -48,7 +48,7 @@ fn await_broker(node_id: i32, fingerprint: u32) -> Record {
 }
 
 /// The record that gives a partition these replicas once all brokers have joined.
-fn want_replicas(group: GroupId, replicas: &[i32]) -> Record {
+fn target_replicas_record(group: GroupId, replicas: &[i32]) -> Record {
     let key = format!("{}/{}", group.topic_id.simple(), group.partition);
     let nodes: Vec<String> = replicas.iter().map(i32::to_string).collect();
     Record::state(REPLICAS, &key, Some(&nodes.join(",")))
@@ -65,7 +65,7 @@ pub fn has_wanted_replicas(image: &Image) -> bool {
     image.state_entries(REPLICAS).next().is_some()
 }
 
-/// For a directory that is about to be admitted: the record that ends the wait for it, or why it is refused.
+/// Checks a joining directory against the plan. Returns the record that marks a seeded broker as joined.
 pub(super) fn check_directory(image: &Image, node_id: i32, directory: Uuid) -> Result<Option<Record>, String> {
     let key = node_id.to_string();
     match (image.state(AWAITED, &key), fingerprint_of(directory)) {
@@ -86,14 +86,14 @@ pub(super) fn check_directory(image: &Image, node_id: i32, directory: Uuid) -> R
     }
 }
 
-/// Reassigns seeded partitions to the replicas that they are to have, after all brokers have joined. A partition that has been given
-/// more replicas meanwhile keeps those.
+/// Reassigns seeded partitions to their target replicas after all brokers have joined. Skips partitions that have
+/// gained replicas meanwhile.
 pub fn add_replicas(image: &Image, has_tie_breakers: bool) -> Decision<()> {
     let mut records = Vec::new();
     if !awaited_brokers(image).is_empty() {
         return Decision::new(records, ());
     }
-    // The founder is not admitted, so it is unknown until it registers.
+    // The bootstrap node skips admission, so it is unknown until it registers.
     let is_founder = |it: &Broker| it.directory.is_none_or(|it| it.epoch == consensus::FOUNDER);
     let has_founder = image.brokers().any(is_founder);
     let mut placer = TieBreakerPlacer::new(image, has_tie_breakers);

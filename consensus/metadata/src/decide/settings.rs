@@ -1,6 +1,6 @@
 //! The part of a broker's configuration that decisions depend on.
 
-/// Kafka's names are given with each field.
+/// The broker properties that decisions read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `node.id` of the broker that got the request.
@@ -11,9 +11,9 @@ pub struct Settings {
     pub default_replication_factor: i16,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
-    /// `weir.max.partitions`: partitions that may exist at once; more are refused with error 37.
+    /// `weir.max.partitions`: creating more fails with INVALID_PARTITIONS.
     pub max_partitions: usize,
-    /// `weir.max.config.bytes`: what the configuration of all resources may take in memory.
+    /// `weir.max.config.bytes`: the memory limit for the configuration of all resources.
     pub max_config_bytes: usize,
     /// `weir.max.client.metrics.subscriptions`.
     pub max_client_metrics_subscriptions: usize,
@@ -29,13 +29,11 @@ pub struct Settings {
     pub share_topic_min_isr: i32,
 }
 
-/// How one of the broker's own topics is made.
+/// The settings with which an internal topic is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InternalTopicSettings {
-    /// Number of partitions.
     pub num_partitions: i32,
-    /// Replicas that are wanted; there are fewer while there are fewer brokers.
+    /// The desired replication factor. It is reduced while there are too few brokers.
     pub replication_factor: i16,
-    /// Size of a segment in bytes.
     pub segment_bytes: i32,
 }

@@ -8,35 +8,35 @@ use std::collections::{BTreeMap, BTreeSet};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::assignment::{Site, sites};
+use super::assignment::{Host, hosts};
 use super::{move_replicas, start_of};
 use crate::Decision;
 use crate::features::has_level_2;
-use crate::image::{Image, Marking, Partition, Topic};
+use crate::image::{Image, Partition, TieBreakerEntry, Topic};
 use crate::rebalance::Job;
 use crate::record::Record;
 
-/// The most partitions that one pass of [`maintain_tie_breakers`] changes.
+/// The maximum partitions changed per call of [`maintain_tie_breakers`].
 const MAX_MOVES: usize = 500;
 
 /// Places the tie-breakers of one operation, and spreads them evenly.
 pub struct TieBreakerPlacer<'i> {
     image: &'i Image,
     is_enabled: bool,
-    /// Neighbours are in different racks as far as possible.
-    sites: Vec<Site<'i>>,
+    /// The brokers, interleaved by rack.
+    hosts: Vec<Host<'i>>,
     excluded: Option<i32>,
-    /// How many this operation has given to each broker.
+    /// The number of tie-breakers that this operation has placed on each broker.
     placed: BTreeMap<i32, usize>,
 }
 
 /// A partition that needs a tie-breaker.
-struct Wanted<'a> {
+struct PlacementRequest<'a> {
     topic_id: Uuid,
     listed: [i32; 2],
     /// The partition, unless it is being created.
     existing: Option<&'a Partition>,
-    /// Its present tie-breaker, if that may stay.
+    /// The current tie-breaker, if it may stay.
     current: Option<i32>,
 }
 
@@ -46,13 +46,13 @@ impl<'i> TieBreakerPlacer<'i> {
         TieBreakerPlacer {
             image,
             is_enabled: is_enabled && has_level_2(image),
-            sites: sites(image),
+            hosts: hosts(image),
             excluded: None,
             placed: BTreeMap::new(),
         }
     }
 
-    /// Keeps tie-breakers off this broker, even if partitions have to do without.
+    /// Keeps tie-breakers off this broker, even if that leaves partitions without one.
     pub fn excluding(self, excluded: Option<i32>) -> Self {
         TieBreakerPlacer { excluded, ..self }
     }
@@ -63,7 +63,7 @@ impl<'i> TieBreakerPlacer<'i> {
         for (partition, index) in partitions.iter().zip(first..) {
             let mut record = partition.record(topic_id, index);
             let tie_breaker = record.replicas[..].try_into().ok().and_then(|listed| {
-                self.choose(&Wanted {
+                self.choose(&PlacementRequest {
                     topic_id,
                     listed,
                     existing: None,
@@ -74,7 +74,7 @@ impl<'i> TieBreakerPlacer<'i> {
                 record.replicas.push(node);
                 record.isr.extend(self.is_running(node).then_some(node));
                 let origin = None;
-                markings.push(Marking { tie_breaker, origin }.record(GroupId::new(topic_id, index)));
+                markings.push(TieBreakerEntry { tie_breaker, origin }.record(GroupId::new(topic_id, index)));
             }
             records.push(Record::Partition(record));
         }
@@ -82,8 +82,8 @@ impl<'i> TieBreakerPlacer<'i> {
         records
     }
 
-    /// The records that give a partition these listed replicas, and a tie-breaker if they are two. Naming the replicas that it has,
-    /// in any order, copies no data: its tie-breaker stays where it is, and a missing one is not added.
+    /// The records that reassign a partition to the `listed` replicas, plus a tie-breaker if there are two. Reordering
+    /// the current replicas copies no data: the tie-breaker stays, and a missing one is not added.
     pub fn reassign(&mut self, group: GroupId, listed: &[i32]) -> Vec<Record> {
         let Some(before) = self.image.placement(group) else {
             return Vec::new();
@@ -96,13 +96,14 @@ impl<'i> TieBreakerPlacer<'i> {
         }
     }
 
-    /// The records that give a partition these listed replicas and, if they are two, the best tie-breaker that there is now.
+    /// The records that reassign a partition to the `listed` replicas, plus the best available tie-breaker if there are
+    /// two.
     pub fn place(&mut self, group: GroupId, listed: &[i32]) -> Vec<Record> {
         let image = self.image;
         let may_stay = |node: &i32| !listed.contains(node) && Some(*node) != self.excluded;
         let current = image.tie_breaker(group).filter(may_stay);
         let tie_breaker = image.topic_by_id(group.topic_id).and_then(|topic| {
-            self.choose(&Wanted {
+            self.choose(&PlacementRequest {
                 topic_id: topic.id,
                 listed: listed.try_into().ok()?,
                 existing: Some(topic.partition(group.partition)?),
@@ -117,65 +118,65 @@ impl<'i> TieBreakerPlacer<'i> {
         move_replicas(self.image, group, &target, tie_breaker)
     }
 
-    fn choose(&mut self, wanted: &Wanted<'_>) -> Option<i32> {
+    fn choose(&mut self, request: &PlacementRequest<'_>) -> Option<i32> {
         if !self.is_enabled {
             return None;
         }
-        let racks = wanted
+        let racks = request
             .listed
             .map(|id| self.image.broker(id).and_then(|it| it.rack.as_deref()));
-        let rank = |site: &Site<'_>| {
-            let has_data = wanted.existing.is_some_and(|it| it.replicas.contains(&site.id));
+        let rank = |host: &Host<'_>| {
+            let has_data = request.existing.is_some_and(|it| it.replicas.contains(&host.id));
             (
-                !site.is_running,
-                racks.iter().filter(|rack| **rack == site.rack).count(),
-                wanted.current != Some(site.id),
+                !host.is_running,
+                racks.iter().filter(|rack| **rack == host.rack).count(),
+                request.current != Some(host.id),
                 !has_data,
             )
         };
-        let mut candidates = self.candidates(wanted);
-        let best = candidates.iter().map(|site| rank(site)).min();
-        candidates.retain(|site| Some(rank(site)) == best);
-        // The same shift for all partitions of a topic keeps them even, and spreads topics that have the same replicas. Its
-        // leaders' order uses the low bits.
-        let shift = (start_of(wanted.topic_id) >> 16) % candidates.len().max(1);
+        let mut candidates = self.candidates(request);
+        let best = candidates.iter().map(|host| rank(host)).min();
+        candidates.retain(|host| Some(rank(host)) == best);
+        // One shift per topic keeps its partitions even, and spreads topics that have the same replicas. Leader
+        // placement already uses the low bits.
+        let shift = (start_of(request.topic_id) >> 16) % candidates.len().max(1);
         candidates.rotate_left(shift);
-        let chosen = candidates.into_iter().min_by_key(|site| self.placed.get(&site.id));
+        let chosen = candidates.into_iter().min_by_key(|host| self.placed.get(&host.id));
         let chosen = match chosen {
-            Some(site) if site.is_running => site.id,
-            _ => wanted.current.or(chosen.map(|site| site.id))?,
+            Some(host) if host.is_running => host.id,
+            _ => request.current.or(chosen.map(|host| host.id))?,
         };
         *self.placed.entry(chosen).or_default() += 1;
         Some(chosen)
     }
 
-    /// The brokers that can take it, starting after the second replica.
-    fn candidates(&self, wanted: &Wanted<'_>) -> Vec<&Site<'i>> {
+    /// The brokers eligible as tie-breaker, starting after the second replica.
+    fn candidates(&self, request: &PlacementRequest<'_>) -> Vec<&Host<'i>> {
         // A reassignment waits for every new voter, so a broker that is down must be a voter already.
         let votes = |id: i32| {
             let is_voter = |it: &Partition| it.target().any(|node| node == id) && !it.adding_replicas.contains(&id);
-            wanted.existing.is_none_or(is_voter)
+            request.existing.is_none_or(is_voter)
         };
-        let is_eligible = |site: &&Site<'_>| {
-            let is_free = !wanted.listed.contains(&site.id) && Some(site.id) != self.excluded;
-            is_free && !site.is_cordoned && (site.is_running || votes(site.id))
+        let is_eligible = |host: &&Host<'_>| {
+            let is_free = !request.listed.contains(&host.id) && Some(host.id) != self.excluded;
+            is_free && !host.is_cordoned && (host.is_running || votes(host.id))
         };
-        let second = self.sites.iter().position(|site| site.id == wanted.listed[1]);
-        let (before, after) = self.sites.split_at(second.unwrap_or(0));
+        let second = self.hosts.iter().position(|host| host.id == request.listed[1]);
+        let (before, after) = self.hosts.split_at(second.unwrap_or(0));
         after.iter().chain(before).filter(is_eligible).collect()
     }
 
     fn is_running(&self, node: i32) -> bool {
-        self.sites.iter().any(|site| site.id == node && site.is_running)
+        self.hosts.iter().any(|host| host.id == node && host.is_running)
     }
 }
 
 /// The controller's periodic work on tie-breakers, which Kafka's tools cannot see and so cannot move:
 ///
-/// - Partitions of the `internal` topics that have two replicas get one.
-/// - They leave a cordoned broker after its last listed replica has, so that it can be removed. While a rebalance runs, that moves
-///   them, with its throttle.
-/// - One whose broker fails before it has caught up is placed again, since it blocks its partition's reassignment.
+/// - Partitions of the `internal` topics with two replicas get a tie-breaker.
+/// - Tie-breakers leave a cordoned broker after its last listed replica, so that it can be removed. A running rebalance
+///   moves them itself, with its throttle.
+/// - A new tie-breaker whose broker fails before catching up is placed again, because it blocks the reassignment.
 pub fn maintain_tie_breakers(image: &Image, internal: &[&str]) -> Decision<()> {
     let mut placer = TieBreakerPlacer::new(image, true);
     if !placer.is_enabled {
@@ -193,17 +194,17 @@ pub fn maintain_tie_breakers(image: &Image, internal: &[&str]) -> Decision<()> {
     moves.take(MAX_MOVES).flatten().collect()
 }
 
-/// The partitions whose tie-breakers are to move.
+/// The partitions whose tie-breakers must move.
 fn misplaced(placer: &TieBreakerPlacer<'_>) -> Vec<GroupId> {
     let image = placer.image;
-    let is_well = |site: &Site<'_>| site.is_running && !site.is_cordoned;
-    if !image.has_any_tie_breakers() || placer.sites.iter().all(is_well) {
+    let is_usable = |host: &Host<'_>| host.is_running && !host.is_cordoned;
+    if !image.has_any_tie_breakers() || placer.hosts.iter().all(is_usable) {
         return Vec::new();
     }
     let all = || image.topics().flat_map(|topic| groups_of(topic));
     let is_rebalancing = Job::running(image).is_some();
-    let cordoned = placer.sites.iter().filter(|site| site.is_cordoned && !is_rebalancing);
-    let mut emptied: BTreeSet<i32> = cordoned.map(|site| site.id).collect();
+    let cordoned = placer.hosts.iter().filter(|host| host.is_cordoned && !is_rebalancing);
+    let mut emptied: BTreeSet<i32> = cordoned.map(|host| host.id).collect();
     if !emptied.is_empty() {
         for (group, partition) in all() {
             for node in image.listed_replicas(group, partition).iter() {

@@ -7,14 +7,14 @@ use uuid::Uuid;
 use super::{Refusal, RefusalKind};
 use crate::image::Image;
 
-/// How often another topic id is asked for when one cannot be used. Ids are random: once is nearly always enough.
+/// Attempts to generate a usable topic id. Ids are random, so the first nearly always succeeds.
 const TOPIC_ID_TRIES: usize = 16;
 
-/// Gives ids to new topics: each at most once, and none that a topic has.
+/// Generates unique ids for new topics.
 pub struct TopicIds<'a> {
     image: &'a Image,
     random: &'a mut dyn FnMut() -> Uuid,
-    given: BTreeSet<Uuid>,
+    issued: BTreeSet<Uuid>,
     /// Outside Linux: the topics that this operation has created, which the image does not have yet.
     pub(super) created_names: Vec<String>,
 }
@@ -25,7 +25,7 @@ impl<'a> TopicIds<'a> {
         Self {
             image,
             random,
-            given: BTreeSet::new(),
+            issued: BTreeSet::new(),
             created_names: Vec::new(),
         }
     }
@@ -33,7 +33,7 @@ impl<'a> TopicIds<'a> {
     pub(super) fn next(&mut self) -> Result<Uuid, Refusal> {
         for _ in 0..TOPIC_ID_TRIES {
             let id = (self.random)();
-            if is_usable(id) && self.image.topic_by_id(id).is_none() && self.given.insert(id) {
+            if is_usable(id) && self.image.topic_by_id(id).is_none() && self.issued.insert(id) {
                 return Ok(id);
             }
         }
@@ -41,8 +41,7 @@ impl<'a> TopicIds<'a> {
     }
 }
 
-/// Whether a topic may have this id. Kafka prints ids in base64: one that began with a dash there would be taken for an
-/// option by its tools.
+/// Excludes reserved ids, and ids whose base64 form starts with a dash, which Kafka's tools would parse as an option.
 fn is_usable(id: Uuid) -> bool {
     let dash = 62;
     id.as_bytes()[0] >> 2 != dash && id.as_u128() > MAX_RESERVED_TOPIC_ID

@@ -7,33 +7,31 @@ use crate::record::{BrokerEndpoint, Directory, Record, RegisterBrokerRecord};
 /// A broker of the cluster, as it last registered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Broker {
-    /// Its `node.id`.
     pub id: i32,
-    /// Epoch of its registration.
+    /// The broker epoch of the registration.
     pub epoch: i64,
-    /// Id of the life of its process at that registration.
+    /// Identifies the process that registered.
     pub incarnation_id: Uuid,
-    /// The addresses at which clients reach it, one per listener.
+    /// The advertised address of each listener.
     pub endpoints: Vec<BrokerEndpoint>,
-    /// Its rack, if it has one.
     pub rack: Option<String>,
-    /// Whether it is kept from leading partitions and out of clients' sight.
+    /// A fenced broker does not lead partitions and is hidden from clients.
     pub fenced: bool,
-    /// Its data directory, where it is one of several nodes.
+    /// The data directory, if the broker is part of a multi-node cluster.
     pub directory: Option<Directory>,
-    /// How many `log.dirs` it has beside that one.
+    /// The number of additional `log.dirs`.
     pub further_dirs: u32,
 }
 
 impl Broker {
-    /// Its address on a listener.
-    /// A node comes by the listener without a name, and is told the first.
+    /// The address on a listener. Other nodes connect through the unnamed listener, which maps to the first endpoint.
     pub fn endpoint(&self, listener: &str) -> Option<&BrokerEndpoint> {
         let mut endpoints = self.endpoints.iter();
         endpoints.find(|endpoint| endpoint.name == listener || listener.is_empty())
     }
 
-    /// Whether it has served clients before, though it may be away now: one that was only admitted gets no replicas yet.
+    /// Whether the broker has ever registered, even if it is fenced now. A broker that was only admitted gets no
+    /// replicas yet.
     pub fn has_registered(&self) -> bool {
         !self.fenced || !self.endpoints.is_empty()
     }

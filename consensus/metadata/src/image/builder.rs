@@ -1,7 +1,7 @@
 //! Applies records to an image.
 //!
-//! Invariant: a record that cannot be applied leaves an error and nothing else; the builder is then dropped, and the
-//! image it was made from is as it was. Such a record was never decided here: it is damage, and the node must stop.
+//! Invariant: if a record cannot be applied, the builder is dropped and the original image is unchanged. The controller
+//! never writes such a record, so it indicates corruption and the node must stop.
 
 use std::sync::Arc;
 
@@ -12,15 +12,13 @@ use super::topic::collision_key;
 use super::{Broker, Image, Overrides, Partition, ResourceType, Topic};
 use crate::record::{ConfigRecord, PartitionRecord, ProducerIdsRecord, Record, TopicRecord};
 
-/// Why a committed record does not fit the image.
+/// Why a committed record cannot be applied to the image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImageError {
     /// A topic is created with an id that is in use.
     #[error("metadata creates topic '{name}' with id {id}, which already belongs to topic '{holder}'")]
     TopicIdInUse {
-        /// Name in the record.
         name: String,
-        /// Id in the record.
         id: Uuid,
         /// Topic that has the id.
         holder: String,
@@ -28,66 +26,41 @@ pub enum ImageError {
     /// A topic is created with a name that is in use.
     #[error("metadata creates topic '{name}' with id {id}, but a topic of that name exists with id {existing}")]
     TopicNameInUse {
-        /// The name.
         name: String,
-        /// Id in the record.
         id: Uuid,
         /// Id of the topic that has the name.
         existing: Uuid,
     },
     /// A record names a topic that does not exist.
     #[error("metadata changes topic {id}, which does not exist")]
-    UnknownTopic {
-        /// Id in the record.
-        id: Uuid,
-    },
-    /// A partition is created that is not the topic's next one.
+    UnknownTopic { id: Uuid },
+    /// A partition is created out of index order.
     #[error("metadata creates partition {found} of topic '{topic}', whose next partition is {expected}")]
-    PartitionOutOfOrder {
-        /// Name of the topic.
-        topic: String,
-        /// Index in the record.
-        found: i32,
-        /// Index that was expected.
-        expected: usize,
-    },
+    PartitionOutOfOrder { topic: String, found: i32, expected: usize },
     /// A record changes a partition that does not exist.
     #[error("metadata changes partition {index} of topic '{topic}', which has no such partition")]
-    UnknownPartition {
-        /// Name of the topic.
-        topic: String,
-        /// Index in the record.
-        index: i32,
-    },
+    UnknownPartition { topic: String, index: i32 },
     /// A record sets configuration of an unknown kind of resource.
     #[error("metadata configures a resource of unknown type {code}")]
-    UnknownResourceType {
-        /// Type in the record.
-        code: i8,
-    },
-    /// Producer ids went back: some would be handed out twice.
+    UnknownResourceType { code: i8 },
+    /// The next producer id decreased, so ids would be allocated twice.
     #[error("metadata sets the next producer id to {found}, below {current}")]
-    ProducerIdsWentBack {
-        /// Next id in the record.
-        found: i64,
-        /// Next id so far.
-        current: i64,
-    },
+    ProducerIdsWentBack { found: i64, current: i64 },
 }
 
-/// The image that comes after another, record by record.
+/// Builds the next image by applying records.
 #[derive(Debug)]
 pub struct ImageBuilder {
     image: Image,
 }
 
 impl ImageBuilder {
-    /// Begins after an image, which stays as it is.
+    /// Starts from a copy of `image`.
     pub fn after(image: &Image) -> Self {
         Self { image: image.clone() }
     }
 
-    /// The image so far. Its offset and epoch are still those that it began with.
+    /// The image built so far. Its offset and epoch are not updated until [`Self::finish`].
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -135,7 +108,7 @@ impl ImageBuilder {
                     level => features.insert(record.name.clone(), level),
                 };
             }
-            Record::ProducerIds(record) => self.hand_out_producer_ids(record)?,
+            Record::ProducerIds(record) => self.allocate_producer_ids(record)?,
             Record::NoOp => {}
             Record::AccessControlEntry(record) => self.image.acls.add(record),
             Record::RemoveAccessControlEntry(record) => self.image.acls.remove(record.id),
@@ -148,23 +121,23 @@ impl ImageBuilder {
         Ok(())
     }
 
-    /// The image after all records applied so far, the last of which is at `offset` and of leader epoch `epoch`.
+    /// Returns the image. `offset` and `epoch` are those of the last applied record.
     pub fn finish(mut self, offset: i64, epoch: i32) -> Image {
         self.image.offset = offset;
         self.image.epoch = epoch;
         self.image
     }
 
-    /// A node has another disk than before, with nothing on it.
+    /// Rebuilds all replicas of a node that has rejoined with a new, empty disk.
     fn replace_replicas(&mut self, node: i32) {
-        let has_one = |topic: &&Arc<Topic>| topic.partitions.iter().any(|it| it.replicas.contains(&node));
-        let of_node: Vec<Uuid> = self.image.topics().filter(has_one).map(|topic| topic.id).collect();
-        for id in of_node {
+        let is_hosted = |topic: &&Arc<Topic>| topic.partitions.iter().any(|it| it.replicas.contains(&node));
+        let hosted: Vec<Uuid> = self.image.topics().filter(is_hosted).map(|topic| topic.id).collect();
+        for id in hosted {
             if let Ok(topic) = self.topic_mut(id) {
                 topic
                     .partitions
                     .iter_mut()
-                    .for_each(|partition| partition.replace(node));
+                    .for_each(|partition| partition.rebuild_replica(node));
             }
         }
     }
@@ -271,7 +244,7 @@ impl ImageBuilder {
         Ok(())
     }
 
-    /// The overrides of a resource, to be written to; they must not be left empty.
+    /// The caller must not leave the returned overrides empty.
     fn overrides_mut(&mut self, kind: ResourceType, resource: &str) -> &mut Overrides {
         let resources = self.image.configs.entry(kind).or_default();
         Arc::make_mut(resources.or_insert_with(resource.into(), Arc::default))
@@ -289,7 +262,7 @@ impl ImageBuilder {
         }
     }
 
-    fn hand_out_producer_ids(&mut self, record: &ProducerIdsRecord) -> Result<(), ImageError> {
+    fn allocate_producer_ids(&mut self, record: &ProducerIdsRecord) -> Result<(), ImageError> {
         let (found, current) = (record.next_producer_id, self.image.next_producer_id);
         if found < current {
             return Err(ImageError::ProducerIdsWentBack { found, current });
@@ -300,7 +273,7 @@ impl ImageBuilder {
 }
 
 impl Image {
-    /// The image after these records, the last of which is at `offset` and of leader epoch `epoch`.
+    /// Returns a new image with `records` applied. `offset` and `epoch` are those of the last record.
     pub fn after<'a>(
         &self,
         records: impl IntoIterator<Item = &'a Record>,

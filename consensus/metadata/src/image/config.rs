@@ -1,4 +1,4 @@
-//! Which resources have configuration, and what a resource's overrides are.
+//! Configuration resources and their overrides.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -7,15 +7,15 @@ use std::path::Path;
 /// The values that were set on a resource, by property name.
 pub type Overrides = BTreeMap<String, String>;
 
-/// The property by which a broker is kept from getting replicas.
+/// The property that stops new replicas from being placed on a broker.
 pub const CORDONED: &str = "cordoned.log.dirs";
 
-/// About the bytes that a resource with overrides takes in memory, beside its name: the map of them.
+/// The approximate memory overhead of a resource's override map, excluding its name.
 const RESOURCE_BYTES: usize = 600;
-/// The same for one override beside its texts.
+/// The approximate memory overhead of an override, excluding its name and value.
 const OVERRIDE_BYTES: usize = 64;
 
-/// What the overrides of a resource take in memory, about; nothing where it has none.
+/// The approximate memory used by a resource's overrides, or 0 if it has none.
 pub fn config_bytes(resource: &str, overrides: &Overrides) -> usize {
     let all = overrides.iter().map(|(name, value)| override_bytes(name, value));
     match overrides.is_empty() {
@@ -32,8 +32,8 @@ pub(super) fn override_bytes(name: &str, value: &str) -> usize {
     OVERRIDE_BYTES + name.len() + value.len()
 }
 
-/// A kind of resource whose configuration is kept in the metadata, with Kafka's numbers (`ConfigResource.Type`).
-/// Broker loggers (8) are not among them: they are a broker's own, and forgotten when it stops.
+/// The resource types whose configuration is stored in the metadata, numbered as in Kafka's `ConfigResource.Type`.
+/// Broker loggers (8) are excluded: they are local to a broker and not persisted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ResourceType {
@@ -45,30 +45,27 @@ pub enum ResourceType {
     ClientMetrics = 16,
     /// A group, by id.
     Group = 32,
-    /// A link from another cluster, by name. Weir's own: Kafka's numbers are powers of two.
+    /// A cluster link, by name. Specific to Weir; Kafka's codes are powers of two.
     Link = 120,
 }
 
 impl ResourceType {
-    /// The kind with that number, if it is one that is kept.
+    /// Returns `None` if the type is unknown or not stored in the metadata.
     pub fn from_code(code: i8) -> Option<Self> {
         [Self::Topic, Self::Broker, Self::ClientMetrics, Self::Group, Self::Link]
             .into_iter()
             .find(|kind| kind.code() == code)
     }
 
-    /// Kafka's number.
+    /// The type's code in the Kafka protocol.
     pub fn code(self) -> i8 {
         self as i8
     }
 }
 
-/// One resource.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ConfigResource {
-    /// Its kind.
     pub kind: ResourceType,
-    /// Its name.
     pub name: String,
 }
 
@@ -86,7 +83,7 @@ impl fmt::Display for ConfigResource {
     }
 }
 
-/// Whether a value of `cordoned.log.dirs` names all directories of a node that has so many.
+/// Whether a value of `cordoned.log.dirs` covers all `count` log directories of a node.
 pub fn are_all_named(value: &str, count: usize) -> bool {
     let names = value.split(',').map(str::trim).filter(|name| !name.is_empty());
     let names: BTreeSet<&Path> = names.map(Path::new).collect();

@@ -1,4 +1,4 @@
-//! What nodes need to know about the metadata's past, and the [`Image`] does not show. A snapshot carries it.
+//! Facts about past metadata that nodes need but the [`Image`] no longer shows. Snapshots include them.
 //!
 //! Invariant: its size is bounded by the number of existing topics and by the limits below, whatever the cluster's age.
 
@@ -29,7 +29,7 @@ pub struct History {
 }
 
 impl History {
-    /// Takes the next record, with its timestamp. `image` is the image before that record.
+    /// Applies the next record. `image` is the image before that record.
     pub fn apply(&mut self, image: &Image, record: &Record, timestamp_ms: i64) {
         match record {
             Record::RemoveTopic(removed) => {
@@ -127,6 +127,6 @@ fn filter_bits(name: &str) -> (u16, u64) {
     hash = (hash ^ (hash >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     hash = (hash ^ (hash >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     hash ^= hash >> 31;
-    let bits = (0..BITS_PER_NAME).fold(0, |bits, place| bits | (1 << ((hash >> (6 * place)) & 63)));
+    let bits = (0..BITS_PER_NAME).fold(0, |bits, index| bits | (1 << ((hash >> (6 * index)) & 63)));
     ((hash >> 48) as u16, bits)
 }

@@ -3,8 +3,8 @@
 //! Invariants: topics by name and by id agree; partitions of a topic are numbered from 0 without a gap; a resource
 //! without overrides has no entry; equal records in equal order give equal images, iterated in the same order.
 //!
-//! The maps are shared between images: an image clones in constant time, and the next one copies only what it changes.
-//! Replay many records through one [`ImageBuilder`]: it copies nothing twice.
+//! Images share their maps: a clone takes constant time, and changes are copy-on-write. Replay many records through one
+//! [`ImageBuilder`], so that nothing is copied twice.
 
 mod broker;
 mod builder;
@@ -34,13 +34,13 @@ pub use history::{History, MAX_DELETED_TOPICS};
 pub use roles::Roles;
 pub use security::{Acls, ClientQuotas, Credentials, DelegationTokens, QuotaValues};
 pub use state::topic_section;
-pub(crate) use tie_breaker::Marking;
+pub(crate) use tie_breaker::TieBreakerEntry;
 pub use tie_breaker::{ListedChange, Placement};
 pub use topic::{Moved, Partition, Topic, UncleanRecovery};
 
 use shared_map::SharedMap;
 
-// Released names.
+// Alias kept for API compatibility.
 pub use UncleanRecovery as Refounded;
 
 /// The overrides of the resources of one kind, by the resource's name.
@@ -54,10 +54,11 @@ pub struct Image {
     epoch: i32,
     topics: SharedMap<Uuid, Arc<Topic>>,
     ids_by_name: SharedMap<Arc<str>, Uuid>,
-    /// Names that hold a `.` or `_`, by the name with every `.` replaced: they would share the names of metrics.
+    /// Topic names containing `.` or `_`, keyed by the name with `.` replaced. Names with the same key collide in
+    /// metrics.
     colliding_names: SharedMap<String, Vec<Arc<str>>>,
     configs: BTreeMap<ResourceType, Resources>,
-    /// What they take: the sum of [`config_bytes`].
+    /// The memory used by `configs`: the sum of [`config_bytes`].
     config_bytes: usize,
     brokers: Arc<BTreeMap<i32, Broker>>,
     features: Arc<BTreeMap<String, i16>>,
@@ -71,8 +72,8 @@ pub struct Image {
 }
 
 impl Image {
-    /// The image before the first record. The cluster id is made once and kept beside the log, as Kafka keeps it in
-    /// `meta.properties`; no record carries it.
+    /// The image before the first record. No record carries the cluster id; it is stored next to the log, like Kafka's
+    /// `meta.properties`.
     pub fn empty(cluster_id: &str) -> Self {
         Self {
             cluster_id: cluster_id.into(),
@@ -95,7 +96,6 @@ impl Image {
         }
     }
 
-    /// Id of the cluster.
     pub fn cluster_id(&self) -> &str {
         &self.cluster_id
     }
@@ -110,17 +110,15 @@ impl Image {
         self.epoch
     }
 
-    /// The topic of that name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(self.ids_by_name.get(name)?)
     }
 
-    /// The topic of that id.
     pub fn topic_by_id(&self, id: Uuid) -> Option<&Arc<Topic>> {
         self.topics.get(&id)
     }
 
-    /// The partition of that group.
+    /// The partition that a Raft group replicates.
     pub fn partition(&self, group: GroupId) -> Option<&Partition> {
         self.topic_by_id(group.topic_id)?.partition(group.partition)
     }
@@ -130,18 +128,17 @@ impl Image {
         self.ids_by_name.iter().filter_map(|(_, id)| self.topics.get(id))
     }
 
-    /// How many topics there are.
     pub fn topic_count(&self) -> usize {
         self.topics.len()
     }
 
-    /// How many partitions all topics have together.
+    /// The total number of partitions in all topics.
     pub fn partition_count(&self) -> usize {
         self.partition_count
     }
 
-    /// A topic whose name gives the same metric names as this one, and the name itself if it exists (KIP-12: `.` and
-    /// `_` are one there).
+    /// An existing topic whose metric names would collide with those of `name`, because metrics treat `.` and `_`
+    /// alike. May be `name` itself.
     pub fn colliding_topic(&self, name: &str) -> Option<&str> {
         let names = self.colliding_names.get(&topic::collision_key(name)?)?;
         names.first().map(|name| &**name)
@@ -156,15 +153,15 @@ impl Image {
             .map_or(&NONE, |overrides| overrides)
     }
 
-    /// Whether a broker is to get no replicas that others can take, nor to vote on the metadata. [`CORDONED`] names all its
-    /// directories then: one that has several has seen to it that each name is one of them.
+    /// Whether [`CORDONED`] lists all of a broker's log directories; a broker with several has validated the names. A
+    /// cordoned broker gets replicas only as a last resort, and should not be a metadata voter.
     pub fn is_cordoned(&self, broker: i32) -> bool {
         let dirs = self.overrides(ResourceType::Broker, &broker.to_string()).get(CORDONED);
         let further = self.broker(broker).map_or(0, |known| known.further_dirs);
         dirs.is_some_and(|dirs| config::are_all_named(dirs, further as usize + 1))
     }
 
-    /// The names of the resources of a kind that have overrides, with them, ordered by name.
+    /// The resources of one type that have overrides, ordered by name.
     pub fn resources(&self, kind: ResourceType) -> impl Iterator<Item = (&str, &Overrides)> {
         let resources = self.configs.get(&kind).into_iter().flat_map(SharedMap::iter);
         resources.map(|(name, overrides)| (&**name, &**overrides))
@@ -175,13 +172,12 @@ impl Image {
         self.configs.get(&kind).map_or(0, SharedMap::len)
     }
 
-    /// What the overrides of all resources take in memory, about: the sum of [`config_bytes`].
+    /// The approximate memory used by all overrides: the sum of [`config_bytes`].
     pub fn config_bytes(&self) -> usize {
         self.config_bytes
     }
 
-    /// Whether all resources have the overrides that they have in the other image. Takes no time where nothing changed
-    /// between the two.
+    /// Whether both images have the same overrides. Constant time if no configuration changed between them.
     pub fn is_configured_as(&self, other: &Image) -> bool {
         self.configs == other.configs
     }
@@ -196,7 +192,7 @@ impl Image {
         self.brokers.values()
     }
 
-    /// The level at which a feature is finalized: 0 where it is not.
+    /// A feature's finalized level, or 0 if it is not finalized.
     pub fn feature_level(&self, name: &str) -> i16 {
         self.features.get(name).copied().unwrap_or(0)
     }
@@ -211,17 +207,17 @@ impl Image {
         self.next_producer_id
     }
 
-    /// The access rules. This and the next three are the same `Arc` as in the image before, unless a record has changed them.
+    /// The ACLs. This `Arc`, like those for credentials, tokens and quotas, is shared with the previous image unless a
+    /// record changed it.
     pub fn acls(&self) -> &Arc<Acls> {
         &self.acls
     }
 
-    /// What is kept of users' passwords.
+    /// The users' SCRAM credentials.
     pub fn credentials(&self) -> &Arc<Credentials> {
         &self.credentials
     }
 
-    /// The delegation tokens.
     pub fn delegation_tokens(&self) -> &Arc<DelegationTokens> {
         &self.delegation_tokens
     }

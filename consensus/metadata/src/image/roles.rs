@@ -1,4 +1,4 @@
-//! What each node is for: Kafka's `process.roles`.
+//! Node roles: Kafka's `process.roles`.
 //!
 //! The [controller state](Image::state) has an entry for each node with a single role. All other nodes have both.
 
@@ -11,12 +11,12 @@ const SECTION: &str = "roles";
 /// The roles of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Roles {
-    /// It serves clients, holds replicas, and can vote on the metadata.
+    /// Serves clients, hosts replicas, and can be a metadata voter.
     #[default]
     Combined,
-    /// It serves clients and holds replicas. It follows the metadata without a vote.
+    /// Serves clients and hosts replicas. Follows the metadata log without voting.
     Broker,
-    /// It can vote on the metadata. It holds no replicas, and clients do not see it.
+    /// Can be a metadata voter. Hosts no replicas and is hidden from clients.
     Controller,
 }
 

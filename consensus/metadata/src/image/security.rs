@@ -1,7 +1,7 @@
-//! The parts of the image that say who may come in, do what, and how much of it.
+//! The image's ACLs, SCRAM credentials, delegation tokens and client quotas.
 //!
-//! Invariant: a record that changes nothing, such as the removal of what is not there, leaves its part the same `Arc`. A change
-//! copies a chunk of its part, not all of it.
+//! Invariant: a record that changes nothing, such as the removal of a missing entry, keeps the same `Arc`. A change
+//! copies only one chunk of the map.
 
 #[cfg(test)]
 mod tests;
@@ -16,34 +16,31 @@ use crate::record::{
     AccessControlEntryRecord, ClientQuotaRecord, DelegationTokenRecord, EntityPart, Record, UserScramCredentialRecord,
 };
 
-/// The access rules.
+/// The ACLs, by id.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Acls(SharedMap<Uuid, Arc<AccessControlEntryRecord>>);
 
 impl Acls {
-    /// The rule of that id.
     pub fn get(&self, id: Uuid) -> Option<&AccessControlEntryRecord> {
-        self.0.get(&id).map(|rule| &**rule)
+        self.0.get(&id).map(|acl| &**acl)
     }
 
-    /// All rules, ordered by id.
+    /// All ACLs, ordered by id.
     pub fn iter(&self) -> impl Iterator<Item = &AccessControlEntryRecord> {
-        self.0.iter().map(|(_, rule)| &**rule)
+        self.0.iter().map(|(_, acl)| &**acl)
     }
 
-    /// How many rules there are.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    pub(super) fn add(self: &mut Arc<Self>, rule: &AccessControlEntryRecord) {
-        if self.get(rule.id) != Some(rule) {
-            Arc::make_mut(self).0.insert(rule.id, Arc::new(rule.clone()));
+    pub(super) fn add(self: &mut Arc<Self>, acl: &AccessControlEntryRecord) {
+        if self.get(acl.id) != Some(acl) {
+            Arc::make_mut(self).0.insert(acl.id, Arc::new(acl.clone()));
         }
     }
 
@@ -54,7 +51,7 @@ impl Acls {
     }
 }
 
-/// What is kept of users' passwords, one credential for each user and mechanism. A user without any has no entry.
+/// SCRAM credentials, one per user and mechanism. A user without credentials has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Credentials(SharedMap<Arc<str>, Arc<BTreeMap<i8, UserScramCredentialRecord>>>);
 
@@ -79,12 +76,11 @@ impl Credentials {
         self.0.iter().flat_map(|(_, of_user)| of_user.values())
     }
 
-    /// How many users there are.
+    /// The number of users.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -109,12 +105,11 @@ impl Credentials {
     }
 }
 
-/// The delegation tokens, also those that have expired and were not removed yet.
+/// The delegation tokens, including expired tokens that have not been removed yet.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct DelegationTokens(SharedMap<Arc<str>, Arc<DelegationTokenRecord>>);
 
 impl DelegationTokens {
-    /// The token of that id.
     pub fn get(&self, token_id: &str) -> Option<&DelegationTokenRecord> {
         self.0.get(token_id).map(|token| &**token)
     }
@@ -124,12 +119,10 @@ impl DelegationTokens {
         self.0.iter().map(|(_, token)| &**token)
     }
 
-    /// How many tokens there are.
     pub fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -151,7 +144,7 @@ impl DelegationTokens {
 /// An entity's quotas by their keys.
 pub type QuotaValues = BTreeMap<String, f64>;
 
-/// The quotas, by entity; an entity's parts are ordered by type. One without any quota has no entry.
+/// Quotas by entity, whose parts are ordered by type. An entity without quotas has no entry.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ClientQuotas(SharedMap<Arc<[EntityPart]>, Arc<QuotaValues>>);
 
@@ -171,7 +164,6 @@ impl ClientQuotas {
         self.0.len()
     }
 
-    /// Whether there is none.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -195,7 +187,7 @@ impl ClientQuotas {
         }
     }
 
-    /// The records that make them.
+    /// The records that recreate these quotas.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         self.iter().flat_map(|(entity, values)| {
             values.iter().map(move |(key, value)| {

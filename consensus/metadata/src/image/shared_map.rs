@@ -1,11 +1,11 @@
-//! A sorted map that clones in constant time and copies little when a clone is then changed.
+//! A copy-on-write sorted map that clones in constant time.
 //!
-//! Entries stand in sorted chunks; a change copies the list of chunks and one chunk, where a clone still holds them,
-//! and nothing where none does. With 10,000 entries that is a few hundred reference counts, not 10,000: an image is
-//! cloned for each change of the metadata.
+//! Entries are stored in sorted chunks. A change copies the chunk list and one chunk, and only if a clone shares them.
+//! With 10,000 entries that updates a few hundred reference counts. This matters because the image is cloned for every
+//! metadata change.
 //!
-//! Invariants: keys rise strictly over all chunks; no chunk is empty or longer than [`MAX_CHUNK_LEN`]. Equality is that
-//! of the entries: where they are split depends on the order in which they came.
+//! Invariants: keys strictly increase across chunks; no chunk is empty or longer than [`MAX_CHUNK_LEN`]. Equality
+//! compares only entries, because chunk boundaries depend on insertion order.
 
 #[cfg(test)]
 mod tests;
@@ -14,12 +14,11 @@ use std::borrow::Borrow;
 use std::fmt;
 use std::sync::Arc;
 
-/// The most entries of a chunk; a longer one is split in two.
+/// A longer chunk is split in two.
 const MAX_CHUNK_LEN: usize = 128;
 
 type Chunk<K, V> = Vec<(K, V)>;
 
-/// See the module.
 #[derive(Clone)]
 pub(super) struct SharedMap<K, V> {
     chunks: Arc<Vec<Arc<Chunk<K, V>>>>,
@@ -44,7 +43,7 @@ impl<K, V> SharedMap<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    /// The chunk in which a key stands or would stand, if there are chunks, and its place there: found or not.
+    /// Returns the index of the chunk where `key` belongs, and the result of a binary search in it.
     fn search<Q: Ord + ?Sized>(&self, key: &Q) -> (usize, Result<usize, usize>)
     where
         K: Borrow<Q>,
@@ -61,47 +60,46 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     where
         K: Borrow<Q>,
     {
-        let (at, place) = self.search(key);
-        let place = place.ok()?;
-        Some(&self.chunks[at][place].1)
+        let (at, index) = self.search(key);
+        let index = index.ok()?;
+        Some(&self.chunks[at][index].1)
     }
 
-    /// The value of a key, to be changed; other clones keep theirs.
+    /// Copies the chunk first if a clone shares it.
     pub(super) fn get_mut<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<&mut V>
     where
         K: Borrow<Q>,
     {
-        let (at, place) = self.search(key);
-        let place = place.ok()?;
+        let (at, index) = self.search(key);
+        let index = index.ok()?;
         let chunk = Arc::make_mut(&mut Arc::make_mut(&mut self.chunks)[at]);
-        Some(&mut chunk[place].1)
+        Some(&mut chunk[index].1)
     }
 
-    /// The value of a key, to be changed; `value` is inserted where there was none.
+    /// Like [`Self::get_mut`], but inserts `value()` if the key is missing.
     pub(super) fn or_insert_with(&mut self, key: K, value: impl FnOnce() -> V) -> &mut V {
-        let (mut at, place) = self.search(&key);
+        let (mut at, index) = self.search(&key);
         let chunks = Arc::make_mut(&mut self.chunks);
-        let mut place = match place {
-            Ok(place) => return &mut Arc::make_mut(&mut chunks[at])[place].1,
-            Err(place) => place,
+        let mut index = match index {
+            Ok(index) => return &mut Arc::make_mut(&mut chunks[at])[index].1,
+            Err(index) => index,
         };
         if chunks.is_empty() {
             chunks.push(Arc::default());
         }
-        Arc::make_mut(&mut chunks[at]).insert(place, (key, value()));
+        Arc::make_mut(&mut chunks[at]).insert(index, (key, value()));
         self.len += 1;
         if chunks[at].len() > MAX_CHUNK_LEN {
             let half = MAX_CHUNK_LEN / 2;
             let upper = Arc::make_mut(&mut chunks[at]).split_off(half);
             chunks.insert(at + 1, Arc::new(upper));
-            if place >= half {
-                (at, place) = (at + 1, place - half);
+            if index >= half {
+                (at, index) = (at + 1, index - half);
             }
         }
-        &mut Arc::make_mut(&mut chunks[at])[place].1
+        &mut Arc::make_mut(&mut chunks[at])[index].1
     }
 
-    /// Sets the value of a key.
     pub(super) fn insert(&mut self, key: K, value: V) {
         match self.get_mut(&key) {
             Some(present) => *present = value,
@@ -111,16 +109,15 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         }
     }
 
-    /// Removes a key and gives its value.
     pub(super) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q) -> Option<V>
     where
         K: Borrow<Q>,
     {
-        let (at, place) = self.search(key);
-        let place = place.ok()?;
+        let (at, index) = self.search(key);
+        let index = index.ok()?;
         let chunks = Arc::make_mut(&mut self.chunks);
         let chunk = Arc::make_mut(&mut chunks[at]);
-        let (_, value) = chunk.remove(place);
+        let (_, value) = chunk.remove(index);
         if chunk.is_empty() {
             chunks.remove(at);
         }

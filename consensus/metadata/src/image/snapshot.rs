@@ -1,17 +1,17 @@
-//! The shortest list of records that makes an image again.
+//! The minimal list of records that recreates an image.
 //!
-//! Invariant: applied to an empty image of the same cluster id, the records give an equal image. Their order is fixed:
-//! features, brokers by id, topics by name (each with its partitions), configuration by resource, producer ids, users, tokens,
-//! access rules, quotas, controller state.
+//! Invariant: applying the records to an empty image with the same cluster id gives an equal image. Their order is
+//! fixed: features, brokers by id, topics by name (each with its partitions), configuration by resource, producer ids,
+//! users, tokens, ACLs, quotas, controller state.
 
 use super::Image;
 use crate::record::{FeatureLevelRecord, ProducerIdsRecord, Record};
 
-/// The broker in a snapshot's `ProducerIdsRecord`: whoever got the last block no longer matters.
+/// The broker id in a snapshot's `ProducerIdsRecord`, where the owner of the last block is irrelevant.
 const NO_BROKER: i32 = -1;
 
 impl Image {
-    /// The records that make this image, in their fixed order.
+    /// The records that recreate this image, in a fixed order.
     pub fn snapshot(&self) -> impl Iterator<Item = Record> {
         let features = self.features().map(|(name, feature_level)| {
             Record::FeatureLevel(FeatureLevelRecord {

@@ -1,7 +1,8 @@
-//! Controller state: key-value entries for what Kafka's records have no field for. Clients cannot read or set them.
+//! Controller state: key-value entries for data that has no field in Kafka's records. Clients cannot read or set them.
 //!
-//! An entry is stored as a `ConfigRecord` of a resource type of Weir's own, whose resource name is the entry's section. Earlier
-//! releases reject that type, so entries require [level 2](crate::features::has_level_2) of `weir.version`.
+//! An entry is stored as a `ConfigRecord` with a Weir-specific resource type, whose resource name is the entry's
+//! section. Earlier releases reject that type, so entries require [level 2](crate::features::has_level_2) of
+//! `weir.version`.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use uuid::Uuid;
 
 use super::Image;
 use super::shared_map::SharedMap;
-use super::tie_breaker::Markings;
+use super::tie_breaker::TieBreakerIndex;
 use crate::record::{ConfigRecord, Record};
 
 /// The resource type of the entries' records.
@@ -19,8 +20,8 @@ const RESOURCE_TYPE: i8 = 121;
 pub(super) struct State {
     /// The entries by section and key. No section is empty.
     sections: SharedMap<Arc<str>, SharedMap<Arc<str>, Arc<str>>>,
-    /// An index of those that mark tie-breakers.
-    pub(super) markings: Markings,
+    /// A parsed index of the tie-breaker entries.
+    pub(super) tie_breakers: TieBreakerIndex,
 }
 
 /// The section whose entries are deleted with this topic.
@@ -30,7 +31,7 @@ pub fn topic_section(topic_id: Uuid) -> String {
 
 impl State {
     pub(super) fn apply(&mut self, record: &ConfigRecord) {
-        self.markings.apply(record);
+        self.tie_breakers.apply(record);
         let (section, key) = (record.resource_name.as_str(), record.name.as_str());
         if let Some(value) = &record.value {
             let entries = self.sections.or_insert_with(section.into(), SharedMap::default);
@@ -45,7 +46,7 @@ impl State {
 
     pub(super) fn remove_topic(&mut self, topic_id: Uuid) {
         self.sections.remove(topic_section(topic_id).as_str());
-        self.markings.remove_topic(topic_id);
+        self.tie_breakers.remove_topic(topic_id);
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
@@ -80,7 +81,7 @@ impl Record {
         })
     }
 
-    /// Whether it changes the controller state.
+    /// Whether the record changes the controller state.
     pub fn is_state(&self) -> bool {
         matches!(self, Record::Config(record) if record.resource_type == RESOURCE_TYPE)
     }

@@ -6,12 +6,12 @@ use crate::record::{
 
 fn topic(name: &str, id: u128, partitions: i32) -> Vec<Record> {
     let topic_id = Uuid::from_u128(id);
-    let made = Partition::created(&[1], &[1]);
+    let partition = Partition::created(&[1], &[1]);
     std::iter::once(Record::Topic(TopicRecord {
         name: name.into(),
         topic_id,
     }))
-    .chain((0..partitions).map(|index| Record::Partition(made.record(topic_id, index))))
+    .chain((0..partitions).map(|index| Record::Partition(partition.record(topic_id, index))))
     .collect()
 }
 
@@ -24,7 +24,7 @@ fn config(kind: ResourceType, resource: &str, name: &str, value: Option<&str>) -
     })
 }
 
-fn some_image() -> Image {
+fn sample_image() -> Image {
     let mut records = topic("b.c", 2, 3);
     records.extend(topic("a", 1, 1));
     records.extend([
@@ -61,7 +61,7 @@ fn some_image() -> Image {
 
 #[test]
 fn topics_are_found_by_name_and_by_id_and_iterate_by_name() {
-    let image = some_image();
+    let image = sample_image();
     assert_eq!(
         image.topics().map(|topic| &*topic.name).collect::<Vec<_>>(),
         ["a", "b.c"]
@@ -75,15 +75,15 @@ fn topics_are_found_by_name_and_by_id_and_iterate_by_name() {
 }
 
 #[test]
-fn a_snapshot_makes_the_same_image() {
-    let image = some_image();
+fn snapshot_recreates_image() {
+    let image = sample_image();
     let records: Vec<Record> = image.snapshot().collect();
     assert_eq!(Image::empty("cluster").after(&records, 11, 2).unwrap(), image);
 }
 
 #[test]
-fn a_removed_topic_takes_its_partitions_and_configuration_along() {
-    let image = some_image();
+fn topic_removal_removes_partitions_and_config() {
+    let image = sample_image();
     let remove = |id| {
         Record::RemoveTopic(RemoveTopicRecord {
             topic_id: Uuid::from_u128(id),
@@ -94,14 +94,14 @@ fn a_removed_topic_takes_its_partitions_and_configuration_along() {
     assert!(after.overrides(ResourceType::Topic, "a").is_empty());
     assert_eq!(after.resources(ResourceType::Topic).count(), 0);
     assert_eq!(after.colliding_topic("b_c"), None);
-    // The image before is as it was.
-    assert_eq!(image, some_image());
+    // The original image is unchanged.
+    assert_eq!(image, sample_image());
     assert_eq!(image.colliding_topic("b_c"), Some("b.c"));
 }
 
 #[test]
-fn the_last_value_removed_leaves_no_resource() {
-    let image = some_image();
+fn removing_last_override_removes_resource() {
+    let image = sample_image();
     let after = image
         .after(&[config(ResourceType::Broker, "", "log.retention.ms", None)], 12, 2)
         .unwrap();
@@ -113,7 +113,7 @@ fn the_last_value_removed_leaves_no_resource() {
 }
 
 #[test]
-fn a_change_of_leader_begins_an_epoch() {
+fn leader_change_increments_leader_epoch() {
     let change = |leader, isr| {
         Record::PartitionChange(PartitionChangeRecord {
             partition_id: 0,
@@ -126,7 +126,7 @@ fn a_change_of_leader_begins_an_epoch() {
             renewal: None,
         })
     };
-    let after = some_image()
+    let after = sample_image()
         .after(&[change(Some(2), None), change(None, Some(vec![2, 1]))], 13, 2)
         .unwrap();
     let partition = after.topic("a").unwrap().partition(0).unwrap();
@@ -141,8 +141,8 @@ fn a_change_of_leader_begins_an_epoch() {
 }
 
 #[test]
-fn a_record_that_does_not_fit_is_an_error() {
-    let image = some_image();
+fn rejects_records_inconsistent_with_image() {
+    let image = sample_image();
     let apply = |record: Record| image.after(&[record], 12, 2).unwrap_err();
     let topic_record = |name: &str, id| {
         Record::Topic(TopicRecord {

@@ -3,9 +3,9 @@
 //! A tie-breaker is an ordinary replica in [`Partition::replicas`], so Raft and recovery treat it like any other. An entry of the
 //! controller state marks it, and Kafka clients see only the other replicas, the *listed* ones.
 //!
-//! The entry is in the topic's section, with the key `tie-breaker/<partition>`. Its value is the node, such as `3`. During a
-//! reassignment the placement from before follows, which a cancellation restores: `4 3 1,2` moves the tie-breaker to node 4, from
-//! node 3 with the listed replicas 1 and 2. `-` stands for no tie-breaker.
+//! The entry is in the topic's section, with the key `tie-breaker/<partition>`. Its value is the node, such as `3`.
+//! During a reassignment the original placement follows, which a cancellation restores: `4 3 1,2` moves the tie-breaker
+//! to node 4, from node 3 with the listed replicas 1 and 2. `-` stands for no tie-breaker.
 
 use std::borrow::Cow;
 
@@ -45,17 +45,17 @@ pub struct ListedChange {
     pub removing: Vec<i32>,
 }
 
-/// A partition's entry. The default stands for no entry.
+/// A partition's tie-breaker entry in the controller state. The default means no entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Marking {
-    /// The tie-breaker of the target.
+pub(crate) struct TieBreakerEntry {
+    /// The tie-breaker in the target placement.
     pub(crate) tie_breaker: Option<i32>,
     /// The placement before the current reassignment.
     pub(crate) origin: Option<Placement>,
 }
 
-impl Marking {
-    /// The record that stores it.
+impl TieBreakerEntry {
+    /// The record that stores this entry.
     pub(crate) fn record(&self, group: GroupId) -> Record {
         let node = |node: Option<i32>| node.map_or("-".to_owned(), |node| node.to_string());
         let value = match &self.origin {
@@ -84,21 +84,21 @@ impl Marking {
                 tie_breaker: node(before)?,
             }),
         };
-        Some(Marking { tie_breaker, origin })
+        Some(TieBreakerEntry { tie_breaker, origin })
     }
 }
 
 /// The parsed entries by topic and partition, so that a lookup allocates nothing. No topic's map is empty.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Markings(SharedMap<Uuid, SharedMap<i32, Marking>>);
+pub(super) struct TieBreakerIndex(SharedMap<Uuid, SharedMap<i32, TieBreakerEntry>>);
 
-impl Markings {
-    /// Follows a change of the controller state.
+impl TieBreakerIndex {
+    /// Updates the index after a change of the controller state.
     pub(super) fn apply(&mut self, entry: &ConfigRecord) {
         let Some(GroupId { topic_id, partition }) = group_of(entry) else {
             return;
         };
-        if let Some(marking) = entry.value.as_deref().and_then(Marking::parse) {
+        if let Some(marking) = entry.value.as_deref().and_then(TieBreakerEntry::parse) {
             let of_topic = self.0.or_insert_with(topic_id, SharedMap::default);
             of_topic.insert(partition, marking);
         } else if let Some(of_topic) = self.0.get_mut(&topic_id) {
@@ -121,7 +121,7 @@ fn group_of(entry: &ConfigRecord) -> Option<GroupId> {
 }
 
 impl Record {
-    /// Whether it sets or removes the entry that marks a partition's tie-breaker.
+    /// Whether the record sets or removes a tie-breaker entry.
     pub fn marks_tie_breaker(&self) -> bool {
         self.is_state() && matches!(self, Record::Config(entry) if entry.name.starts_with(KEY_PREFIX))
     }
@@ -130,20 +130,20 @@ impl Record {
 impl Image {
     /// The tie-breaker of a partition; during a reassignment, that of the target.
     pub fn tie_breaker(&self, group: GroupId) -> Option<i32> {
-        let node = self.marking(group)?.tie_breaker?;
+        let node = self.tie_breaker_entry(group)?.tie_breaker?;
         let partition = self.partition(group)?;
-        // `decide::reassign` changes the replicas and leaves the entry.
+        // The entry may be stale: `decide::reassign` changes the replicas without updating it.
         (partition.target().count() == 3 && partition.target().any(|it| it == node)).then_some(node)
     }
 
     /// Whether any partition of a topic has a replica that clients do not see.
     pub fn has_tie_breakers(&self, topic_id: Uuid) -> bool {
-        self.state.markings.0.get(&topic_id).is_some()
+        self.state.tie_breakers.0.get(&topic_id).is_some()
     }
 
     /// Whether any partition has a replica that clients do not see.
     pub fn has_any_tie_breakers(&self) -> bool {
-        !self.state.markings.0.is_empty()
+        !self.state.tie_breakers.0.is_empty()
     }
 
     /// Whether a partition's listed replicas are in two racks, and its tie-breaker is in one of them. A majority can then be in a single
@@ -159,7 +159,7 @@ impl Image {
         }
     }
 
-    /// Where a partition is; during a reassignment, its target.
+    /// A partition's placement; during a reassignment, its target.
     pub fn placement(&self, group: GroupId) -> Option<Placement> {
         let tie_breaker = self.tie_breaker(group);
         let listed = self.partition(group)?.target().filter(|it| Some(*it) != tie_breaker);
@@ -169,30 +169,30 @@ impl Image {
         })
     }
 
-    /// The replicas of `partition`, which is this image's for `group`, that clients see.
+    /// The replicas that clients see. `partition` must be this image's partition for `group`.
     pub fn listed_replicas<'p>(&self, group: GroupId, partition: &'p Partition) -> Cow<'p, [i32]> {
-        let Some(marking) = self.marking(group) else {
+        let Some(marking) = self.tie_breaker_entry(group) else {
             return Cow::Borrowed(&partition.replicas);
         };
         match (&*partition.replicas, partition.is_changing()) {
             ([listed @ .., last], false) if listed.len() == 2 && marking.tie_breaker == Some(*last) => listed.into(),
-            _ => self.listing(group, partition).replicas.into(),
+            _ => self.client_view(group, partition).replicas.into(),
         }
     }
 
     /// Whether a node holds a replica that clients do not see: a tie-breaker, or a former one that is being removed.
     pub fn is_unlisted(&self, group: GroupId, node: i32) -> bool {
-        let partition = self.marking(group).and_then(|_| self.partition(group));
+        let partition = self.tie_breaker_entry(group).and_then(|_| self.partition(group));
         partition.is_some_and(|it| it.replicas.contains(&node) && !self.listed_replicas(group, it).contains(&node))
     }
 
     /// The reassignment of a partition that clients see; `None` if there is none, or if only the tie-breaker changes.
     pub fn listed_change(&self, group: GroupId) -> Option<ListedChange> {
         let partition = self.partition(group).filter(|it| it.is_changing())?;
-        Some(self.listing(group, partition)).filter(|it| !it.adding.is_empty() || !it.removing.is_empty())
+        Some(self.client_view(group, partition)).filter(|it| !it.adding.is_empty() || !it.removing.is_empty())
     }
 
-    fn listing(&self, group: GroupId, partition: &Partition) -> ListedChange {
+    fn client_view(&self, group: GroupId, partition: &Partition) -> ListedChange {
         let tie_breaker = self.tie_breaker(group);
         let origin = self.origin(group, partition);
         let mut replicas: Vec<i32> = partition.target().filter(|it| Some(*it) != tie_breaker).collect();
@@ -210,13 +210,13 @@ impl Image {
         }
     }
 
-    /// The placement before the current reassignment, if that or the target has a tie-breaker.
+    /// The placement before the current reassignment. Stored only if it or the target has a tie-breaker.
     pub(crate) fn origin(&self, group: GroupId, partition: &Partition) -> Option<&Placement> {
-        let origin = self.marking(group)?.origin.as_ref();
+        let origin = self.tie_breaker_entry(group)?.origin.as_ref();
         origin.filter(|it| partition.is_changing() && it.nodes().all(|node| partition.replicas.contains(&node)))
     }
 
-    pub(crate) fn marking(&self, group: GroupId) -> Option<&Marking> {
-        self.state.markings.0.get(&group.topic_id)?.get(&group.partition)
+    pub(crate) fn tie_breaker_entry(&self, group: GroupId) -> Option<&TieBreakerEntry> {
+        self.state.tie_breakers.0.get(&group.topic_id)?.get(&group.partition)
     }
 }

@@ -1,4 +1,4 @@
-//! A topic and its partitions, as the metadata knows them.
+//! Topics and partitions in the metadata image.
 
 use std::sync::Arc;
 
@@ -6,25 +6,21 @@ use uuid::Uuid;
 
 use crate::record::{PartitionChangeRecord, PartitionRecord, Record, Renewal, TopicRecord};
 
-/// A topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
-    /// Its name.
     pub name: Arc<str>,
-    /// Its id.
     pub id: Uuid,
-    /// Its partitions, each at its own index.
+    /// Indexed by partition number.
     pub partitions: Vec<Partition>,
 }
 
-/// A partition: who holds it, and who led it when the metadata last said so.
+/// A partition's replicas, and its leader as last recorded in the metadata.
 ///
-/// The leader of the moment is known by the partition's own Raft group, not here.
+/// Only the partition's Raft group knows the current leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// Brokers that hold it, the preferred leader first.
+    /// Broker ids, the preferred leader first.
     pub replicas: Box<[i32]>,
-    /// Replicas in sync.
     pub isr: Box<[i32]>,
     /// Replicas about to be removed by a reassignment.
     pub removing_replicas: Box<[i32]>,
@@ -32,48 +28,46 @@ pub struct Partition {
     pub adding_replicas: Box<[i32]>,
     /// Leader, or −1.
     pub leader: i32,
-    /// Epoch of the leader.
     pub leader_epoch: i32,
-    /// Counts the changes of this partition.
+    /// Incremented on every change of this partition.
     pub partition_epoch: i32,
-    /// Where its replicas are not those of its beginning any more.
+    /// `None` if the partition still has its initial replicas.
     pub moved: Option<Box<Moved>>,
 }
 
-/// How a partition's replicas have changed since its group was founded.
+/// How a partition's replicas have changed since its Raft group was created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Moved {
-    /// The nodes with which it was.
+    /// The initial replicas.
     pub founders: Vec<i32>,
-    /// For each of its replicas the epoch in which the node was given it: see [`consensus::member_of`].
+    /// The epoch in which each replica was assigned, in the order of `replicas`: see [`consensus::member_of`].
     pub epochs: Vec<u32>,
-    /// How it was founded anew the last time, if ever.
+    /// The latest unclean recovery, if any.
     pub refounded: Option<UncleanRecovery>,
 }
 
-/// How a group whose majority was lost began anew.
+/// The restart of a Raft group that has lost its majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct UncleanRecovery {
-    /// Its only member then, which kept the log that its node had.
+    /// The new member id of the surviving replica, whose log was kept.
     pub member: u64,
-    /// Its first term, at the least.
+    /// A lower bound on the recovered group's first term.
     pub term: u64,
 }
 
 impl UncleanRecovery {
-    /// Whether a member is of the group as it was before: its log may have the only copy of what was given up.
+    /// Whether `member` predates this recovery. Its log may hold the only copy of the discarded records.
     pub fn leaves_out(self, member: u64) -> bool {
         consensus::epoch_of(member) < consensus::epoch_of(self.member)
     }
 }
 
 impl Topic {
-    /// The partition of that index.
     pub fn partition(&self, index: i32) -> Option<&Partition> {
         self.partitions.get(usize::try_from(index).ok()?)
     }
 
-    /// The records that make this topic: itself, then its partitions in order.
+    /// The records that recreate this topic and its partitions.
     pub(super) fn records(&self) -> impl Iterator<Item = Record> {
         let topic = Record::Topic(TopicRecord {
             name: self.name.to_string(),
@@ -86,7 +80,7 @@ impl Topic {
 }
 
 impl Partition {
-    /// A partition just created: every replica that is in sync, led by the first of them.
+    /// A new partition, led by the first replica in `isr`.
     pub fn created(replicas: &[i32], isr: &[i32]) -> Self {
         Self {
             replicas: replicas.into(),
@@ -100,23 +94,23 @@ impl Partition {
         }
     }
 
-    /// The nodes that are to hold it: those that are about to go left out.
+    /// The replicas, excluding those that are being removed.
     pub fn target(&self) -> impl Iterator<Item = i32> {
         let stays = |node: &&i32| !self.removing_replicas.contains(node);
         self.replicas.iter().filter(stays).copied()
     }
 
-    /// Whether its replicas are being changed.
+    /// Whether a reassignment is in progress.
     pub fn is_changing(&self) -> bool {
         !self.adding_replicas.is_empty() || !self.removing_replicas.is_empty()
     }
 
-    /// Whether several nodes have, or had, a part in it.
+    /// Whether the partition has several replicas, or its replicas have ever changed.
     pub fn is_shared(&self) -> bool {
         self.replicas.len() > 1 || self.moved.is_some()
     }
 
-    /// The nodes with which its group was founded.
+    /// The initial replicas of the Raft group.
     pub fn founders(&self) -> &[i32] {
         match &self.moved {
             Some(moved) => &moved.founders,
@@ -124,37 +118,37 @@ impl Partition {
         }
     }
 
-    /// The epoch in which a node was given its replica; `None` where it has none.
+    /// The epoch in which `node` was assigned its replica, or `None` if it has none.
     pub fn replica_epoch(&self, node: i32) -> Option<u32> {
-        let place = self.replicas.iter().position(|known| *known == node)?;
-        Some(self.moved.as_ref().map_or(0, |moved| moved.epochs[place]))
+        let index = self.replicas.iter().position(|id| *id == node)?;
+        Some(self.moved.as_ref().map_or(0, |moved| moved.epochs[index]))
     }
 
-    /// A node's replica, as Raft knows it; `None` where it has none.
+    /// The Raft member id of `node`'s replica, or `None` if it has none.
     pub fn member(&self, node: i32) -> Option<u64> {
         Some(consensus::member_of(node, self.replica_epoch(node)?))
     }
 
-    /// How its group was founded anew the last time, if ever.
+    /// The latest unclean recovery, if any.
     pub fn refounded(&self) -> Option<UncleanRecovery> {
         self.moved.as_ref()?.refounded
     }
 
-    /// All replicas are other members from now on, and all but the survivor's have to join.
-    fn refound(&mut self, survivor: i32, term: u64) {
+    /// Gives all replicas new member ids. All but the survivor must rejoin.
+    fn recover_uncleanly(&mut self, survivor: i32, term: u64) {
         let epoch = self.partition_epoch as u32;
         self.moved_mut().epochs.fill(epoch);
         self.moved_mut().refounded = self.member(survivor).map(|member| UncleanRecovery { member, term });
         self.adding_replicas = self.target().filter(|node| *node != survivor).collect();
     }
 
-    /// A node has lost its disk, or what it had of this partition: it is given its replica anew.
-    pub(super) fn replace(&mut self, node: i32) {
-        if let Some(place) = self.replicas.iter().position(|known| *known == node) {
+    /// Assigns a new, empty replica to a node that has lost its disk or its copy of this partition.
+    pub(super) fn rebuild_replica(&mut self, node: i32) {
+        if let Some(index) = self.replicas.iter().position(|id| *id == node) {
             self.partition_epoch = self.partition_epoch.saturating_add(1);
             let epoch = self.partition_epoch as u32;
-            self.moved_mut().epochs[place] = epoch;
-            // One that is about to go need not come first.
+            self.moved_mut().epochs[index] = epoch;
+            // A replica that is being removed need not be added back first.
             if !self.adding_replicas.contains(&node) && !self.removing_replicas.contains(&node) {
                 let adding = self.adding_replicas.iter().copied();
                 self.adding_replicas = adding.chain([node]).collect();
@@ -173,7 +167,7 @@ impl Partition {
         })
     }
 
-    /// The record that makes this partition.
+    /// The record that recreates this partition.
     pub fn record(&self, topic_id: Uuid, partition_id: i32) -> PartitionRecord {
         PartitionRecord {
             partition_id,
@@ -189,7 +183,7 @@ impl Partition {
         }
     }
 
-    /// Applies a change. A record that names a leader begins a new leader epoch, also if it names the same one.
+    /// Applies a change. A record that sets the leader increments the leader epoch, even if the leader is the same.
     pub fn change(&mut self, record: &PartitionChangeRecord) {
         let next_epoch = self.partition_epoch.saturating_add(1);
         if let Some(replicas) = record.replicas.as_ref().filter(|replicas| **replicas != *self.replicas) {
@@ -212,8 +206,8 @@ impl Partition {
         }
         self.partition_epoch = next_epoch;
         match record.renewal {
-            Some(Renewal::Replica { node }) => self.replace(node),
-            Some(Renewal::Group { node, term }) => self.refound(node, term),
+            Some(Renewal::Replica { node }) => self.rebuild_replica(node),
+            Some(Renewal::Group { node, term }) => self.recover_uncleanly(node, term),
             None => {}
         }
     }
@@ -234,7 +228,7 @@ impl From<&PartitionRecord> for Partition {
     }
 }
 
-/// What a name is in the names of metrics, if that can be the same as another topic's.
+/// The topic name as it appears in metrics, or `None` if it cannot collide with another name.
 pub(super) fn collision_key(name: &str) -> Option<String> {
     name.contains(['.', '_']).then(|| name.replace('.', "_"))
 }

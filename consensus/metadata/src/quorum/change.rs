@@ -1,7 +1,7 @@
 //! The operator adds or removes a voter (KIP-853).
 //!
-//! A change stores the current voters, plus or minus one node, as the configured quorum. From then on the nodes' lists only say where
-//! to find the cluster. The controller then changes the Raft group as it does for any other reason.
+//! A change stores the current voters, plus or minus one node, as the configured quorum. From then on the nodes' voter
+//! lists serve only for discovery. The controller then reconfigures the Raft group as usual.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +17,10 @@ use crate::record::Record;
 /// A request to change the voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterChange {
-    /// The node.
     pub node_id: i32,
-    /// The id of its data directory.
+    /// The id of the node's data directory.
     pub directory: Uuid,
-    /// Whether it is to vote.
+    /// `true` to add the voter, `false` to remove it.
     pub votes: bool,
 }
 
@@ -31,7 +30,7 @@ pub enum VoterChangeError {
     /// Some node may run an earlier release.
     #[error("{NEEDS_LEVEL_2}")]
     NotUpgraded,
-    /// One change at a time.
+    /// Only one change may be in progress at a time.
     #[error("another change of the voters is in progress: retry")]
     InProgress,
     /// The node to add votes already.
@@ -54,7 +53,7 @@ pub enum VoterChangeError {
     Unsafe(i32),
 }
 
-/// Decides on a change. `state` must not be a joint configuration.
+/// Validates a voter change and returns its records. `state` must not be a joint configuration.
 pub fn change_voters(
     image: &Image,
     state: &QuorumState,

@@ -9,24 +9,24 @@
 
 use std::collections::BTreeMap;
 
-/// How well a member follows the metadata log. Better is less.
+/// How well a member keeps up with the metadata log, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Health {
-    /// It responds and has the whole log. Only such a member can become a voter.
+    /// Responsive and caught up. Only such a member can become a voter.
     InSync,
-    /// It is behind or silent, perhaps for a restart. A voter keeps its vote.
+    /// Behind or unresponsive, e.g. during a restart. A voter keeps its vote.
     Lagging,
-    /// It has been behind or silent for long. A voter loses its vote to any member that is in sync.
+    /// Behind or unresponsive for a long time. A voter loses its vote to any in-sync member.
     Down,
 }
 
-/// How much the operator wants a node to vote. Better is less.
+/// The operator's preference for a node as a voter, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Preference {
     Listed,
     Unlisted,
     Cordoned,
-    /// It never becomes a voter. If it is one, it stays until another node can replace it.
+    /// Never promoted to voter. A current voter stays until another node can replace it.
     Barred,
     /// A voter whose data directory is gone.
     Lost,
@@ -39,8 +39,8 @@ pub(super) struct Candidate<'a> {
     pub(super) rack: Option<&'a str>,
     pub(super) preference: Preference,
     pub(super) health: Health,
-    pub(super) votes: bool,
-    pub(super) leads: bool,
+    pub(super) is_voter: bool,
+    pub(super) is_leader: bool,
 }
 
 impl Candidate<'_> {
@@ -50,17 +50,17 @@ impl Candidate<'_> {
             rack: None,
             preference: Preference::Lost,
             health: Health::Down,
-            votes: true,
-            leads: false,
+            is_voter: true,
+            is_leader: false,
         }
     }
 
     fn is_eligible(&self) -> bool {
-        self.votes || (self.health == Health::InSync && self.preference < Preference::Barred)
+        self.is_voter || (self.health == Health::InSync && self.preference < Preference::Barred)
     }
 }
 
-/// The wanted number of voters.
+/// The target number of voters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Size {
     /// From the node list. The quorum passes through odd sizes only.
@@ -94,7 +94,7 @@ impl Size {
 
 /// The next voters, sorted.
 pub(super) fn choose(candidates: &[Candidate<'_>], size: Size) -> Vec<u64> {
-    let current: Vec<_> = candidates.iter().copied().filter(|it| it.votes).collect();
+    let current: Vec<_> = candidates.iter().copied().filter(|it| it.is_voter).collect();
     let resized = size.steps_from(current.len()).find_map(|count| {
         let next = best(candidates, count);
         (next.len() == count && is_safe_resize(&current, &next)).then_some(next)
@@ -113,15 +113,15 @@ fn best<'a>(candidates: &[Candidate<'a>], count: usize) -> Vec<Candidate<'a>> {
     while chosen.len() < count {
         let rank = |it: &Candidate<'_>| {
             let is_down = it.health == Health::Down;
-            // Racks are no reason to prefer one node that is down to another.
+            // Racks do not matter when choosing between nodes that are down.
             let in_rack = chosen.iter().filter(|other| !is_down && other.rack == it.rack).count();
             (
                 is_down,
                 it.preference,
                 in_rack,
-                !it.votes,
+                !it.is_voter,
                 it.health,
-                !it.leads,
+                !it.is_leader,
                 it.member,
             )
         };
@@ -139,10 +139,11 @@ fn is_safe_resize(current: &[Candidate<'_>], next: &[Candidate<'_>]) -> bool {
         return false;
     }
     if next.len() < current.len() {
-        // A lagging voter may be dead, while one that is dropped only seems to lag to a new leader.
+        // A lagging voter that stays may be dead, while a dropped voter may only appear to lag because the leader is
+        // new.
         return next.iter().all(|it| it.health != Health::Lagging);
     }
-    let is_configured = next.iter().all(|it| it.votes || it.preference == Preference::Listed);
+    let is_configured = next.iter().all(|it| it.is_voter || it.preference == Preference::Listed);
     let keeps_racks = survives_any_rack(next) || !survives_any_rack(current);
     next.iter().all(|it| it.health != Health::Down) && (is_configured || keeps_racks)
 }

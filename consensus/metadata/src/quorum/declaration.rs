@@ -6,12 +6,12 @@ use super::EXPLICIT;
 use crate::image::{Image, Roles};
 use crate::record::Record;
 
-/// Node id to that node's list: node ids, or peer addresses if the list has no ids, separated by commas.
-pub(super) const LISTS: &str = "quorum/lists";
-/// Node id to that broker's settings for new topics, as `name=number` separated by commas.
+/// Controller state section: node id to its voter list, as comma-separated node ids or peer addresses.
+pub(super) const VOTER_LISTS: &str = "quorum/lists";
+/// Controller state section: node id to its defaults for new topics, as comma-separated `name=number`.
 const TOPIC_DEFAULTS: &str = "topic-defaults";
 
-/// What the controller needs to know of a node's settings.
+/// The node settings that the controller needs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Declaration {
@@ -24,7 +24,7 @@ pub struct Declaration {
 }
 
 impl Declaration {
-    /// With an empty list, and no settings for topics.
+    /// Starts with an empty voter list and no topic defaults.
     pub fn new(roles: Roles) -> Self {
         Declaration {
             roles,
@@ -42,7 +42,8 @@ impl Declaration {
         self.list.insert(address(host, port));
     }
 
-    /// The records that store it for a node; none if it is stored already. They require [level 2](crate::features::has_level_2).
+    /// The records that store this declaration, or none if it is unchanged. They require [level
+    /// 2](crate::features::has_level_2).
     pub fn records(&self, image: &Image, node_id: i32) -> Vec<Record> {
         let list = Vec::from_iter(self.list.iter().map(String::as_str)).join(",");
         let defaults = self
@@ -50,14 +51,14 @@ impl Declaration {
             .iter()
             .map(|(name, value)| format!("{name}={value}"));
         let defaults = Some(Vec::from_iter(defaults).join(",")).filter(|text| !text.is_empty());
-        let entries = [(LISTS, Some(&*list)), (TOPIC_DEFAULTS, defaults.as_deref())];
+        let entries = [(VOTER_LISTS, Some(&*list)), (TOPIC_DEFAULTS, defaults.as_deref())];
         changes(image, node_id, self.roles, &entries)
     }
 }
 
-/// The records that delete what is stored about a node that leaves the cluster.
+/// The records that delete the controller state of a node that leaves the cluster.
 pub fn forget(image: &Image, node_id: i32) -> Vec<Record> {
-    let entries = [(LISTS, None), (TOPIC_DEFAULTS, None), (EXPLICIT, None)];
+    let entries = [(VOTER_LISTS, None), (TOPIC_DEFAULTS, None), (EXPLICIT, None)];
     changes(image, node_id, Roles::Combined, &entries)
 }
 

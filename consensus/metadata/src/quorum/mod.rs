@@ -24,7 +24,7 @@ pub use declaration::{Declaration, forget, topic_default};
 
 use crate::image::{Broker, Image, Roles};
 use choose::{Candidate, Preference, Size, choose};
-use declaration::LISTS;
+use declaration::VOTER_LISTS;
 
 /// The name of the endpoint at which a node listens for the other nodes.
 pub const PEER_LISTENER: &str = "WEIR-PEER";
@@ -34,19 +34,20 @@ const EXPLICIT: &str = "quorum/explicit";
 const ADDED: &str = "voter";
 const REMOVED: &str = "removed";
 
-/// The number of voters for a list of fewer than [`LARGE`] nodes. Two or four voters tolerate no more failures than one fewer.
-const SMALL: usize = 3;
+/// The number of voters for a list of fewer than [`LARGE_QUORUM`] nodes. An even size tolerates no more failures than
+/// the odd size below it.
+const SMALL_QUORUM: usize = 3;
 /// The number of voters for a list of this many nodes or more.
-const LARGE: usize = 5;
+const LARGE_QUORUM: usize = 5;
 
 /// The metadata's Raft group, as its leader sees it.
 #[derive(Clone, Debug, Default)]
 pub struct QuorumState {
     /// The [members](member_of) that vote, sorted.
     pub voters: Vec<u64>,
-    /// The leader's member.
+    /// The leader's member id.
     pub leader: u64,
-    /// The health of each member. One without an entry is lagging.
+    /// A member without an entry counts as lagging.
     pub health: BTreeMap<u64, Health>,
 }
 
@@ -54,7 +55,7 @@ pub struct QuorumState {
 #[derive(Clone, Debug)]
 pub struct Quorum<'a> {
     image: &'a Image,
-    /// The nodes that vote while they are alive.
+    /// The configured voters, which vote as long as they are alive.
     listed: BTreeSet<i32>,
     size: Size,
 }
@@ -62,26 +63,26 @@ pub struct Quorum<'a> {
 impl<'a> Quorum<'a> {
     /// `None` until a node has declared its settings, which requires level 2 of `weir.version`.
     pub fn of(image: &'a Image) -> Option<Self> {
-        image.state_entries(LISTS).next()?;
+        image.state_entries(VOTER_LISTS).next()?;
         let explicit = image.state_entries(EXPLICIT).filter(|(_, value)| *value == ADDED);
         let listed: BTreeSet<i32> = explicit.filter_map(|(node, _)| node.parse().ok()).collect();
         if listed.is_empty() {
-            return Some(Self::of_lists(image, |_| true));
+            return Some(Self::from_voter_lists(image, |_| true));
         }
         let size = Size::Exact(listed.len());
         Some(Quorum { image, listed, size })
     }
 
-    /// Follows the list that most of the listed nodes have; of two such lists, the longer. A node that is not in its own list may have
-    /// only a few contact addresses there, so it decides only if no listed node does.
-    fn of_lists(image: &'a Image, counts: impl Fn(i32) -> bool) -> Self {
+    /// Uses the voter list that is declared by the most nodes on it, breaking ties by length. A node that is not on its
+    /// own list may have listed only contact addresses, so such nodes only break remaining ties.
+    fn from_voter_lists(image: &'a Image, counts: impl Fn(i32) -> bool) -> Self {
         let peer = |broker: &Broker| {
             let endpoint = broker.endpoint(PEER_LISTENER)?;
             Some((declaration::address(&endpoint.host, endpoint.port), broker.id))
         };
         let by_address: BTreeMap<String, i32> = image.brokers().filter_map(peer).collect();
         let mut support: BTreeMap<(usize, BTreeSet<i32>), (usize, usize)> = BTreeMap::new();
-        for (node, list) in image.state_entries(LISTS) {
+        for (node, list) in image.state_entries(VOTER_LISTS) {
             let Some(node) = node.parse().ok().filter(|node| counts(*node)) else {
                 continue;
             };
@@ -96,16 +97,21 @@ impl<'a> Quorum<'a> {
             .into_iter()
             .max_by_key(|((length, _), (insiders, outsiders))| (*insiders, *length, *outsiders));
         let (length, listed) = best.map(|(list, _)| list).unwrap_or_default();
-        let size = Size::Odd(if length >= LARGE { LARGE } else { SMALL });
+        let size = Size::Odd(if length >= LARGE_QUORUM {
+            LARGE_QUORUM
+        } else {
+            SMALL_QUORUM
+        });
         Quorum { image, listed, size }
     }
 
-    /// The nodes that vote while they are alive. Of more than five listed nodes, or of four, some are standbys.
+    /// The configured voters, which vote as long as they are alive. If there are four or more than five, some are
+    /// standbys.
     pub fn listed(&self) -> &BTreeSet<i32> {
         &self.listed
     }
 
-    /// Whether a node stays in the cluster, to be replaced, if its data directory is lost and it has no replicas.
+    /// Whether a node without replicas keeps its seat for a replacement if its data directory is lost.
     pub fn reserves(&self, node_id: i32) -> bool {
         let is_explicit = matches!(self.size, Size::Exact(_));
         self.listed.contains(&node_id) && (is_explicit || !self.image.hosts_replicas(node_id))
@@ -116,8 +122,8 @@ impl<'a> Quorum<'a> {
         self.limited_size(voters).count()
     }
 
-    /// Whether the quorum has its [size](Self::size), or lacks only nodes that were drained after the operator had added them. Those
-    /// get no vote, and neither does a substitute that would make the quorum depend on one rack.
+    /// Whether the quorum has its [size](Self::size), or lacks only nodes that were drained after the operator added
+    /// them. Such nodes get no vote, and neither does a substitute that would make the quorum depend on one rack.
     pub fn has_enough(&self, voters: &[u64]) -> bool {
         let votes = |node: i32| voters.iter().any(|member| node_of(*member) == Some(node));
         let is_excused = |node: &&i32| matches!(self.size, Size::Exact(_)) && self.is_drained(**node) && !votes(**node);
@@ -133,7 +139,7 @@ impl<'a> Quorum<'a> {
     /// The voters after the next change, sorted; the current ones if there is nothing to improve.
     pub fn next_voters(&self, state: &QuorumState) -> Vec<u64> {
         if Defect::QuorumFollowsOwnList.is_planted() && matches!(self.size, Size::Odd(_)) {
-            return Self::of_lists(self.image, |node| node_of(state.leader) == Some(node)).choose(state);
+            return Self::from_voter_lists(self.image, |node| node_of(state.leader) == Some(node)).choose(state);
         }
         self.choose(state)
     }
@@ -153,10 +159,10 @@ impl<'a> Quorum<'a> {
     fn candidate(&self, broker: &'a Broker, state: &QuorumState) -> Option<Candidate<'a>> {
         let directory = broker.directory.filter(|directory| !directory.is_given_up())?;
         let member = member_of(broker.id, directory.epoch);
-        let votes = state.voters.contains(&member);
-        let keeps_vote = votes && Defect::SubstituteKeepsVote.is_planted();
+        let is_voter = state.voters.contains(&member);
+        let keeps_vote = is_voter && Defect::SubstituteKeepsVote.is_planted();
         // The roles of a node that is fenced, or has not declared them yet, may be about to change.
-        let is_unknown = !votes && (broker.fenced || !self.is_declared(broker.id));
+        let is_unknown = !is_voter && (broker.fenced || !self.is_declared(broker.id));
         let preference = if self.is_barred(broker.id) || is_unknown {
             Preference::Barred
         } else if self.is_drained(broker.id) {
@@ -171,8 +177,8 @@ impl<'a> Quorum<'a> {
             rack: broker.rack.as_deref(),
             preference,
             health: state.health.get(&member).copied().unwrap_or(Health::Lagging),
-            votes,
-            leads: member == state.leader,
+            is_voter,
+            is_leader: member == state.leader,
         })
     }
 
@@ -186,7 +192,7 @@ impl<'a> Quorum<'a> {
     }
 
     fn is_declared(&self, node_id: i32) -> bool {
-        self.image.state(LISTS, &node_id.to_string()).is_some()
+        self.image.state(VOTER_LISTS, &node_id.to_string()).is_some()
     }
 
     fn is_barred(&self, node_id: i32) -> bool {

@@ -5,7 +5,7 @@ use crate::decide::{GivenUp, Registration, admit, give_up, register_broker};
 use crate::image::{CORDONED, ResourceType};
 use crate::record::{BrokerEndpoint, Record};
 
-/// A cluster whose controller carries out every change at once.
+/// A cluster whose controller applies every voter change immediately.
 struct Cluster {
     image: Image,
     voters: Vec<u64>,
@@ -13,7 +13,7 @@ struct Cluster {
 }
 
 impl Cluster {
-    /// Combined nodes from 1 on, one per letter of `racks`, that all have this list.
+    /// One combined node per letter of `racks`, with ids from 1, all with the voter list `list`.
     fn new(racks: &str, list: &[i32]) -> Self {
         let mut cluster = Cluster {
             image: Image::empty("cluster"),
@@ -57,7 +57,7 @@ impl Cluster {
         assert_eq!(declaration.records(&self.image, node), []);
     }
 
-    fn give_up(&mut self, node: i32) -> GivenUp {
+    fn decommission(&mut self, node: i32) -> GivenUp {
         let decision = give_up(&self.image, node);
         self.apply(&decision.records);
         decision.response
@@ -98,7 +98,7 @@ impl Cluster {
 }
 
 #[test]
-fn an_added_voter_that_is_drained_before_it_votes_is_not_awaited() {
+fn quorum_does_not_wait_for_added_voter_that_is_drained() {
     let mut cluster = Cluster::new("abcaa", &[1, 2, 3]);
     assert_eq!(cluster.next(), [1, 2, 3]);
     assert_eq!(cluster.change(4, true), Ok(()));
@@ -118,7 +118,7 @@ fn an_added_voter_that_is_drained_before_it_votes_is_not_awaited() {
 fn a_replaced_node_gets_its_vote_back_from_the_substitute() {
     let mut cluster = Cluster::new("abca", &[1, 2, 3]);
     assert_eq!(cluster.next(), [1, 2, 3]);
-    cluster.give_up(3);
+    cluster.decommission(3);
     assert_eq!(cluster.next(), [1, 2, 4]);
     cluster.join(3, 'c');
     assert_eq!(cluster.next(), [1, 2, 4], "its roles are not known yet");
@@ -127,7 +127,7 @@ fn a_replaced_node_gets_its_vote_back_from_the_substitute() {
 }
 
 #[test]
-fn only_a_long_outage_moves_a_vote_and_then_within_the_rack() {
+fn voter_is_replaced_from_same_rack_only_after_long_outage() {
     let mut cluster = Cluster::new("abcabc", &[1, 2, 3]);
     cluster.next();
     cluster.unhealthy.insert(3, Health::Lagging);
@@ -151,7 +151,7 @@ fn lists_of_any_length_give_one_three_or_five_voters() {
 }
 
 #[test]
-fn a_list_of_addresses_names_the_nodes_that_listen_there() {
+fn voter_list_addresses_resolve_to_node_ids() {
     let mut cluster = Cluster::new("aaaaa", &[]);
     let mut declaration = Declaration::new(Roles::Combined);
     for host in ["NODE-3", "node-4", "node-5"] {
@@ -164,7 +164,7 @@ fn a_list_of_addresses_names_the_nodes_that_listen_there() {
 }
 
 #[test]
-fn a_new_list_counts_once_most_listed_nodes_have_it() {
+fn new_voter_list_applies_once_most_listed_nodes_declare_it() {
     let (three, five) = ([1, 2, 3], [1, 2, 3, 4, 5]);
     let mut cluster = Cluster::new("abcababc", &three);
     for (node, expected) in [(4, &three[..]), (5, &three), (1, &five), (2, &five), (3, &five)] {
@@ -178,7 +178,7 @@ fn a_new_list_counts_once_most_listed_nodes_have_it() {
 }
 
 #[test]
-fn a_broker_gets_no_vote_but_keeps_one_that_nobody_can_take() {
+fn broker_only_node_is_never_promoted_but_votes_until_replaced() {
     let mut cluster = Cluster::new("abc", &[1]);
     cluster.declare(1, Roles::Controller, &[1]);
     (2..=3).for_each(|node| cluster.declare(node, Roles::Broker, &[1]));
@@ -194,18 +194,18 @@ fn a_broker_gets_no_vote_but_keeps_one_that_nobody_can_take() {
 }
 
 #[test]
-fn a_listed_controller_with_a_lost_disk_keeps_its_place() {
+fn listed_controller_with_lost_disk_stays_voter() {
     let mut cluster = Cluster::new("abca", &[1, 2, 3]);
     (1..=3).for_each(|node| cluster.declare(node, Roles::Controller, &[1, 2, 3]));
     cluster.declare(4, Roles::Broker, &[1, 2, 3]);
     cluster.next();
-    assert_eq!(cluster.give_up(3), GivenUp::ToBeReplaced);
+    assert_eq!(cluster.decommission(3), GivenUp::ToBeReplaced);
     assert_eq!(cluster.next(), [1, 2, 3]);
     cluster.join(3, 'c');
     cluster.next();
     assert!(cluster.voters.contains(&cluster.member(3)) && cluster.voters.len() == 3);
 
-    assert_eq!(cluster.give_up(4), GivenUp::Left);
+    assert_eq!(cluster.decommission(4), GivenUp::Left);
     assert_eq!(forget(&cluster.image, 4), []);
 }
 

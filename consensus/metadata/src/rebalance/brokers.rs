@@ -1,4 +1,4 @@
-//! Which brokers take replicas, which are to be emptied, and which are awaited.
+//! Classifies brokers for the planner as active, leaving or unavailable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,8 +8,8 @@ use weir_balance::BrokerState;
 use super::Facts;
 use crate::image::Image;
 
-/// Since when each fenced broker has been fenced, as far as this process has seen. Every node keeps this, so that a controller
-/// failover does not restart the grace period.
+/// When this process first saw each fenced broker as fenced. Every node tracks this, so that a controller failover does
+/// not restart the grace period.
 #[derive(Debug, Clone, Default)]
 pub struct Liveness(BTreeMap<i32, (i64, u64)>);
 
@@ -17,7 +17,7 @@ impl Liveness {
     /// To be called several times a second.
     pub fn observe(&mut self, image: &Image, now_ms: u64) {
         let fenced = image.brokers().filter(|broker| broker.fenced).map(|broker| {
-            // Another registration means that it was back in between.
+            // A new broker epoch means that the broker was back in between.
             let known = self.0.get(&broker.id).filter(|(epoch, _)| *epoch == broker.epoch);
             (broker.id, known.copied().unwrap_or((broker.epoch, now_ms)))
         });
@@ -30,11 +30,11 @@ impl Liveness {
     }
 }
 
-/// The brokers as a plan sees them.
+/// The broker states used for planning.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Brokers {
     pub(super) states: BTreeMap<i32, BrokerState>,
-    /// Those that are fenced and have replicas. They are either leaving or awaited.
+    /// Fenced brokers that have replicas. They are either evacuated or expected to return.
     pub(super) down: BTreeSet<i32>,
 }
 
@@ -47,7 +47,8 @@ impl Brokers {
         let fenced = image.brokers().filter(|broker| broker.fenced).map(|broker| broker.id);
         let down: BTreeSet<i32> = fenced.filter(is_down).collect();
         let up = image.replica_hosts().filter(|broker| !broker.fenced).count();
-        // A third of the brokers is an outage, such as that of a rack. Copying its data would overload the rest.
+        // If a third of the brokers are down, assume an outage, e.g. of a rack. Copying their data would overload the
+        // rest.
         let is_outage = 3 * down.len() >= up + down.len();
         let is_dead = |id| {
             facts.liveness.down_for_ms(id, facts.now_ms) >= facts.settings.dead_broker_ms
@@ -66,13 +67,13 @@ impl Brokers {
         Brokers { states, down }
     }
 
-    pub(super) fn is(&self, id: i32, state: BrokerState) -> bool {
+    pub(super) fn has_state(&self, id: i32, state: BrokerState) -> bool {
         self.states.get(&id) == Some(&state)
     }
 
     /// Whether a broker is down, and its replicas are to be replaced.
     pub(super) fn is_dead(&self, id: i32) -> bool {
-        self.down.contains(&id) && self.is(id, BrokerState::Leaving)
+        self.down.contains(&id) && self.has_state(id, BrokerState::Leaving)
     }
 
     pub(super) fn any_down(&self, ids: &[i32]) -> bool {

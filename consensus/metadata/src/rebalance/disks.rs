@@ -1,4 +1,4 @@
-//! The sizes of partitions and the room on brokers.
+//! Partition sizes and free disk space on brokers.
 
 use std::collections::BTreeMap;
 
@@ -9,13 +9,13 @@ use uuid::Uuid;
 use super::{Settings, UsageSource};
 use crate::image::Image;
 
-/// What a broker reports of its disks.
+/// A broker's disk usage report.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct DiskUsage {
     /// The size of the filesystems that can take new replicas; 0 if there is none.
     pub total: u64,
-    /// Their free bytes.
+    /// The free bytes on those filesystems.
     pub free: u64,
     /// Topic id, partition and size of each replica.
     pub replicas: Vec<(Uuid, i32, u64)>,
@@ -24,13 +24,13 @@ pub struct DiskUsage {
 /// The reports of all brokers.
 #[derive(Debug, Default)]
 pub(super) struct Disks {
-    /// Of each partition's largest replica.
+    /// The size of each partition's largest replica.
     sizes: BTreeMap<GroupId, u64>,
-    /// The bytes that each broker may still be given, after all reassignments in progress. Only brokers with a usable directory
-    /// are listed.
-    pub(super) room: BTreeMap<i32, i64>,
+    /// The bytes available on each broker after all reassignments in progress. Lists only brokers with a usable
+    /// directory.
+    pub(super) available: BTreeMap<i32, i64>,
     /// The running brokers that did not report.
-    pub(super) silent: Vec<i32>,
+    pub(super) unreported: Vec<i32>,
 }
 
 impl Disks {
@@ -39,7 +39,7 @@ impl Disks {
         let running: Vec<i32> = running.map(|broker| broker.id).collect();
         let reports = source(&running);
         let mut disks = Disks {
-            silent: running.into_iter().filter(|id| !reports.contains_key(id)).collect(),
+            unreported: running.into_iter().filter(|id| !reports.contains_key(id)).collect(),
             ..Disks::default()
         };
         for (id, usage) in reports {
@@ -49,13 +49,13 @@ impl Disks {
             }
             if usage.total > 0 {
                 let reserve = (usage.total / 100).saturating_mul(settings.reserve_percent);
-                disks.room.insert(id, signed(usage.free) - signed(reserve));
+                disks.available.insert(id, signed(usage.free) - signed(reserve));
             }
         }
         for topic in image.topics() {
             for (partition, index) in topic.partitions.iter().zip(0..) {
                 for id in &partition.adding_replicas {
-                    disks.take(*id, disks.size(GroupId::new(topic.id, index)));
+                    disks.reserve(*id, disks.size(GroupId::new(topic.id, index)));
                 }
             }
         }
@@ -66,14 +66,14 @@ impl Disks {
         self.sizes.get(&group).copied().unwrap_or(0)
     }
 
-    pub(super) fn has_room(&self, broker: i32, bytes: u64) -> bool {
-        self.room
+    pub(super) fn has_space(&self, broker: i32, bytes: u64) -> bool {
+        self.available
             .get(&broker)
             .is_some_and(|room| signed(bytes) <= (*room).max(0))
     }
 
-    pub(super) fn take(&mut self, broker: i32, bytes: u64) {
-        if let Some(room) = self.room.get_mut(&broker) {
+    pub(super) fn reserve(&mut self, broker: i32, bytes: u64) {
+        if let Some(room) = self.available.get_mut(&broker) {
             *room = room.saturating_sub(signed(bytes));
         }
     }

@@ -16,17 +16,17 @@ use crate::image::Image;
 
 /// While a job has moves left, disk usage is at most this old.
 const REFRESH_MS: u64 = 5_000;
-/// A job ends after this many plans that other changes have outdated.
+/// A job gives up after this many plans were invalidated by concurrent changes.
 const MAX_PLANS: u32 = 10;
-/// The controller starts no job to change a broker by fewer replicas or leaders.
+/// Smaller changes in a broker's replica or leader count do not justify an automatic job.
 const MIN_COUNT: u64 = 2;
 
-/// The controller's memory of a rebalance. It is valid for one controller epoch, and only if all its decisions were appended:
-/// otherwise start with a new one.
+/// The controller's in-memory rebalancing state. Discard it if the controller epoch changes or one of its decisions was
+/// not appended.
 #[derive(Debug, Default)]
 pub struct Executor {
     brokers: Brokers,
-    /// Since when `brokers` is unchanged.
+    /// When `brokers` last changed.
     stable_since_ms: u64,
     /// When the need for a job was last checked, or a job was last seen running.
     checked_ms: Option<u64>,
@@ -37,25 +37,25 @@ pub struct Executor {
     run: Option<Run>,
 }
 
-/// What belongs to the current plan.
+/// The execution state of the current plan.
 #[derive(Debug)]
 struct Run {
     job_id: i64,
-    /// The job's plans since the brokers last changed.
+    /// The number of plans for this job since the brokers last changed.
     plans: u32,
     /// Whether earlier moves or reverts were in progress, whose partitions the plan had to leave out.
     is_partial: bool,
     stuck: u64,
     awaited: Vec<i32>,
     progress_ms: u64,
-    /// The fewest partitions so far that were not led by their preferred leader.
-    misled: usize,
-    /// Where in their list the next transfers begin.
+    /// The lowest count so far of partitions not led by their preferred leader.
+    min_imbalanced: usize,
+    /// The position in that list at which the next leader transfers start.
     cursor: usize,
 }
 
 impl Run {
-    /// The controller's own job ends instead of waiting for a broker. It starts another when there is something to do.
+    /// An automatic job ends instead of waiting for a broker; the controller starts another when needed.
     fn is_waiting(&self, job: &Job) -> bool {
         !self.awaited.is_empty() && !job.automatic
     }
@@ -77,14 +77,14 @@ impl Executor {
         self.run
             .take_if(|run| job.as_ref().is_none_or(|job| job.id != run.job_id));
         match &job {
-            Some(job) => self.keep_planned(image, facts, source, job),
-            None => self.check(image, facts, source),
+            Some(job) => self.refresh_plan(image, facts, source, job),
+            None => self.check_imbalance(image, facts, source),
         }
         job.is_some() || self.wants_job || moves::any(image)
     }
 
     /// Finds out, once per interval, whether continuous rebalancing needs a job.
-    fn check(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>) {
+    fn check_imbalance(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>) {
         let (settings, now_ms) = (facts.settings, facts.now_ms);
         let has_waited = |since_ms: u64| now_ms >= since_ms.saturating_add(settings.interval_ms);
         self.queue = Queue::default();
@@ -101,7 +101,7 @@ impl Executor {
         self.wants_job = plan.evacuates() || plan.is_significant(MIN_COUNT, 4 * settings.byte_tolerance);
     }
 
-    fn keep_planned(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, job: &Job) {
+    fn refresh_plan(&mut self, image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, job: &Job) {
         let now_ms = facts.now_ms;
         self.checked_ms = Some(now_ms);
         let is_due = now_ms >= self.disks_ms + refresh_ms(facts.settings);
@@ -130,25 +130,25 @@ impl Executor {
             stuck: planned.stuck.len() as u64,
             awaited: planned.awaited,
             progress_ms: now_ms,
-            misled: usize::MAX,
+            min_imbalanced: usize::MAX,
             cursor: 0,
         });
     }
 
-    /// Whether another plan is to follow this one.
+    /// Whether the job needs another plan after this one.
     fn is_outdated(&self, run: &Run) -> bool {
         (run.is_partial || self.queue.dropped > 0) && run.plans < MAX_PLANS
     }
 
-    /// Decides the next records, on the image with everything that was appended. The response lists the partitions whose leader
-    /// is to hand over, each with the new leader.
+    /// Returns the next records, given an image of all appended records. The response lists leadership transfers as
+    /// (partition, new leader).
     pub fn advance(&mut self, image: &Image, facts: &Facts<'_>) -> Decision<Vec<(GroupId, i32)>> {
         let wants_job = std::mem::take(&mut self.wants_job);
         let running = Job::running(image);
         if running.as_ref().is_some_and(|job| job.automatic) && !facts.settings.is_continuous {
             return Decision::new(cancel(image), Vec::new());
         }
-        // A move to a dead broker cannot end. One that cannot be reverted gets a new target from the next plan.
+        // A move to a dead broker cannot complete. If it cannot be reverted, the next plan gives it a new target.
         let reverts = moves::revert(image, |change| change.added().any(|id| self.brokers.is_dead(id)));
         if !reverts.is_empty() {
             self.run = None;
@@ -168,7 +168,7 @@ impl Executor {
             transfers: Vec::new(),
             moving: moves::all(image),
         };
-        self.retire(&mut pass, &mut job);
+        self.remove_finished(&mut pass, &mut job);
         if job.is_running()
             && let Some(mut run) = self.run.take_if(|run| run.job_id == job.id)
         {
@@ -180,7 +180,7 @@ impl Executor {
     }
 
     /// Removes the moves that have ended from the controller state.
-    fn retire(&mut self, pass: &mut Pass<'_>, job: &mut Job) {
+    fn remove_finished(&mut self, pass: &mut Pass<'_>, job: &mut Job) {
         let ended = pass
             .moving
             .extract_if(.., |(.., progress)| *progress != Progress::Copying);
@@ -209,7 +209,7 @@ impl Executor {
             return;
         }
         let left = match self.queue.is_empty() {
-            true => elect(pass, run),
+            true => elect_preferred(pass, run),
             false => self.queue.partitions(),
         };
         if left == 0 || now_ms >= run.progress_ms + pass.facts.settings.stall_ms {
@@ -236,29 +236,29 @@ fn automatic_goal(image: &Image) -> Goal {
     if is_reassigned { Goal::Evacuate } else { Goal::Balance }
 }
 
-/// Asks some leaders to hand over to the preferred replica. Returns how many partitions are still waiting for that.
-fn elect(pass: &mut Pass<'_>, run: &mut Run) -> u64 {
-    let mut misled = Vec::new();
+/// Requests a batch of leadership transfers to preferred replicas. Returns how many partitions still need one.
+fn elect_preferred(pass: &mut Pass<'_>, run: &mut Run) -> u64 {
+    let mut imbalanced = Vec::new();
     for topic in pass.image.topics() {
         for (partition, index) in topic.partitions.iter().zip(0..) {
             let group = GroupId::new(topic.id, index);
-            let can_lead = |id: &i32| !partition.is_changing() && pass.brokers.is(*id, BrokerState::Active);
+            let can_lead = |id: &i32| !partition.is_changing() && pass.brokers.has_state(*id, BrokerState::Active);
             let Some(preferred) = partition.replicas.first().copied().filter(can_lead) else {
                 continue;
             };
-            let is_misled = match (pass.facts.leader_of)(group) {
+            let needs_transfer = match (pass.facts.leader_of)(group) {
                 Some((leader, _)) => leader != preferred,
                 None => !pass.brokers.any_down(&partition.replicas),
             };
-            misled.extend(is_misled.then_some((group, preferred)));
+            imbalanced.extend(needs_transfer.then_some((group, preferred)));
         }
     }
-    if misled.len() < run.misled {
-        (run.misled, run.progress_ms) = (misled.len(), pass.facts.now_ms);
+    if imbalanced.len() < run.min_imbalanced {
+        (run.min_imbalanced, run.progress_ms) = (imbalanced.len(), pass.facts.now_ms);
     }
-    // In rotation, so that transfers that keep failing do not hold up the others.
-    run.cursor = (run.cursor + MAX_PER_PASS) % misled.len().max(1);
-    misled.rotate_left(run.cursor);
-    pass.transfers.extend(misled.iter().take(MAX_PER_PASS));
-    misled.len() as u64
+    // Rotate, so that transfers that keep failing do not block the others.
+    run.cursor = (run.cursor + MAX_PER_PASS) % imbalanced.len().max(1);
+    imbalanced.rotate_left(run.cursor);
+    pass.transfers.extend(imbalanced.iter().take(MAX_PER_PASS));
+    imbalanced.len() as u64
 }

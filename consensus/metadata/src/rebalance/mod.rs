@@ -1,10 +1,11 @@
-//! Rebalancing: the controller has [`weir_balance`] plan moves, and carries them out as ordinary reassignments.
+//! Rebalancing: the controller plans moves with [`weir_balance`] and executes them as ordinary reassignments.
 //!
 //! A rebalance is a [`Job`], which an operator starts or, with `weir.rebalance.enable`, the controller itself. The job and its
 //! moves in progress are in the controller state, so they need level 2 of `weir.version`. The rest of the plan is only in the
 //! [`Executor`]'s memory: a new controller plans again.
 //!
-//! Invariant: a partition that is being reassigned is changed only if the controller state has a move to its present target.
+//! Invariant: a rebalance changes a partition that is being reassigned only if that reassignment is one of its own
+//! moves.
 
 mod brokers;
 mod disks;
@@ -52,7 +53,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Those of a node.
+    /// Reads the values from a node's settings.
     pub fn new(node: &crate::config::Settings) -> Self {
         let number = |name| node.long(name).max(0) as u64;
         Settings {
@@ -88,12 +89,12 @@ pub type Leadership = (i32, Box<[i32]>);
 /// Asks these brokers for their disk usage. Those that do not respond are left out.
 pub type UsageSource<'a> = &'a dyn Fn(&[i32]) -> BTreeMap<i32, DiskUsage>;
 
-/// What decisions read besides the image.
+/// The inputs of rebalancing decisions, other than the image.
 #[derive(Clone, Copy)]
 pub struct Facts<'a> {
     /// The controller's settings.
     pub settings: &'a Settings,
-    /// The time on its monotonic clock.
+    /// The controller's monotonic clock.
     pub now_ms: u64,
     /// Which brokers are down.
     pub liveness: &'a Liveness,

@@ -1,8 +1,9 @@
 //! The moves in progress: JSON entries of the controller state, with the keys `<topic id>/<partition>` in the section
 //! `rebalance/moves`.
 //!
-//! An entry is written in the batch that starts its reassignment. It tells the move from an operator's, has what a cancellation
-//! restores, and makes brokers throttle the transfer, so no setting has to be removed afterwards.
+//! An entry is written in the batch that starts its reassignment. It distinguishes the move from an operator's, stores
+//! the original replicas for cancellation, and makes brokers throttle the transfer, so no throttle setting needs
+//! cleanup.
 
 use serde::{Deserialize, Serialize};
 use storage::journal::GroupId;
@@ -24,7 +25,7 @@ pub(super) struct Replicas {
 }
 
 impl Replicas {
-    /// During a reassignment, those of the target.
+    /// The partition's replicas; during a reassignment, the target replicas.
     pub(super) fn of(image: &Image, group: GroupId) -> Option<Self> {
         let placement = image.placement(group)?;
         Some(Replicas {
@@ -47,7 +48,7 @@ pub(super) struct Move {
     pub(super) bytes: u64,
 }
 
-/// How far a move in the controller state is.
+/// The status of a move in the controller state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Progress {
     Copying,
@@ -111,9 +112,9 @@ pub(super) fn all(image: &Image) -> Vec<(GroupId, Move, Progress)> {
     image.state_entries(SECTION).filter_map(parse).collect()
 }
 
-/// Reverts the moves in progress for which `is_meant` holds. A move goes on instead if it would return to a broker that is down, where
-/// it could never end.
-pub(super) fn revert(image: &Image, is_meant: impl Fn(&Move) -> bool) -> Vec<Record> {
+/// Reverts the moves in progress that match `filter`. A move continues instead if the revert would need a broker that
+/// is down, and so could never complete.
+pub(super) fn revert(image: &Image, filter: impl Fn(&Move) -> bool) -> Vec<Record> {
     let is_up = |id: &i32| image.broker(*id).is_some_and(|broker| !broker.fenced);
     let can_revert = |entry: &Move, progress| {
         let mut removed = entry.from.nodes.iter().filter(|id| !entry.to.nodes.contains(id));
@@ -121,7 +122,7 @@ pub(super) fn revert(image: &Image, is_meant: impl Fn(&Move) -> bool) -> Vec<Rec
     };
     let mut records = Vec::new();
     for (group, entry, progress) in &all(image) {
-        if is_meant(entry) && can_revert(entry, *progress) {
+        if filter(entry) && can_revert(entry, *progress) {
             records.extend(entry.from.assign(image, *group));
             records.push(removal(*group));
         }
@@ -134,8 +135,8 @@ pub fn is_moving(image: &Image, group: GroupId) -> bool {
     Move::of(image, group).is_some_and(|entry| entry.progress(image, group) == Progress::Copying)
 }
 
-/// The bytes per second that a broker may send, and receive, for all moves together, if this partition's is one of them.
-/// `default` gives `weir.rebalance.bytes.per.second`.
+/// If a rebalance is moving this partition, returns each broker's total send and receive limit for all moves, in bytes
+/// per second. `default` supplies `weir.rebalance.bytes.per.second`.
 pub fn throttle(image: &Image, group: GroupId, default: impl FnOnce() -> u64) -> Option<u64> {
     is_moving(image, group).then(|| {
         Job::of(image)

@@ -10,14 +10,14 @@ use super::disks::Disks;
 use super::moves::{Move, Replicas, is_moving};
 use crate::image::Image;
 
-/// A plan in the metadata's terms.
+/// The planner's output, mapped back to partition ids.
 #[derive(Debug)]
-pub(super) struct Planned {
+pub(super) struct ResolvedPlan {
     pub(super) plan: Plan,
     pub(super) steps: Vec<PlannedMove>,
     /// The partitions that keep a replica on a leaving broker.
     pub(super) stuck: Vec<GroupId>,
-    /// The brokers that are down or silent but not dead. If there is one, the plan only empties leaving brokers.
+    /// Brokers that are down or unresponsive but not yet dead. If there are any, the plan only empties leaving brokers.
     pub(super) awaited: Vec<i32>,
 }
 
@@ -29,9 +29,9 @@ pub(super) struct PlannedMove {
     pub(super) change: Move,
 }
 
-pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks, goal: Goal) -> Planned {
+pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks, goal: Goal) -> ResolvedPlan {
     let absent = brokers.down.iter().filter(|id| !brokers.is_dead(**id));
-    let awaited: Vec<i32> = absent.chain(&disks.silent).copied().collect();
+    let awaited: Vec<i32> = absent.chain(&disks.unreported).copied().collect();
     let goal = if awaited.is_empty() { goal } else { Goal::Evacuate };
     let topics: Vec<_> = image.topics().collect();
     let cluster = describe(image, facts, brokers, disks);
@@ -57,7 +57,7 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
     // Lost replicas are restored first.
     steps.sort_by_key(|step| !brokers.any_down(&step.change.from.nodes));
     let stuck = plan.stuck.iter().map(|(topic, index)| group_of(*topic, *index));
-    Planned {
+    ResolvedPlan {
         stuck: stuck.collect(),
         plan,
         steps,
@@ -65,27 +65,29 @@ pub(super) fn plan(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &
     }
 }
 
-/// A partition that is being reassigned counts for its target.
+/// Builds the planner's input. A partition that is being reassigned is described by its target replicas.
 fn describe(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) -> Cluster {
     let broker = |(&id, &state): (&i32, &BrokerState)| Broker {
         id,
         rack: image.broker(id).and_then(|it| it.rack.clone()),
         state: match state {
-            BrokerState::Active if !disks.room.contains_key(&id) => BrokerState::Unavailable,
+            BrokerState::Active if !disks.available.contains_key(&id) => BrokerState::Unavailable,
             state => state,
         },
-        room: disks.room.get(&id).copied().unwrap_or(0),
+        room: disks.available.get(&id).copied().unwrap_or(0),
     };
-    let partition = |group: GroupId, known: &crate::image::Partition| {
+    let partition = |group: GroupId, current: &crate::image::Partition| {
         let replicas = Replicas::of(image, group).expect("the partition is of this image");
         // A move to a broker that has died or was cordoned needs a new target.
         let is_unwanted = |id: &i32| {
-            brokers.is_dead(*id) || (known.adding_replicas.contains(id) && brokers.is(*id, BrokerState::Leaving))
+            brokers.is_dead(*id)
+                || (current.adding_replicas.contains(id) && brokers.has_state(*id, BrokerState::Leaving))
         };
-        let is_stranded = || replicas.nodes.iter().any(is_unwanted) && is_moving(image, group);
-        let is_busy = known.is_changing() && !is_stranded() && !Defect::RebalanceOverridesReassignment.is_planted();
+        let needs_retarget = || replicas.nodes.iter().any(is_unwanted) && is_moving(image, group);
+        let is_busy =
+            current.is_changing() && !needs_retarget() && !Defect::RebalanceOverridesReassignment.is_planted();
         // Only a leader can change the members.
-        let is_offline = brokers.any_down(&known.replicas) && (facts.leader_of)(group).is_none();
+        let is_offline = brokers.any_down(&current.replicas) && (facts.leader_of)(group).is_none();
         Partition {
             has_tie_breaker: replicas.tie_breaker.is_some(),
             replicas: replicas.nodes,
@@ -95,7 +97,7 @@ fn describe(image: &Image, facts: &Facts<'_>, brokers: &Brokers, disks: &Disks) 
     };
     let topics = image.topics().map(|topic| {
         let partitions = topic.partitions.iter().zip(0..);
-        let partitions = partitions.map(|(known, index)| partition(GroupId::new(topic.id, index), known));
+        let partitions = partitions.map(|(current, index)| partition(GroupId::new(topic.id, index), current));
         Topic {
             together: false,
             partitions: partitions.collect(),

@@ -13,7 +13,7 @@ use crate::config::FILES_FROM_BYTES;
 use crate::image::Image;
 use crate::record::Record;
 
-/// The most partitions that one pass moves or gives another leader.
+/// The maximum number of moves or leadership transfers started per pass.
 pub(super) const MAX_PER_PASS: usize = 50;
 
 #[derive(Debug, Default)]
@@ -28,13 +28,13 @@ pub(super) struct Queue {
     rate: u64,
 }
 
-/// What a pass of the executor reads and produces.
+/// The inputs and outputs of one executor pass.
 pub(super) struct Pass<'a> {
     pub(super) image: &'a Image,
     pub(super) facts: &'a Facts<'a>,
     pub(super) brokers: &'a Brokers,
     pub(super) records: Vec<Record>,
-    /// The partitions whose leader is to hand over, each with the new leader.
+    /// Leadership transfers, as (partition, new leader).
     pub(super) transfers: Vec<(GroupId, i32)>,
     /// The moves that remain in the controller state.
     pub(super) moving: Vec<(GroupId, Move, Progress)>,
@@ -70,7 +70,7 @@ impl Queue {
             self.next_start_ms.clear();
         }
         let mut busy: BTreeMap<i32, usize> = BTreeMap::new();
-        // A move that waits for a broker to return occupies no other.
+        // A move that waits for a broker to return does not count towards any broker's limit.
         let is_active = |(_, change, progress): &&(GroupId, Move, Progress)| {
             *progress == Progress::Copying && !change.added().any(|id| pass.brokers.down.contains(&id))
         };
@@ -93,10 +93,10 @@ impl Queue {
                 return false;
             }
             let bytes = disks.size(planned.group);
-            if !is_healthy(pass, planned) || !planned.change.added().all(|id| disks.has_room(id, bytes)) {
+            if !is_healthy(pass, planned) || !planned.change.added().all(|id| disks.has_space(id, bytes)) {
                 return true;
             }
-            planned.change.added().for_each(|id| disks.take(id, bytes));
+            planned.change.added().for_each(|id| disks.reserve(id, bytes));
             let unthrottled = if bytes < FILES_FROM_BYTES { bytes } else { 0 };
             for id in participants(pass.facts, planned.group, &planned.change) {
                 *busy.entry(id).or_default() += 1;

@@ -1,4 +1,4 @@
-//! What tools ask the controller about rebalancing, and its responses. Both travel as JSON.
+//! Rebalancing requests from tools and the controller's responses, encoded as JSON.
 
 use std::collections::BTreeMap;
 
@@ -14,32 +14,31 @@ use super::planning::plan;
 use super::{Amount, Facts, Job, Settings, UsageSource};
 use crate::image::Image;
 
-/// A cluster is not lopsided unless a plan changes a broker by this many replicas or leaders,
-const LOPSIDED_COUNT: u64 = 10;
-/// or by this many bytes.
-const LOPSIDED_BYTES: u64 = 1 << 30;
+/// The minimum change in a broker's replicas or leaders, or in its bytes, that triggers the imbalance warning.
+const IMBALANCE_COUNT: u64 = 10;
+const IMBALANCE_BYTES: u64 = 1 << 30;
 
-/// What a [`Report`] is to have.
+/// The level of detail of a [`Report`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Query {
-    /// No plan.
+    /// Only the job's status, without planning.
     Status,
     /// A plan without its list of moves.
     Summary,
-    /// A whole plan.
+    /// A plan including its moves.
     Plan,
 }
 
-/// What an operator wants done.
+/// An operator's rebalancing command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Command {
     /// Starts a job, or adopts the running one.
     Start {
-        /// Overrides `weir.rebalance.bytes.per.second` for it.
+        /// Overrides `weir.rebalance.bytes.per.second` for this job.
         bytes_per_second: Option<u64>,
     },
     /// Cancels the running job.
@@ -52,25 +51,25 @@ pub enum Command {
 pub struct Report {
     /// The running rebalance, or else the last one.
     pub job: Option<Job>,
-    /// The partitions that are being moved.
+    /// The number of partitions being moved.
     pub moving: u64,
     /// `weir.rebalance.enable`.
     pub continuous: bool,
     /// `weir.rebalance.bytes.per.second`.
     pub bytes_per_second: u64,
-    /// What a rebalance would do now, if that was asked for.
+    /// The dry-run result, if it was requested.
     pub preview: Option<Preview>,
 }
 
-/// What a rebalance would do.
+/// The result of a dry run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Preview {
     /// The brokers, ordered by id.
     pub brokers: Vec<BrokerChange>,
-    /// What would be copied.
+    /// The replicas and bytes that would be copied.
     pub copies: Amount,
-    /// The partitions that would get another leader.
+    /// The number of partitions that would get another leader.
     pub leader_changes: u64,
     /// The partitions that would get other replicas, or the same in another order.
     pub moves: Vec<PreviewMove>,
@@ -88,25 +87,22 @@ pub struct Preview {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct BrokerChange {
-    /// Its id.
     pub id: i32,
-    /// Its rack.
     pub rack: Option<String>,
     /// `active`, `cordoned`, `dead`, `down` or `unavailable`.
     pub state: String,
-    /// With reassignments in progress counted as complete, and with the actual leaders.
+    /// The current load, counting reassignments in progress as complete and using the actual leaders.
     pub before: Share,
-    /// With the preferred leaders.
+    /// The planned load, using the preferred leaders.
     pub after: Share,
 }
 
-/// What a broker holds, tie-breakers included.
+/// A broker's load, including tie-breakers.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Share {
-    /// Its replicas.
     pub replicas: u64,
-    /// The partitions that it leads.
+    /// The number of partitions that the broker leads.
     pub leaders: u64,
     /// The size of its replicas.
     pub bytes: u64,
@@ -116,20 +112,15 @@ pub struct Share {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct PreviewMove {
-    /// The topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
-    /// Before.
     pub from: Vec<i32>,
-    /// After.
     pub to: Vec<i32>,
     /// The bytes to copy.
     pub bytes: u64,
 }
 
 impl Report {
-    /// Of this image.
     pub fn new(image: &Image, settings: &Settings, preview: Option<Preview>) -> Self {
         let moves = moves::all(image).into_iter();
         Report {
@@ -180,16 +171,16 @@ pub fn preview(image: &Image, facts: &Facts<'_>, source: UsageSource<'_>, lists_
         bytes: it.change.amount().bytes,
     });
     let stuck = planned.stuck.iter().map(|it| format!("{}-{}", name(*it), it.partition));
-    let is_full = |id: &i32| brokers.is(*id, BrokerState::Active) && !disks.has_room(*id, 1);
+    let is_full = |id: &i32| brokers.has_state(*id, BrokerState::Active) && !disks.has_space(*id, 1);
     Preview {
-        without_room: disks.room.keys().copied().filter(is_full).collect(),
+        without_room: disks.available.keys().copied().filter(is_full).collect(),
         brokers: hosts.map(change).collect(),
         copies: moves().fold(Amount::default(), |sum, it| sum.plus(it.change.amount())),
         leader_changes,
         moves: listed.collect(),
         stuck: stuck.collect(),
         waiting_for: planned.awaited.clone(),
-        lopsided: !planned.plan.evacuates() && planned.plan.is_significant(LOPSIDED_COUNT, LOPSIDED_BYTES),
+        lopsided: !planned.plan.evacuates() && planned.plan.is_significant(IMBALANCE_COUNT, IMBALANCE_BYTES),
     }
 }
 
@@ -217,7 +208,7 @@ pub fn encode(message: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(message).expect("these types have no maps")
 }
 
-/// The reverse; `None` if it is malformed.
+/// Returns `None` if the JSON is malformed.
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     serde_json::from_slice(bytes).ok()
 }

@@ -13,26 +13,24 @@ use crate::record::Record;
 const SECTION: &str = "rebalance";
 const KEY: &str = "job";
 
-/// A rebalance.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
 pub struct Job {
     /// The metadata offset at which it started.
     pub id: i64,
-    /// Whether the controller started it, and no operator has asked for it since.
+    /// Whether the controller started the job, and no operator has taken it over since.
     pub automatic: bool,
-    /// Whether it is running, or how it ended.
     pub state: JobState,
     /// Overrides `weir.rebalance.bytes.per.second`.
     pub bytes_per_second: Option<u64>,
-    /// What it has copied.
+    /// The amount copied so far.
     pub moved: Amount,
-    /// What it has copied, is copying, and still plans to copy.
+    /// The total amount: copied, in progress and still planned.
     pub planned: Amount,
-    /// The brokers that must return, or be declared dead, before it balances the others.
+    /// The brokers that must return, or be declared dead, before the job balances the others.
     pub waiting_for: Vec<i32>,
-    /// The partitions that it could not move, or whose preferred leader did not take over.
+    /// The number of partitions that could not be moved, or whose preferred leader did not take over.
     pub unfinished: u64,
 }
 
@@ -41,10 +39,10 @@ pub struct Job {
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum JobState {
-    /// It moves replicas or leaders, or waits for a broker.
+    /// Moving replicas or leaders, or waiting for a broker.
     #[default]
     Running,
-    /// It has carried out its whole plan.
+    /// The whole plan was executed.
     Done,
     /// It ended with [`Job::unfinished`] partitions.
     Incomplete,
@@ -56,9 +54,7 @@ pub enum JobState {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Amount {
-    /// The number.
     pub replicas: u64,
-    /// The size.
     pub bytes: u64,
 }
 
@@ -92,7 +88,6 @@ impl Job {
         }
     }
 
-    /// Whether it has not ended.
     pub fn is_running(&self) -> bool {
         self.state == JobState::Running
     }
@@ -105,21 +100,22 @@ impl Job {
         }
     }
 
-    /// The record that stores it, unless the image has it as it is.
+    /// The record that stores this job, unless it is unchanged.
     pub(super) fn record(&self, image: &Image) -> Option<Record> {
         let value = serde_json::to_string(self).expect("it has only numbers and names");
         (image.state(SECTION, KEY) != Some(&value)).then(|| Record::state(SECTION, KEY, Some(&value)))
     }
 }
 
-/// Decides an operator's command. Repeating one changes nothing while the job runs, or stays cancelled.
+/// Returns the records for an operator's command. Repeating a command changes nothing while the job runs or stays
+/// cancelled.
 pub fn carry_out(image: &Image, command: &Command) -> Decision<Result<(), Refusal>> {
-    let refused = |message: &str| Decision::without_records(Err(Refusal::new(RefusalKind::Request, message)));
+    let reject = |message: &str| Decision::without_records(Err(Refusal::new(RefusalKind::Request, message)));
     let records = match *command {
-        _ if !has_level_2(image) => return refused(NEEDS_LEVEL_2),
+        _ if !has_level_2(image) => return reject(NEEDS_LEVEL_2),
         Command::Start {
             bytes_per_second: Some(0),
-        } => return refused("the throttle must be at least 1 byte per second"),
+        } => return reject("the throttle must be at least 1 byte per second"),
         Command::Start { bytes_per_second } => {
             let mut job = Job::running(image).unwrap_or_else(|| Job::new(image, false));
             job.automatic = false;

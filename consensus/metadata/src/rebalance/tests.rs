@@ -1,4 +1,4 @@
-//! The executor against an image, with the partitions' leaders played by the test.
+//! Runs the executor against an image, with simulated partition leaders.
 
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ struct Rig {
     leaders: BTreeMap<GroupId, i32>,
     /// The size of every partition.
     bytes: u64,
-    /// Free bytes by broker, of 1,000 GiB. The others have all.
+    /// Free bytes by broker, out of 1,000 GiB. Unlisted brokers have empty disks.
     free: BTreeMap<i32, u64>,
     lagging: Option<i32>,
 }
@@ -179,7 +179,7 @@ impl Rig {
         }
     }
 
-    /// Passes, after each of which the executor's moves complete.
+    /// Runs executor passes for `ms`, completing the executor's moves after each.
     fn run(&mut self, ms: u64) {
         for _ in 0..ms / PASS_MS {
             self.pass();
@@ -242,7 +242,7 @@ fn a_cancellation_restores_the_replicas_and_leaves_no_throttle() {
 }
 
 #[test]
-fn a_tie_breaker_moves_as_one() {
+fn moved_tie_breaker_stays_tie_breaker() {
     let mut rig = Rig::new(4);
     let group = rig.create("pair", 1, &[1, 2, 3]);
     rig.apply(move_replicas(&rig.image, group, &[1, 2, 3], Some(3)));
@@ -256,14 +256,14 @@ fn a_tie_breaker_moves_as_one() {
 }
 
 #[test]
-fn an_operators_reassignment_wins() {
+fn operator_reassignment_overrides_rebalance() {
     let mut rig = Rig::new(3);
     let first = rig.create("orders", 30, &[1]);
     rig.settings.moves_per_broker = 1;
     rig.apply(move_replicas(&rig.image, first, &[1, 2], None));
     rig.start();
     rig.pass();
-    // One that the rebalance is moving, and all that it has not started.
+    // Reassign the partition that the rebalance is moving, and all that it has not started.
     for (group, _) in rig.groups() {
         rig.apply(move_replicas(&rig.image, group, &[1, 2], None));
     }
@@ -294,7 +294,7 @@ fn small_moves_are_spaced_out_to_the_throttle() {
 }
 
 #[test]
-fn moves_wait_for_lagging_replicas_and_for_room() {
+fn moves_wait_for_lagging_replicas_and_disk_space() {
     for is_full in [false, true] {
         let mut rig = Rig::new(4);
         rig.create("orders", 20, &[1, 2, 3]);
@@ -305,7 +305,7 @@ fn moves_wait_for_lagging_replicas_and_for_room() {
             true => _ = rig.free.insert(4, 150 * GIB),
             false => rig.lagging = Some(2),
         }
-        // Until the disk usage has been read again.
+        // Run until the disk usage is refreshed.
         (0..10).for_each(|_| rig.pass());
         rig.run(rig.settings.stall_ms + 2_000);
         assert_eq!(rig.counts(), [20, 20, 16, 4]);
@@ -412,7 +412,7 @@ fn a_preview_names_the_brokers_below_the_disk_reserve() {
 }
 
 #[test]
-fn a_higher_throttle_ends_the_wait_for_the_next_move() {
+fn raising_throttle_starts_delayed_moves() {
     let mut rig = Rig::new(2);
     rig.create("orders", 8, &[1]);
     (rig.bytes, rig.settings.bytes_per_second) = (1 << 20, 1);
@@ -463,7 +463,7 @@ fn nothing_moves_during_an_outage() {
 }
 
 #[test]
-fn continuous_rebalancing_yields_to_operators_and_comes_to_rest() {
+fn continuous_rebalancing_yields_to_operators_and_converges() {
     let mut rig = Rig::new(3);
     rig.settings.is_continuous = true;
     let first = rig.create("orders", 60, &[1]);

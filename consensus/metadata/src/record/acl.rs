@@ -4,24 +4,22 @@ use uuid::Uuid;
 
 use super::wire::plain_body;
 
-/// An access rule was made. Kinds are numbered as in Kafka's protocol.
+/// An ACL was created. Types and operations use the Kafka protocol's codes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AccessControlEntryRecord {
-    /// A random id, by which it is removed.
+    /// A random id, which the removal record refers to.
     pub id: Uuid,
-    /// The kind of resource that it is about.
     pub resource_type: i8,
-    /// The resource's name, or what that begins with.
+    /// The resource's name or name prefix.
     pub resource_name: String,
-    /// Which of the two.
+    /// Whether `resource_name` is a literal or a prefix.
     pub pattern_type: i8,
-    /// Whom it is about, such as `User:alice`.
+    /// For example `User:alice`.
     pub principal: String,
-    /// From where.
+    /// The client host that the ACL applies to.
     pub host: String,
-    /// What is done.
     pub operation: i8,
-    /// Whether that is allowed or denied.
+    /// Allow or deny.
     pub permission_type: i8,
 }
 
@@ -30,10 +28,9 @@ plain_body! {
     id, resource_type, resource_name, pattern_type, principal, host, operation, permission_type
 }
 
-/// An access rule was removed.
+/// An ACL was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveAccessControlEntryRecord {
-    /// The id that it was made with.
     pub id: Uuid,
 }
 

@@ -1,46 +1,44 @@
 //! `RegisterBrokerRecord` (api key 0; version 1 is written, 0 to 3 are read) and `UnregisterBrokerRecord` (api key 1, version 0).
 //!
-//! Supported features, the migration and the controlled-shutdown flags are written empty and skipped when read: a broker takes
-//! part with every feature it was built with. The id of its first log directory stands in the tagged field that Kafka has for such
-//! ids, and beside it, in a field of our own, the epoch by which the metadata's group knows the replica there.
+//! Supported features and the migration and controlled-shutdown flags are written empty and skipped when read: a broker
+//! supports every feature it was built with. The id of its first log directory uses Kafka's tagged field for directory
+//! ids. A Weir-specific tagged field holds its replica epoch in the metadata group.
 
 use uuid::Uuid;
 
 use super::wire::{Reader, Writer, plain_body};
 use super::{Body, RecordError};
 
-/// A broker registered, or did so again with other addresses.
+/// A broker registered, or its registration changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterBrokerRecord {
-    /// Its `node.id`.
     pub broker_id: i32,
-    /// Id of the life of the process that registered.
+    /// Identifies the process that registered.
     pub incarnation_id: Uuid,
-    /// Epoch of this registration: the offset at which the record was to be appended.
+    /// The offset at which this record was expected to be appended.
     pub broker_epoch: i64,
-    /// The addresses at which clients reach it, one per listener.
+    /// The advertised address of each listener.
     pub endpoints: Vec<BrokerEndpoint>,
-    /// Its rack, if it has one.
     pub rack: Option<String>,
-    /// Whether it is kept from leading partitions and out of clients' sight.
+    /// A fenced broker does not lead partitions and is hidden from clients.
     pub fenced: bool,
-    /// Its data directory, where it is one of several nodes.
+    /// The data directory, if the broker is part of a multi-node cluster.
     pub directory: Option<Directory>,
-    /// How many `log.dirs` it has beside that one.
+    /// The number of additional `log.dirs`.
     pub further_dirs: u32,
 }
 
-/// The data directory of a node among several.
+/// A node's data directory in a multi-node cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Directory {
-    /// Its random id. Nil: that one is lost, and the next one takes its place.
+    /// Random. Nil if the directory was declared lost and awaits a replacement.
     pub id: Uuid,
-    /// The epoch of its replica of the metadata: see [`consensus::member_of`].
+    /// The node's replica epoch in the metadata group: see [`consensus::member_of`].
     pub epoch: u32,
 }
 
 impl Directory {
-    /// Whether it is lost, as somebody has said, and the node's next one takes its place.
+    /// Whether the directory was declared lost and awaits a replacement.
     pub fn is_given_up(&self) -> bool {
         self.id.is_nil()
     }
@@ -60,10 +58,10 @@ pub struct BrokerEndpoint {
 }
 
 /// Kafka's tag for the ids of log directories.
-const LOG_DIRS: u32 = 0;
-/// Our own, far from Kafka's.
-const MEMBER_EPOCH: u32 = 10_000;
-const FURTHER_DIRS: u32 = 10_001;
+const TAG_LOG_DIRS: u32 = 0;
+/// Weir-specific tags, chosen far from Kafka's.
+const TAG_MEMBER_EPOCH: u32 = 10_000;
+const TAG_EXTRA_DIRS: u32 = 10_001;
 
 impl Body for RegisterBrokerRecord {
     const API_KEY: u32 = 0;
@@ -97,11 +95,11 @@ impl Body for RegisterBrokerRecord {
                 ids.uuid(directory.id);
                 let mut epoch = Writer::default();
                 epoch.unsigned_varint(directory.epoch);
-                let mut fields = vec![(LOG_DIRS, ids.finish()), (MEMBER_EPOCH, epoch.finish())];
+                let mut fields = vec![(TAG_LOG_DIRS, ids.finish()), (TAG_MEMBER_EPOCH, epoch.finish())];
                 if self.further_dirs > 0 {
                     let mut count = Writer::default();
                     count.unsigned_varint(self.further_dirs);
-                    fields.push((FURTHER_DIRS, count.finish()));
+                    fields.push((TAG_EXTRA_DIRS, count.finish()));
                 }
                 out.tagged_fields(&fields);
             }
@@ -140,12 +138,12 @@ impl Body for RegisterBrokerRecord {
         let (mut id, mut epoch, mut further_dirs) = (None, 0, 0);
         input.tagged_fields(|tag, value| {
             match tag {
-                LOG_DIRS => {
+                TAG_LOG_DIRS => {
                     let _count = value.unsigned_varint()?;
-                    id = (value.left() > 0).then(|| value.uuid()).transpose()?;
+                    id = (value.remaining() > 0).then(|| value.uuid()).transpose()?;
                 }
-                MEMBER_EPOCH => epoch = value.unsigned_varint()?,
-                FURTHER_DIRS => further_dirs = value.unsigned_varint()?,
+                TAG_MEMBER_EPOCH => epoch = value.unsigned_varint()?,
+                TAG_EXTRA_DIRS => further_dirs = value.unsigned_varint()?,
                 _ => {}
             }
             Ok(())
@@ -163,10 +161,9 @@ impl Body for RegisterBrokerRecord {
     }
 }
 
-/// A broker left the cluster for good.
+/// A broker was permanently removed from the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnregisterBrokerRecord {
-    /// Its `node.id`.
     pub broker_id: i32,
     /// Epoch of the registration that ends.
     pub broker_epoch: i64,

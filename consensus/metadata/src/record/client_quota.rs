@@ -3,25 +3,24 @@
 use super::RecordError;
 use super::wire::{Field, Reader, Writer, plain_body};
 
-/// One quota was set or removed. Values are equal where their bits are.
+/// A quota was set or removed. Equality compares `value` bitwise.
 #[derive(Clone, Debug)]
 pub struct ClientQuotaRecord {
-    /// Whose it is: a user, a client id, both, or an address.
+    /// A user, a client id, both, or an IP address.
     pub entity: Vec<EntityPart>,
     /// Which quota, such as `producer_byte_rate`.
     pub key: String,
-    /// How much; of no meaning where it is removed.
+    /// Ignored if `remove` is set.
     pub value: f64,
-    /// Whether it is removed.
     pub remove: bool,
 }
 
-/// A part of what names those whom a quota is for.
+/// One component of a quota entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EntityPart {
     /// `user`, `client-id` or `ip`.
     pub entity_type: String,
-    /// Its name; `None` for the default.
+    /// `None` for the default entity.
     pub entity_name: Option<String>,
 }
 

@@ -11,7 +11,7 @@ pub struct ConfigRecord {
     pub resource_name: String,
     /// Name of the property.
     pub name: String,
-    /// Its value, or none if it was removed.
+    /// `None` removes the property.
     pub value: Option<String>,
 }
 

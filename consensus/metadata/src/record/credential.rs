@@ -4,20 +4,18 @@ use std::fmt;
 
 use super::wire::plain_body;
 
-/// A user's password was set for one mechanism, as what SCRAM keeps of it (RFC 5802). `Debug` shows neither salt nor keys.
+/// A user's SCRAM credential (RFC 5802) was set for one mechanism. `Debug` omits the salt and keys.
 #[derive(Clone, PartialEq, Eq)]
 pub struct UserScramCredentialRecord {
-    /// The user.
     pub name: String,
     /// 1 for SCRAM-SHA-256, 2 for SCRAM-SHA-512.
     pub mechanism: i8,
-    /// What the password was salted with.
     pub salt: Vec<u8>,
-    /// What a client's proof is checked with.
+    /// Verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// What the server proves itself with.
+    /// Authenticates the server to the client.
     pub server_key: Vec<u8>,
-    /// How often the password was hashed.
+    /// The iteration count of the password hash.
     pub iterations: i32,
 }
 
@@ -39,9 +37,7 @@ plain_body! {
 /// A user's password was removed for one mechanism.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveUserScramCredentialRecord {
-    /// The user.
     pub name: String,
-    /// The mechanism.
     pub mechanism: i8,
 }
 

@@ -1,25 +1,23 @@
 //! `DelegationTokenRecord` (api key 10) and `RemoveDelegationTokenRecord` (api key 26), both version 0.
 //!
-//! A token's secret is in no record: each broker derives it from the id and a key of its settings.
+//! A token's secret is never stored: each broker derives it from the token id and a configured key.
 
 use super::wire::plain_body;
 
-/// A delegation token was made, or got another time to expire. Times are milliseconds since 1970.
+/// A delegation token was created, or its expiry changed. Timestamps are Unix milliseconds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DelegationTokenRecord {
-    /// The principal that it stands for.
+    /// The principal that the token authenticates as.
     pub owner: String,
-    /// The principal that asked for it.
+    /// The principal that requested the token.
     pub requester: String,
-    /// Others who may renew it.
+    /// Other principals that may renew the token.
     pub renewers: Vec<String>,
-    /// When it was made.
     pub issue_timestamp: i64,
-    /// No renewal reaches beyond this.
+    /// Renewals cannot extend the token beyond this time.
     pub max_timestamp: i64,
     /// When it expires, unless it is renewed.
     pub expiration_timestamp: i64,
-    /// Its id.
     pub token_id: String,
 }
 
@@ -28,10 +26,9 @@ plain_body! {
     owner, requester, renewers, issue_timestamp, max_timestamp, expiration_timestamp, token_id
 }
 
-/// A delegation token is no more.
+/// A delegation token was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveDelegationTokenRecord {
-    /// Its id.
     pub token_id: String,
 }
 

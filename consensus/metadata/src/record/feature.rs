@@ -5,9 +5,8 @@ use super::wire::plain_body;
 /// The level of a feature (such as `metadata.version`) that the whole cluster has agreed on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureLevelRecord {
-    /// Name of the feature.
     pub name: String,
-    /// Its level; 0 means that it is not in use.
+    /// 0 disables the feature.
     pub feature_level: i16,
 }
 

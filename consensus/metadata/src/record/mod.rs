@@ -1,7 +1,7 @@
 //! Records of `__cluster_metadata`, in the schemas that Apache Kafka's KRaft mode writes.
 //!
-//! Invariant: [`Record::decode`] is total. It gives a record or an error for any bytes, and never more memory than a
-//! few times the bytes that it was given. What [`Record::encode`] wrote decodes to an equal record.
+//! Invariant: [`Record::decode`] never panics, and allocates at most a small multiple of its input size. The output of
+//! [`Record::encode`] decodes to an equal record.
 //!
 //! One record is the value of one log record (the key is null):
 //!
@@ -48,13 +48,13 @@ pub use wire::MAX_STRING_LEN;
 use super::image::ResourceType;
 use wire::{Reader, Writer};
 
-/// The only frame version there is: its header is api key and version.
+/// The only frame version. Its header is the api key and version.
 const FRAME_VERSION: u32 = 1;
 
 /// One change of the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// A broker came, or its addresses changed (api key 0).
+    /// A broker registered, or its registration changed (api key 0).
     RegisterBroker(RegisterBrokerRecord),
     /// A broker left (api key 1).
     UnregisterBroker(UnregisterBrokerRecord),
@@ -70,19 +70,19 @@ pub enum Record {
     RemoveTopic(RemoveTopicRecord),
     /// The finalized level of a feature (api key 12).
     FeatureLevel(FeatureLevelRecord),
-    /// A block of producer ids was handed out (api key 15).
+    /// A block of producer ids was allocated (api key 15).
     ProducerIds(ProducerIdsRecord),
     /// Nothing changed (api key 20).
     NoOp,
-    /// A delegation token was made or renewed (api key 10).
+    /// A delegation token was created or renewed (api key 10).
     DelegationToken(DelegationTokenRecord),
     /// A user's password was set (api key 11).
     UserScramCredential(UserScramCredentialRecord),
     /// A quota was set or removed (api key 14).
     ClientQuota(ClientQuotaRecord),
-    /// An access rule was made (api key 18).
+    /// An ACL was created (api key 18).
     AccessControlEntry(AccessControlEntryRecord),
-    /// An access rule was removed (api key 19).
+    /// An ACL was removed (api key 19).
     RemoveAccessControlEntry(RemoveAccessControlEntryRecord),
     /// A user's password was removed (api key 22).
     RemoveUserScramCredential(RemoveUserScramCredentialRecord),
@@ -90,7 +90,7 @@ pub enum Record {
     RemoveDelegationToken(RemoveDelegationTokenRecord),
 }
 
-/// Why bytes are not a record, or a record cannot be bytes.
+/// Why a record cannot be decoded or encoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
     /// The bytes end inside a field.
@@ -98,7 +98,6 @@ pub enum RecordError {
     Truncated {
         /// Bytes that the field needs.
         needed: usize,
-        /// Bytes that are left.
         left: usize,
     },
     /// An unsigned varint does not fit 32 bits.
@@ -106,11 +105,8 @@ pub enum RecordError {
     VarintTooLong,
     /// The frame version is not 1.
     #[error("metadata record has frame version {found}, expected {FRAME_VERSION}")]
-    UnknownFrame {
-        /// Frame version that was found.
-        found: u32,
-    },
-    /// No record has this api key, or none that is applied here.
+    UnknownFrame { found: u32 },
+    /// The api key is unknown, or Weir does not apply that record type.
     #[error("metadata record has unknown type {found}")]
     UnknownType {
         /// Api key that was found.
@@ -119,9 +115,7 @@ pub enum RecordError {
     /// The record's schema has no such version.
     #[error("metadata record of type {api_key} has unknown version {found}, the highest known is {highest}")]
     UnknownVersion {
-        /// Api key of the record.
         api_key: u32,
-        /// Version that was found.
         found: u32,
         /// Highest known version.
         highest: u32,
@@ -140,15 +134,10 @@ pub enum RecordError {
     NotUtf8,
     /// Bytes follow the last field.
     #[error("metadata record of type {api_key} has {count} trailing bytes")]
-    TrailingBytes {
-        /// Api key of the record.
-        api_key: u32,
-        /// How many bytes follow.
-        count: usize,
-    },
+    TrailingBytes { api_key: u32, count: usize },
 }
 
-/// A record's body: its api key, the version that is written, the highest that is read, and both ways.
+/// The api key, schema versions and codec of a record type.
 trait Body: Sized {
     const API_KEY: u32;
     const WRITE_VERSION: u32;
@@ -173,7 +162,7 @@ impl Record {
         })
     }
 
-    /// Whether it is of users, tokens, access rules or quotas, which earlier releases cannot read.
+    /// Whether the record is about users, tokens, ACLs or quotas, which earlier releases cannot read.
     pub fn is_of_security(&self) -> bool {
         matches!(
             self,
@@ -187,7 +176,7 @@ impl Record {
         )
     }
 
-    /// Whether it is a setting of a table that a release without `weir.version` would misread.
+    /// Whether the record is a table setting that a release without `weir.version` would misread.
     pub fn is_of_newer_tables(&self) -> bool {
         let Record::Config(set) = self else { return false };
         let is_text = |kind: &str| {
@@ -196,45 +185,45 @@ impl Record {
                 .is_some_and(|kind| kind.eq_ignore_ascii_case("text"))
         };
         match (&*set.name, set.value.as_deref().map(str::trim)) {
-            // No record would be a row.
+            // An old release would not accept any record as a row.
             ("kv.value", Some(value)) => value == "schema",
-            // None of the indexes would be read, not even the unique ones.
+            // An old release would ignore all indexes, even unique ones.
             ("kv.indexes", Some(value)) => value.split(':').skip(1).any(is_text),
-            // Keys would be looked up in other partitions.
+            // An old release would look up keys in the wrong partitions.
             ("kv.partitioner", Some(value)) => value == "fnv1a",
-            // Rows would not end.
+            // An old release would not expire rows.
             ("kv.ttl.ms", Some(value)) => value != "-1",
             _ => false,
         }
     }
 
-    /// Whether it is of a link, or of a topic that one keeps. A release without `weir.version` knows of neither.
+    /// Whether the record configures a link or a mirror topic. Releases without `weir.version` know neither.
     pub fn is_of_links(&self) -> bool {
         let Record::Config(set) = self else { return false };
         set.resource_type == ResourceType::Link.code() || set.name.starts_with("weir.link")
     }
 
-    /// The value of the log record. An error means that a string is too long, which the decisions refuse beforehand.
+    /// Encodes the value of the log record. Fails only if a string is too long, which decisions reject beforehand.
     pub fn encode(&self) -> Result<Bytes, RecordError> {
         let mut out = Writer::default();
         match self {
-            Record::RegisterBroker(body) => frame(body, &mut out)?,
-            Record::UnregisterBroker(body) => frame(body, &mut out)?,
-            Record::Topic(body) => frame(body, &mut out)?,
-            Record::Partition(body) => frame(body, &mut out)?,
-            Record::Config(body) => frame(body, &mut out)?,
-            Record::PartitionChange(body) => frame(body, &mut out)?,
-            Record::RemoveTopic(body) => frame(body, &mut out)?,
-            Record::FeatureLevel(body) => frame(body, &mut out)?,
-            Record::ProducerIds(body) => frame(body, &mut out)?,
-            Record::NoOp => frame(&NoOp, &mut out)?,
-            Record::DelegationToken(body) => frame(body, &mut out)?,
-            Record::UserScramCredential(body) => frame(body, &mut out)?,
-            Record::ClientQuota(body) => frame(body, &mut out)?,
-            Record::AccessControlEntry(body) => frame(body, &mut out)?,
-            Record::RemoveAccessControlEntry(body) => frame(body, &mut out)?,
-            Record::RemoveUserScramCredential(body) => frame(body, &mut out)?,
-            Record::RemoveDelegationToken(body) => frame(body, &mut out)?,
+            Record::RegisterBroker(body) => write_frame(body, &mut out)?,
+            Record::UnregisterBroker(body) => write_frame(body, &mut out)?,
+            Record::Topic(body) => write_frame(body, &mut out)?,
+            Record::Partition(body) => write_frame(body, &mut out)?,
+            Record::Config(body) => write_frame(body, &mut out)?,
+            Record::PartitionChange(body) => write_frame(body, &mut out)?,
+            Record::RemoveTopic(body) => write_frame(body, &mut out)?,
+            Record::FeatureLevel(body) => write_frame(body, &mut out)?,
+            Record::ProducerIds(body) => write_frame(body, &mut out)?,
+            Record::NoOp => write_frame(&NoOp, &mut out)?,
+            Record::DelegationToken(body) => write_frame(body, &mut out)?,
+            Record::UserScramCredential(body) => write_frame(body, &mut out)?,
+            Record::ClientQuota(body) => write_frame(body, &mut out)?,
+            Record::AccessControlEntry(body) => write_frame(body, &mut out)?,
+            Record::RemoveAccessControlEntry(body) => write_frame(body, &mut out)?,
+            Record::RemoveUserScramCredential(body) => write_frame(body, &mut out)?,
+            Record::RemoveDelegationToken(body) => write_frame(body, &mut out)?,
         }
         Ok(out.finish())
     }
@@ -249,43 +238,47 @@ impl Record {
         let api_key = input.unsigned_varint()?;
         let version = input.unsigned_varint()?;
         let record = match api_key {
-            RegisterBrokerRecord::API_KEY => Record::RegisterBroker(body(&mut input, version)?),
-            UnregisterBrokerRecord::API_KEY => Record::UnregisterBroker(body(&mut input, version)?),
-            TopicRecord::API_KEY => Record::Topic(body(&mut input, version)?),
-            PartitionRecord::API_KEY => Record::Partition(body(&mut input, version)?),
-            ConfigRecord::API_KEY => Record::Config(body(&mut input, version)?),
-            PartitionChangeRecord::API_KEY => Record::PartitionChange(body(&mut input, version)?),
-            RemoveTopicRecord::API_KEY => Record::RemoveTopic(body(&mut input, version)?),
-            FeatureLevelRecord::API_KEY => Record::FeatureLevel(body(&mut input, version)?),
-            ProducerIdsRecord::API_KEY => Record::ProducerIds(body(&mut input, version)?),
-            DelegationTokenRecord::API_KEY => Record::DelegationToken(body(&mut input, version)?),
-            UserScramCredentialRecord::API_KEY => Record::UserScramCredential(body(&mut input, version)?),
-            ClientQuotaRecord::API_KEY => Record::ClientQuota(body(&mut input, version)?),
-            AccessControlEntryRecord::API_KEY => Record::AccessControlEntry(body(&mut input, version)?),
-            RemoveAccessControlEntryRecord::API_KEY => Record::RemoveAccessControlEntry(body(&mut input, version)?),
-            RemoveUserScramCredentialRecord::API_KEY => Record::RemoveUserScramCredential(body(&mut input, version)?),
-            RemoveDelegationTokenRecord::API_KEY => Record::RemoveDelegationToken(body(&mut input, version)?),
+            RegisterBrokerRecord::API_KEY => Record::RegisterBroker(read_body(&mut input, version)?),
+            UnregisterBrokerRecord::API_KEY => Record::UnregisterBroker(read_body(&mut input, version)?),
+            TopicRecord::API_KEY => Record::Topic(read_body(&mut input, version)?),
+            PartitionRecord::API_KEY => Record::Partition(read_body(&mut input, version)?),
+            ConfigRecord::API_KEY => Record::Config(read_body(&mut input, version)?),
+            PartitionChangeRecord::API_KEY => Record::PartitionChange(read_body(&mut input, version)?),
+            RemoveTopicRecord::API_KEY => Record::RemoveTopic(read_body(&mut input, version)?),
+            FeatureLevelRecord::API_KEY => Record::FeatureLevel(read_body(&mut input, version)?),
+            ProducerIdsRecord::API_KEY => Record::ProducerIds(read_body(&mut input, version)?),
+            DelegationTokenRecord::API_KEY => Record::DelegationToken(read_body(&mut input, version)?),
+            UserScramCredentialRecord::API_KEY => Record::UserScramCredential(read_body(&mut input, version)?),
+            ClientQuotaRecord::API_KEY => Record::ClientQuota(read_body(&mut input, version)?),
+            AccessControlEntryRecord::API_KEY => Record::AccessControlEntry(read_body(&mut input, version)?),
+            RemoveAccessControlEntryRecord::API_KEY => {
+                Record::RemoveAccessControlEntry(read_body(&mut input, version)?)
+            }
+            RemoveUserScramCredentialRecord::API_KEY => {
+                Record::RemoveUserScramCredential(read_body(&mut input, version)?)
+            }
+            RemoveDelegationTokenRecord::API_KEY => Record::RemoveDelegationToken(read_body(&mut input, version)?),
             NoOp::API_KEY => {
-                let NoOp = body(&mut input, version)?;
+                let NoOp = read_body(&mut input, version)?;
                 Record::NoOp
             }
             found => return Err(RecordError::UnknownType { found }),
         };
-        match input.left() {
+        match input.remaining() {
             0 => Ok(record),
             count => Err(RecordError::TrailingBytes { api_key, count }),
         }
     }
 }
 
-fn frame<B: Body>(body: &B, out: &mut Writer) -> Result<(), RecordError> {
+fn write_frame<B: Body>(body: &B, out: &mut Writer) -> Result<(), RecordError> {
     out.unsigned_varint(FRAME_VERSION);
     out.unsigned_varint(B::API_KEY);
     out.unsigned_varint(B::WRITE_VERSION);
     body.write(out)
 }
 
-fn body<B: Body>(input: &mut Reader<'_>, version: u32) -> Result<B, RecordError> {
+fn read_body<B: Body>(input: &mut Reader<'_>, version: u32) -> Result<B, RecordError> {
     if version > B::HIGHEST_VERSION {
         return Err(RecordError::UnknownVersion {
             api_key: B::API_KEY,

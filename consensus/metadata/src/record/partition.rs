@@ -1,7 +1,7 @@
 //! `PartitionRecord` (api key 3) and `PartitionChangeRecord` (api key 5): version 0 is written, 0 to 2 are read.
 //!
-//! Not applied, and so skipped when read: log directory ids (a broker has one directory), eligible leader replicas and
-//! the recovery state (leaders are elected by Raft, never uncleanly).
+//! Skipped when read, because Weir does not use them: log directory ids, eligible leader replicas and the leader
+//! recovery state (Raft elects the leaders).
 
 use bytes::Bytes;
 use uuid::Uuid;
@@ -15,11 +15,9 @@ use crate::image::{Moved, UncleanRecovery};
 pub struct PartitionRecord {
     /// Index within the topic, from 0.
     pub partition_id: i32,
-    /// The topic.
     pub topic_id: Uuid,
-    /// Brokers that hold it, the preferred leader first.
+    /// Broker ids, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Replicas in sync.
     pub isr: Vec<i32>,
     /// Replicas about to be removed by a reassignment.
     pub removing_replicas: Vec<i32>,
@@ -27,18 +25,17 @@ pub struct PartitionRecord {
     pub adding_replicas: Vec<i32>,
     /// Leader, or −1.
     pub leader: i32,
-    /// Epoch of the leader.
     pub leader_epoch: i32,
-    /// Counts the changes of this partition.
+    /// Incremented on every change of this partition.
     pub partition_epoch: i32,
-    /// Where its replicas are not those of its beginning any more: in a tagged field of our own.
+    /// `None` if the partition still has its initial replicas. Stored in Weir-specific tagged fields.
     pub moved: Option<Box<Moved>>,
 }
 
-/// Our own tags, far from Kafka's.
-const MOVED: u32 = 10_000;
-const RENEWED: u32 = 10_001;
-const REFOUNDED: u32 = 10_002;
+/// Weir-specific tags, chosen far from Kafka's.
+const TAG_MOVED: u32 = 10_000;
+const TAG_REBUILD: u32 = 10_001;
+const TAG_RECOVERY: u32 = 10_002;
 
 impl Body for PartitionRecord {
     const API_KEY: u32 = 3;
@@ -63,13 +60,13 @@ impl Body for PartitionRecord {
                     out.i32_array(&moved.founders);
                     out.i32_array(&epochs);
                 });
-                let mut fields = vec![(MOVED, value)];
+                let mut fields = vec![(TAG_MOVED, value)];
                 if let Some(UncleanRecovery { member, term }) = moved.refounded {
                     let value = encoded(|out| {
                         out.i64(member as i64);
                         out.i64(term as i64);
                     });
-                    fields.push((REFOUNDED, value));
+                    fields.push((TAG_RECOVERY, value));
                 }
                 out.tagged_fields(&fields);
             }
@@ -96,10 +93,10 @@ impl Body for PartitionRecord {
         }
         let replicas = record.replicas.len();
         input.tagged_fields(|tag, value| {
-            if tag == MOVED {
+            if tag == TAG_MOVED {
                 let founders = value.i32_array()?;
                 let epochs: Vec<u32> = value.i32_array()?.into_iter().map(|epoch| epoch as u32).collect();
-                // One for each replica, or it says nothing.
+                // Ignore the field unless it has one epoch per replica.
                 record.moved = (epochs.len() == replicas).then(|| {
                     Box::new(Moved {
                         founders,
@@ -107,7 +104,7 @@ impl Body for PartitionRecord {
                         refounded: None,
                     })
                 });
-            } else if let (REFOUNDED, Some(moved)) = (tag, &mut record.moved) {
+            } else if let (TAG_RECOVERY, Some(moved)) = (tag, &mut record.moved) {
                 let (member, term) = (value.i64()? as u64, value.i64()? as u64);
                 moved.refounded = Some(UncleanRecovery { member, term });
             }
@@ -117,24 +114,23 @@ impl Body for PartitionRecord {
     }
 }
 
-/// A partition changed. Each field is none where it stays as it is.
+/// A partition changed. Fields that are `None` are unchanged.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct PartitionChangeRecord {
     /// Index within the topic.
     pub partition_id: i32,
-    /// The topic.
     pub topic_id: Uuid,
-    /// New replicas in sync.
+    /// The new ISR.
     pub isr: Option<Vec<i32>>,
     /// New leader (−1 for none); the leader epoch rises by one.
     pub leader: Option<i32>,
     /// New replicas, the preferred leader first.
     pub replicas: Option<Vec<i32>>,
-    /// New replicas about to be removed.
+    /// The new list of replicas being removed.
     pub removing_replicas: Option<Vec<i32>>,
-    /// New replicas about to be added.
+    /// The new list of replicas being added.
     pub adding_replicas: Option<Vec<i32>>,
-    /// What begins anew: in tagged fields of our own.
+    /// A replica rebuild or unclean recovery. Stored in Weir-specific tagged fields.
     pub renewal: Option<Renewal>,
 }
 
@@ -149,24 +145,21 @@ impl PartitionChangeRecord {
     }
 }
 
-/// What of a partition begins anew.
+/// A recovery action for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
-    /// A damaged replica: it is made anew from the others.
-    Replica {
-        /// Its node.
-        node: i32,
-    },
-    /// The group, whose majority is lost.
+    /// Rebuilds a corrupt replica from the others.
+    Replica { node: i32 },
+    /// Unclean recovery of a group that has lost its majority.
     Group {
-        /// The node whose log it begins with.
+        /// The surviving node, whose log is kept.
         node: i32,
-        /// Its first term, at the least.
+        /// A lower bound on the recovered group's first term.
         term: u64,
     },
 }
 
-/// The stored leader that means "as before".
+/// The encoded leader id that means "unchanged".
 const NO_LEADER_CHANGE: i32 = -2;
 
 impl Body for PartitionChangeRecord {
@@ -191,13 +184,13 @@ impl Body for PartitionChangeRecord {
         list(3, &self.removing_replicas, &mut fields);
         list(4, &self.adding_replicas, &mut fields);
         fields.extend(self.renewal.map(|renewal| match renewal {
-            Renewal::Replica { node } => (RENEWED, encoded(|out| out.i32(node))),
+            Renewal::Replica { node } => (TAG_REBUILD, encoded(|out| out.i32(node))),
             Renewal::Group { node, term } => {
                 let value = encoded(|out| {
                     out.i32(node);
                     out.i64(term as i64);
                 });
-                (REFOUNDED, value)
+                (TAG_RECOVERY, value)
             }
         }));
         out.tagged_fields(&fields);
@@ -213,8 +206,8 @@ impl Body for PartitionChangeRecord {
                 2 => record.replicas = field.nullable_i32_array()?,
                 3 => record.removing_replicas = field.nullable_i32_array()?,
                 4 => record.adding_replicas = field.nullable_i32_array()?,
-                RENEWED => record.renewal = Some(Renewal::Replica { node: field.i32()? }),
-                REFOUNDED => {
+                TAG_REBUILD => record.renewal = Some(Renewal::Replica { node: field.i32()? }),
+                TAG_RECOVERY => {
                     let (node, term) = (field.i32()?, field.i64()? as u64);
                     record.renewal = Some(Renewal::Group { node, term });
                 }
@@ -226,7 +219,8 @@ impl Body for PartitionChangeRecord {
     }
 }
 
-/// Of the bytes of either record: the replicas that Kafka may elect though they are not in sync (KIP-966), if it says so.
+/// Extracts Kafka's eligible leader replicas (KIP-966), if present, from an encoded partition or partition change
+/// record.
 pub fn eligible_leaders(record: &[u8]) -> Result<Option<Vec<i32>>, RecordError> {
     let mut input = Reader::new(record);
     let (_frame, api_key, version) = (

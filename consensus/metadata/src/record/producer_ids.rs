@@ -2,7 +2,7 @@
 
 use super::wire::plain_body;
 
-/// A block of producer ids was handed to a broker.
+/// A block of producer ids was allocated to a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProducerIdsRecord {
     /// Broker that got the block.

@@ -99,7 +99,7 @@ impl SnapshotPart {
         let tag = input.unsigned_varint()?;
         let size = input.unsigned_varint()? as usize;
         Ok(match tag {
-            _ if size != input.left() => None,
+            _ if size != input.remaining() => None,
             HEADER => Some(SnapshotPart::Header),
             DATA => Some(SnapshotPart::Data(Bytes::copy_from_slice(&value[value.len() - size..]))),
             FOOTER => Some(SnapshotPart::Footer {

@@ -123,12 +123,12 @@ pub(crate) fn any_record() -> impl Strategy<Value = Record> {
             })
         }),
         Just(Record::NoOp),
-        any_of_security(),
+        any_security_record(),
     ]
 }
 
-/// Of few names, so that records meet.
-pub(crate) fn any_of_security() -> impl Strategy<Value = Record> {
+/// Uses few distinct names, so that records often affect the same entry.
+pub(crate) fn any_security_record() -> impl Strategy<Value = Record> {
     let (name, id, key) = (
         "[ab]",
         || (0..3u128).prop_map(Uuid::from_u128),
@@ -200,12 +200,12 @@ pub(crate) fn any_of_security() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn what_was_encoded_decodes_to_itself(record in any_record()) {
+    fn records_round_trip(record in any_record()) {
         prop_assert_eq!(Record::decode(&record.encode().unwrap()).unwrap(), record);
     }
 
     #[test]
-    fn every_proper_prefix_is_an_error(record in any_record()) {
+    fn rejects_truncated_records(record in any_record()) {
         let bytes = record.encode().unwrap();
         for len in 0..bytes.len() {
             prop_assert!(Record::decode(&bytes[..len]).is_err());
@@ -233,7 +233,7 @@ proptest! {
 }
 
 #[test]
-fn a_topic_record_is_these_bytes() {
+fn topic_record_has_expected_encoding() {
     let record = Record::Topic(TopicRecord {
         name: "foo".into(),
         topic_id: Uuid::from_u128(0x0102),
@@ -287,7 +287,7 @@ fn a_partition_record_of_version_2_is_read_without_its_directories_and_elr() {
 }
 
 #[test]
-fn what_is_not_a_record_is_named() {
+fn malformed_records_give_specific_errors() {
     assert_eq!(Record::decode(&[0, 2, 0]), Err(RecordError::UnknownFrame { found: 0 }));
     assert_eq!(Record::decode(&[1, 99, 0]), Err(RecordError::UnknownType { found: 99 }));
     assert_eq!(
@@ -307,7 +307,7 @@ fn what_is_not_a_record_is_named() {
         Record::decode(&[0xff, 0xff, 0xff, 0xff, 0x1f]),
         Err(RecordError::VarintTooLong)
     );
-    // A replica list that claims four billion elements reserves nothing.
+    // A replica list that claims four billion elements allocates nothing.
     let mut hostile = vec![1, 3, 0, 0, 0, 0, 0];
     hostile.extend([0; 16]);
     hostile.extend([0xff, 0xff, 0xff, 0xff, 0x0f]);
@@ -315,7 +315,7 @@ fn what_is_not_a_record_is_named() {
 }
 
 #[test]
-fn a_string_that_no_reader_takes_is_not_written() {
+fn encode_rejects_overlong_string() {
     let value = Some("x".repeat(MAX_STRING_LEN + 1));
     let record = Record::Config(ConfigRecord {
         resource_type: 2,

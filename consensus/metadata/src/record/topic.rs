@@ -9,7 +9,7 @@ use super::wire::plain_body;
 pub struct TopicRecord {
     /// Name, unique among the topics that exist.
     pub name: String,
-    /// Id, never used again.
+    /// Never reused.
     pub topic_id: Uuid,
 }
 
@@ -18,7 +18,6 @@ plain_body!(TopicRecord, api_key = 2: name, topic_id);
 /// A topic was removed, with its partitions and its configuration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RemoveTopicRecord {
-    /// Id of the topic.
     pub topic_id: Uuid,
 }
 

@@ -1,13 +1,13 @@
 //! Kafka's flexible encoding (KIP-482), as far as metadata records need it.
 //!
-//! Invariant: the reader reserves memory only for elements whose bytes are there.
+//! Invariant: the reader allocates only for elements that are present in the input.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
 use super::RecordError;
 
-/// The longest string of a record, in bytes: Kafka's readers refuse longer ones.
+/// The maximum string length in bytes. Kafka's readers reject longer strings.
 pub const MAX_STRING_LEN: usize = i16::MAX as usize;
 
 /// Reads fields from the front of a slice.
@@ -20,8 +20,7 @@ impl<'a> Reader<'a> {
         Self { bytes }
     }
 
-    /// Bytes not yet read.
-    pub(super) fn left(&self) -> usize {
+    pub(super) fn remaining(&self) -> usize {
         self.bytes.len()
     }
 
@@ -118,10 +117,10 @@ impl<'a> Reader<'a> {
         mut element: impl FnMut(&mut Self) -> Result<T, RecordError>,
     ) -> Result<Vec<T>, RecordError> {
         let count = self.compact_length()?.ok_or(RecordError::UnexpectedNull)?;
-        if count > self.left() {
+        if count > self.remaining() {
             return Err(RecordError::Truncated {
                 needed: count,
-                left: self.left(),
+                left: self.remaining(),
             });
         }
         let mut elements = Vec::new();

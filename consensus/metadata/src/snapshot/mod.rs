@@ -1,7 +1,7 @@
 //! The payload of a metadata snapshot: an [`Image`] and its [`History`]. [`SnapshotPart`](crate::record::SnapshotPart)s carry it
 //! in the log.
 //!
-//! Invariant: [`encode`] returns only bytes that decode to what it was given, and [`decode`] is total.
+//! Invariant: the output of [`encode`] always decodes to its input, and [`decode`] never panics.
 //!
 //! All numbers are big-endian:
 //!
@@ -41,10 +41,10 @@ pub enum SnapshotError {
     /// One of its records is invalid.
     #[error("in the snapshot: {0}")]
     Record(#[from] RecordError),
-    /// Its records make no image.
+    /// The records cannot be applied to an empty image.
     #[error("in the snapshot: {0}")]
     Image(#[from] ImageError),
-    /// The image has something that its records do not reproduce: a bug.
+    /// The records would not reproduce the image, which is a bug.
     #[error("the snapshot would not reproduce the metadata")]
     Lossy,
 }

@@ -13,7 +13,7 @@ use crate::record::{
 
 const LAG: &str = "min.compaction.lag.ms";
 
-/// Applies records, each with its timestamp, and skips those that do not fit.
+/// Applies timestamped records, skipping any that fail.
 fn replay(records: impl IntoIterator<Item = (Record, i64)>) -> (Image, History) {
     let (mut builder, mut history) = (ImageBuilder::after(&Image::empty("cluster")), History::default());
     for (record, timestamp_ms) in records {
@@ -59,7 +59,8 @@ fn broker(broker_id: i32, directory: Option<u128>) -> Record {
     })
 }
 
-/// Any record, or one of those that build on each other: reassignments, replaced disks, unclean recoveries, controller state.
+/// Random records, biased towards those that depend on each other: reassignments, replaced disks, unclean recoveries,
+/// controller state.
 fn related_record() -> impl Strategy<Value = Record> {
     let (topic, node) = (|| 1..3u128, || 1..4i32);
     let nodes = move || prop::sample::subsequence(vec![1, 2, 3], 1..=3);
@@ -94,7 +95,7 @@ fn related_record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn a_snapshot_and_the_later_records_equal_all_records(
+    fn snapshot_plus_later_records_equals_full_replay(
         records in vec((related_record(), 0..1_000i64), 0..60),
         cut in any::<prop::sample::Index>(),
     ) {
@@ -109,7 +110,7 @@ proptest! {
     }
 
     #[test]
-    fn a_truncated_payload_is_an_error_and_a_changed_one_never_panics(
+    fn truncated_payload_fails_and_corrupt_payload_never_panics(
         records in vec(related_record(), 0..20),
         (at, byte) in (any::<prop::sample::Index>(), any::<u8>()),
     ) {
@@ -123,14 +124,14 @@ proptest! {
 }
 
 #[test]
-fn an_image_that_its_records_do_not_reproduce_gets_no_snapshot() {
-    // Without a directory, the record has no place for the count of further ones.
+fn encode_rejects_lossy_snapshot() {
+    // `further_dirs` is not encoded if the broker has no directory.
     let (image, history) = untimed([broker(1, None)]);
     assert_eq!(encode(&image, &history), Err(SnapshotError::Lossy));
 }
 
 #[test]
-fn a_payload_is_these_bytes() {
+fn payload_has_expected_encoding() {
     let lag = Record::config(ResourceType::Topic, "b", LAG, None);
     let (image, history) = replay([(create("a", 7), 0), (delete(7), 0), (create("b", 8), 0), (lag, 9)]);
     let expected = [
@@ -148,7 +149,7 @@ fn a_payload_is_these_bytes() {
     assert_eq!(encode(&image, &history).unwrap(), expected.concat());
 }
 
-/// The word and the bits of the name `a`.
+/// The Bloom filter word and bits for the name `a`.
 const FILTER_OF_A: [u8; 10] = [0x02, 0xc0, 0x21, 0x00, 0x00, 0x00, 0x00, 0x00, 0x01, 0x2c];
 
 #[test]
@@ -166,7 +167,7 @@ fn parts_are_no_ops_to_a_reader_without_snapshots() {
 }
 
 #[test]
-fn the_history_of_deletions_is_bounded_and_forgets_no_name() {
+fn deletion_history_is_bounded_without_false_negatives() {
     let count = u128::from(MAX_DELETED_TOPICS) + 10;
     let churn = (0..count).flat_map(|id| [create(&format!("t{id}"), id), delete(id)]);
     let (_, history) = round_trip(&untimed(churn));
@@ -179,7 +180,7 @@ fn the_history_of_deletions_is_bounded_and_forgets_no_name() {
 }
 
 #[test]
-fn each_lag_counts_until_it_is_replaced() {
+fn history_tracks_earlier_compaction_lags() {
     let lag = |ms: i64, at_ms| {
         (
             Record::config(ResourceType::Topic, "t", LAG, Some(&ms.to_string())),

@@ -1,11 +1,12 @@
-//! Changes the next manifest. Pages are immutable too: those that change are written anew. After an error the manifest is unchanged.
+//! Edits the next manifest. Pages are immutable too, so a changed page is written as a new object. An error leaves the
+//! manifest unchanged.
 
 use std::ops::Range;
 
 use super::{Manifest, Page};
 use crate::{Extent, Garbage, Kind, ObjectId, RemoteError, Segment, Writer};
 
-/// If more pages expire at once, a sweep finds their segments, and they are not read.
+/// If more pages than this expire at once, they are not read, and a sweep finds their segments.
 const MAX_EXPIRED_PAGES_READ: usize = 16;
 
 impl Manifest {
@@ -18,7 +19,7 @@ impl Manifest {
         let expired = self.pages.partition_point(|page| page.extent.end <= log_start);
         let mut dropped = Garbage::default();
         for page in trimmed.pages.drain(..expired) {
-            // DeleteRecords must also get past a page that is lost.
+            // DeleteRecords must succeed even if a page is lost.
             let segments = match expired <= MAX_EXPIRED_PAGES_READ {
                 true => writer.bucket.get_page(writer.group, &page).await.ok(),
                 false => None,
@@ -46,7 +47,7 @@ impl Manifest {
         Ok(())
     }
 
-    /// Puts segments in the place of those that lie wholly within `offsets`.
+    /// Replaces the segments that lie entirely within `offsets` with `new`.
     pub async fn replace(
         &mut self,
         writer: &Writer,

@@ -7,13 +7,12 @@ mod edit;
 use bytes::BufMut;
 use storage::leader_epochs::LeaderEpochs;
 
-use crate::codec::{Coded, Input};
+use crate::codec::{Encodable, Input};
 use crate::{Extent, ObjectId, Pointer, Segment};
 
-/// A partition's remote log. It is encoded as its fields in their order.
+/// A partition's remote log. The fields are encoded in declaration order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// Its own name.
     pub id: ObjectId,
     /// The topic's name, for people and tools.
     pub topic: String,
@@ -23,7 +22,7 @@ pub struct Manifest {
     pub has_uploaded: bool,
     /// The log start offset, which may lie inside the first segment.
     pub log_start: i64,
-    /// The remote end.
+    /// The end offset of the remote log.
     pub end: i64,
     /// Compaction has mapped the keys below this offset.
     pub clean_end: i64,
@@ -42,7 +41,7 @@ pub struct Manifest {
 /// Identifies the last batch, so that a log can be compared with a manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LastBatch {
-    /// Its leader epoch; -1 if there is none.
+    /// The leader epoch, or -1 if there is no batch.
     pub epoch: i32,
     /// Its CRC, unless compaction may have changed or removed the batch.
     pub crc: Option<u32>,
@@ -51,22 +50,21 @@ pub struct LastBatch {
 /// A transaction with records below the remote end and its marker after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// Its producer.
     pub producer_id: i64,
     /// The producer's epoch in its records.
     pub producer_epoch: i16,
-    /// What its marker says.
+    /// Whether the marker is a commit rather than an abort.
     pub commits: bool,
 }
 
-/// Consecutive segments that are listed in an object of their own.
+/// A run of consecutive segments whose list is stored in a separate object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Page {
-    /// That object.
+    /// The object that stores the list.
     pub id: ObjectId,
-    /// All of them.
+    /// The combined extent of the segments.
     pub extent: Extent,
-    /// The first.
+    /// The extent of the first segment.
     pub first: Extent,
 }
 
@@ -89,7 +87,6 @@ impl Manifest {
         }
     }
 
-    /// The pointer to it.
     pub fn pointer(&self) -> Pointer {
         let empty = Extent::empty_at(self.end);
         let first = self.pages.first().map(|page| page.first);
@@ -105,14 +102,14 @@ impl Manifest {
         }
     }
 
-    /// Whether the invariant holds, as far as that shows without the pages.
+    /// Checks that the extents have no gap or overlap, without reading the pages.
     pub fn is_contiguous(&self) -> bool {
         let start = self.extents().next().map_or(self.end, |first| first.start);
         let follow = |end, it: Extent| (it.start == end && it.end > end).then_some(it.end);
         (start..=self.end).contains(&self.log_start) && self.extents().try_fold(start, follow) == Some(self.end)
     }
 
-    /// The page that has an offset, or the first after it.
+    /// The page that contains `offset`, or else the next page.
     pub fn page_from(&self, offset: i64) -> Option<&Page> {
         self.pages.get(self.pages.partition_point(|it| it.extent.end <= offset))
     }
@@ -124,11 +121,11 @@ impl Manifest {
 }
 
 impl LastBatch {
-    /// Of a log without batches.
+    /// The value for an empty log.
     pub const NONE: Self = LastBatch { epoch: -1, crc: None };
 }
 
-impl Coded for Manifest {
+impl Encodable for Manifest {
     fn put(&self, out: &mut Vec<u8>) {
         self.id.put(out);
         self.topic.as_bytes().to_vec().put(out);
@@ -163,7 +160,7 @@ impl Coded for Manifest {
     }
 }
 
-impl Coded for LastBatch {
+impl Encodable for LastBatch {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i32(self.epoch);
         out.put_u8(self.crc.is_some().into());
@@ -178,7 +175,7 @@ impl Coded for LastBatch {
     }
 }
 
-impl Coded for OpenTransaction {
+impl Encodable for OpenTransaction {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i64(self.producer_id);
         out.put_i16(self.producer_epoch);
@@ -194,7 +191,7 @@ impl Coded for OpenTransaction {
     }
 }
 
-impl Coded for Page {
+impl Encodable for Page {
     fn put(&self, out: &mut Vec<u8>) {
         self.id.put(out);
         self.extent.put(out);

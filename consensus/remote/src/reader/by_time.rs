@@ -1,4 +1,4 @@
-//! Finds remote records by their time. Timestamps are not sorted: each level says only what its largest is.
+//! Looks up remote offsets by timestamp. Timestamps are unsorted, so each index level stores only its maximum.
 
 use std::future::poll_fn;
 use std::ops::Range;
@@ -9,17 +9,17 @@ use storage::log::TimestampedOffset;
 use storage::planted::Defect;
 use storage::record_batch::Records;
 
-use super::{Place, Reader};
+use super::{BlockRef, Reader};
 use crate::{Extent, Footer, Pointer, RemoteError, Segment};
 
-/// A search among the records of a range of offsets.
+/// A timestamp search within an offset range.
 struct Search {
     group: GroupId,
     offsets: Range<i64>,
     max_decompressed: usize,
-    /// Only records with at least this timestamp are of interest.
+    /// The minimum timestamp of a match.
     timestamp: i64,
-    /// Whether it goes on for records with a larger timestamp than the one found.
+    /// Whether to continue after a match, to find the maximum timestamp.
     wants_max: bool,
     found: Option<TimestampedOffset>,
 }
@@ -48,11 +48,11 @@ impl Reader {
     ) -> Result<Option<TimestampedOffset>, RemoteError> {
         let mut search = Search::new(group, offsets, timestamp, max_decompressed);
         search.wants_max = true;
-        if search.may_be_in(&pointer.all) {
+        if search.may_match(&pointer.all) {
             // Segments that lie wholly in the range set a lower bound, so that only a few are read.
             let manifest = self.manifest(group, pointer).await?;
             let mut extents: Vec<_> = manifest.tail.iter().map(|it| it.extent).collect();
-            for page in manifest.pages.iter().filter(|it| search.may_be_in(&it.extent)) {
+            for page in manifest.pages.iter().filter(|it| search.may_match(&it.extent)) {
                 match search.covers(&page.extent) {
                     true => extents.push(page.extent),
                     false => extents.extend(self.page(group, page).await?.iter().map(|it| it.extent)),
@@ -66,12 +66,12 @@ impl Reader {
     }
 
     async fn search(&self, pointer: &Pointer, search: &mut Search) -> Result<(), RemoteError> {
-        if !search.may_be_in(&pointer.all) {
+        if !search.may_match(&pointer.all) {
             return Ok(());
         }
         let manifest = self.manifest(search.group, pointer).await?;
         for page in &manifest.pages {
-            if search.may_be_in(&page.extent) {
+            if search.may_match(&page.extent) {
                 let segments = self.page(search.group, page).await?;
                 self.search_segments(&segments, search).await?;
             }
@@ -81,7 +81,7 @@ impl Reader {
 
     async fn search_segments(&self, segments: &[Segment], search: &mut Search) -> Result<(), RemoteError> {
         for segment in segments {
-            if search.may_be_in(&segment.extent) {
+            if search.may_match(&segment.extent) {
                 let footer = poll_fn(|it| self.indexes.footer(search.group, segment, it.waker())).await?;
                 self.search_blocks(segment, footer, search).await?;
             }
@@ -105,20 +105,20 @@ impl Reader {
                 .fold(search.timestamp, i64::max);
         }
         for block in first..last {
-            if search.is_over() || footer.blocks[block].max_timestamp < search.timestamp {
+            if search.is_done() || footer.blocks[block].max_timestamp < search.timestamp {
                 continue;
             }
-            let place = Place {
+            let at = BlockRef {
                 group: search.group,
                 segment: *segment,
                 footer: footer.clone(),
                 block,
             };
-            let chunk = poll_fn(|it| self.chunks.demand(&place, 1, it.waker())).await?;
-            self.chunks.served(&place, &chunk, false);
+            let chunk = poll_fn(|it| self.chunks.get_or_download(&at, 1, it.waker())).await?;
+            self.chunks.mark_read(&at, &chunk, false);
             let position = footer.len_of(chunk.blocks.start..block);
             let batches = chunk.bytes.slice(position..position + footer.len_of(block..block + 1));
-            let searched = search.in_batches(&batches, segment.extent.start);
+            let searched = search.scan_batches(&batches, segment.extent.start);
             searched.map_err(|error| RemoteError::corrupt(segment.id.name(search.group), error))?;
         }
         Ok(())
@@ -137,21 +137,21 @@ impl Search {
         }
     }
 
-    fn is_over(&self) -> bool {
+    fn is_done(&self) -> bool {
         self.found
             .is_some_and(|found| !self.wants_max || found.timestamp == i64::MAX)
     }
 
-    fn may_be_in(&self, extent: &Extent) -> bool {
+    fn may_match(&self, extent: &Extent) -> bool {
         let overlaps = extent.start.max(self.offsets.start) < extent.end.min(self.offsets.end);
-        overlaps && extent.max_timestamp >= self.timestamp && !self.is_over()
+        overlaps && extent.max_timestamp >= self.timestamp && !self.is_done()
     }
 
     fn covers(&self, extent: &Extent) -> bool {
         self.offsets.start <= extent.start && extent.end <= self.offsets.end
     }
 
-    fn in_batches(&mut self, batches: &bytes::Bytes, from: i64) -> Result<(), storage::record_batch::BatchError> {
+    fn scan_batches(&mut self, batches: &bytes::Bytes, from: i64) -> Result<(), storage::record_batch::BatchError> {
         let offsets = match Defect::RemoteTimeLookupBelowStart.is_planted() {
             true => 0..self.offsets.end,
             false => self.offsets.start.max(from)..self.offsets.end,
@@ -168,7 +168,7 @@ impl Search {
                         offset: record.offset,
                         leader_epoch: header.leader_epoch,
                     });
-                    if self.is_over() {
+                    if self.is_done() {
                         return Ok(());
                     }
                     self.timestamp = record.timestamp + 1;

@@ -1,4 +1,4 @@
-//! The cache of manifests, pages and footers. The least recently used go first.
+//! An LRU cache of manifests, pages and footers.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -9,18 +9,18 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 
 use super::loading::{IDLE_MS, Loading, MAX_LOADING, PINNED_MS};
-use super::{Polled, Source};
+use super::{Downloader, Polled};
 use crate::{Footer, Lane, Manifest, ObjectId, Page, RemoteError, Segment};
 
-/// About what an entry takes beside its lists.
+/// The approximate size of an entry, excluding its lists.
 const ENTRY_BYTES: usize = 512;
 
 type Key = (GroupId, ObjectId);
-/// Its type follows from the kind of the object.
+/// The concrete type depends on the object's kind.
 type Index = Arc<dyn Any + Send + Sync>;
 
 pub(super) struct Indexes {
-    source: Arc<Source>,
+    source: Arc<Downloader>,
     capacity: usize,
     state: Mutex<State>,
 }
@@ -29,7 +29,7 @@ pub(super) struct Indexes {
 struct State {
     entries: BTreeMap<Key, Entry>,
     /// The entries that are not pending, by their `sequence`.
-    by_use: BTreeMap<u64, Key>,
+    lru: BTreeMap<u64, Key>,
     sequence: u64,
     bytes: usize,
 }
@@ -39,12 +39,12 @@ struct Entry {
     bytes: usize,
     sequence: u64,
     used_ms: u64,
-    /// It was downloaded, and not read since.
+    /// Downloaded but not read yet.
     is_unread: bool,
 }
 
 impl Indexes {
-    pub(super) fn new(source: Arc<Source>, capacity: usize) -> Self {
+    pub(super) fn new(source: Arc<Downloader>, capacity: usize) -> Self {
         Indexes {
             source,
             capacity,
@@ -80,13 +80,13 @@ impl Indexes {
         })
     }
 
-    pub(super) fn remember(&self, group: GroupId, manifest: Arc<Manifest>) {
+    pub(super) fn insert_manifest(&self, group: GroupId, manifest: Arc<Manifest>) {
         self.finish((group, manifest.id), false, Ok((manifest_bytes(&manifest), manifest)));
     }
 
     pub(super) fn release_idle(&self) {
         let (now_ms, mut state) = (self.source.runtime.monotonic_ms(), self.state.lock());
-        while let Some((_, &key)) = state.by_use.first_key_value()
+        while let Some((_, &key)) = state.lru.first_key_value()
             && state.entries[&key].used_ms + IDLE_MS <= now_ms
         {
             state.remove(key);
@@ -97,7 +97,7 @@ impl Indexes {
         self: &Arc<Self>,
         key: Key,
         waker: &Waker,
-        download: impl FnOnce(Arc<Source>) -> F,
+        download: impl FnOnce(Arc<Downloader>) -> F,
     ) -> Polled<Arc<T>>
     where
         F: Future<Output = Result<(usize, T), RemoteError>> + Send + 'static,
@@ -110,7 +110,7 @@ impl Indexes {
             return polled.map_ok(|index| index.downcast().expect("an object has one kind of index"));
         }
         state.remove(key);
-        if state.entries.len() - state.by_use.len() < MAX_LOADING {
+        if state.entries.len() - state.lru.len() < MAX_LOADING {
             state.entries.insert(key, Entry::pending(vec![waker.clone()]));
             drop(state);
             let (this, download) = (self.clone(), download(self.source.clone()));
@@ -134,11 +134,11 @@ impl Indexes {
         let mut entry = state.remove(key).unwrap_or_else(|| Entry::pending(Vec::new()));
         let wakers = entry.index.finish(now_ms, outcome.map(|(_, index)| index));
         (entry.bytes, entry.is_unread) = (bytes, is_unread);
-        // A read needs up to three indexes at once, so a tiny cache keeps those that are in use beyond its bound.
+        // A read needs up to three indexes at once, so a tiny cache exceeds its limit to keep the entries in use.
         let is_in_use =
             |entry: &Entry| now_ms < entry.used_ms + if entry.is_unread { PINNED_MS } else { PINNED_MS / 2 };
         while state.bytes + bytes > self.capacity
-            && let Some((_, &oldest)) = state.by_use.first_key_value()
+            && let Some((_, &oldest)) = state.lru.first_key_value()
             && (!is_in_use(&state.entries[&oldest]) || state.bytes + bytes > MIN_BYTES)
         {
             state.remove(oldest);
@@ -151,22 +151,22 @@ impl Indexes {
     }
 }
 
-/// Room for a manifest of a million segments, a page and many footers.
+/// Enough for a manifest of a million segments, a page and many footers.
 const MIN_BYTES: usize = 2 << 20;
 
 impl State {
     fn touch(&mut self, key: Key, now_ms: u64) -> &mut Entry {
         let entry = self.entries.get_mut(&key).expect("it was just seen");
-        self.by_use.remove(&entry.sequence);
+        self.lru.remove(&entry.sequence);
         self.sequence += 1;
         (entry.sequence, entry.used_ms) = (self.sequence, now_ms);
-        self.by_use.insert(entry.sequence, key);
+        self.lru.insert(entry.sequence, key);
         entry
     }
 
     fn remove(&mut self, key: Key) -> Option<Entry> {
         let entry = self.entries.remove(&key)?;
-        self.by_use.remove(&entry.sequence);
+        self.lru.remove(&entry.sequence);
         self.bytes -= entry.bytes;
         Some(entry)
     }

@@ -1,19 +1,19 @@
-//! The state of a cache entry, which both caches share.
+//! The load state of an entry in the block cache or the index cache.
 
 use std::task::{Poll, Waker};
 
 use super::Polled;
 use crate::RemoteError;
 
-/// A failure is remembered this long, so that readers do not ask a failing store without pause.
+/// Failures are cached this long, so that readers do not retry a failing store in a tight loop.
 const FAILURE_MS: u64 = 1_000;
-/// An entry that was asked for is not evicted before it was used, for at most this long.
+/// How long a requested entry is protected from eviction until it is read.
 pub(super) const PINNED_MS: u64 = 5_000;
 /// An entry is freed after this long without use.
 pub(super) const IDLE_MS: u64 = 60_000;
 /// Downloads that may be queued or in flight, in each cache. Beyond that a reader tries again with its next request.
 pub(super) const MAX_LOADING: usize = 20_000;
-/// Readers that one download wakes. The oldest have mostly timed out.
+/// Maximum waiters per download. Beyond this the oldest are dropped; most of them have timed out.
 const MAX_WAKERS: usize = 4_096;
 
 pub(super) enum Loading<T> {
@@ -38,7 +38,7 @@ impl<T: Clone> Loading<T> {
         }
     }
 
-    /// Takes the outcome of the download. Returns those to wake, once no lock is held.
+    /// Stores the download's result. Returns the wakers, to be woken after all locks are released.
     pub(super) fn finish(&mut self, now_ms: u64, outcome: Result<T, RemoteError>) -> Vec<Waker> {
         let until_ms = now_ms + FAILURE_MS;
         let finished = outcome.map_or_else(|error| Loading::Failed { error, until_ms }, Loading::Ready);

@@ -1,7 +1,7 @@
 //! Reads the remote logs of a node: manifest, page, footer, blocks, each through a bounded cache in memory.
 //!
-//! Nothing here waits. A miss starts a download and returns `Pending`; the download outlives the caller, is shared by all who want it,
-//! and wakes them when it ends.
+//! Reads never block. A cache miss starts a download and returns `Pending`. The download outlives the caller, is shared
+//! by all readers of that data, and wakes them when it completes.
 
 mod by_time;
 mod chunks;
@@ -21,9 +21,9 @@ use crate::{Bucket, Footer, Manifest, Page, Pointer, RemoteError, Runtime, Segme
 use chunks::{Chunk, Chunks, MAX_CHUNK_BYTES};
 use indexes::Indexes;
 
-/// A sequential reader has so many chunks ahead of it, once they are at their largest.
+/// Chunks prefetched for a sequential reader after they have grown to the maximum size.
 const MAX_CHUNKS_AHEAD: usize = 4;
-/// The part of the cache that is for manifests, pages and footers.
+/// Manifests, pages and footers get 1/`INDEX_SHARE` of the cache.
 const INDEX_SHARE: usize = 8;
 
 type Polled<T> = Poll<Result<T, RemoteError>>;
@@ -33,7 +33,7 @@ type Polled<T> = Poll<Result<T, RemoteError>>;
 pub struct ReaderSettings {
     /// `weir.remote.cache.bytes`: bounds indexes, blocks, downloads and responses that are not sent yet.
     pub cache_bytes: usize,
-    /// Downloads of blocks in flight; as many again of indexes.
+    /// The maximum number of concurrent block downloads and, separately, of index downloads.
     pub max_requests: usize,
     /// `remote.log.manager.fetch.max.bytes.per.second`.
     pub bytes_per_second: u64,
@@ -46,7 +46,7 @@ pub struct ReadRequest {
     pub offset: i64,
     /// No batch that begins at or after this offset is returned.
     pub limit: i64,
-    /// The bound on the bytes, which the first batch may exceed.
+    /// The size limit, which the first batch may exceed.
     pub max_bytes: u64,
 }
 
@@ -55,23 +55,23 @@ pub struct ReadRequest {
 pub struct Batches {
     /// The batches, at least one. They count against the cache until they are dropped.
     pub parts: Vec<Bytes>,
-    /// Their bytes.
+    /// The total size in bytes.
     pub len: u64,
-    /// The offset after the last.
+    /// The offset after the last batch.
     pub next_offset: i64,
-    /// The aborted transactions that they may be part of.
+    /// The aborted transactions that overlap the batches.
     pub aborted: Vec<Aborted>,
 }
 
-/// The remote reads of a node.
+/// Serves all remote reads of a node.
 pub struct Reader {
-    source: Arc<Source>,
+    source: Arc<Downloader>,
     indexes: Arc<Indexes>,
     chunks: Arc<Chunks>,
 }
 
-/// What downloads need.
-struct Source {
+/// The store and the limits that all downloads share.
+struct Downloader {
     bucket: Bucket,
     runtime: Arc<dyn Runtime>,
     index_requests: Semaphore,
@@ -79,9 +79,9 @@ struct Source {
     throttle: Throttle,
 }
 
-/// A block of a remote log.
+/// Identifies a block of a remote segment.
 #[derive(Clone)]
-struct Place {
+struct BlockRef {
     group: GroupId,
     segment: Segment,
     footer: Arc<Footer>,
@@ -89,10 +89,9 @@ struct Place {
 }
 
 impl Reader {
-    /// With empty caches.
     pub fn new(bucket: Bucket, runtime: Arc<dyn Runtime>, settings: ReaderSettings) -> Self {
         let requests = settings.max_requests.clamp(1, Semaphore::MAX_PERMITS);
-        let source = Arc::new(Source {
+        let source = Arc::new(Downloader {
             bucket,
             runtime,
             index_requests: Semaphore::new(requests),
@@ -107,7 +106,6 @@ impl Reader {
         }
     }
 
-    /// The store.
     pub fn bucket(&self) -> &Bucket {
         &self.source.bucket
     }
@@ -122,7 +120,7 @@ impl Reader {
         self.indexes.bytes() + self.chunks.bytes()
     }
 
-    /// Frees what was not used for a while. To be called every few seconds.
+    /// Evicts idle cache entries. Call every few seconds.
     pub fn release_idle(&self) {
         self.indexes.release_idle();
         self.chunks.release_idle();
@@ -130,15 +128,15 @@ impl Reader {
 
     /// Caches a manifest that this node has written.
     pub fn remember(&self, group: GroupId, manifest: Arc<Manifest>) {
-        self.indexes.remember(group, manifest);
+        self.indexes.insert_manifest(group, manifest);
     }
 
-    /// The manifest of a pointer.
+    /// Returns the manifest that `pointer` refers to.
     pub async fn manifest(&self, group: GroupId, pointer: &Pointer) -> Result<Arc<Manifest>, RemoteError> {
         poll_fn(|context| self.poll_manifest(group, pointer, context.waker())).await
     }
 
-    /// The same without waiting.
+    /// The non-blocking form of [`Reader::manifest`].
     pub fn poll_manifest(&self, group: GroupId, pointer: &Pointer, waker: &Waker) -> Polled<Arc<Manifest>> {
         self.indexes.manifest(group, pointer.manifest, waker)
     }
@@ -148,7 +146,8 @@ impl Reader {
         poll_fn(|context| self.indexes.page(group, page, context.waker())).await
     }
 
-    /// The batches from the one that has an offset, or the first after it. `None` if the remote log has none below the limit.
+    /// Reads from the batch that contains the requested offset, or else the next batch. Returns `None` if there is no
+    /// batch below the limit.
     pub fn poll_read(
         &self,
         group: GroupId,
@@ -157,44 +156,44 @@ impl Reader {
         waker: &Waker,
     ) -> Polled<Option<Batches>> {
         let manifest = ready!(self.poll_manifest(group, pointer, waker))?;
-        let Some(mut place) = ready!(self.locate(group, &manifest, request.offset, waker))? else {
+        let Some(mut at) = ready!(self.locate(group, &manifest, request.offset, waker))? else {
             return Poll::Ready(Ok(None));
         };
-        let mut chunk = ready!(self.chunks.demand(&place, request.max_bytes, waker))?;
-        let (offset, mut read) = (request.offset.max(place.segment.extent.start), Batches::default());
+        let mut chunk = ready!(self.chunks.get_or_download(&at, request.max_bytes, waker))?;
+        let (offset, mut read) = (request.offset.max(at.segment.extent.start), Batches::default());
         loop {
-            let is_exhausted = take_batches(&place, &chunk, ReadRequest { offset, ..request }, &mut read);
-            self.chunks.served(&place, &chunk, is_exhausted);
-            let next = Place {
+            let is_exhausted = take_batches(&at, &chunk, ReadRequest { offset, ..request }, &mut read);
+            self.chunks.mark_read(&at, &chunk, is_exhausted);
+            let next = BlockRef {
                 block: chunk.blocks.end,
-                ..place.clone()
+                ..at.clone()
             };
             match is_exhausted.then(|| self.chunks.cached(&next)).flatten() {
-                Some(cached) => (place, chunk) = (next, cached),
+                Some(cached) => (at, chunk) = (next, cached),
                 None => break,
             }
         }
         if read.parts.is_empty() {
             return Poll::Ready(Ok(None));
         }
-        // A reader that only looks at a few records starts no prefetch.
-        let middle = &place.footer.blocks[(chunk.blocks.start + chunk.blocks.end - 1) / 2];
+        // Do not prefetch for a reader that reads only a few records.
+        let middle = &at.footer.blocks[(chunk.blocks.start + chunk.blocks.end - 1) / 2];
         if chunk.is_prefetched || read.next_offset >= middle.end {
-            self.prefetch(&manifest, place.clone(), &chunk, request.limit);
+            self.prefetch(&manifest, at.clone(), &chunk, request.limit);
         }
         let overlaps = |it: &&Aborted| it.last_offset >= offset && it.first_offset < read.next_offset;
-        read.aborted = place.footer.aborted.iter().filter(overlaps).copied().collect();
+        read.aborted = at.footer.aborted.iter().filter(overlaps).copied().collect();
         Poll::Ready(Ok(Some(read)))
     }
 
-    /// The block that has an offset, or the first after it.
-    fn locate(&self, group: GroupId, manifest: &Manifest, mut offset: i64, waker: &Waker) -> Polled<Option<Place>> {
+    /// Finds the block that contains `offset`, or else the next block.
+    fn locate(&self, group: GroupId, manifest: &Manifest, mut offset: i64, waker: &Waker) -> Polled<Option<BlockRef>> {
         while let Some(segment) = ready!(self.segment_from(group, manifest, offset, waker))? {
             if segment.extent.bytes > 0 {
                 let footer = ready!(self.indexes.footer(group, &segment, waker))?;
                 let block = footer.block_from(offset.max(segment.extent.start));
                 if block < footer.blocks.len() {
-                    return Poll::Ready(Ok(Some(Place {
+                    return Poll::Ready(Ok(Some(BlockRef {
                         group,
                         segment,
                         footer,
@@ -215,8 +214,8 @@ impl Reader {
         }))
     }
 
-    /// Starts to download what follows a chunk, in chunks of twice its size, and the footer after those.
-    fn prefetch(&self, manifest: &Manifest, mut place: Place, current: &Chunk, limit: i64) {
+    /// Prefetches the data after `current` in chunks of twice its size, and the next segment's footer if it is near.
+    fn prefetch(&self, manifest: &Manifest, mut at: BlockRef, current: &Chunk, limit: i64) {
         let bytes = (2 * current.nominal_bytes).min(MAX_CHUNK_BYTES);
         let count = match bytes {
             // One fetch after a seek does not show yet that the reader is sequential.
@@ -224,9 +223,9 @@ impl Reader {
             MAX_CHUNK_BYTES => MAX_CHUNKS_AHEAD,
             _ => 2,
         };
-        let (group, mut end) = (place.group, current.blocks.end);
+        let (group, mut end) = (at.group, current.blocks.end);
         for _ in 0..count {
-            let offset = place.footer.blocks[end - 1].end;
+            let offset = at.footer.blocks[end - 1].end;
             if offset >= limit {
                 return;
             }
@@ -236,20 +235,18 @@ impl Reader {
             let Some(next_end) = self.chunks.prefetch(&next, bytes) else {
                 return;
             };
-            (place, end) = (next, next_end);
+            (at, end) = (next, next_end);
         }
-        let is_near_end = place.footer.len_of(end..place.footer.blocks.len()) < count * bytes;
-        if is_near_end && place.segment.extent.end < limit {
-            _ = self.locate(group, manifest, place.segment.extent.end, Waker::noop());
+        let is_near_end = at.footer.len_of(end..at.footer.blocks.len()) < count * bytes;
+        if is_near_end && at.segment.extent.end < limit {
+            _ = self.locate(group, manifest, at.segment.extent.end, Waker::noop());
         }
     }
 }
 
-/// Adds the batches of a chunk that the request asks for. Returns whether it took the chunk's last batch.
-fn take_batches(place: &Place, chunk: &Chunk, request: ReadRequest, read: &mut Batches) -> bool {
-    let bytes = chunk
-        .bytes
-        .slice(place.footer.len_of(chunk.blocks.start..place.block)..);
+/// Adds the requested batches of `chunk` to `read`. Returns whether they include the chunk's last batch.
+fn take_batches(at: &BlockRef, chunk: &Chunk, request: ReadRequest, read: &mut Batches) -> bool {
+    let bytes = chunk.bytes.slice(at.footer.len_of(chunk.blocks.start..at.block)..);
     let mut taken: Option<std::ops::Range<usize>> = None;
     for (header, batch) in Footer::batches(&bytes).filter(|(it, _)| it.last_offset() >= request.offset) {
         let len = read.len + batch.len() as u64;

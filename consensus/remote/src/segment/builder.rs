@@ -11,7 +11,6 @@ use crate::bucket::{INDEX_PART, seal_index};
 use crate::buffers::Buffer;
 use crate::{Cipher, Extent, Kind, ObjectId, Writer};
 
-/// A segment in memory.
 pub struct SegmentBuilder {
     id: ObjectId,
     name: String,
@@ -26,7 +25,7 @@ pub struct SegmentBuilder {
 }
 
 impl SegmentBuilder {
-    /// Begins a segment at an offset. `expected_bytes` only saves copying.
+    /// Starts a segment at offset `start`. `expected_bytes` is only a capacity hint.
     pub fn new(writer: &Writer, start: i64, expected_bytes: u64) -> Self {
         let id = writer.new_id(Kind::Segment, start);
         let expected = expected_bytes.min(writer.segment_bytes as u64) as usize;
@@ -43,12 +42,12 @@ impl SegmentBuilder {
         }
     }
 
-    /// Whether so many more bytes fit. An empty segment takes any batch.
+    /// Whether `bytes` more bytes fit. An empty segment accepts a batch of any size.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.extent.bytes == 0 || self.extent.bytes as usize + bytes <= self.max_bytes
     }
 
-    /// The offset after the last batch; without one, the first offset.
+    /// The offset after the last batch, or the start offset if the segment is empty.
     pub fn end(&self) -> i64 {
         self.extent.end
     }
@@ -66,7 +65,7 @@ impl SegmentBuilder {
         self.object.bytes.extend_from_slice(batch);
         block.end = header.next_offset();
         block.len += batch.len() as u32;
-        // A batch that compaction has emptied keeps the timestamp of what it had.
+        // A batch emptied by compaction keeps its old timestamp, which must be ignored.
         if header.record_count > 0 {
             block.max_timestamp = block.max_timestamp.max(header.max_timestamp);
         }
@@ -78,7 +77,8 @@ impl SegmentBuilder {
         }
     }
 
-    /// Ends the segment at an offset, and returns it with its object. `fallback_ms` is its time if no record has one.
+    /// Ends the segment at offset `end`, and returns its manifest entry and bytes. Retention uses `fallback_ms` if no
+    /// record has a timestamp.
     pub fn finish(mut self, end: i64, aborted: Vec<Aborted>, is_dirty: bool, fallback_ms: i64) -> (Segment, Bytes) {
         assert!(
             end >= self.extent.end && end > self.extent.start,

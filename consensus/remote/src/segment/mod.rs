@@ -1,4 +1,4 @@
-//! A remote segment: whole batches as the log has them, and a footer that indexes them.
+//! A remote segment: complete batches in the log's format, and a footer that indexes them.
 //!
 //! ```text
 //! block | block | … | footer | length of the footer u32
@@ -14,30 +14,28 @@ use bytes::{BufMut, Bytes};
 use storage::record_batch::BatchHeader;
 use storage::txn_index::Aborted;
 
-use crate::codec::{Coded, Input};
+use crate::codec::{Encodable, Input};
 use crate::{Extent, ObjectId};
 
 pub use builder::SegmentBuilder;
 
-/// A segment as a manifest lists it.
+/// A segment's entry in a manifest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Segment {
-    /// Its object.
     pub id: ObjectId,
-    /// The offsets that are read from it. The object may have batches below them.
+    /// The offsets served from this segment. The object may also contain earlier batches.
     pub extent: Extent,
-    /// The first byte of its footer.
+    /// The footer's byte position in the object.
     pub footer_position: u64,
-    /// The bytes of its footer.
     pub footer_len: u32,
 }
 
 /// The index of a segment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Footer {
-    /// What the segment holds, from which a lost manifest can be rebuilt.
+    /// Stored here too, so that a lost manifest can be rebuilt.
     pub extent: Extent,
-    /// Its blocks, in order. Compaction may leave none.
+    /// In offset order. May be empty after compaction.
     pub blocks: Vec<Block>,
     /// Every aborted transaction that overlaps the segment, wherever its marker lies, in the order of the markers.
     pub aborted: Vec<Aborted>,
@@ -48,18 +46,17 @@ pub struct Footer {
 pub struct Block {
     /// The offset after its last batch.
     pub end: i64,
-    /// Its first byte in the object.
+    /// The block's byte position in the object.
     pub position: u64,
-    /// Bytes of its batches.
+    /// The size of the batches in bytes.
     pub len: u32,
-    /// Their largest timestamp.
     pub max_timestamp: i64,
-    /// Their CRC32C. Unlike the batches' own, it covers base offsets and leader epochs.
+    /// The CRC32C of the batches. Unlike a batch CRC, it covers base offsets and leader epochs.
     pub crc: u32,
 }
 
 impl Segment {
-    /// The bytes of its object.
+    /// The size of the segment's object.
     pub fn object_len(&self) -> u64 {
         self.footer_position + u64::from(self.footer_len) + 4
     }
@@ -89,7 +86,7 @@ impl Footer {
     }
 }
 
-impl Coded for Segment {
+impl Encodable for Segment {
     fn put(&self, out: &mut Vec<u8>) {
         self.id.put(out);
         self.extent.put(out);
@@ -107,7 +104,7 @@ impl Coded for Segment {
     }
 }
 
-impl Coded for Footer {
+impl Encodable for Footer {
     fn put(&self, out: &mut Vec<u8>) {
         self.extent.put(out);
         self.blocks.put(out);
@@ -123,7 +120,7 @@ impl Coded for Footer {
     }
 }
 
-impl Coded for Block {
+impl Encodable for Block {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i64(self.end);
         out.put_u64(self.position);
@@ -143,7 +140,7 @@ impl Coded for Block {
     }
 }
 
-impl Coded for Aborted {
+impl Encodable for Aborted {
     fn put(&self, out: &mut Vec<u8>) {
         out.put_i64(self.producer_id);
         out.put_i64(self.first_offset);
@@ -155,7 +152,7 @@ impl Coded for Aborted {
             producer_id: input.i64()?,
             first_offset: input.i64()?,
             last_offset: input.i64()?,
-            // Only a search through later segments would need it.
+            // Not stored: only a search through later segments would need it.
             last_stable_offset: 0,
         })
     }

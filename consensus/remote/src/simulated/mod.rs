@@ -1,4 +1,4 @@
-//! A store and a runtime for tests: in memory, on simulated time, and the same from the same seed.
+//! A deterministic in-memory store and runtime with simulated time, for tests.
 //!
 //! ```text
 //! let runtime = SimulatedRuntime::new(seed);

@@ -1,4 +1,4 @@
-//! Runs tasks on the caller's thread. A task is polled only after it was woken, so a lost wake-up shows.
+//! Runs tasks on the caller's thread. A task is polled only after it is woken, which exposes lost wake-ups.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 
 use crate::{BoxFuture, Lane, Runtime};
 
-/// Tasks, a clock that moves when it is told to, and seeded random numbers. One thread drives it.
+/// A single-threaded executor with a manual clock and seeded random numbers.
 pub struct SimulatedRuntime {
     state: Mutex<State>,
     woken: Arc<Mutex<VecDeque<u64>>>,
@@ -21,7 +21,7 @@ pub struct SimulatedRuntime {
 struct State {
     now_ms: u64,
     random: u64,
-    /// Numbers tasks and timers.
+    /// The last id given to a task or timer.
     sequence: u64,
     tasks: BTreeMap<u64, (BoxFuture<()>, Waker)>,
     timers: BTreeMap<(u64, u64), oneshot::Sender<()>>,
@@ -32,7 +32,6 @@ struct TaskWaker(u64, Arc<Mutex<VecDeque<u64>>>);
 struct Flag(AtomicBool);
 
 impl SimulatedRuntime {
-    /// Without tasks, at time 0.
     pub fn new(seed: u64) -> Arc<Self> {
         let state = State {
             random: seed,
@@ -44,7 +43,7 @@ impl SimulatedRuntime {
         })
     }
 
-    /// Sets the clock, and runs the tasks until all wait. Returns whether any ran.
+    /// Sets the clock and runs tasks until all are blocked. Returns whether any ran.
     pub fn advance_to(&self, now_ms: u64) -> bool {
         let mut has_run = false;
         loop {
@@ -67,12 +66,12 @@ impl SimulatedRuntime {
         }
     }
 
-    /// Lets time pass, from timer to timer.
+    /// Advances the clock by `ms`, firing timers in order.
     pub fn run_for(&self, ms: u64) {
         self.block_on(self.sleep(ms));
     }
 
-    /// Lets time pass until a future is done.
+    /// Advances the clock until `future` completes.
     ///
     /// # Panics
     /// If nothing is left that could wake it.
@@ -92,7 +91,7 @@ impl SimulatedRuntime {
         }
     }
 
-    /// Drops all tasks, as the end of a process does.
+    /// Drops all tasks, as a process exit would.
     pub fn stop(&self) {
         let tasks = std::mem::take(&mut self.state.lock().tasks);
         drop(tasks);

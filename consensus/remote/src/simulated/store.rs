@@ -1,4 +1,4 @@
-//! An object store in memory that is slow, fails, carries out failed writes later, and corrupts what it returns.
+//! An in-memory object store with injected latency, failures, late writes and corrupt reads.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -11,29 +11,28 @@ use tokio::sync::oneshot;
 use super::SimulatedRuntime;
 use crate::{Lane, Listed, OWNER, Owner, Reply, Runtime, Store, StoreError};
 
-/// How a store misbehaves. By default it answers at once, and correctly.
+/// The faults to inject. The default is none.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Faults {
     /// Each request takes this long.
     pub latency_ms: u64,
-    /// And up to this much longer. It takes effect at some moment before its reply.
+    /// The maximum extra latency. A request takes effect at a random time before its reply.
     pub jitter_ms: u64,
     /// The share of requests that fail; 100 is an outage.
     pub failure_percent: u64,
-    /// Unless this is 0, half of the failed writes take effect all the same, up to so long after they began.
+    /// If not 0, half of the failed writes still take effect, up to this long after they began.
     pub late_ms: u64,
     /// The share of GETs whose reply has a flipped bit or is truncated.
     pub corruption_percent: u64,
 }
 
-/// What has happened to an object.
+/// A change to the named object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// It was written, and did not exist or had the same bytes.
+    /// Written for the first time, or again with the same content.
     Created(String),
-    /// It was written with other bytes than it had.
+    /// Written again with different content.
     Overwritten(String),
-    /// It was deleted.
     Deleted(String),
 }
 
@@ -53,7 +52,8 @@ struct State {
 }
 
 impl SimulatedStore {
-    /// An empty store whose requests are tasks of this runtime. For requests to outlive their client, that needs another one.
+    /// Creates an empty store whose requests run on `runtime`. Give the client a separate runtime if requests must
+    /// outlive it.
     pub fn new(runtime: Arc<SimulatedRuntime>) -> Self {
         SimulatedStore {
             state: Arc::default(),
@@ -61,7 +61,8 @@ impl SimulatedStore {
         }
     }
 
-    /// The same objects without faults. Its replies are [ready](super::ready) at once, so it needs no runtime.
+    /// A fault-free handle to the same objects. Its replies are [ready](super::ready) immediately, so it needs no
+    /// runtime.
     #[must_use]
     pub fn direct(&self) -> Self {
         SimulatedStore {
@@ -77,15 +78,14 @@ impl SimulatedStore {
 
     /// The names of the objects that begin with a prefix, in order.
     pub fn names(&self, prefix: &str) -> Vec<String> {
-        self.state.lock().below(prefix).map(|it| it.0.clone()).collect()
+        self.state.lock().with_prefix(prefix).map(|it| it.0.clone()).collect()
     }
 
-    /// An object.
     pub fn object(&self, name: &str) -> Option<Bytes> {
         self.state.lock().objects.get(name).cloned()
     }
 
-    /// Writes or removes an object, which counts as no [`Change`].
+    /// Writes or removes an object without recording a [`Change`].
     pub fn set_object(&self, name: &str, bytes: Option<Bytes>) {
         let objects = &mut self.state.lock().objects;
         match bytes {
@@ -94,7 +94,7 @@ impl SimulatedStore {
         };
     }
 
-    /// What requests have changed since the last call, in order.
+    /// Returns the changes since the last call, in order.
     pub fn take_changes(&self) -> Vec<Change> {
         std::mem::take(&mut self.state.lock().changes)
     }
@@ -176,12 +176,12 @@ impl Store for SimulatedStore {
     fn list(&self, directory: &str) -> Reply<Vec<Listed>> {
         let prefix = format!("{directory}/");
         self.request(move |state| {
-            let listed = state.below(&prefix).map(|(name, bytes)| Listed {
+            let listed = state.with_prefix(&prefix).map(|(name, bytes)| Listed {
                 name: name.clone(),
                 size: bytes.len() as u64,
             });
             let mut listed: Vec<_> = listed.collect();
-            // No order is promised.
+            // Callers must not rely on the listing order.
             listed.reverse();
             Ok(listed)
         })
@@ -212,7 +212,7 @@ impl State {
         });
     }
 
-    fn below<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Bytes)> {
+    fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a String, &'a Bytes)> {
         let from = self.objects.range(prefix.to_owned()..);
         from.take_while(move |(name, _)| name.starts_with(prefix))
     }

@@ -1,4 +1,4 @@
-//! Encrypted objects open only with their store's key, under their own name and in their own place.
+//! An encrypted block decrypts only with its store's key, object name and block number.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use remote::encryption::MasterKeys;
 use remote::{Cipher, Keys, Owner, RemoteError, TAG_LEN};
 use storage::disk::encrypted::{Entropy, KEY_LEN, MasterKey};
 
-use crate::fixture::{GROUP, Log, batch, placed};
+use crate::fixture::{GROUP, Log, at_offset, batch};
 
 const VALUE: &[u8] = b"a secret value";
 
@@ -15,7 +15,7 @@ fn keys(current: u8, previous: &[u8]) -> MasterKeys {
     MasterKeys::new(key(&current), previous.iter().map(key).collect(), Entropy::of_a_seed(1))
 }
 
-/// A page, and in the tail a segment of two blocks.
+/// A log with one page, and a two-block segment in the tail.
 fn encrypted_log(sealed: &[u8]) -> Log {
     let (mut log, batch) = (Log::new(1, 2, keys(1, &[]).cipher(sealed).ok()), batch(&[5], VALUE));
     [1, 1, 2]
@@ -31,9 +31,9 @@ fn read_with(log: &mut Log, cipher: Arc<dyn Cipher>) -> Result<Vec<u8>, RemoteEr
 }
 
 #[test]
-fn objects_hide_records_and_topic_and_every_byte_is_checked() {
+fn encrypted_objects_hide_plaintext_and_detect_corruption() {
     let log = encrypted_log(&keys(1, &[]).new_data_key().unwrap());
-    let written = (0..4).flat_map(|offset| placed(&batch(&[5], VALUE), offset));
+    let written = (0..4).flat_map(|offset| at_offset(&batch(&[5], VALUE), offset));
     assert_eq!(log.read_all().unwrap(), Vec::from_iter(written));
     for object in log.store.names("").iter().flat_map(|name| log.store.object(name)) {
         assert!(!object.windows(6).any(|it| it == b"secret" || it == b"orders"));
@@ -42,7 +42,7 @@ fn objects_hide_records_and_topic_and_every_byte_is_checked() {
 }
 
 #[test]
-fn a_wrong_or_missing_key_is_named() {
+fn error_identifies_wrong_or_missing_key() {
     let sealed = keys(1, &[]).new_data_key().unwrap();
     let error = keys(2, &[3]).cipher(&sealed).err().unwrap().to_string();
     let [wanted, found] = [1, 2].map(|byte| MasterKey::new(&[byte; KEY_LEN]).fingerprint());
@@ -73,7 +73,7 @@ fn a_wrong_or_missing_key_is_named() {
 }
 
 #[test]
-fn a_rotation_reseals_only_the_data_key() {
+fn key_rotation_reseals_only_data_key() {
     let sealed = keys(1, &[]).new_data_key().unwrap();
     let mut log = encrypted_log(&sealed);
     let written = log.read_all();
@@ -85,7 +85,7 @@ fn a_rotation_reseals_only_the_data_key() {
 }
 
 #[test]
-fn a_block_opens_only_in_its_own_place() {
+fn moved_block_fails_authentication() {
     let cipher = keys(1, &[]).cipher(&keys(1, &[]).new_data_key().unwrap()).unwrap();
     let mut sealed = VALUE.to_vec();
     let tag = cipher.seal("a", 1, &mut sealed);

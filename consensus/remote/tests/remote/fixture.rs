@@ -51,7 +51,7 @@ impl Log {
     pub(crate) fn append<'a>(&mut self, batches: impl IntoIterator<Item = &'a Bytes>, aborted: Vec<Aborted>) {
         let mut builder = SegmentBuilder::new(&self.writer, self.manifest.end, 0);
         for batch in batches {
-            let batch = placed(batch, builder.end());
+            let batch = at_offset(batch, builder.end());
             builder.push(&BatchHeader::parse(&batch).unwrap(), &batch);
         }
         self.manifest.end = builder.end();
@@ -91,7 +91,7 @@ impl Log {
         traffic.requests.load(Ordering::Relaxed)
     }
 
-    /// The whole log, through an empty cache.
+    /// Reads the whole log through a cold cache.
     pub(crate) fn read_all(&self) -> Result<Vec<u8>, RemoteError> {
         let (reader, pointer) = (self.reader(1 << 20), self.manifest.pointer());
         let (mut all, mut offset) = (Vec::new(), 0);
@@ -102,7 +102,7 @@ impl Log {
         Ok(all)
     }
 
-    /// Asserts that reading fails if any byte that it needs is flipped or cut off.
+    /// Asserts that reading fails if any required byte is flipped or truncated.
     pub(crate) fn assert_every_byte_is_checked(&self) {
         let whole = self.read_all().unwrap();
         for name in self.store.names("") {
@@ -142,8 +142,8 @@ pub(crate) fn batch(timestamps: &[i64], value: &[u8]) -> Bytes {
     builder.build()
 }
 
-/// The same batch at an offset, which its checksum does not cover.
-pub(crate) fn placed(batch: &[u8], base_offset: i64) -> Vec<u8> {
+/// Copies a batch with a new base offset, which its checksum does not cover.
+pub(crate) fn at_offset(batch: &[u8], base_offset: i64) -> Vec<u8> {
     [&base_offset.to_be_bytes(), &batch[8..]].concat()
 }
 

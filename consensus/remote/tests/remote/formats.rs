@@ -1,4 +1,4 @@
-//! What is written comes back, and nothing else does.
+//! Round trips and corruption detection of the remote formats.
 
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -8,7 +8,7 @@ use storage::planted::Defect;
 use storage::txn_index::Aborted;
 use uuid::Uuid;
 
-use crate::fixture::{GROUP, Log, batch, placed};
+use crate::fixture::{GROUP, Log, at_offset, batch};
 
 const ABORTED: Aborted = Aborted {
     producer_id: 9,
@@ -17,7 +17,7 @@ const ABORTED: Aborted = Aborted {
     last_stable_offset: 0,
 };
 
-/// A page and a tail, and a segment of two blocks.
+/// A log with a page, a tail, and a two-block segment.
 fn small_log() -> Log {
     let (mut log, batch) = (Log::new(1, 2, None), batch(&[5], b"v"));
     log.append([&batch, &batch], vec![ABORTED]);
@@ -36,7 +36,7 @@ fn small_log() -> Log {
 }
 
 #[test]
-fn manifests_pages_footers_and_blocks_come_back() {
+fn manifests_pages_footers_and_blocks_round_trip() {
     let log = small_log();
     let (bucket, runtime) = (&log.writer.bucket, &log.runtime);
     let manifest = runtime.block_on(bucket.get_manifest(GROUP, log.manifest.id)).unwrap();
@@ -46,12 +46,12 @@ fn manifests_pages_footers_and_blocks_come_back() {
     assert_eq!(offsets, [(0, 2), (2, 3)]);
     let footer = runtime.block_on(bucket.get_footer(GROUP, &segments[0])).unwrap();
     assert_eq!((footer.extent, footer.aborted), (segments[0].extent, vec![ABORTED]));
-    let written = (0..4).flat_map(|offset| placed(&batch(&[5], b"v"), offset));
+    let written = (0..4).flat_map(|offset| at_offset(&batch(&[5], b"v"), offset));
     assert_eq!(log.read_all().unwrap(), Vec::from_iter(written));
 }
 
 #[test]
-fn every_flipped_or_missing_byte_is_an_error_that_names_its_object() {
+fn any_corrupt_byte_fails_with_object_name() {
     small_log().assert_every_byte_is_checked();
 }
 
@@ -63,7 +63,7 @@ fn planted_ignored_checksum_is_caught() {
 }
 
 #[test]
-fn an_index_is_invalid_under_another_name() {
+fn renamed_index_fails_checksum() {
     let log = small_log();
     let other = log.writer.new_id(Kind::Manifest, 0);
     let copy: Option<Bytes> = log.store.object(&log.manifest.id.name(GROUP));
@@ -73,7 +73,7 @@ fn an_index_is_invalid_under_another_name() {
 }
 
 #[test]
-fn a_pointer_comes_back_only_whole() {
+fn pointer_round_trips_and_rejects_truncation() {
     let pointer = small_log().manifest.pointer();
     let bytes = pointer.encode();
     assert_eq!((bytes.len(), Pointer::decode(&bytes)), (165, Some(pointer)));
@@ -81,7 +81,7 @@ fn a_pointer_comes_back_only_whole() {
 }
 
 #[test]
-fn an_owner_comes_back_and_tells_stores_apart() {
+fn owner_round_trips_and_detects_wrong_store() {
     let owner = |id, cluster: &str| Owner {
         store_id: Uuid::from_u128(id),
         cluster_id: cluster.to_owned(),
@@ -112,7 +112,7 @@ fn any_id() -> impl Strategy<Value = ObjectId> {
 
 proptest! {
     #[test]
-    fn only_its_own_name_parses_as_an_object(id in any_id()) {
+    fn object_id_parses_only_from_exact_name(id in any_id()) {
         let name = id.name(GROUP);
         prop_assert_eq!(ObjectId::parse(GROUP, &name), Some(id));
         prop_assert_eq!(ObjectId::parse(GroupId::new(GROUP.topic_id, 30), &name), None);

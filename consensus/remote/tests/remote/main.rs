@@ -1,4 +1,5 @@
-//! The remote log on a simulated store. The cluster simulation covers what involves a node, compaction and retention included.
+//! Tests of the remote log on a simulated store. The cluster simulation covers everything that needs a node, including
+//! compaction and retention.
 
 #[cfg(feature = "encryption")]
 mod encryption;

@@ -1,4 +1,5 @@
-//! A manifest with pages behaves as a flat list of segments, and drops exactly what it no longer names.
+//! A paged manifest behaves like a flat list of segments, and its garbage is exactly the objects that it no longer
+//! references.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +12,11 @@ use crate::fixture::{GROUP, Log, batch, read};
 
 #[derive(Debug, Clone)]
 enum Edit {
-    /// So many segments.
+    /// Appends this many segments.
     Append(usize),
-    /// By so many offsets.
+    /// Advances the log start by this many offsets.
     Trim(i64),
-    /// Up to `count` segments from this share of the list become one, or stay.
+    /// Merges, or replaces with themselves, up to `count` segments starting at `percent` of the list.
     Replace { percent: usize, count: usize, merges: bool },
 }
 
@@ -28,7 +29,7 @@ fn any_edit() -> impl Strategy<Value = Edit> {
     ]
 }
 
-/// Its object is empty.
+/// A segment with an empty object.
 fn segment(log: &Log, start: i64, end: i64) -> Segment {
     let id = log.writer.new_id(Kind::Segment, start);
     log.store.set_object(&id.name(GROUP), Some(Default::default()));
@@ -67,13 +68,13 @@ fn apply(log: &mut Log, flat: &mut Vec<Segment>, edit: Edit, garbage: &mut Garba
         Edit::Replace { .. } if flat.is_empty() => {}
         Edit::Replace { percent, count, merges } => {
             let first = flat.len() * percent / 100;
-            let places = first..flat.len().min(first + count);
-            let offsets = flat[first].extent.start..flat[places.end - 1].extent.end;
+            let indexes = first..flat.len().min(first + count);
+            let offsets = flat[first].extent.start..flat[indexes.end - 1].extent.end;
             let new = match merges {
                 true => vec![segment(log, offsets.start, offsets.end)],
-                false => flat[places.clone()].to_vec(),
+                false => flat[indexes.clone()].to_vec(),
             };
-            flat.splice(places, new.clone());
+            flat.splice(indexes, new.clone());
             let replace = log.manifest.replace(&log.writer, offsets, new, garbage);
             log.runtime.block_on(replace).unwrap();
         }
@@ -90,7 +91,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn edits_agree_with_a_flat_list(page_segments in 1..5usize, edits in prop::collection::vec(any_edit(), 1..20)) {
+    fn paged_manifest_edits_match_flat_list(page_segments in 1..5usize, edits in prop::collection::vec(any_edit(), 1..20)) {
         let (mut log, mut flat) = (Log::new(1, page_segments, None), Vec::new());
         log.commit();
         for edit in edits {
@@ -113,7 +114,7 @@ proptest! {
 }
 
 #[test]
-fn a_failed_edit_changes_nothing() {
+fn failed_edit_leaves_manifest_unchanged() {
     let mut log = Log::new(1, 3, None);
     append(&mut log, 10);
     log.commit();
@@ -128,7 +129,7 @@ fn a_failed_edit_changes_nothing() {
 }
 
 #[test]
-fn a_trim_gets_past_a_lost_page_and_a_sweep_does_not() {
+fn lost_page_fails_sweep_but_not_trim() {
     let mut log = Log::new(1, 3, None);
     append(&mut log, 10);
     log.commit();
@@ -176,7 +177,7 @@ fn a_deposed_leader_sweeps_only_earlier_rounds() {
 }
 
 #[test]
-fn a_log_of_a_million_segments_has_a_small_manifest_and_is_read_with_four_requests() {
+fn million_segment_log_has_small_manifest_and_reads_in_four_requests() {
     let mut log = Log::new(Writer::BLOCK_BYTES, Writer::PAGE_SEGMENTS, None);
     let batch = batch(&[1], b"first");
     log.append([&batch], Vec::new());

@@ -1,4 +1,4 @@
-//! The reader returns what a list of batches would, and keeps the design's bounds on requests, time and memory.
+//! Compares the reader with a model, and checks its bounds on requests, latency and memory.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -11,11 +11,11 @@ use remote::{Lane, Pointer, ReadRequest, RemoteError, Runtime, Writer};
 use storage::planted::Defect;
 use storage::txn_index::Aborted;
 
-use crate::fixture::{GROUP, Log, batch, placed, read, request};
+use crate::fixture::{GROUP, Log, at_offset, batch, read, request};
 
 const MIB: u64 = 1 << 20;
 
-/// Segments of batches of records' timestamps.
+/// Record timestamps, grouped by batch and segment.
 fn any_log() -> impl Strategy<Value = Vec<Vec<Vec<i64>>>> {
     use prop::collection::vec;
     vec(vec(vec(0..60i64, 1..4), 1..7), 1..8)
@@ -30,7 +30,7 @@ fn upload(segments: &[Vec<Vec<i64>>], block_bytes: usize) -> (Log, Pointer) {
     (log, pointer)
 }
 
-/// So many segments of so many batches, each with one record of this size.
+/// A log of `segments` × `batches` single-record batches.
 fn uniform(segments: usize, batches: usize, record_bytes: usize, block_bytes: usize) -> (Log, Pointer) {
     let (mut log, batch) = (Log::new(block_bytes, 1_024, None), batch(&[1], &vec![7; record_bytes]));
     (0..segments).for_each(|_| log.append(std::iter::repeat_n(&batch, batches), Vec::new()));
@@ -42,7 +42,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn reads_agree_with_a_list_of_batches(
+    fn reads_match_model(
         segments in any_log(),
         block_bytes in 1..300usize,
         cache_bytes in prop_oneof![0..2_000usize, Just(1 << 20)],
@@ -53,7 +53,7 @@ proptest! {
         let (reader, mut end) = (log.reader(cache_bytes), 0);
         let mut model = Vec::new();
         for timestamps in segments.iter().flatten() {
-            model.push((end..end + timestamps.len() as i64, placed(&batch(timestamps, b"v"), end)));
+            model.push((end..end + timestamps.len() as i64, at_offset(&batch(timestamps, b"v"), end)));
             end += timestamps.len() as i64;
         }
         for (offset, count, max_bytes) in reads {
@@ -77,7 +77,7 @@ proptest! {
     }
 
     #[test]
-    fn lookups_agree_with_a_list_of_timestamps(
+    fn timestamp_lookups_match_model(
         segments in any_log(),
         block_bytes in 1..300usize,
         lookups in prop::collection::vec((0..40i64, 0..60i64, 0..62i64), 1..20),
@@ -109,7 +109,7 @@ fn a_lookup_skips_records_below_the_log_start_in_the_same_batch() {
 }
 
 #[test]
-fn readers_of_one_offset_share_its_downloads() {
+fn concurrent_readers_share_downloads() {
     let (log, pointer) = uniform(1, 1, 100, 1);
     log.set_latency(50);
     let (reader, served) = (log.reader(MIB as usize), Arc::new(AtomicUsize::new(0)));
@@ -138,14 +138,14 @@ fn fetches_from_a_slow_store() -> Option<usize> {
 }
 
 #[test]
-fn a_download_outlives_its_fetch() {
+fn download_continues_after_fetch_times_out() {
     assert_eq!(fetches_from_a_slow_store(), Some(13));
     Defect::plant(Some(Defect::RemoteDownloadCanceled));
     assert_eq!(fetches_from_a_slow_store(), None);
 }
 
 #[test]
-fn a_failing_store_is_asked_once_a_second() {
+fn failing_store_is_retried_once_per_second() {
     let (log, pointer) = uniform(1, 1, 100, 1);
     log.store.set_faults(Faults {
         failure_percent: 100,
@@ -161,7 +161,7 @@ fn a_failing_store_is_asked_once_a_second() {
 }
 
 #[test]
-fn a_thousand_readers_of_a_slow_store_all_advance_within_the_cache() {
+fn thousand_readers_progress_within_cache_limit() {
     const CACHE_BYTES: usize = 1 << 20;
     const BATCHES_EACH: i64 = 6;
     let (log, pointer) = uniform(15, 400, 1_900, 3_000);
@@ -175,7 +175,7 @@ fn a_thousand_readers_of_a_slow_store_all_advance_within_the_cache() {
             while offset < first + BATCHES_EACH {
                 let response = read(&reader, &pointer, offset, 16_000).await.unwrap().unwrap();
                 peak.fetch_max(reader.cached_bytes(), Relaxed);
-                // It is being sent.
+                // Hold the response as if it were being sent.
                 runtime.sleep(20).await;
                 offset = response.next_offset;
             }
@@ -196,7 +196,7 @@ fn a_thousand_readers_of_a_slow_store_all_advance_within_the_cache() {
 }
 
 #[test]
-fn indexes_that_are_in_use_keep_to_their_share_of_the_cache() {
+fn indexes_in_use_stay_within_cache_share() {
     let aborted = Aborted {
         producer_id: 1,
         first_offset: 0,
@@ -217,7 +217,7 @@ fn indexes_that_are_in_use_keep_to_their_share_of_the_cache() {
 }
 
 #[test]
-fn a_replay_at_default_sizes_needs_few_requests_and_is_not_bound_by_latency() {
+fn sequential_read_needs_few_requests_and_hides_latency() {
     const BATCHES: usize = Writer::SEGMENT_BYTES >> 16;
     let (log, pointer) = uniform(6, BATCHES, (1 << 16) - 80, Writer::BLOCK_BYTES);
     log.set_latency(50);

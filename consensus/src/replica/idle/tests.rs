@@ -1,4 +1,4 @@
-//! A group of three whose replicas become idle, compared with one whose replicas never do.
+//! Compares a three-replica group that may become idle with one that may not.
 
 use std::collections::BTreeSet;
 
@@ -10,19 +10,19 @@ const MEMBERS: [u64; 3] = [1, 2, 3];
 struct Group {
     members: Vec<Member>,
     may_idle: bool,
-    /// Messages from the first member to the second are lost.
-    cuts: BTreeSet<(u64, u64)>,
+    /// (sender, recipient) pairs whose messages are dropped.
+    broken_links: BTreeSet<(u64, u64)>,
     /// This member runs a release without coalesced heartbeats.
     old_release: Option<u64>,
 }
 
 impl Group {
-    /// One that has had a leader for a while.
+    /// Creates a group and runs it until it has a stable leader.
     fn new(may_idle: bool, old_release: Option<u64>) -> Self {
         let mut group = Group {
-            members: MEMBERS.iter().map(|id| Member::among(*id, &MEMBERS)).collect(),
+            members: MEMBERS.iter().map(|id| Member::with_voters(*id, &MEMBERS)).collect(),
             may_idle,
-            cuts: BTreeSet::new(),
+            broken_links: BTreeSet::new(),
             old_release,
         };
         (0..6 * ELECTION_TICKS).for_each(|_| group.tick());
@@ -39,13 +39,13 @@ impl Group {
                 if self.may_idle && self.old_release != Some(id) {
                     member.replica.suspend_if_idle();
                 }
-                messages.extend(sent_by(member));
+                messages.extend(drain_outbound(member));
             }
         }
         while !messages.is_empty() {
             let (heartbeat, mut peer) = messages.remove(0);
             let (from, to) = (peer.message.from, peer.message.to);
-            if self.cuts.contains(&(from, to)) {
+            if self.broken_links.contains(&(from, to)) {
                 continue;
             }
             if self.old_release == Some(from) && can_coalesce(&peer.message) {
@@ -57,7 +57,7 @@ impl Group {
             let respond = |response: Heartbeat| messages.push((Some(response), response.into_message()));
             if !heartbeat.is_some_and(|it| timers.step(it, respond)) {
                 member.replica.step(peer, 0).unwrap();
-                messages.extend(sent_by(member));
+                messages.extend(drain_outbound(member));
             }
         }
     }
@@ -75,16 +75,16 @@ impl Group {
     }
 }
 
-fn sent_by(member: &mut Member) -> Vec<(Option<Heartbeat>, PeerMessage)> {
+fn drain_outbound(member: &mut Member) -> Vec<(Option<Heartbeat>, PeerMessage)> {
     if !member.replica.has_outbound() && !member.replica.needs_flush() {
         return Vec::new();
     }
-    let sent = member.hear(Vec::new()).into_iter();
+    let sent = member.deliver(Vec::new()).into_iter();
     sent.map(|it| (None, it.read().unwrap())).collect()
 }
 
 #[test]
-fn every_cut_changes_the_leader_at_the_same_tick_as_without_idling() {
+fn idling_does_not_change_election_timing() {
     let links = [(1, 2), (2, 1), (1, 3), (3, 1), (2, 3), (3, 2)];
     let mut changes = 0;
     for chosen in 0..1 << links.len() {
@@ -97,11 +97,11 @@ fn every_cut_changes_the_leader_at_the_same_tick_as_without_idling() {
             for group in &mut groups {
                 if tick == cut_at {
                     let cuts = links.iter().enumerate().filter(|(bit, _)| chosen >> bit & 1 == 1);
-                    group.cuts = cuts.map(|(_, link)| *link).collect();
+                    group.broken_links = cuts.map(|(_, link)| *link).collect();
                 }
                 group.tick();
             }
-            let cuts = &groups[0].cuts;
+            let cuts = &groups[0].broken_links;
             assert_eq!(groups[0].leaders(), groups[1].leaders(), "tick {tick}, {cuts:?}");
         }
         changes += usize::from(groups[0].leaders() != before);
@@ -110,10 +110,10 @@ fn every_cut_changes_the_leader_at_the_same_tick_as_without_idling() {
 }
 
 #[test]
-fn an_append_resumes_the_group_until_all_know_that_it_is_committed() {
+fn append_wakes_group_until_commit_is_replicated() {
     let mut group = Group::new(true, None);
     let leader = group.leader();
-    // Its messages are lost, so only heartbeats can repair the followers.
+    // The append's messages are dropped, so only heartbeats can trigger a resend.
     group.members[leader].append(10);
     assert!(!group.is_idle(leader));
     (0..4 * ELECTION_TICKS).for_each(|_| group.tick());
@@ -124,7 +124,7 @@ fn an_append_resumes_the_group_until_all_know_that_it_is_committed() {
 }
 
 #[test]
-fn a_failed_leader_stops_its_heartbeats() {
+fn failed_leader_stops_heartbeats() {
     let mut group = Group::new(true, None);
     let leader = group.leader();
     group.members[leader].replica.poison("a test".to_owned());
@@ -133,7 +133,7 @@ fn a_failed_leader_stops_its_heartbeats() {
 }
 
 #[test]
-fn a_leader_is_never_idle_with_a_follower_of_an_old_release() {
+fn leader_with_old_release_follower_never_idles() {
     let follower = MEMBERS[(Group::new(false, None).leader() + 1) % 3];
     let mut group = Group::new(true, Some(follower));
     for _ in 0..4 * ELECTION_TICKS {

@@ -1,4 +1,4 @@
-//! Two replicas, and what goes from one to the other.
+//! Tests of the messages between a leader and one follower.
 
 use std::io::IoSlice;
 use std::path::Path;
@@ -20,10 +20,10 @@ pub(in crate::replica) struct Member {
 
 impl Member {
     fn new(member: u64) -> Self {
-        Member::among(member, &[1, 2])
+        Member::with_voters(member, &[1, 2])
     }
 
-    pub(in crate::replica) fn among(member: u64, voters: &[u64]) -> Self {
+    pub(in crate::replica) fn with_voters(member: u64, voters: &[u64]) -> Self {
         let disk = Arc::new(SimulatedDisk::new(member));
         disk.create_dir_all(Path::new("data")).unwrap();
         let journal = Arc::new(Journal::open(disk.clone(), Path::new("data")).unwrap().0);
@@ -57,8 +57,8 @@ impl Member {
         }
     }
 
-    /// Takes messages, syncs, and says what it has to say then.
-    pub(in crate::replica) fn hear(&mut self, messages: Vec<Outbound>) -> Vec<Outbound> {
+    /// Steps `messages`, flushes, and returns the resulting outbound messages.
+    pub(in crate::replica) fn deliver(&mut self, messages: Vec<Outbound>) -> Vec<Outbound> {
         for message in messages {
             self.replica.step(message.read().unwrap(), 0).unwrap();
         }
@@ -70,7 +70,7 @@ impl Member {
         self.replica.take_outbound()
     }
 
-    /// Appends a record of so many bytes, and answers the message that brings it.
+    /// Appends a record of `len` bytes and returns its append message.
     pub(in crate::replica) fn append(&mut self, len: usize) -> Outbound {
         let mut builder = BatchBuilder::new(Codec::None);
         builder.push(0, None, Some(&vec![7; len]), &[]);
@@ -82,14 +82,13 @@ impl Member {
     }
 }
 
-/// A leader and its follower.
-fn group() -> (Member, Member) {
+fn leader_and_follower() -> (Member, Member) {
     let (mut leader, mut follower) = (Member::new(1), Member::new(2));
     for _ in 0..30 {
         leader.replica.tick().unwrap();
-        let mut sent = leader.hear(Vec::new());
+        let mut sent = leader.deliver(Vec::new());
         while !sent.is_empty() {
-            sent = leader.hear(follower.hear(sent));
+            sent = leader.deliver(follower.deliver(sent));
         }
     }
     assert!(leader.replica.is_writable());
@@ -97,30 +96,30 @@ fn group() -> (Member, Member) {
 }
 
 #[test]
-fn appends_become_one_only_where_they_follow_each_other_and_fit() {
-    let (mut leader, mut follower) = group();
-    let [mut first, second, third, large] = [10, 20, 30, JOINED_BYTES].map(|len| leader.append(len));
+fn merges_only_contiguous_appends_within_size_limit() {
+    let (mut leader, mut follower) = leader_and_follower();
+    let [mut first, second, third, large] = [10, 20, 30, MAX_MERGED_BYTES].map(|len| leader.append(len));
     let third = first.join(third).expect("one is missing between them");
     assert!(first.join(second).is_none() && first.join(third).is_none());
     let large = first.join(large).expect("it is too much");
-    let answers = follower.hear(vec![first, large]);
-    assert_eq!(answers.len(), 1, "the last answer says it all");
-    leader.hear(answers);
+    let responses = follower.deliver(vec![first, large]);
+    assert_eq!(responses.len(), 1, "the last answer says it all");
+    leader.deliver(responses);
     assert_eq!(leader.replica.reader().high_watermark().offset, 4);
 }
 
 #[test]
-fn appends_of_two_terms_stay_apart() {
-    let (mut leader, _) = group();
+fn does_not_merge_appends_of_different_terms() {
+    let (mut leader, _) = leader_and_follower();
     let [mut first, mut second] = [10, 20].map(|len| leader.append(len));
     second.message.term += 1;
     assert!(first.join(second).is_some());
 }
 
 #[test]
-fn batches_are_sent_from_their_file_unless_they_were_cut() {
-    let (mut leader, _) = group();
-    let [mut first, second, third] = [10, UNREAD_FROM, UNREAD_FROM].map(|len| leader.append(len));
+fn sends_batches_from_file_unless_truncated() {
+    let (mut leader, _) = leader_and_follower();
+    let [mut first, second, third] = [10, MIN_SENDFILE_BYTES, MIN_SENDFILE_BYTES].map(|len| leader.append(len));
     assert!(first.unread().is_none() && first.join(second).is_none());
     let (_, slice) = first.unread().unwrap();
     assert_eq!(slice.read().unwrap(), first.read().unwrap().batches.concat());
@@ -129,27 +128,27 @@ fn batches_are_sent_from_their_file_unless_they_were_cut() {
 }
 
 #[test]
-fn fresh_batches_are_copied_unless_they_were_overwritten_or_cut() {
-    let (mut leader, _) = group();
+fn copies_fresh_batches_unless_overwritten_or_truncated() {
+    let (mut leader, _) = leader_and_follower();
     let [mut first, second, third] = [10, 20, 30].map(|len| leader.append(len));
     assert!(first.join(second).is_none());
     let mut out = BytesMut::from(&b"head"[..]);
     assert!(first.copy_fresh(&mut out));
-    let place = first.places[1].clone().unwrap();
-    let last = third.places[0].clone().unwrap();
+    let slice = first.slices[1].clone().unwrap();
+    let last = third.slices[0].clone().unwrap();
     assert_eq!(Some(out.len() - 4), first.fresh_len());
 
-    // Another leader's batch in the same place has another epoch.
-    let epoch_at = place.position + 12;
+    // Simulate another leader's batch at the same position by changing the epoch.
+    let epoch_at = slice.position + 12;
     let epoch = Slice {
         position: epoch_at,
         len: 4,
-        ..place.clone()
+        ..slice.clone()
     };
     let epoch = epoch.read().unwrap();
-    place.file.write_at(&[IoSlice::new(&[9; 4])], epoch_at).unwrap();
+    slice.file.write_at(&[IoSlice::new(&[9; 4])], epoch_at).unwrap();
     assert!(!first.copy_fresh(&mut BytesMut::new()));
-    place.file.write_at(&[IoSlice::new(&epoch)], epoch_at).unwrap();
+    slice.file.write_at(&[IoSlice::new(&epoch)], epoch_at).unwrap();
     assert_eq!(out[4..], first.read().unwrap().batches.concat());
 
     last.file.set_len(last.position + 1).unwrap();
@@ -157,42 +156,42 @@ fn fresh_batches_are_copied_unless_they_were_overwritten_or_cut() {
 }
 
 #[test]
-fn damage_that_was_sent_unread_is_not_taken_and_is_read_the_next_time() {
-    let (mut leader, mut follower) = group();
-    let (mut message, slice) = leader.append(UNREAD_FROM).unread().unwrap();
+fn corrupt_zero_copy_batch_is_rejected_and_verified_on_resend() {
+    let (mut leader, mut follower) = leader_and_follower();
+    let (mut message, slice) = leader.append(MIN_SENDFILE_BYTES).unread().unwrap();
     slice
         .file
         .write_at(&[IoSlice::new(b"?")], slice.position + 1000)
         .unwrap();
     message.batches = vec![slice.read().unwrap().into()];
     follower.replica.step(message, 0).unwrap();
-    let refusal = follower.hear(vec![leader.append(10)]);
+    let refusal = follower.deliver(vec![leader.append(10)]);
     assert_eq!(follower.replica.reader().end_offset(), 0);
-    let again = leader.hear(refusal).remove(0);
-    assert!(again.size() > UNREAD_FROM && again.unread().is_none() && again.fresh_len().is_none());
+    let again = leader.deliver(refusal).remove(0);
+    assert!(again.size() > MIN_SENDFILE_BYTES && again.unread().is_none() && again.fresh_len().is_none());
     assert!(again.read().is_none());
 }
 
 #[test]
-fn a_new_replica_gets_the_log_start_offset_that_a_sole_replica_has_set() {
-    let (mut leader, mut learner) = (Member::among(1, &[1]), Member::among(2, &[1]));
+fn new_replica_gets_log_start_offset_of_sole_replica() {
+    let (mut leader, mut learner) = (Member::with_voters(1, &[1]), Member::with_voters(2, &[1]));
     while !leader.replica.is_writable() {
         leader.replica.tick().unwrap();
-        leader.hear(Vec::new());
+        leader.deliver(Vec::new());
     }
     let bytes = BatchBuilder::new(Codec::None).push(0, None, Some(b"v"), &[]).build();
     for _ in 0..3 {
         let header = BatchHeader::parse(&bytes).unwrap();
         leader.replica.append(&header, &bytes, 0).unwrap();
     }
-    leader.hear(Vec::new());
+    leader.deliver(Vec::new());
     leader.replica.with_log(|log| log.advance_start(2)).unwrap();
     let change = crate::MembershipChange::AddLearner(2);
     leader.replica.propose_membership(&change).unwrap();
-    let mut answers = Vec::new();
+    let mut responses = Vec::new();
     for _ in 0..30 {
         leader.replica.tick().unwrap();
-        answers = learner.hear(leader.hear(answers));
+        responses = learner.deliver(leader.deliver(responses));
     }
     assert_eq!(learner.replica.reader().end_offset(), 0, "it got deleted records");
     assert_eq!(leader.replica.take_lagging(), [2]);

@@ -1,4 +1,4 @@
-//! The cleaner, as an owner of a replica drives it.
+//! Drives log compaction as a replica's owner would.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,8 @@ use storage::journal::{Journal, Record};
 
 use crate::{Readiness, Replica};
 
-/// One round below `stable_end`; `None` where there was nothing to do, or so many steps are over.
+/// Runs one compaction pass below `stable_end`. Returns `None` if there was nothing to compact, or if it stopped after
+/// `steps` steps.
 pub(super) fn clean(
     replica: &mut Replica,
     journal: &Journal,
@@ -61,12 +62,12 @@ pub(super) fn clean(
         step()?;
         journal.sync().expect("a sound journal");
         step()?;
-        let aside = replica.replace(&replacement).expect("a sound replica");
+        let obsolete = replica.replace(&replacement).expect("a sound replica");
         step()?;
         disk.sync_dir(&reader.files().dir).expect("a sound disk");
         let in_place = [(group, Record::CleanedInPlace)];
         journal.append(&in_place).and_then(|_| journal.sync()).expect("room");
-        for path in aside {
+        for path in obsolete {
             disk.remove_file(&path).expect("it is there");
         }
     }

@@ -1,4 +1,4 @@
-//! A replica on the simulated disk: one voter, and several of them under faults.
+//! Replica tests on the simulated disk: a single voter, and groups under fault injection.
 
 mod clean;
 mod cluster;

@@ -1,4 +1,4 @@
-//! A group of one voter: it leads by itself, and what it answered for is there after every restart.
+//! A single voter elects itself, and its acknowledged batches survive every restart.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -113,7 +113,7 @@ impl Node {
         self.replica.reader().high_watermark().offset
     }
 
-    fn mark(&mut self) {
+    fn write_mark(&mut self) {
         let records: Vec<_> = self
             .replica
             .take_mark()
@@ -125,7 +125,7 @@ impl Node {
 }
 
 #[test]
-fn it_leads_appends_and_comes_back() {
+fn sole_voter_appends_and_recovers() {
     let disk = new_disk(1);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     assert!(!node.replica.is_writable());
@@ -137,7 +137,7 @@ fn it_leads_appends_and_comes_back() {
         node.flush();
         assert_eq!(node.high_watermark(), offset + 1);
         if offset == 5 {
-            node.mark();
+            node.write_mark();
         }
     }
     let mut term = 1;
@@ -157,7 +157,7 @@ fn it_leads_appends_and_comes_back() {
             }
             _ => {
                 node.flush();
-                node.mark();
+                node.write_mark();
                 node.journal.stopped().expect("a sound journal");
                 node.disk.kill(false);
                 StopKind::Clean
@@ -177,7 +177,7 @@ fn it_leads_appends_and_comes_back() {
     }
 }
 
-/// The steps of a removal; a crash after any of them leaves a log that goes on.
+/// Runs the first `steps` steps of a segment deletion. The log must survive a crash after any of them.
 fn remove_expired(node: &mut Node, steps: usize) {
     let Some(base) = node.replica.expired_before(NOW).expect("a sound replica") else {
         return;
@@ -196,7 +196,7 @@ fn remove_expired(node: &mut Node, steps: usize) {
         return;
     }
     node.journal.sync().expect("a sound journal");
-    let aside = node.replica.remove_before(base).expect("a sound replica");
+    let obsolete = node.replica.remove_before(base).expect("a sound replica");
     if steps == 2 {
         return;
     }
@@ -206,13 +206,13 @@ fn remove_expired(node: &mut Node, steps: usize) {
     if steps == 3 {
         return;
     }
-    for path in aside {
+    for path in obsolete {
         node.disk.remove_file(&path).expect("it is there");
     }
 }
 
 #[test]
-fn old_segments_go_whenever_it_stops() {
+fn retention_survives_crash_at_any_step() {
     let disk = new_disk(3);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     let mut end = 0;
@@ -254,7 +254,7 @@ fn old_segments_go_whenever_it_stops() {
 }
 
 #[test]
-fn a_full_disk_refuses_and_then_takes_again() {
+fn append_fails_on_full_disk_then_recovers() {
     let disk = new_disk(4);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     node.flush();
@@ -272,7 +272,7 @@ fn a_full_disk_refuses_and_then_takes_again() {
 }
 
 #[test]
-fn a_failed_sync_takes_it_out_of_service_until_a_start() {
+fn failed_sync_poisons_replica_until_restart() {
     let disk = new_disk(5);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     node.flush();
@@ -294,7 +294,7 @@ fn a_failed_sync_takes_it_out_of_service_until_a_start() {
 }
 
 #[test]
-fn flushes_count_in_order() {
+fn flushes_take_effect_in_order() {
     let disk = new_disk(6);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     node.flush();
@@ -309,21 +309,21 @@ fn flushes_count_in_order() {
 }
 
 #[test]
-fn more_than_the_backlog_is_refused() {
+fn rejects_appends_above_uncommitted_limit() {
     let disk = new_disk(7);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     node.flush();
     let (header, bytes) = batch(&"x".repeat(100_000));
     let refused = (0..20)
         .map(|_| node.replica.append(&header, &bytes, NOW))
-        .find(|answer| answer.is_err());
+        .find(|result| result.is_err());
     assert!(matches!(refused, Some(Err(AppendError::Backlog { .. }))), "{refused:?}");
     node.flush();
     node.append("there is room again");
 }
 
 #[test]
-fn nothing_that_a_peer_sends_takes_it_out_of_service() {
+fn invalid_peer_messages_do_not_fail_replica() {
     let disk = new_disk(8);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     node.flush();
@@ -375,7 +375,7 @@ fn nothing_that_a_peer_sends_takes_it_out_of_service() {
     assert_eq!(node.replica.reader().end_offset(), end);
 }
 
-/// Cleans all but the active segment; a crash after any of the steps leaves a log that goes on.
+/// Compacts the closed segments, stopping after `steps` steps. The log must survive a crash after any of them.
 fn clean(node: &mut Node, steps: usize) -> Option<()> {
     let reader = node.replica.reader().clone();
     let end = reader.segments().last()?.base_offset();
@@ -387,7 +387,7 @@ fn clean(node: &mut Node, steps: usize) -> Option<()> {
 }
 
 #[test]
-fn segments_are_cleaned_whenever_it_stops() {
+fn compaction_survives_crash_at_any_step() {
     let disk = new_disk(9);
     let mut node = open(&disk, StopKind::Clean, Durability::Synced);
     node.flush();
@@ -398,13 +398,13 @@ fn segments_are_cleaned_whenever_it_stops() {
             end += 1;
             if number % 3 == 0 {
                 node.flush();
-                node.mark();
+                node.write_mark();
             }
         }
         node.flush();
         assert_eq!(node.high_watermark(), end);
         clean(&mut node, [usize::MAX, 0, 1, 2, 3, 4, 6][round % 7]);
-        // What is left of it can be read, up to the end, and the records of the active segment are all there.
+        // The log must recover with the same end offset and high watermark.
         let stop = match round % 3 {
             0 => {
                 node.disk.crash(CrashOptions {
@@ -438,11 +438,11 @@ fn segments_are_cleaned_whenever_it_stops() {
     assert_eq!(header.next_offset(), first, "of one key the last record is left");
 }
 
-/// Twelve batches that are cleaned, and an empty segment behind them.
-fn with_all_cleaned(disk: &SimulatedDisk) -> Node {
+/// A log of twelve compacted batches followed by an empty segment.
+fn fully_compacted(disk: &SimulatedDisk) -> Node {
     let mut node = open(disk, StopKind::Clean, Durability::Synced);
     node.flush();
-    // For others a replica keeps applied entries in memory, with their places in segments that may go.
+    // With other members, a replica caches applied entries, whose positions may be in segments that get replaced.
     let learner = crate::MembershipChange::AddLearner(2);
     node.replica.propose_membership(&learner).expect("it leads");
     node.flush();
@@ -454,9 +454,9 @@ fn with_all_cleaned(disk: &SimulatedDisk) -> Node {
 }
 
 #[test]
-fn a_cut_of_raft_s_first_batch_leaves_no_mark_in_a_cleaned_segment() {
+fn truncation_leaves_no_synced_mark_in_compacted_segment() {
     let disk = new_disk(4);
-    let mut node = with_all_cleaned(&disk);
+    let mut node = fully_compacted(&disk);
     node.append("overruled");
     let entry = Entry {
         index: 15,
@@ -486,13 +486,14 @@ fn a_cut_of_raft_s_first_batch_leaves_no_mark_in_a_cleaned_segment() {
     assert_eq!(node.replica.reader().end_offset(), 12);
 }
 
-/// A start takes all before Raft's first entry for committed, and the entries before a first batch need not be.
+/// Recovery treats everything before Raft's first index as committed, but the journal entries before a segment's first
+/// batch may not be.
 #[test]
-fn raft_begins_where_it_did_when_the_segment_behind_cleaned_ones_gets_its_first_batch() {
+fn first_append_after_compaction_keeps_raft_first_index() {
     let disk = new_disk(3);
-    let mut node = with_all_cleaned(&disk);
+    let mut node = fully_compacted(&disk);
     let first_after_start = |node: &mut Node| {
-        node.mark();
+        node.write_mark();
         node.journal.sync().expect("a sound journal");
         disk.kill(false);
         *node = open(&disk, StopKind::Killed, Durability::Synced);

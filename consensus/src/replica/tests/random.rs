@@ -1,4 +1,4 @@
-//! A small generator of numbers that follow from their seed (splitmix64).
+//! A small seeded random number generator (SplitMix64).
 
 #[derive(Debug, Clone)]
 pub(super) struct Random(u64);

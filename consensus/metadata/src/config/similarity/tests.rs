@@ -3,21 +3,21 @@ use crate::config::properties::{broker_properties, nearest_broker_name, nearest_
 use crate::config::typing_error::typing_error;
 use crate::config::unit::{self, Unit};
 
-/// The unit of a name, as its last word says it.
+/// The unit in the last word of a property name.
 fn unit_of(name: &str) -> Option<Unit> {
-    unit::named(name.rsplit('.').next().unwrap())
+    unit::parse(name.rsplit('.').next().unwrap())
 }
 
-/// One spelling of each unit that the names of properties have, and of one that none has.
-const TYPED: [&str; 7] = ["ms", "s", "m", "h", "b", "mb", "msgs"];
+/// One spelling of each unit used in property names, plus one unused unit.
+const UNIT_SPELLINGS: [&str; 7] = ["ms", "s", "m", "h", "b", "mb", "msgs"];
 
 #[test]
-fn no_hint_changes_the_unit() {
+fn typo_suggestions_keep_the_unit() {
     let names = broker_properties().map(|property| property.name);
     let mut hints = 0;
     for known in names.filter(|name| unit_of(name).is_some()) {
         let (stem, _) = known.rsplit_once('.').unwrap();
-        for (spelling, unit) in unit::spellings().filter(|(spelling, _)| TYPED.contains(spelling)) {
+        for (spelling, unit) in unit::spellings().filter(|(spelling, _)| UNIT_SPELLINGS.contains(spelling)) {
             let name = format!("{stem}.{spelling}");
             let Some(hint) = typing_error(&name) else { continue };
             // In a name, m is minutes.
@@ -30,7 +30,7 @@ fn no_hint_changes_the_unit() {
 }
 
 #[test]
-fn nor_does_one_to_who_changes_a_running_broker() {
+fn dynamic_config_suggestions_keep_the_unit() {
     assert_eq!(nearest_broker_name("log.retention.min"), "log.retention.minutes");
     assert_eq!(nearest_broker_name("log.retention.s"), "");
     assert_eq!(nearest_topic_name("retention.minutes"), "");
@@ -39,7 +39,7 @@ fn nor_does_one_to_who_changes_a_running_broker() {
 }
 
 #[test]
-fn a_word_that_may_be_one_unit_or_another_is_neither() {
+fn ambiguous_unit_matches_no_property() {
     for known in ["log.retention.ms", "log.retention.minutes"] {
         assert!(!keeps_unit("log.retention.mn", known));
     }

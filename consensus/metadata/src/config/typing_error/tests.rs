@@ -1,7 +1,7 @@
 use super::typing_error;
 
 #[test]
-fn a_letter_or_two_off_is_a_typing_error() {
+fn detects_typos_within_two_edits() {
     for (typed, meant) in [
         ("num.partition", "num.partitions"),
         ("log.retention.hour", "log.retention.hours"),
@@ -32,7 +32,7 @@ fn a_letter_or_two_off_is_a_typing_error() {
 }
 
 #[test]
-fn names_of_others_are_none() {
+fn unrelated_names_are_not_typos() {
     for name in [
         "",
         "x",
@@ -48,7 +48,7 @@ fn names_of_others_are_none() {
         "kafka.csv.metrics.dir",
         "metric.reporters.list",
         "client.quota.callback.static.produce",
-        // Of another unit than the settings that there are.
+        // These differ from existing settings in their unit.
         "log.retention.s",
         "log.retention.days",
         "log.retention.mb",

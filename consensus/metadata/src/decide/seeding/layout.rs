@@ -1,14 +1,14 @@
-//! Which node gets what, if a cluster is seeded broker by broker. Each node computes this by itself, and the controller compares their
-//! fingerprints.
+//! Partition placement for a cluster that is seeded broker by broker. Each node computes it independently, and the
+//! controller compares their fingerprints.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use storage::journal::GroupId;
 
-use super::{await_broker, want_replicas};
+use super::{await_broker, target_replicas_record};
 use crate::record::Record;
 
-/// The nodes of such a cluster.
+/// The nodes of a seeded cluster.
 #[derive(Debug, Clone)]
 pub struct SeedNodes {
     /// The nodes that get replicas; at least one.
@@ -28,14 +28,13 @@ impl SeedNodes {
 #[derive(Debug, Clone)]
 pub struct SeedLayout {
     nodes: SeedNodes,
-    /// For each partition, the broker that is seeded with its log, and the replicas that it is to have.
+    /// For each partition, the broker that is seeded with its log, and its target replicas.
     partitions: BTreeMap<GroupId, (i32, Vec<i32>)>,
     /// A checksum of the input.
     input: u32,
 }
 
 impl SeedLayout {
-    /// One without partitions.
     pub fn new(nodes: SeedNodes) -> Self {
         SeedLayout {
             nodes,
@@ -44,7 +43,7 @@ impl SeedLayout {
         }
     }
 
-    /// Adds something about the input that must be the same on all nodes.
+    /// Adds an input that must be identical on all nodes to the fingerprint.
     pub fn require(&mut self, fact: &str) {
         self.input = crc32c::crc32c_append(self.input, fact.as_bytes());
     }
@@ -85,14 +84,14 @@ impl SeedLayout {
         crc
     }
 
-    /// The founder's controller state.
+    /// The controller state records for the bootstrap node.
     pub fn records(&self) -> Vec<Record> {
         let fingerprint = self.fingerprint();
         let others = self.nodes.brokers.iter().filter(|node| **node != self.nodes.founder);
         let moved = (self.partitions.iter()).filter(|(_, (source, replicas))| replicas[..] != [*source]);
         others
             .map(|node| await_broker(*node, fingerprint))
-            .chain(moved.map(|(group, (_, replicas))| want_replicas(*group, replicas)))
+            .chain(moved.map(|(group, (_, replicas))| target_replicas_record(*group, replicas)))
             .collect()
     }
 }

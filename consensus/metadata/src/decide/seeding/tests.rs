@@ -11,7 +11,7 @@ fn apply(image: &Image, records: &[Record]) -> Image {
     image.after(records, image.offset() + records.len() as i64, 1).unwrap()
 }
 
-/// Node 1 is the founder. Partition 0 is on node 2, and partition 1 on node 3.
+/// Node 1 is the bootstrap node. Partition 0 is on node 2, and partition 1 on node 3.
 fn seeded() -> Image {
     let (name, topic_id) = ("t".to_owned(), TOPIC);
     let on = |node, index| Record::Partition(Partition::created(&[node], &[node]).record(TOPIC, index));
@@ -20,8 +20,8 @@ fn seeded() -> Image {
         Record::Topic(TopicRecord { name, topic_id }),
         on(2, 0),
         on(3, 1),
-        want_replicas(GroupId::new(TOPIC, 0), &[3, 2, 1]),
-        want_replicas(GroupId::new(TOPIC, 1), &[3, 1]),
+        target_replicas_record(GroupId::new(TOPIC, 0), &[3, 2, 1]),
+        target_replicas_record(GroupId::new(TOPIC, 1), &[3, 1]),
         await_broker(2, PLAN),
         await_broker(3, PLAN),
     ];
@@ -82,7 +82,7 @@ fn replicas_are_added_after_all_brokers_have_registered() {
 }
 
 #[test]
-fn a_deleted_topic_is_forgotten() {
+fn drops_target_replicas_of_deleted_topic() {
     let image = registered(&admitted(&admitted(&seeded(), 2), 3), 1);
     let image = apply(&image, &[Record::RemoveTopic(RemoveTopicRecord { topic_id: TOPIC })]);
     assert!(!has_wanted_replicas(&apply(

@@ -11,7 +11,7 @@ use crate::record::{BrokerEndpoint, RemoveTopicRecord, Renewal, TopicRecord};
 const ID: Uuid = Uuid::from_u128(7);
 const GROUP: GroupId = GroupId::new(ID, 0);
 
-/// An image with brokers from 1 on. Every record passes through its bytes.
+/// An image with broker ids from 1. Every record is encoded and decoded before it is applied.
 struct Cluster(Image);
 
 impl Cluster {
@@ -35,7 +35,7 @@ impl Cluster {
         cluster
     }
 
-    /// With one partition, which has a tie-breaker if `nodes` are three.
+    /// A cluster with one partition. The third of `nodes`, if any, is its tie-breaker.
     fn with_partition(brokers: usize, nodes: &[i32]) -> Self {
         let mut cluster = Cluster::with_racks(&vec![None; brokers]);
         let placer = &mut TieBreakerPlacer::new(&cluster.0, false);
@@ -73,7 +73,7 @@ impl Cluster {
         self.apply(self.placer().reassign(GROUP, listed));
     }
 
-    fn settle(&mut self) {
+    fn complete_move(&mut self) {
         self.apply(settle(&self.0, GROUP, self.partition().partition_epoch).records);
     }
 
@@ -112,7 +112,7 @@ impl Cluster {
 enum Step {
     Reassign(Vec<i32>),
     Cancel,
-    Settle,
+    Complete,
     Maintain,
     Drain(i32),
     Cordon(i32),
@@ -127,7 +127,7 @@ fn step() -> impl Strategy<Value = Step> {
         4 => listed(2..=2).prop_map(Step::Reassign),
         2 => listed(1..=4).prop_map(Step::Reassign),
         2 => Just(Step::Cancel),
-        4 => Just(Step::Settle),
+        4 => Just(Step::Complete),
         2 => Just(Step::Maintain),
         1 => (1..=5).prop_map(Step::Drain),
         1 => (1..=5).prop_map(Step::Cordon),
@@ -143,7 +143,7 @@ fn sorted(nodes: &[i32]) -> BTreeSet<i32> {
 
 proptest! {
     #[test]
-    fn a_new_partition_gets_the_best_eligible_broker(
+    fn tie_breaker_goes_to_best_eligible_broker(
         racks in prop::collection::vec(prop::option::of(0..4u8), 5..9),
         (cordoned, fenced, controller) in (1..12, 1..12, 1..12),
         id in 1..u128::MAX,
@@ -174,7 +174,7 @@ proptest! {
     }
 
     #[test]
-    fn clients_see_what_they_asked_for_through_any_changes(steps in prop::collection::vec(step(), 1..30)) {
+    fn listed_replicas_always_match_requested_replicas(steps in prop::collection::vec(step(), 1..30)) {
         let mut cluster = Cluster::with_partition(5, &[1, 2, 3]);
         let (mut asked, mut settled) = (vec![1, 2], cluster.0.placement(GROUP).unwrap());
         for step in steps {
@@ -199,7 +199,7 @@ proptest! {
                     asked = placement.listed;
                 }
                 Step::Cancel => {}
-                Step::Settle => cluster.settle(),
+                Step::Complete => cluster.complete_move(),
                 Step::Maintain => cluster.maintain(&[]),
                 Step::Drain(node) => {
                     cluster.apply(cluster.placer().excluding(Some(node)).reassign(GROUP, &asked));
@@ -214,7 +214,7 @@ proptest! {
             let (partition, placement) = (cluster.partition(), cluster.0.placement(GROUP).unwrap());
             prop_assert_eq!(&placement.listed, &asked);
             prop_assert!(placement.nodes().eq(partition.target()), "the tie-breaker is last");
-            if !matches!(step, Step::Settle) {
+            if !matches!(step, Step::Complete) {
                 prop_assert!(sorted(&before.replicas).is_subset(&sorted(&partition.replicas)), "a replica is dropped early");
             }
             if let Some(node) = placement.tie_breaker.filter(|it| Some(*it) != had && !matches!(step, Step::Cancel)) {
@@ -237,7 +237,7 @@ proptest! {
 }
 
 #[test]
-fn a_change_between_two_and_three_replicas_copies_nothing_if_the_brokers_stay() {
+fn switching_between_two_and_three_replicas_copies_no_data() {
     let mut cluster = Cluster::with_partition(4, &[1, 2, 3]);
     cluster.reassign(&[1, 2, 3]);
     assert_eq!((cluster.listed(), cluster.tie_breaker()), (vec![1, 2, 3], None));
@@ -257,7 +257,7 @@ fn a_reassignment_shows_only_listed_replicas() {
     };
     assert_eq!(cluster.0.listed_change(GROUP), Some(change));
     cluster.apply(cancel_move(&cluster.0, GROUP).unwrap());
-    cluster.settle();
+    cluster.complete_move();
     assert_eq!((cluster.listed(), cluster.tie_breaker()), (vec![1, 2], Some(3)));
 
     cluster.apply(move_replicas(&cluster.0, GROUP, &[1, 2, 4], Some(4)));
@@ -279,11 +279,11 @@ fn a_missing_tie_breaker_is_added_only_on_request_or_to_an_internal_topic() {
 }
 
 #[test]
-fn there_are_none_below_level_2_or_if_they_are_disabled() {
+fn no_tie_breakers_if_disabled_or_below_level_2() {
     let mut cluster = Cluster::with_partition(3, &[1, 2, 3]);
     cluster.apply(TieBreakerPlacer::new(&cluster.0, false).reassign(GROUP, &[1, 2]));
     assert_eq!((cluster.listed(), cluster.0.listed_change(GROUP)), (vec![1, 2], None));
-    cluster.settle();
+    cluster.complete_move();
     assert_eq!(*cluster.partition().replicas, [1, 2]);
     assert!(!cluster.0.has_any_tie_breakers());
 
@@ -294,7 +294,7 @@ fn there_are_none_below_level_2_or_if_they_are_disabled() {
 }
 
 #[test]
-fn a_tie_breaker_leaves_an_emptied_broker_and_one_that_fails_while_it_copies() {
+fn tie_breaker_moves_off_drained_broker_and_failed_target() {
     let mut cluster = Cluster::with_partition(5, &[1, 2, 3]);
     cluster.fence(3, true);
     cluster.maintain(&[]);
@@ -322,7 +322,7 @@ fn tie_breakers_are_removed_with_their_topic() {
 }
 
 #[test]
-fn an_internal_topic_that_grows_lists_its_tie_breaker() {
+fn growing_internal_topic_promotes_its_tie_breaker() {
     let mut cluster = Cluster::with_partition(3, &[1, 2, 3]);
     assert_eq!(grow_internal_topics(&cluster.0, &["t"], 2).records, []);
     cluster.apply(grow_internal_topics(&cluster.0, &["t"], 3).records);
@@ -330,7 +330,7 @@ fn an_internal_topic_that_grows_lists_its_tie_breaker() {
 }
 
 #[test]
-fn a_tie_breaker_shares_a_rack_only_if_the_listed_replicas_have_two() {
+fn shares_rack_only_if_listed_replicas_span_two_racks() {
     for (racks, shares) in [([0, 1, 2], false), ([0, 1, 0], true), ([0, 0, 0], false)] {
         let mut cluster = Cluster::with_racks(&racks.map(Some));
         let partition = Partition::created(&[1, 2], &[1, 2]);

@@ -5,9 +5,9 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::image::Image;
-use crate::record::tests::any_of_security;
+use crate::record::tests::any_security_record;
 
-/// What a record is about, whichever way it says so, and the record that stands for that afterwards.
+/// The model key that a record affects, and its new value (`None` for a removal).
 fn effect(record: &Record) -> (String, Option<Record>) {
     let kept = Some(record.clone());
     match record {
@@ -20,8 +20,8 @@ fn effect(record: &Record) -> (String, Option<Record>) {
         Record::ClientQuota(it) => {
             let mut it = it.clone();
             it.entity.sort();
-            let about = format!("quota {:?} {}", it.entity, it.key);
-            (about, (!it.remove).then_some(Record::ClientQuota(it)))
+            let key = format!("quota {:?} {}", it.entity, it.key);
+            (key, (!it.remove).then_some(Record::ClientQuota(it)))
         }
         other => panic!("{other:?} is not of security"),
     }
@@ -29,7 +29,7 @@ fn effect(record: &Record) -> (String, Option<Record>) {
 
 proptest! {
     #[test]
-    fn the_parts_are_the_latest_record_of_each_thing(records in vec(any_of_security(), 0..80)) {
+    fn security_state_keeps_latest_record_per_key(records in vec(any_security_record(), 0..80)) {
         let (mut image, mut model) = (Image::empty("cluster"), BTreeMap::new());
         for record in &records {
             let after = image.after([record], 0, 0).unwrap();
@@ -54,7 +54,7 @@ proptest! {
 }
 
 #[test]
-fn keys_are_not_shown() {
+fn debug_output_hides_scram_keys() {
     let record = Record::UserScramCredential(UserScramCredentialRecord {
         name: "alice".into(),
         mechanism: 1,

@@ -7,7 +7,7 @@ use super::*;
 
 proptest! {
     #[test]
-    fn it_is_a_sorted_map_and_its_clones_stay_as_they_were(
+    fn matches_btree_map_and_isolates_clones(
         changes in vec((any::<bool>(), 0..600u32, any::<u8>()), 0..1500),
         cloned_at in any::<prop::sample::Index>(),
     ) {

@@ -7,7 +7,7 @@ use super::*;
 
 type Cluster = Vec<Candidate<'static>>;
 
-/// Up to nine nodes. The first one leads.
+/// Up to nine nodes, of which the first is the leader.
 fn clusters(preferences: &[Preference], healths: &[Health]) -> impl Strategy<Value = Cluster> + use<> {
     let racks = select(vec![
         None,
@@ -33,8 +33,8 @@ fn clusters(preferences: &[Preference], healths: &[Health]) -> impl Strategy<Val
                 rack,
                 preference: preference.min(Barred),
                 health: if member == 1 { InSync } else { health },
-                votes: votes || member == 1,
-                leads: member == 1,
+                is_voter: votes || member == 1,
+                is_leader: member == 1,
             },
         };
         nodes.into_iter().zip(1..).map(candidate).collect()
@@ -56,7 +56,7 @@ fn sizes() -> impl Strategy<Value = Size> {
 }
 
 fn voters(cluster: &Cluster) -> Cluster {
-    cluster.iter().copied().filter(|it| it.votes).collect()
+    cluster.iter().copied().filter(|it| it.is_voter).collect()
 }
 
 fn members(cluster: &Cluster) -> Vec<u64> {
@@ -68,14 +68,14 @@ fn step(cluster: &Cluster, size: Size, turn: usize) -> Cluster {
     let next = choose(cluster, size);
     let leader = next[turn % next.len()];
     let after = |it: &Candidate<'static>| Candidate {
-        votes: next.contains(&it.member),
-        leads: it.member == leader,
+        is_voter: next.contains(&it.member),
+        is_leader: it.member == leader,
         ..*it
     };
     cluster.iter().map(after).collect()
 }
 
-fn settled(cluster: &Cluster, size: Size) -> Cluster {
+fn converged(cluster: &Cluster, size: Size) -> Cluster {
     (0..6).fold(cluster.clone(), |cluster, turn| step(&cluster, size, turn))
 }
 
@@ -85,26 +85,26 @@ proptest! {
     #[test]
     fn a_new_voter_is_in_sync_and_allowed_to_vote(cluster in any_cluster(), size in sizes()) {
         for (before, after) in cluster.iter().zip(step(&cluster, size, 0)) {
-            prop_assert!(before.votes || !after.votes || (before.health == InSync && before.preference < Barred));
+            prop_assert!(before.is_voter || !after.is_voter || (before.health == InSync && before.preference < Barred));
         }
     }
 
     #[test]
-    fn the_size_only_moves_towards_the_wanted_one(cluster in any_cluster(), size in sizes()) {
+    fn quorum_size_only_moves_towards_target(cluster in any_cluster(), size in sizes()) {
         let (before, after) = (voters(&cluster).len(), choose(&cluster, size).len());
         prop_assert!((before.min(size.count())..=before.max(size.count())).contains(&after));
         prop_assert!(after == before || after % 2 == 1 || matches!(size, Size::Exact(_)));
     }
 
     #[test]
-    fn no_change_tolerates_fewer_failures(cluster in any_cluster(), size in sizes()) {
+    fn changes_never_reduce_fault_tolerance(cluster in any_cluster(), size in sizes()) {
         let (before, after) = (voters(&cluster), voters(&step(&cluster, size, 0)));
         let is_whole = after.iter().all(|it| it.health == InSync);
         prop_assert!(tolerance(&after) >= tolerance(&before) || (after.len() < before.len() && is_whole));
     }
 
     #[test]
-    fn substitutes_never_make_a_rack_indispensable(
+    fn substitutes_preserve_rack_fault_tolerance(
         cluster in clusters(&[Unlisted], &[InSync, InSync, InSync, InSync, Lagging, Down]),
         size in sizes(),
     ) {
@@ -113,8 +113,8 @@ proptest! {
     }
 
     #[test]
-    fn the_choice_settles_whoever_leads(cluster in any_cluster(), size in sizes()) {
-        let cluster = settled(&cluster, size);
+    fn voter_choice_converges_under_any_leader(cluster in any_cluster(), size in sizes()) {
+        let cluster = converged(&cluster, size);
         for turn in 0..5 {
             let next = step(&step(&cluster, size, turn), size, 0);
             prop_assert_eq!(members(&next), members(&cluster));
@@ -122,8 +122,8 @@ proptest! {
     }
 
     #[test]
-    fn a_restart_moves_no_vote(cluster in any_cluster(), size in sizes(), restarted in 0..9_usize) {
-        let mut cluster = settled(&cluster, size);
+    fn restart_does_not_change_voters(cluster in any_cluster(), size in sizes(), restarted in 0..9_usize) {
+        let mut cluster = converged(&cluster, size);
         let before = members(&cluster);
         let restarted = restarted % cluster.len();
         cluster[restarted].health = cluster[restarted].health.max(Lagging);
@@ -132,18 +132,18 @@ proptest! {
     }
 
     #[test]
-    fn listed_nodes_vote_before_all_others(cluster in any_cluster(), size in sizes()) {
-        let cluster = settled(&cluster, size);
-        let is_waiting = cluster.iter().any(|it| !it.votes && it.preference == Listed && it.health == InSync);
+    fn listed_nodes_are_preferred_as_voters(cluster in any_cluster(), size in sizes()) {
+        let cluster = converged(&cluster, size);
+        let is_waiting = cluster.iter().any(|it| !it.is_voter && it.preference == Listed && it.health == InSync);
         prop_assert!(!is_waiting || voters(&cluster).iter().all(|it| it.preference == Listed && it.health != Down));
     }
 
     #[test]
-    fn equal_nodes_are_spread_over_racks(cluster in clusters(&[Unlisted], &[InSync]), size in sizes()) {
-        let cluster = settled(&cluster, size);
+    fn voters_are_spread_over_racks(cluster in clusters(&[Unlisted], &[InSync]), size in sizes()) {
+        let cluster = converged(&cluster, size);
         let voters = voters(&cluster);
         let in_rack = |rack| voters.iter().filter(|it| it.rack == rack).count();
-        for idle in cluster.iter().filter(|it| !it.votes) {
+        for idle in cluster.iter().filter(|it| !it.is_voter) {
             prop_assert!(voters.iter().all(|it| in_rack(it.rack) <= in_rack(idle.rack) + 1));
         }
     }

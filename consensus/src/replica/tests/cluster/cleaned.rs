@@ -1,10 +1,11 @@
-//! Each replica cleans for itself, below what all of them have: all go on through stops and elections, and above are equal.
+//! Replicas compact independently below the lowest high watermark. They survive restarts and elections, and their
+//! uncompacted parts stay identical.
 
 use super::world::{Faults, World};
 use crate::{Durability, Role};
 
 #[test]
-fn replicas_clean_for_themselves() {
+fn replicas_compact_independently() {
     for seed in 0..20 {
         let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
         let mut cleaned = 0;
@@ -12,8 +13,8 @@ fn replicas_clean_for_themselves() {
             world.run_until(world.now + 2_000);
             let common = world.nodes.iter().map(|node| node.high_watermark()).min().unwrap_or(0);
             for id in 1..=3 {
-                world.act(id, |node| {
-                    // The first time a snapshot of the producers is still to be made durable.
+                world.on_node(id, |node| {
+                    // The first attempt does nothing, because the producer snapshot is not durable yet.
                     cleaned += usize::from(node.clean(common));
                 });
             }

@@ -1,16 +1,16 @@
-//! What a leader knows of how far the others have its log.
+//! The leader's tracking of follower progress.
 
 use super::world::{Faults, World};
 use crate::Durability;
 
 #[test]
-fn a_leader_knows_how_many_have_what_is_committed() {
+fn leader_counts_replicas_that_have_an_offset() {
     let mut world = World::new(11, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
     let leader = world.leader().expect("three sound nodes elect one");
-    world.cut_off(leader % 3 + 1);
+    world.isolate(leader % 3 + 1);
     world.run_until(world.now + 200);
-    world.silence();
+    world.stop_producers();
     world.run_until(world.now + 200);
     let mark = world.nodes[leader as usize - 1].high_watermark();
     let replica = world.nodes[leader as usize - 1].replica().expect("it is up");

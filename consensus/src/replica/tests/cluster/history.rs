@@ -1,4 +1,4 @@
-//! What was committed, as the replicas showed it one after the other.
+//! The committed log as observed across all replicas.
 
 use std::collections::BTreeMap;
 
@@ -15,17 +15,17 @@ struct Committed {
 #[derive(Debug, Default)]
 pub(super) struct History {
     batches: BTreeMap<i64, Committed>,
-    /// Where each idempotent batch is, by producer and first sequence number.
+    /// The offset of each idempotent batch, by producer id and base sequence.
     sequences: BTreeMap<(i64, i32), i64>,
     acknowledged: BTreeMap<i64, u32>,
     /// The newest term in which any replica has led.
     pub(super) newest_term: u64,
-    /// Who led in each term.
+    /// The leader of each term.
     leaders: BTreeMap<u64, u64>,
 }
 
 impl History {
-    /// The end of what any replica has shown as committed.
+    /// The highest committed end offset observed on any replica.
     pub(super) fn end(&self) -> i64 {
         self.batches
             .values()
@@ -33,15 +33,15 @@ impl History {
             .map_or(0, |batch| batch.last_offset + 1)
     }
 
-    /// This member leads.
-    pub(super) fn see_leader(&mut self, term: u64, member: u64) {
+    /// Asserts that each term has only one leader.
+    pub(super) fn observe_leader(&mut self, term: u64, member: u64) {
         self.newest_term = self.newest_term.max(term);
         let known = *self.leaders.entry(term).or_insert(member);
         assert_eq!(known, member, "two leaders in term {term}");
     }
 
-    /// A replica shows this batch below its high watermark.
-    pub(super) fn see(&mut self, node: u64, header: &BatchHeader) {
+    /// Records a batch below a replica's high watermark, and checks it against the history.
+    pub(super) fn observe_batch(&mut self, node: u64, header: &BatchHeader) {
         let seen = Committed {
             last_offset: header.last_offset(),
             crc: header.crc,
@@ -67,14 +67,14 @@ impl History {
         self.batches.insert(base, seen);
     }
 
-    /// A producer was answered.
+    /// Records an acknowledgement to a producer.
     pub(super) fn acknowledge(&mut self, base: i64, crc: u32) {
         let known = self.batches.get(&base).map(|batch| batch.crc);
         assert_eq!(known, Some(crc), "offset {base} was acknowledged with another batch");
         self.acknowledged.insert(base, crc);
     }
 
-    /// Every acknowledged batch is in the log that ends at `end`; how many there are.
+    /// Asserts that a log ending at `end` has every acknowledged batch, and returns their count.
     pub(super) fn check_acknowledged(&self, end: i64) -> usize {
         assert!(
             self.end() <= end,

@@ -1,15 +1,15 @@
-//! Changes of the members: by hand, and one after the other while everything else fails.
+//! Membership changes: scripted, and continuous under fault injection.
 
 use super::world::{Faults, World};
 use crate::{Confirmation, Durability, Membership, MembershipChange, MembershipError, Replica, Role};
 
-/// Replaces the voters of the group, again and again: asks whoever leads for the next step, and lets those forget who have
-/// left.
+/// A voter reassignment in progress. The simulation proposes each step on the current leader, and wipes the removed
+/// replicas at the end.
 #[derive(Debug)]
 pub(super) struct Reassignment {
-    /// The nodes that are to be the voters.
+    /// The nodes that should become the voters.
     pub(super) target: Vec<u64>,
-    /// The entry that will tell that all is done, and the leader that proposed it: its node, and which start of it.
+    /// The pending confirmation entry, with the node id and incarnation of the leader that proposed it.
     pub(super) confirmation: Option<(u64, u64, Confirmation)>,
     pub(super) is_done: bool,
 }
@@ -24,25 +24,25 @@ impl Reassignment {
     }
 }
 
-/// What a leader is to do next so that these become the voters, and nobody else is a member.
+/// The next change towards `target` as the voters, with no learners.
 pub(super) fn next_step(replica: &Replica, target: &[u64]) -> Option<MembershipChange> {
     replica
         .membership()
         .next_change(target, &[], |id| replica.has_caught_up(id))
 }
 
-pub(super) fn change(world: &mut World, change: &MembershipChange) {
+pub(super) fn propose_change(world: &mut World, propose_change: &MembershipChange) {
     let deadline = world.now + 5_000;
     loop {
-        assert!(world.now < deadline, "{change:?} does not come about");
+        assert!(world.now < deadline, "{propose_change:?} does not come about");
         let mut is_proposed = false;
         if let Some(leader) = world.leader() {
-            world.act(leader, |node| {
+            world.on_node(leader, |node| {
                 let replica = node.replica().expect("it leads");
-                match replica.propose_membership(change) {
+                match replica.propose_membership(propose_change) {
                     Ok(()) => is_proposed = true,
                     Err(MembershipError::NotLeader | MembershipError::NotReady) => {}
-                    Err(error) => panic!("{change:?}: {error}"),
+                    Err(error) => panic!("{propose_change:?}: {error}"),
                 }
             });
         }
@@ -54,24 +54,24 @@ pub(super) fn change(world: &mut World, change: &MembershipChange) {
 }
 
 #[test]
-fn a_group_grows_and_shrinks() {
+fn group_grows_and_shrinks() {
     let mut world = World::new(1, 3, &[1], Durability::Synced, Faults::NONE);
     world.run_until(300);
     let first = world.nodes[0].replica().expect("it is up");
-    for misfit in [
+    for invalid in [
         MembershipChange::Enter(vec![]),
         MembershipChange::Enter(vec![1, 2]),
         MembershipChange::AddLearner(1),
         MembershipChange::Leave,
     ] {
-        let refused = first.propose_membership(&misfit);
-        assert!(matches!(refused, Err(MembershipError::Misfit(_))), "{misfit:?}");
+        let refused = first.propose_membership(&invalid);
+        assert!(matches!(refused, Err(MembershipError::Misfit(_))), "{invalid:?}");
     }
-    change(&mut world, &MembershipChange::AddLearner(2));
+    propose_change(&mut world, &MembershipChange::AddLearner(2));
     world.run_until(world.now + 300);
     assert!(world.nodes[1].high_watermark() > 0, "the learner follows");
-    change(&mut world, &MembershipChange::AddLearner(3));
-    change(&mut world, &MembershipChange::Enter(vec![1, 2, 3]));
+    propose_change(&mut world, &MembershipChange::AddLearner(3));
+    propose_change(&mut world, &MembershipChange::Enter(vec![1, 2, 3]));
     world.run_until(world.now + 300);
     let mut all = Membership {
         voters: vec![1, 2, 3],
@@ -81,15 +81,15 @@ fn a_group_grows_and_shrinks() {
     for node in &mut world.nodes {
         assert_eq!(node.replica().expect("it is up").membership(), all, "node {}", node.id);
     }
-    // A start finds the members in the journal, not in what it was told.
+    // A restarted replica takes the membership from the journal, not from the initial voter list.
     world.restart(3);
     world.run_until(world.now + 2_000);
     assert_eq!(world.nodes[2].replica().expect("it is up").membership(), all);
-    change(&mut world, &MembershipChange::Leave);
+    propose_change(&mut world, &MembershipChange::Leave);
     world.run_until(world.now + 300);
     all.outgoing.clear();
     assert_eq!(world.nodes[2].replica().expect("it is up").membership(), all);
-    world.act(1, |node| {
+    world.on_node(1, |node| {
         node.replica()
             .expect("it is up")
             .transfer_leader(2)
@@ -97,9 +97,9 @@ fn a_group_grows_and_shrinks() {
     });
     world.run_until(world.now + 300);
     assert!(matches!(world.nodes[1].role(), Role::Leader(_)));
-    // The leader goes itself.
-    change(&mut world, &MembershipChange::Enter(vec![1, 3]));
-    change(&mut world, &MembershipChange::Leave);
+    // The leader removes itself.
+    propose_change(&mut world, &MembershipChange::Enter(vec![1, 3]));
+    propose_change(&mut world, &MembershipChange::Leave);
     world.run_until(world.now + 500);
     let rest = Membership {
         voters: vec![1, 3],

@@ -1,8 +1,8 @@
-//! Several replicas, each with its own log and journal on its own faulty disk, under a scheduler that follows from a seed.
+//! Deterministic simulation of a Raft group. Each replica has its own log, journal and faulty disk.
 //!
-//! Checked all along: what was acknowledged stays; no two replicas differ below the high watermark; it never passes what
-//! is written, nor what a majority has synced; an offset is given once, an idempotent batch is there once. In the end,
-//! when the faults are off, all logs are equal byte for byte.
+//! Checked continuously: acknowledged batches are never lost; replicas agree below the high watermark; the high
+//! watermark never exceeds the log end or what a majority has synced; offsets are not reused; idempotent batches are
+//! not duplicated. After the faults stop, all logs must become byte-identical.
 //!
 //! `WEIR_SEEDS=1000` runs more seeds, `WEIR_SEED=7` one, with its events printed.
 
@@ -28,7 +28,7 @@ use std::collections::BTreeMap;
 use crate::Durability;
 use world::{Faults, World};
 
-/// Seeds of a run in CI.
+/// The default number of seeds.
 const SEEDS: u64 = 50;
 
 fn seeds() -> std::ops::Range<u64> {
@@ -39,7 +39,7 @@ fn seeds() -> std::ops::Range<u64> {
     }
 }
 
-/// A group whose members change all the time, while everything fails.
+/// Runs continuous membership changes under all faults.
 fn run_with_changes(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, 4, &[1, 2, 3], Durability::Synced, Faults::ALL);
     world.change_members();
@@ -47,33 +47,33 @@ fn run_with_changes(seed: u64) -> BTreeMap<&'static str, u64> {
     world.counts
 }
 
-/// The same, with a write-ahead ring on each node.
+/// Like [`run_with_changes`], with a write-ahead ring on each node.
 fn run_with_rings(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, 4, &[1, 2, 3], Durability::Synced, Faults::ALL);
     world
         .nodes
         .iter_mut()
-        .for_each(|node| node.ring = Some(ring::KeptRing::new()));
+        .for_each(|node| node.ring = Some(ring::RetainedRing::new()));
     world.change_members();
     world.run();
     world.counts
 }
 
-/// A group of which any node is read.
+/// Runs linearizable reads on random nodes under all faults.
 fn run_with_readers(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Synced, Faults::ALL);
-    world.read();
+    world.start_reads();
     world.run();
     world.counts
 }
 
-/// A leader that hears nothing more is read, until it knows that it is none.
-fn run_with_leader_cut_off(seed: u64) -> BTreeMap<&'static str, u64> {
+/// Isolates the leader and keeps reading from it until it steps down.
+fn run_with_isolated_leader(seed: u64) -> BTreeMap<&'static str, u64> {
     let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
-    world.read();
+    world.start_reads();
     world.run_until(1_000 + seed % 100);
     let leader = world.leader().expect("one was elected");
-    world.cut_off(leader);
+    world.isolate(leader);
     for _ in 0..80 {
         world.run_until(world.now + 5);
         world.begin_reading(leader);
@@ -89,7 +89,7 @@ fn run_with(seed: u64, durability: Durability, faults: Faults) -> BTreeMap<&'sta
     world.counts
 }
 
-/// Runs every seed, and says which one failed.
+/// Runs every seed, and prints the seed that fails.
 fn run_all(what: &str, run: impl Fn(u64) -> BTreeMap<&'static str, u64> + std::panic::RefUnwindSafe) {
     let mut counts: BTreeMap<&'static str, u64> = BTreeMap::new();
     let range = seeds();
@@ -123,17 +123,17 @@ fn written_batches_survive_kills() {
 }
 
 #[test]
-fn members_are_replaced_whatever_fails() {
+fn membership_changes_are_safe_under_faults() {
     run_all("with changes", run_with_changes);
 }
 
 #[test]
-fn a_ring_keeps_what_was_acknowledged_and_brings_back_nothing_else() {
+fn ring_recovers_acknowledged_batches_but_no_stale_batches() {
     run_all("with rings", run_with_rings);
 }
 
 #[test]
-fn who_reads_sees_all_that_anybody_has_seen_before() {
+fn reads_are_linearizable() {
     run_all("with readers", |seed| {
         let counts = run_with_readers(seed);
         let reads = counts.get("reads").copied().unwrap_or(0);
@@ -143,14 +143,14 @@ fn who_reads_sees_all_that_anybody_has_seen_before() {
 }
 
 #[test]
-fn a_leader_that_was_deposed_lets_nobody_read() {
+fn deposed_leader_serves_no_stale_reads() {
     for seed in 0..SEEDS {
-        assert!(run_with_leader_cut_off(seed)["reads"] > 10, "seed {seed}");
+        assert!(run_with_isolated_leader(seed)["reads"] > 10, "seed {seed}");
     }
 }
 
 #[test]
-fn a_seed_gives_the_same_run_again() {
+fn simulation_is_deterministic() {
     for seed in [3, 4] {
         let trace = || {
             let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Synced, Faults::ALL);

@@ -1,13 +1,12 @@
-//! Streams between nodes: ordered, delayed, lossy. What an older connection carried never arrives.
+//! Ordered streams between nodes, with delay and loss. Messages sent on a closed connection never arrive.
 
 use std::collections::BTreeMap;
 
 use super::super::random::Random;
 use crate::{PeerMessage, node_of};
 
-/// A message under way.
 #[derive(Debug, Clone)]
-pub(super) struct Sent {
+pub(super) struct InFlight {
     pub(super) from: u64,
     pub(super) to: u64,
     connection: u64,
@@ -17,15 +16,15 @@ pub(super) struct Sent {
 #[derive(Debug, Default)]
 struct Stream {
     connection: u64,
-    /// When its newest message arrives.
-    newest: u64,
+    /// The arrival time of the last message sent.
+    last_arrival: u64,
     is_blocked: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Network {
     streams: BTreeMap<(u64, u64), Stream>,
-    /// Loses some messages, and holds others up.
+    /// Whether to drop and delay messages at random.
     pub(super) is_faulty: bool,
 }
 
@@ -37,8 +36,8 @@ impl Network {
         }
     }
 
-    /// Takes a message; when it arrives, unless it is lost.
-    pub(super) fn send(&mut self, message: PeerMessage, now: u64, random: &mut Random) -> Option<(u64, Sent)> {
+    /// Returns the message with its arrival time, or `None` if it is dropped.
+    pub(super) fn send(&mut self, message: PeerMessage, now: u64, random: &mut Random) -> Option<(u64, InFlight)> {
         let [from, to] =
             [message.message.from, message.message.to].map(|member| node_of(member).expect("a node") as u64);
         let stream = self.streams.entry((from, to)).or_default();
@@ -50,10 +49,10 @@ impl Network {
         } else {
             random.between(0, 8)
         };
-        stream.newest = stream.newest.max(now + delay);
+        stream.last_arrival = stream.last_arrival.max(now + delay);
         Some((
-            stream.newest,
-            Sent {
+            stream.last_arrival,
+            InFlight {
                 from,
                 to,
                 connection: stream.connection,
@@ -62,13 +61,13 @@ impl Network {
         ))
     }
 
-    /// Whether the connection that a message was sent on still stands.
-    pub(super) fn arrives(&self, sent: &Sent) -> bool {
+    /// Whether the connection that a message was sent on is still open.
+    pub(super) fn is_deliverable(&self, sent: &InFlight) -> bool {
         let stream = self.streams.get(&(sent.from, sent.to));
         stream.is_some_and(|stream| stream.connection == sent.connection && !stream.is_blocked)
     }
 
-    /// A node stopped: its connections are gone.
+    /// Closes all connections of a stopped node.
     pub(super) fn disconnect(&mut self, node: u64) {
         for (&(from, to), stream) in &mut self.streams {
             if from == node || to == node {

@@ -1,4 +1,4 @@
-//! One node: a disk that outlives its processes, and a process with a journal and a replica.
+//! A simulated node: a persistent disk, and a process with a journal and a replica.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,14 +12,14 @@ use storage::record_batch::BatchHeader;
 use uuid::Uuid;
 
 use super::history::History;
-use super::ring::KeptRing;
+use super::ring::RetainedRing;
 use crate::{
     Append, AppendError, BatchEnd, Durability, Fate, OpenReplica, Outbound, PeerMessage, Replica, ReplicaFlush,
     RingFlush, Role, member_of,
 };
 
 const DATA: &str = "data";
-/// With a ring, the segments are synced in one of so many passes.
+/// With a ring, the segments are synced once per this many flush passes.
 const DRAIN_EVERY: u64 = 40;
 pub(super) const PARTITION: &str = "data/topic-0";
 
@@ -33,38 +33,37 @@ fn group() -> GroupId {
 #[derive(Debug)]
 pub(super) struct Node {
     pub(super) id: u64,
-    /// Counts the replicas that it was given, the first of which is 0.
+    /// The replica epoch, incremented each time the replica is wiped.
     epoch: u32,
-    /// Nothing that is written gets durable, and no sync ends.
+    /// Simulates a stalled disk: no sync completes.
     pub(super) hangs: bool,
     pub(super) disk: SimulatedDisk,
-    pub(super) ring: Option<KeptRing>,
+    pub(super) ring: Option<RetainedRing>,
     process: Option<Process>,
-    /// Counts its processes.
-    pub(super) start: u64,
-    /// Up to here the log was synced, as the disk answered, and not cut since.
+    /// Incremented at each process start.
+    pub(super) incarnation: u64,
+    /// The offset up to which the disk has confirmed syncs. Truncation lowers it.
     pub(super) synced_end: i64,
-    /// Operations of the disk after which the machine stops.
+    /// The disk operation count at which the machine halts.
     halts_at: Option<u64>,
 }
 
 struct Process {
     journal: Arc<Journal>,
     replica: Replica,
-    flight: Option<Flight>,
+    pending_flush: Option<PendingFlush>,
     /// Written to the ring, and not reported yet.
     in_ring: Option<RingFlush>,
     /// Counts the calls of [`Node::begin_flush`].
     passes: u64,
-    /// The high watermark when it was last looked at.
-    seen: i64,
+    /// The high watermark at the last check.
+    checked_offset: i64,
 }
 
-/// A flush under way.
-struct Flight {
+struct PendingFlush {
     flush: ReplicaFlush,
     is_synced: bool,
-    /// The log's end in it, as far as it was not cut since.
+    /// The log end offset that the flush covers. Truncation lowers it.
     end: Option<i64>,
 }
 
@@ -87,30 +86,30 @@ impl Node {
             disk,
             ring: None,
             process: None,
-            start: 0,
+            incarnation: 0,
             synced_end: 0,
             halts_at: None,
         }
     }
 
-    /// Its replica as Raft knows it.
+    /// The replica's Raft member id.
     pub(super) fn member(&self) -> u64 {
         member_of(self.id as i32, self.epoch)
     }
 
-    /// It has left the group: its replica forgets all, and if it comes back it gets a new one.
-    pub(super) fn forget(&mut self, seed: u64) {
+    /// Deletes all state of a removed replica. The node rejoins with a new replica epoch.
+    pub(super) fn wipe(&mut self, seed: u64) {
         *self = Node {
             epoch: self.epoch + 1,
-            start: self.start,
+            incarnation: self.incarnation,
             ring: self.ring.take(),
-            ..Node::new(self.id, seed + self.start)
+            ..Node::new(self.id, seed + self.incarnation)
         };
     }
 
-    /// Starts a process on what the disk has. `false` where the disk refused.
+    /// Starts a process that recovers from the disk. Returns `false` after an I/O error.
     pub(super) fn open(&mut self, voters: &[u64], durability: Durability, now_ms: i64) -> bool {
-        self.start += 1;
+        self.incarnation += 1;
         let disk: Arc<dyn Disk> = Arc::new(self.disk.clone());
         let Ok((journal, found)) = Journal::open(disk.clone(), Path::new(DATA)) else {
             return false;
@@ -154,7 +153,7 @@ impl Node {
             self.id,
             self.synced_end
         );
-        // That it stopped in order is no longer true; but until all is recovered it must be known that it lost its power.
+        // Clear a clean-shutdown marker first. Evidence of a power loss, however, must remain until recovery completes.
         if stop == StopKind::Clean && journal.started(&boot_id).is_err() {
             return false;
         }
@@ -175,15 +174,15 @@ impl Node {
             return false;
         }
         self.synced_end = end;
-        let seen = replica.reader().first_uncleaned();
+        let checked_offset = replica.reader().first_uncleaned();
         self.process = Some(Process {
             journal,
             replica,
-            flight: None,
+            pending_flush: None,
             in_ring: None,
             passes: 0,
-            // What was cleaned is not what it was.
-            seen,
+            // Compacted batches no longer match the history.
+            checked_offset,
         });
         true
     }
@@ -192,8 +191,8 @@ impl Node {
         self.process.is_some()
     }
 
-    /// Whether its replica failed, or its machine stopped.
-    pub(super) fn is_lost(&self) -> bool {
+    /// Whether the replica has failed or the machine has halted.
+    pub(super) fn has_failed(&self) -> bool {
         self.is_halted()
             || self
                 .process
@@ -210,7 +209,7 @@ impl Node {
         self.halts_at.is_some_and(|at| self.disk.operations() >= at)
     }
 
-    /// Lets the machine stop in the middle of one of its next operations.
+    /// Halts the machine in the middle of a disk operation, `operations` from now.
     pub(super) fn halt_within(&mut self, operations: u64) {
         let at = self.disk.operations() + operations;
         self.disk.halt_at(at);
@@ -240,16 +239,16 @@ impl Node {
         });
     }
 
-    /// Stops in order. `false` where the disk did not let it.
+    /// Shuts down cleanly. Returns `false` after an I/O error.
     pub(super) fn stop(&mut self) -> bool {
         self.finish_flush();
         let is_unsynced = |replica: &mut Replica| replica.needs_flush() || replica.is_durable_in_ring();
-        while self.replica().is_some_and(is_unsynced) && !self.is_lost() {
+        while self.replica().is_some_and(is_unsynced) && !self.has_failed() {
             self.begin_flush(true);
             self.finish_flush();
         }
-        self.mark(0);
-        let stopped = !self.is_lost()
+        self.write_mark(0);
+        let stopped = !self.has_failed()
             && self
                 .process
                 .as_ref()
@@ -278,8 +277,8 @@ impl Node {
             .map_or(0, |process| process.replica.reader().high_watermark().offset)
     }
 
-    /// What has become of a batch; `None` while the node is down.
-    pub(super) fn fate(&self, end: BatchEnd) -> Option<Fate> {
+    /// A batch's commit status, or `None` if the node is down.
+    pub(super) fn commit_status(&self, end: BatchEnd) -> Option<Fate> {
         let process = self.process.as_ref()?;
         Some(end.fate(process.replica.reader()))
     }
@@ -296,7 +295,7 @@ impl Node {
             .append(header, bytes, now_ms)
     }
 
-    /// Takes a flush, unless one is under way, and may sync it at once; its report comes with [`Node::finish_flush`].
+    /// Starts a flush unless one is pending, and optionally syncs it now. [`Node::finish_flush`] reports it.
     pub(super) fn begin_flush(&mut self, sync_now: bool) {
         let Some(process) = &mut self.process else { return };
         process.passes += 1;
@@ -312,14 +311,14 @@ impl Node {
                 return;
             }
         }
-        if process.flight.is_some() || self.hangs {
+        if process.pending_flush.is_some() || self.hangs {
             return;
         }
         let Some(flush) = process.replica.take_flush(false) else {
             return;
         };
         let end = flush.log.as_ref().map(|log| log.end.offset);
-        process.flight = Some(Flight {
+        process.pending_flush = Some(PendingFlush {
             flush,
             is_synced: false,
             end,
@@ -331,7 +330,7 @@ impl Node {
 
     fn sync_flush(&mut self) {
         let Some(process) = &mut self.process else { return };
-        let Some(Flight { flush, is_synced, end }) = &mut process.flight else {
+        let Some(PendingFlush { flush, is_synced, end }) = &mut process.pending_flush else {
             return;
         };
         if *is_synced {
@@ -353,12 +352,12 @@ impl Node {
             }
             Err(error) => {
                 let _ = process.replica.flushed(flush, Err(&error));
-                process.flight = None;
+                process.pending_flush = None;
             }
         }
     }
 
-    /// Reports the flush under way.
+    /// Completes the pending flush and reports it to the replica.
     pub(super) fn finish_flush(&mut self) {
         if let Some(process) = &mut self.process
             && let Some(flush) = process.in_ring.take()
@@ -367,14 +366,14 @@ impl Node {
         }
         self.sync_flush();
         if let Some(process) = &mut self.process
-            && let Some(flight) = process.flight.take()
+            && let Some(flight) = process.pending_flush.take()
         {
             let _ = process.replica.flushed(&flight.flush, Ok(()));
         }
     }
 
-    /// Notes how far it is synced.
-    pub(super) fn mark(&mut self, now_ms: u64) {
+    /// Writes the synced mark to the journal.
+    pub(super) fn write_mark(&mut self, now_ms: u64) {
         let Some(process) = &mut self.process else { return };
         let records: Vec<_> = process
             .replica
@@ -385,7 +384,7 @@ impl Node {
         let _ = process.journal.append_lazily(&records, now_ms);
     }
 
-    /// Cleans what lies below `stable_end`, in closed segments; whether there was anything.
+    /// Compacts the closed segments below `stable_end`. Returns whether there was anything to compact.
     pub(super) fn clean(&mut self, stable_end: i64) -> bool {
         let Some(process) = &mut self.process else { return false };
         let (replica, journal) = (&mut process.replica, &process.journal);
@@ -393,7 +392,7 @@ impl Node {
     }
 
     pub(super) fn take_outbound(&mut self) -> Vec<PeerMessage> {
-        if self.is_lost() {
+        if self.has_failed() {
             return Vec::new();
         }
         let Some(replica) = self.replica() else {
@@ -406,18 +405,18 @@ impl Node {
         outbound.into_iter().filter_map(Outbound::read).collect()
     }
 
-    /// Looks at what is new below the high watermark. Answers its new end, if it moved.
-    pub(super) fn look(&mut self, history: &mut History) -> Option<i64> {
-        let is_lost = self.is_lost();
+    /// Checks newly committed batches against `history`. Returns the high watermark if it advanced.
+    pub(super) fn check_committed(&mut self, history: &mut History) -> Option<i64> {
+        let has_failed = self.has_failed();
         let process = self.process.as_mut()?;
         let reader = process.replica.reader();
         let (mark, end) = (reader.high_watermark(), reader.end_offset());
-        // Also a replica that failed may have cut its log before.
+        // Even a failed replica may have truncated its log first.
         self.synced_end = self.synced_end.min(end);
-        if is_lost {
+        if has_failed {
             return None;
         }
-        if let Some(in_flight) = process.flight.as_mut().and_then(|flight| flight.end.as_mut()) {
+        if let Some(in_flight) = process.pending_flush.as_mut().and_then(|flight| flight.end.as_mut()) {
             *in_flight = end.min(*in_flight);
         }
         assert!(
@@ -427,17 +426,17 @@ impl Node {
             mark.offset
         );
         assert!(
-            mark.offset >= process.seen,
+            mark.offset >= process.checked_offset,
             "node {}: the high watermark went back to {}",
             self.id,
             mark.offset
         );
-        if mark.offset == process.seen {
+        if mark.offset == process.checked_offset {
             return None;
         }
         let segments = reader.segments();
         let first = segments
-            .partition_point(|segment| segment.base_offset() <= process.seen)
+            .partition_point(|segment| segment.base_offset() <= process.checked_offset)
             .max(1)
             - 1;
         for segment in segments[first..]
@@ -449,19 +448,19 @@ impl Node {
                 let header = match walk.step() {
                     Ok(Step::Batch { header, .. }) => header,
                     Ok(_) => break,
-                    // The machine stopped just now.
+                    // The machine has just halted.
                     Err(_) => return None,
                 };
-                if (process.seen..mark.offset).contains(&header.base_offset) {
-                    history.see(self.id, &header);
+                if (process.checked_offset..mark.offset).contains(&header.base_offset) {
+                    history.observe_batch(self.id, &header);
                 }
             }
         }
-        process.seen = mark.offset;
+        process.checked_offset = mark.offset;
         Some(mark.offset)
     }
 
-    /// All batches from the one at `from` on, one behind the other.
+    /// The concatenated batches from offset `from` on.
     pub(super) fn content(&self, from: i64) -> Vec<u8> {
         let reader = self.process.as_ref().expect("it is up").replica.reader();
         let mut content = Vec::new();
@@ -480,7 +479,7 @@ impl Node {
         content
     }
 
-    /// Below this it has cleaned its log.
+    /// The offset below which the log is compacted.
     pub(super) fn first_uncleaned(&self) -> i64 {
         let process = self.process.as_ref();
         process.map_or(0, |process| process.replica.reader().first_uncleaned())

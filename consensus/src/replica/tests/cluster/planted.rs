@@ -1,16 +1,16 @@
-//! Each mistake that a group could make is caught within a stated number of seeds.
+//! The simulation must catch each planted bug within a fixed number of seeds.
 
 use std::collections::BTreeMap;
 
 use storage::planted::{Bug, Defect, plant};
 
-use super::{run_with_changes, run_with_leader_cut_off, run_with_rings};
+use super::{run_with_changes, run_with_isolated_leader, run_with_rings};
 
-fn caught(bug: Bug, limit: u64) {
-    caught_by(bug, limit, run_with_changes);
+fn assert_caught(bug: Bug, limit: u64) {
+    assert_caught_by(bug, limit, run_with_changes);
 }
 
-fn caught_by(bug: Bug, limit: u64, run: fn(u64) -> BTreeMap<&'static str, u64>) {
+fn assert_caught_by(bug: Bug, limit: u64, run: fn(u64) -> BTreeMap<&'static str, u64>) {
     plant(Some(bug));
     let seed = (0..limit).find(|&seed| std::panic::catch_unwind(|| run(seed)).is_err());
     plant(None);
@@ -19,26 +19,26 @@ fn caught_by(bug: Bug, limit: u64, run: fn(u64) -> BTreeMap<&'static str, u64>) 
 }
 
 #[test]
-fn waiter_by_offset() {
-    caught(Bug::WaiterByOffset, 100);
+fn catches_commit_wait_that_ignores_epoch() {
+    assert_caught(Bug::WaiterByOffset, 100);
 }
 
 #[test]
-fn leader_outside_its_members() {
-    caught(Bug::LeaderOutsideItsMembers, 100);
+fn catches_removed_leader_not_stepping_down() {
+    assert_caught(Bug::LeaderOutsideItsMembers, 100);
 }
 
 #[test]
-fn member_id_reused() {
-    caught(Bug::MemberIdReused, 100);
+fn catches_reused_member_id() {
+    assert_caught(Bug::MemberIdReused, 100);
 }
 
 #[test]
-fn read_without_a_majority() {
-    caught_by(Bug::ReadWithoutMajority, 100, run_with_leader_cut_off);
+fn catches_read_without_quorum() {
+    assert_caught_by(Bug::ReadWithoutMajority, 100, run_with_isolated_leader);
 }
 
-fn caught_with_rings(defect: Defect) {
+fn assert_caught_with_rings(defect: Defect) {
     Defect::plant(Some(defect));
     let seed = (0..100).find(|&seed| std::panic::catch_unwind(|| run_with_rings(seed)).is_err());
     Defect::plant(None);
@@ -49,11 +49,11 @@ fn caught_with_rings(defect: Defect) {
 }
 
 #[test]
-fn ring_replay_ignores_term() {
-    caught_with_rings(Defect::RingReplayIgnoresTerm);
+fn catches_ring_replay_ignoring_term() {
+    assert_caught_with_rings(Defect::RingReplayIgnoresTerm);
 }
 
 #[test]
-fn ring_ignores_journal_entries() {
-    caught_with_rings(Defect::RingIgnoresJournalEntries);
+fn catches_ring_ignoring_journal_entries() {
+    assert_caught_with_rings(Defect::RingIgnoresJournalEntries);
 }

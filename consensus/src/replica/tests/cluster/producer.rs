@@ -1,4 +1,4 @@
-//! Producers: one batch at a time each, sent again until it is acknowledged.
+//! Simulated producers. Each sends one batch at a time and retries until it is acknowledged.
 
 use bytes::Bytes;
 use storage::compression::Codec;
@@ -12,21 +12,21 @@ use crate::{Append, AppendError, BatchEnd, Fate, Role};
 
 /// A batch that is in a leader's log, and not yet acknowledged.
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
+struct PendingBatch {
     node: u64,
-    start: u64,
+    incarnation: u64,
     base_offset: i64,
     end: BatchEnd,
 }
 
 #[derive(Debug)]
 pub(super) struct Producer {
-    /// Idempotent, unless negative.
+    /// The producer id. Negative for a non-idempotent producer.
     id: i64,
     sequence: i32,
     batch: Option<(BatchHeader, Bytes)>,
-    waiting: Option<Waiting>,
-    made: u64,
+    waiting: Option<PendingBatch>,
+    batches_built: u64,
     pub(super) acknowledged: u64,
     pub(super) duplicates: u64,
 }
@@ -38,13 +38,13 @@ impl Producer {
             sequence: 0,
             batch: None,
             waiting: None,
-            made: 0,
+            batches_built: 0,
             acknowledged: 0,
             duplicates: 0,
         }
     }
 
-    /// Takes an acknowledgement that is there, gives up one that will not come, or sends.
+    /// Handles an acknowledgement, abandons the wait for one, or sends a batch.
     pub(super) fn step(
         &mut self,
         nodes: &mut [Node],
@@ -54,9 +54,9 @@ impl Producer {
     ) -> &'static str {
         if let Some(waiting) = self.waiting {
             let node = &nodes[waiting.node as usize - 1];
-            // Who has stepped down answers as well, if it sees the batch committed.
-            let fate = if node.start == waiting.start {
-                node.fate(waiting.end)
+            // A former leader also acknowledges a batch that it sees committed.
+            let fate = if node.incarnation == waiting.incarnation {
+                node.commit_status(waiting.end)
             } else {
                 None
             };
@@ -68,14 +68,14 @@ impl Producer {
                 self.waiting = None;
                 return "acknowledged";
             }
-            // An impatient producer sends again what is under way.
+            // Occasionally retry a batch that is still in flight.
             let leads = node.role() == Role::Leader(waiting.end.epoch as u64);
             if fate == Some(Fate::Open) && (leads || random.chance(95)) && !(self.id >= 0 && random.chance(3)) {
                 return "waits";
             }
             self.waiting = None;
             if self.id < 0 {
-                // Nobody knows what became of it.
+                // The outcome is unknown, so a non-idempotent producer drops the batch.
                 self.batch = None;
             }
         }
@@ -85,49 +85,49 @@ impl Producer {
         if leaders.is_empty() {
             return "no leader";
         }
-        let place = leaders[random.between(0, leaders.len() as u64) as usize];
-        let (header, bytes) = self.batch.clone().unwrap_or_else(|| self.make(now_ms, random));
+        let index = leaders[random.between(0, leaders.len() as u64) as usize];
+        let (header, bytes) = self.batch.clone().unwrap_or_else(|| self.build_batch(now_ms, random));
         self.batch = Some((header, bytes.clone()));
-        let node = &mut nodes[place];
+        let node = &mut nodes[index];
         let Role::Leader(term) = node.role() else {
             return "no leader";
         };
-        let start = node.start;
+        let incarnation = node.incarnation;
         let appended = match node.append(&header, &bytes, now_ms) {
             Ok(appended) => appended,
-            // One that was deposed and does not know it yet may not have what the others have acknowledged.
+            // A stale leader may lack batches that a newer leader has acknowledged.
             Err(AppendError::Log(LogError::Sequence(_))) if term < history.newest_term => return "deposed",
             Err(AppendError::Log(LogError::Sequence(error))) => panic!("producer {}: {error}", self.id),
             Err(AppendError::Log(_)) => return "the disk refused",
             Err(_) => return "refused",
         };
-        let (answer, base_offset) = match &appended {
+        let (outcome, base_offset) = match &appended {
             Append::Written(written) => ("written", written.header.base_offset),
             Append::Duplicate { base_offset, .. } => {
                 self.duplicates += 1;
                 ("duplicate", *base_offset)
             }
         };
-        self.waiting = Some(Waiting {
-            node: place as u64 + 1,
-            start,
+        self.waiting = Some(PendingBatch {
+            node: index as u64 + 1,
+            incarnation,
             base_offset,
             end: appended.end(),
         });
-        answer
+        outcome
     }
 
-    fn make(&mut self, now_ms: i64, random: &mut Random) -> (BatchHeader, Bytes) {
+    fn build_batch(&mut self, now_ms: i64, random: &mut Random) -> (BatchHeader, Bytes) {
         let mut builder = BatchBuilder::new(Codec::None);
         if self.id >= 0 {
             builder = builder.producer(self.id, 0, self.sequence);
         }
-        self.made += 1;
+        self.batches_built += 1;
         for record in 0..random.between(1, 4) {
             let value = format!(
                 "{} {} {record} {}",
                 self.id,
-                self.made,
+                self.batches_built,
                 "x".repeat(random.between(0, 120) as usize)
             );
             builder.push(now_ms, None, Some(value.as_bytes()), &[]);

@@ -1,14 +1,14 @@
-//! What a follower answers before its disk is done, what only after that, and what it still knows after a kill.
+//! Which follower responses must wait for a sync, and which state must survive a kill.
 
 use raft::eraftpb::{Message, MessageType};
 use storage::planted::{Bug, plant};
 
-use super::members::change;
+use super::members::propose_change;
 use super::world::{Faults, World};
 use crate::{Durability, MembershipChange, PeerMessage, Role};
 
 #[test]
-fn followers_whose_disks_hang_still_answer_their_leader() {
+fn followers_with_stalled_disks_respond_to_heartbeats() {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
     let leader = world.leader().expect("three sound nodes elect one");
@@ -24,8 +24,7 @@ fn followers_whose_disks_hang_still_answer_their_leader() {
     assert!(world.nodes[leader as usize - 1].high_watermark() > before);
 }
 
-/// Whether a vote is told to the candidate before it is synced.
-fn tells_its_vote_early() -> bool {
+fn sends_vote_before_sync() -> bool {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
     let leader = world.leader().expect("three sound nodes elect one");
@@ -42,7 +41,7 @@ fn tells_its_vote_early() -> bool {
         term: term + 5,
         log_term: term,
         index: 1 << 40,
-        // As when the leader hands over: else nobody votes while there is one.
+        // Pose as a leader transfer, because the current leader's lease would block the vote.
         context: b"CampaignTransfer".as_slice().into(),
         ..Message::default()
     };
@@ -64,26 +63,26 @@ fn tells_its_vote_early() -> bool {
 }
 
 #[test]
-fn a_vote_is_synced_before_it_is_told() {
-    assert!(!tells_its_vote_early());
+fn vote_is_synced_before_it_is_sent() {
+    assert!(!sends_vote_before_sync());
     plant(Some(Bug::VoteBeforeSync));
-    assert!(tells_its_vote_early(), "the bug shows");
+    assert!(sends_vote_before_sync(), "the bug shows");
 }
 
-/// Whether a node that was killed with two changes of the members in its journal knows that the first is committed.
-fn knows_the_first_of_two_changes() -> bool {
+/// Whether a node killed with two membership changes in its journal knows that the first is committed.
+fn recovers_commit_of_first_change() -> bool {
     let mut world = World::new(3, 4, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
-    change(&mut world, &MembershipChange::AddLearner(4));
-    world.silence();
+    propose_change(&mut world, &MembershipChange::AddLearner(4));
+    world.stop_producers();
     world.run_until(world.now + 500);
     let leader = world.leader().expect("sound nodes have one");
     let killed = leader % 3 + 1;
     world.nodes[killed as usize - 1].hangs = true;
     let voters = (1..=4).filter(|id| *id != killed).collect();
-    change(&mut world, &MembershipChange::Enter(voters));
-    change(&mut world, &MembershipChange::Leave);
-    world.cut_off(killed);
+    propose_change(&mut world, &MembershipChange::Enter(voters));
+    propose_change(&mut world, &MembershipChange::Leave);
+    world.isolate(killed);
     world.nodes[killed as usize - 1].hangs = false;
     world.restart(killed);
     world.run_until(world.now + 2_000);
@@ -92,21 +91,22 @@ fn knows_the_first_of_two_changes() -> bool {
 }
 
 #[test]
-fn who_has_a_change_knows_that_the_one_before_is_committed() {
-    assert!(knows_the_first_of_two_changes());
+fn restarted_replica_knows_previous_membership_change_is_committed() {
+    assert!(recovers_commit_of_first_change());
     plant(Some(Bug::NoCommitBesideEntries));
-    assert!(!knows_the_first_of_two_changes(), "the bug shows");
+    assert!(!recovers_commit_of_first_change(), "the bug shows");
 }
 
-/// Whether a leader whose followers store nothing votes for one that lacks its uncommitted entries, and so many committed ones.
+/// Whether a leader with stalled followers votes for a candidate that lacks its uncommitted entries and `missing`
+/// committed entries.
 fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
     let mut world = World::new(3, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
     let leader = world.leader().expect("three sound nodes elect one");
     world.nodes.iter_mut().for_each(|node| node.hangs = node.id != leader);
-    world.act(leader, |node| node.replica().unwrap().propose_start(1).unwrap());
+    world.on_node(leader, |node| node.replica().unwrap().propose_start(1).unwrap());
     world.run_until(world.now + 1_000);
-    world.silence();
+    world.stop_producers();
     while !world.nodes[leader as usize - 1]
         .replica()
         .unwrap()
@@ -149,7 +149,7 @@ fn blocked_leader_votes(sheds_backlog: bool, missing: u64) -> bool {
 }
 
 #[test]
-fn a_leader_sheds_only_uncommitted_entries() {
+fn leader_sheds_only_uncommitted_entries() {
     assert!(blocked_leader_votes(true, 0));
     assert!(!blocked_leader_votes(true, 1));
     assert!(!blocked_leader_votes(false, 0));

@@ -1,65 +1,64 @@
-//! Readers on any node, which have to see all that anybody could have seen before they asked.
+//! Checks linearizability: a read on any node must see everything that was visible before it began.
 
 use super::world::World;
 
-/// What readers wait for.
 #[derive(Debug, Default)]
 pub(super) struct Readers {
-    /// The highest watermark that any node has shown.
-    highest: i64,
+    /// The maximum high watermark observed on any node.
+    max_watermark: i64,
     last_round: u64,
-    under_way: Vec<Reader>,
+    pending: Vec<PendingRead>,
 }
 
-/// Who has asked a node how far he has to see.
+/// A pending ReadIndex request.
 #[derive(Debug)]
-struct Reader {
+struct PendingRead {
     node: u64,
-    /// The process that he has asked.
-    start: u64,
+    /// The node's incarnation when the read began.
+    incarnation: u64,
     round: u64,
-    /// What anybody had seen before.
-    seen: i64,
+    /// The maximum high watermark when the read began.
+    min_offset: i64,
 }
 
 impl World {
-    /// Somebody asks a node.
+    /// Starts a read on node `id`.
     pub(super) fn begin_reading(&mut self, id: u64) {
         let Some(readers) = &mut self.readers else { return };
         let node = &mut self.nodes[id as usize - 1];
         readers.last_round += 1;
-        readers.under_way.push(Reader {
+        readers.pending.push(PendingRead {
             node: id,
-            start: node.start,
+            incarnation: node.incarnation,
             round: readers.last_round,
-            seen: readers.highest,
+            min_offset: readers.max_watermark,
         });
         let round = readers.last_round;
-        self.act(id, |node| {
+        self.on_node(id, |node| {
             let _ = node.replica().map(|replica| replica.begin_reading(round));
         });
     }
 
-    /// Looks whether readers of this node were answered, and rightly.
+    /// Asserts that the node's completed reads are not stale.
     pub(super) fn check_readers(&mut self, id: u64) {
         let Some(readers) = &mut self.readers else { return };
         let node = &mut self.nodes[id as usize - 1];
-        let (mark, start) = (node.high_watermark(), node.start);
-        readers.highest = readers.highest.max(mark);
-        let Some(over) = node.replica().and_then(|replica| replica.take_read()) else {
+        let (mark, start) = (node.high_watermark(), node.incarnation);
+        readers.max_watermark = readers.max_watermark.max(mark);
+        let Some(last_round) = node.replica().and_then(|replica| replica.take_read()) else {
             return;
         };
-        let mut answered = 0;
-        readers.under_way.retain(|reader| {
-            let is_over = reader.node == id && reader.start == start && reader.round <= over;
+        let mut completed = 0;
+        readers.pending.retain(|reader| {
+            let is_done = reader.node == id && reader.incarnation == start && reader.round <= last_round;
             assert!(
-                !is_over || mark >= reader.seen,
+                !is_done || mark >= reader.min_offset,
                 "node {id} lets a reader see up to {mark}, and others had seen up to {}",
-                reader.seen
+                reader.min_offset
             );
-            answered += u64::from(is_over);
-            !is_over
+            completed += u64::from(is_done);
+            !is_done
         });
-        self.count("reads", answered);
+        self.count("reads", completed);
     }
 }

@@ -1,4 +1,5 @@
-//! A node's write-ahead ring that is never freed and outlives its replicas, so that recovery meets every stale batch.
+//! A write-ahead ring that is never freed and outlives the node's replicas, so that recovery encounters every stale
+//! batch.
 
 use std::path::Path;
 
@@ -13,20 +14,20 @@ const DIR: &str = "/rings";
 const BYTES: u64 = 2 << 20;
 
 #[derive(Debug)]
-pub(super) struct KeptRing {
+pub(super) struct RetainedRing {
     disk: SimulatedDisk,
     ring: Ring,
 }
 
-impl KeptRing {
+impl RetainedRing {
     pub(super) fn new() -> Self {
         let disk = SimulatedDisk::new(0);
         disk.create_dir_all(Path::new(DIR)).unwrap();
         let ring = Ring::create(&disk, Path::new(DIR), Uuid::from_u128(1), BYTES, || false).unwrap();
-        KeptRing { disk, ring }
+        RetainedRing { disk, ring }
     }
 
-    /// Makes the replica's new batches durable here, if that is possible. It is not told.
+    /// Writes the replica's new batches to the ring if possible, without reporting the flush to the replica.
     pub(super) fn write(&self, replica: &mut Replica) -> Option<RingFlush> {
         let flush = replica.take_ring_flush()?;
         let len = flush.batches.bytes() as usize;

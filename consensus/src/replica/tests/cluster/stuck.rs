@@ -1,4 +1,4 @@
-//! Disks that hang or refuse keep nobody but their own replica.
+//! A stalled or failing disk must block only its own replica.
 
 use std::panic::catch_unwind;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::node::PARTITION;
 use super::world::{Faults, World};
 use crate::{Append, Durability};
 
-fn three() -> (World, u64) {
+fn three_nodes() -> (World, u64) {
     let mut world = World::new(5, 3, &[1, 2, 3], Durability::Synced, Faults::NONE);
     world.run_until(500);
     let leader = world.leader().expect("three sound nodes elect one");
@@ -24,8 +24,8 @@ fn three() -> (World, u64) {
 }
 
 #[test]
-fn a_leader_whose_disk_hangs_is_replaced() {
-    let (mut world, leader) = three();
+fn leader_with_stalled_disk_is_replaced() {
+    let (mut world, leader) = three_nodes();
     world.nodes[leader as usize - 1].hangs = true;
     world.run_until(world.now + 2_000);
     let next = world.leader().expect("the others elect one");
@@ -35,30 +35,31 @@ fn a_leader_whose_disk_hangs_is_replaced() {
     assert!(world.nodes[next as usize - 1].high_watermark() > before);
 }
 
-/// Whether there is a leader again when the old one is gone, and one of the two others has no room for what it was sent.
-fn goes_on_with_a_full_disk() -> bool {
-    let (mut world, leader) = three();
+/// Whether a new leader is elected after the old one is isolated, while one follower has no space for the batches it
+/// received.
+fn elects_despite_full_disk() -> bool {
+    let (mut world, leader) = three_nodes();
     let (full, behind) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let disk = &world.nodes[full as usize - 1].disk;
     disk.fail_next(Fault::NoSpace, Path::new(PARTITION), 1_000_000);
-    world.cut_off(behind);
+    world.isolate(behind);
     world.run_until(world.now + 60);
     world.heal();
-    world.cut_off(leader);
+    world.isolate(leader);
     world.run_until(world.now + 5_000);
-    [full, behind].iter().any(|id| world.leads(*id))
+    [full, behind].iter().any(|id| world.is_leader(*id))
 }
 
 #[test]
-fn a_follower_forgets_what_its_disk_refuses_when_there_is_no_leader() {
-    assert!(goes_on_with_a_full_disk());
+fn leaderless_follower_drops_unwritable_batches() {
+    assert!(elects_despite_full_disk());
     plant(Some(Bug::RefusedBatchesKept));
-    assert!(!goes_on_with_a_full_disk(), "the bug shows");
+    assert!(!elects_despite_full_disk(), "the bug shows");
 }
 
 #[test]
-fn a_full_disk_leaves_nothing_to_flush_again_and_again() {
-    let (mut world, leader) = three();
+fn full_disk_does_not_cause_flush_loop() {
+    let (mut world, leader) = three_nodes();
     let node = &mut world.nodes[(leader % 3) as usize];
     node.disk.fail_next(Fault::NoSpace, Path::new(PARTITION), u32::MAX);
     world.run_until(world.now + 60);
@@ -71,15 +72,15 @@ fn a_full_disk_leaves_nothing_to_flush_again_and_again() {
     assert!(!node.replica().expect("it is up").needs_flush());
 }
 
-/// Whether a batch with old records is known to be a repeat by the leader that comes after the one that took it.
-fn knows_a_backfill_after_failover() -> bool {
-    let (mut world, leader) = three();
+/// Whether the next leader recognizes the retry of a batch with old timestamps as a duplicate.
+fn dedupes_backfill_after_failover() -> bool {
+    let (mut world, leader) = three_nodes();
     let mut batch = BatchBuilder::new(Codec::None).producer(77, 0, 0);
     batch.push(1_000, None, Some(b"of long ago"), &[]);
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).expect("a batch");
     let now_ms = world.now_ms();
-    world.act(leader, |node| {
+    world.on_node(leader, |node| {
         let first = node.append(&header, &bytes, now_ms);
         assert!(matches!(first, Ok(Append::Written(_))), "{first:?}");
     });
@@ -91,24 +92,24 @@ fn knows_a_backfill_after_failover() -> bool {
             .with_log(|log| log.expire_producers(now_ms + 1_000))
             .expect("a sound replica");
     }
-    world.act(leader, |node| {
+    world.on_node(leader, |node| {
         let replica = node.replica().expect("it is up");
         replica.transfer_leader(next).expect("a sound replica");
     });
     world.run_until(world.now + 500);
-    assert!(world.leads(next));
+    assert!(world.is_leader(next));
     let again = world.nodes[next as usize - 1].append(&header, &bytes, now_ms + 1_000);
     matches!(again, Ok(Append::Duplicate { .. }))
 }
 
 #[test]
-fn a_follower_remembers_producers_by_when_their_batches_came() {
-    assert!(knows_a_backfill_after_failover());
+fn follower_expires_producers_by_arrival_time() {
+    assert!(dedupes_backfill_after_failover());
     plant(Some(Bug::ProducersByRecordTime));
-    assert!(!knows_a_backfill_after_failover(), "the bug shows");
+    assert!(!dedupes_backfill_after_failover(), "the bug shows");
 }
 
-/// Whether a follower catches up whose leader counts on batches that it had reported before their sync.
+/// Whether a follower catches up after losing batches that it acknowledged before their sync.
 fn catches_up_after_a_failed_sync(seed: u64, first_start_dies: bool) -> bool {
     let mut world = World::new(seed, 3, &[1, 2, 3], Durability::Written, Faults::NONE);
     world.run_until(1_000);
@@ -118,7 +119,7 @@ fn catches_up_after_a_failed_sync(seed: u64, first_start_dies: bool) -> bool {
     disk.fail_next(Fault::SyncDataError, Path::new(PARTITION), 1);
     let until = world.now + 1_000;
     if first_start_dies {
-        // The world takes the node down when its sync fails.
+        // The simulation stops the node when its sync fails.
         while world.now < until && world.nodes[failing as usize - 1].is_up() {
             world.run_until(world.now + 1);
         }
@@ -131,13 +132,13 @@ fn catches_up_after_a_failed_sync(seed: u64, first_start_dies: bool) -> bool {
     world.nodes[failing as usize - 1].high_watermark() >= committed
 }
 
-/// A start that is killed after it has recovered the log, and before it has opened the replica.
+/// Simulates a startup that is killed after log recovery, before the replica opens.
 fn recover_and_die(simulated: &SimulatedDisk) {
     let disk: Arc<dyn Disk> = Arc::new(simulated.clone());
     let data_dir = Path::new(PARTITION).parent().unwrap();
     let (_journal, found) = Journal::open(disk.clone(), data_dir).unwrap();
     if found.last_boot_id != disk.boot_id(Path::new("/")).ok() {
-        // The world has cut its power instead.
+        // The simulation chose a power loss instead of a kill.
         return;
     }
     let recovery = Recovery {
@@ -153,14 +154,14 @@ fn recover_and_die(simulated: &SimulatedDisk) {
 }
 
 #[test]
-fn a_follower_that_lost_cached_batches_by_a_failed_sync_catches_up() {
+fn follower_catches_up_after_failed_sync_loses_cached_batches() {
     for seed in 0..10 {
         assert!(catches_up_after_a_failed_sync(seed, false), "seed {seed}");
     }
 }
 
 #[test]
-fn a_start_that_dies_after_cutting_a_failed_sync_does_not_forget_the_loss() {
+fn loss_from_failed_sync_is_remembered_after_crash_in_recovery() {
     for seed in 0..10 {
         assert!(catches_up_after_a_failed_sync(seed, true), "seed {seed}");
     }

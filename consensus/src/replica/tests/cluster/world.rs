@@ -1,4 +1,4 @@
-//! The scheduler: what happens when, and which faults.
+//! The simulation's event scheduler and fault injection.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -8,7 +8,7 @@ use storage::disk::simulated::Fault;
 use super::super::random::Random;
 use super::history::History;
 use super::members::{Reassignment, next_step};
-use super::network::{Network, Sent};
+use super::network::{InFlight, Network};
 use super::node::{Node, PARTITION};
 use super::producer::Producer;
 use super::readers::Readers;
@@ -16,12 +16,12 @@ use crate::{Durability, Role};
 
 const EPOCH_MS: i64 = 1_700_000_000_000;
 const TICK_MS: u64 = 10;
-/// How long faults go on, in simulated milliseconds.
+/// How long faults are injected, in simulated milliseconds.
 const FAULTY_MS: u64 = 6_000;
-/// How long all may take to become equal after them.
-const CALM_MS: u64 = 30_000;
+/// How long the logs may take to converge after the faults stop.
+const CONVERGE_MS: u64 = 30_000;
 
-/// Which faults strike.
+/// The kinds of fault to inject.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Faults {
     network: bool,
@@ -51,7 +51,7 @@ impl Faults {
 #[derive(Debug)]
 enum Event {
     Tick(u64),
-    Deliver(Box<Sent>),
+    Deliver(Box<InFlight>),
     Flush(u64),
     Flushed(u64, u64),
     Mark(u64),
@@ -102,37 +102,37 @@ impl World {
             counts: BTreeMap::new(),
         };
         for id in 1..=nodes {
-            world.at(0, Event::Open(id));
+            world.schedule(0, Event::Open(id));
             let phase = world.random.between(0, TICK_MS);
-            world.at(phase, Event::Tick(id));
-            world.at(phase, Event::Flush(id));
-            world.at(phase, Event::Mark(id));
+            world.schedule(phase, Event::Tick(id));
+            world.schedule(phase, Event::Flush(id));
+            world.schedule(phase, Event::Mark(id));
         }
         for producer in 0..world.producers.len() {
-            world.at(1, Event::Produce(producer));
+            world.schedule(1, Event::Produce(producer));
         }
-        world.at(500, Event::Fault);
+        world.schedule(500, Event::Fault);
         world
     }
 
-    /// From now on the voters are replaced, again and again.
+    /// Starts continuous voter reassignments.
     pub(super) fn change_members(&mut self) {
         self.reassignment = Some(Reassignment::new(self.voters.clone()));
-        self.at(self.now + 200, Event::Reassign);
+        self.schedule(self.now + 200, Event::Reassign);
     }
 
-    /// From now on somebody reads, on any node.
-    pub(super) fn read(&mut self) {
+    /// Starts continuous reads on random nodes.
+    pub(super) fn start_reads(&mut self) {
         self.readers = Some(Readers::default());
-        self.at(self.now + 100, Event::Read);
+        self.schedule(self.now + 100, Event::Read);
     }
 
-    /// The time of day.
+    /// The simulated wall clock.
     pub(super) fn now_ms(&self) -> i64 {
         EPOCH_MS + self.now as i64
     }
 
-    /// The node that leads in the newest term.
+    /// The leader with the highest term.
     pub(super) fn leader(&self) -> Option<u64> {
         let term = |node: &&Node| match node.role() {
             Role::Leader(term) => Some(term),
@@ -142,18 +142,17 @@ impl World {
         leaders.max_by_key(term).map(|node| node.id)
     }
 
-    pub(super) fn leads(&self, id: u64) -> bool {
+    pub(super) fn is_leader(&self, id: u64) -> bool {
         matches!(self.nodes[id as usize - 1].role(), Role::Leader(_))
     }
 
-    /// Nothing gets to this node, nor from it.
-    pub(super) fn cut_off(&mut self, id: u64) {
+    /// Blocks all messages to and from a node.
+    pub(super) fn isolate(&mut self, id: u64) {
         let others = (1..=self.nodes.len() as u64).filter(|&other| other != id);
         others.for_each(|other| self.network.block(id, other));
     }
 
-    /// Nobody produces any more.
-    pub(super) fn silence(&mut self) {
+    pub(super) fn stop_producers(&mut self) {
         self.producers.clear();
     }
 
@@ -161,16 +160,16 @@ impl World {
         self.network.heal();
     }
 
-    /// Faults for a while, then calm until all are equal.
+    /// Runs with faults, then without them until the logs converge.
     pub(super) fn run(&mut self) {
         self.run_until(FAULTY_MS);
-        self.calm();
+        self.converge();
         let end = self.nodes.iter().map(Node::end).max().unwrap_or(0);
         let acknowledged = self.history.check_acknowledged(end);
         self.count("acknowledged", acknowledged as u64);
         for node in &self.nodes {
             for (fault, count) in node.disk.fault_counts() {
-                *self.counts.entry(name(fault)).or_default() += count;
+                *self.counts.entry(fault_name(fault)).or_default() += count;
             }
         }
     }
@@ -181,13 +180,13 @@ impl World {
         {
             let (_, event) = self.events.pop_first().expect("just seen");
             self.now = at;
-            self.happen(event);
+            self.handle(event);
         }
         self.now = until;
     }
 
-    /// Switches the faults off, starts what is down, and waits until all logs are equal.
-    fn calm(&mut self) {
+    /// Stops the faults, lets stopped nodes restart, and waits until all logs are equal.
+    fn converge(&mut self) {
         self.faults = Faults::NONE;
         self.network.heal();
         self.network.is_faulty = false;
@@ -197,16 +196,16 @@ impl World {
         if let Some(reassignment) = &mut self.reassignment {
             *reassignment = Reassignment::new((1..=self.nodes.len() as u64).collect());
         }
-        let until = self.now + CALM_MS;
-        while !self.are_equal() {
+        let until = self.now + CONVERGE_MS;
+        while !self.has_converged() {
             assert!(
                 self.now < until,
-                "not equal after {CALM_MS} ms of calm: {:?}",
+                "not equal after {CONVERGE_MS} ms of calm: {:?}",
                 self.state()
             );
             self.run_until(self.now + 50);
         }
-        // Of what was cleaned each has what its own rounds have left.
+        // The compacted parts may differ between replicas.
         let from = self.nodes.iter().map(Node::first_uncleaned).max().unwrap_or(0);
         let contents: Vec<_> = self.nodes.iter().map(|node| node.content(from)).collect();
         for node in 1..self.nodes.len() {
@@ -218,7 +217,7 @@ impl World {
         }
     }
 
-    fn are_equal(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let end = self.nodes[0].end();
         self.reassignment.as_ref().is_none_or(|it| it.is_done)
             && self
@@ -243,26 +242,26 @@ impl World {
         self.nodes.iter().map(state).collect()
     }
 
-    fn at(&mut self, time: u64, event: Event) {
+    fn schedule(&mut self, time: u64, event: Event) {
         self.scheduled += 1;
         self.events.insert((time, self.scheduled), event);
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle(&mut self, event: Event) {
         match event {
             Event::Tick(id) => {
-                self.at(self.now + TICK_MS, Event::Tick(id));
-                self.note(&format!("tick {id}"));
-                self.act(id, |node| {
+                self.schedule(self.now + TICK_MS, Event::Tick(id));
+                self.trace_event(&format!("tick {id}"));
+                self.on_node(id, |node| {
                     let _ = node.replica().map(|replica| replica.tick());
                 });
             }
             Event::Deliver(sent) => {
-                if !self.network.arrives(&sent) {
+                if !self.network.is_deliverable(&sent) {
                     return self.count("messages lost", 1);
                 }
                 let message = &sent.message.message;
-                self.note(&format!(
+                self.trace_event(&format!(
                     "{} -> {}: {:?} term {} index {} commit {} reject {} entries {}",
                     sent.from,
                     sent.to,
@@ -274,60 +273,60 @@ impl World {
                     message.entries.len(),
                 ));
                 let now_ms = self.now_ms();
-                self.act(sent.to, |node| {
+                self.on_node(sent.to, |node| {
                     let _ = node.replica().map(|replica| replica.step(sent.message, now_ms));
                 });
             }
             Event::Flush(id) => {
                 let next = self.random.between(1, 12);
-                self.at(self.now + next, Event::Flush(id));
+                self.schedule(self.now + next, Event::Flush(id));
                 let sync_now = self.random.chance(50);
-                let (delay, start) = (self.random.between(0, 10), self.nodes[id as usize - 1].start);
-                self.at(self.now + delay, Event::Flushed(id, start));
-                self.act(id, |node| node.begin_flush(sync_now));
+                let (delay, start) = (self.random.between(0, 10), self.nodes[id as usize - 1].incarnation);
+                self.schedule(self.now + delay, Event::Flushed(id, start));
+                self.on_node(id, |node| node.begin_flush(sync_now));
             }
             Event::Flushed(id, start) => {
-                if self.nodes[id as usize - 1].start == start {
-                    self.act(id, Node::finish_flush);
+                if self.nodes[id as usize - 1].incarnation == start {
+                    self.on_node(id, Node::finish_flush);
                 }
             }
             Event::Mark(id) => {
                 let next = self.random.between(20, 200);
-                self.at(self.now + next, Event::Mark(id));
+                self.schedule(self.now + next, Event::Mark(id));
                 let now = self.now;
-                self.act(id, |node| node.mark(now));
+                self.on_node(id, |node| node.write_mark(now));
             }
-            Event::Produce(place) => self.produce(place),
+            Event::Produce(index) => self.produce(index),
             Event::Fault => {
                 let next = self.random.between(20, 300);
-                self.at(self.now + next, Event::Fault);
-                self.fault();
+                self.schedule(self.now + next, Event::Fault);
+                self.inject_fault();
             }
             Event::Open(id) => self.open(id),
             Event::Reassign => {
-                self.at(self.now + 50, Event::Reassign);
+                self.schedule(self.now + 50, Event::Reassign);
                 self.reassign();
             }
             Event::Read => {
                 let next = self.random.between(5, 40);
-                self.at(self.now + next, Event::Read);
+                self.schedule(self.now + next, Event::Read);
                 let id = self.random.between(1, self.nodes.len() as u64 + 1);
                 self.begin_reading(id);
             }
         }
     }
 
-    /// Does something on a node, sends what it says, and looks at what it shows.
-    pub(super) fn act(&mut self, id: u64, act: impl FnOnce(&mut Node)) {
+    /// Runs an action on a node, then sends its messages and checks the invariants.
+    pub(super) fn on_node(&mut self, id: u64, on_node: impl FnOnce(&mut Node)) {
         let node = &mut self.nodes[id as usize - 1];
         if !node.is_up() {
             return;
         }
-        act(node);
-        self.settle(id);
+        on_node(node);
+        self.send_and_check(id);
     }
 
-    fn settle(&mut self, id: u64) {
+    fn send_and_check(&mut self, id: u64) {
         if !self.nodes[id as usize - 1].is_up() {
             return;
         }
@@ -338,23 +337,23 @@ impl World {
         }
         for message in node.take_outbound() {
             match self.network.send(message, self.now, &mut self.random) {
-                Some((arrival, sent)) => self.at(arrival, Event::Deliver(Box::new(sent))),
+                Some((arrival, sent)) => self.schedule(arrival, Event::Deliver(Box::new(sent))),
                 None => self.count("messages lost", 1),
             }
         }
         let node = &mut self.nodes[id as usize - 1];
-        let moved = node.look(&mut self.history);
+        let moved = node.check_committed(&mut self.history);
         if let Role::Leader(term) = node.role() {
-            self.history.see_leader(term, node.member());
+            self.history.observe_leader(term, node.member());
         }
-        if node.is_lost() {
+        if node.has_failed() {
             let failure = node.failure();
-            self.note(&format!("{id} is lost: {failure}"));
+            self.trace_event(&format!("{id} is lost: {failure}"));
             let is_broken = failure.contains("failed:")
                 && !failure.contains("journal:")
                 && !self.nodes[id as usize - 1].is_halted();
             assert!(!is_broken, "node {id}: {failure}");
-            // What stopped in the middle of an operation lost its power; after a failed sync the process is started anew.
+            // A halt during an operation is a power loss. After a failed sync the process restarts.
             let is_failure = !failure.is_empty();
             self.count(
                 if is_failure {
@@ -364,22 +363,22 @@ impl World {
                 },
                 1,
             );
-            // Names that a failed sync left in doubt are known again only after a reboot.
+            // After a failed directory sync, only a reboot shows which entries are durable.
             let are_names_known = !failure.contains(&format!("sync {PARTITION}:")) && !failure.contains("sync data:");
             match is_failure && are_names_known && self.random.chance(50) {
-                true => self.down(id, |node| node.kill(false)),
-                false => self.down(id, Node::cut_power),
+                true => self.take_down(id, |node| node.kill(false)),
+                false => self.take_down(id, Node::cut_power),
             }
             return;
         }
         self.check_readers(id);
         if let Some(mark) = moved {
-            self.note(&format!("{id} has high watermark {mark}"));
+            self.trace_event(&format!("{id} has high watermark {mark}"));
             self.check_majority(mark);
         }
     }
 
-    /// A high watermark is never above what a majority has durably.
+    /// Asserts that a majority has synced up to the high watermark.
     fn check_majority(&self, mark: i64) {
         if self.durability == Durability::Written || self.voters.len() < self.nodes.len() {
             return;
@@ -392,44 +391,48 @@ impl World {
         );
     }
 
-    fn produce(&mut self, place: usize) {
+    fn produce(&mut self, index: usize) {
         let next = self.random.between(1, 12);
-        if place >= self.producers.len() {
+        if index >= self.producers.len() {
             return;
         }
-        self.at(self.now + next, Event::Produce(place));
+        self.schedule(self.now + next, Event::Produce(index));
         let now_ms = EPOCH_MS + self.now as i64;
-        let producer = &mut self.producers[place];
-        let answer = producer.step(&mut self.nodes, now_ms, &mut self.history, &mut self.random);
-        self.note(&format!("producer {place}: {answer}"));
-        if answer == "the disk refused" {
+        let producer = &mut self.producers[index];
+        let outcome = producer.step(&mut self.nodes, now_ms, &mut self.history, &mut self.random);
+        self.trace_event(&format!("producer {index}: {outcome}"));
+        if outcome == "the disk refused" {
             self.count("appends refused by the disk", 1);
         }
-        (1..=self.nodes.len() as u64).for_each(|id| self.settle(id));
+        (1..=self.nodes.len() as u64).for_each(|id| self.send_and_check(id));
     }
 
-    /// The next step of the change under way; another one once it is confirmed.
+    /// Advances the current reassignment, and starts another after it is confirmed.
     fn reassign(&mut self) {
         let Some(mut change) = self.reassignment.take() else {
             return;
         };
-        let is_calm = self.producers.is_empty();
+        let is_converging = self.producers.is_empty();
         if let Some((id, start, confirmation)) = change.confirmation {
             let node = &mut self.nodes[id as usize - 1];
-            let replica = if node.start == start { node.replica() } else { None };
+            let replica = if node.incarnation == start {
+                node.replica()
+            } else {
+                None
+            };
             match replica.and_then(|replica| replica.confirmed(confirmation)) {
                 Some(false) => {}
                 None => change.confirmation = None,
-                Some(true) if is_calm => change.is_done = true,
+                Some(true) if is_converging => change.is_done = true,
                 Some(true) => {
                     self.count("changes of members", 1);
-                    self.forget_all_but(&change.target);
-                    change = Reassignment::new(self.some_nodes());
+                    self.wipe_all_except(&change.target);
+                    change = Reassignment::new(self.random_nodes());
                 }
             }
-        } else if self.random.chance(2) && !is_calm {
-            // It is given up for another one.
-            change = Reassignment::new(self.some_nodes());
+        } else if self.random.chance(2) && !is_converging {
+            // Abandon the reassignment for a new one.
+            change = Reassignment::new(self.random_nodes());
         } else if let Some(leader) = self.leader() {
             let mut target: Vec<u64> = change
                 .target
@@ -437,8 +440,8 @@ impl World {
                 .map(|id| self.nodes[*id as usize - 1].member())
                 .collect();
             target.sort_unstable();
-            let start = self.nodes[leader as usize - 1].start;
-            self.act(leader, |node| {
+            let start = self.nodes[leader as usize - 1].incarnation;
+            self.on_node(leader, |node| {
                 let Some(replica) = node.replica() else { return };
                 match next_step(replica, &target) {
                     Some(step) => _ = replica.propose_membership(&step),
@@ -453,7 +456,7 @@ impl World {
         self.reassignment = Some(change);
     }
 
-    fn some_nodes(&mut self) -> Vec<u64> {
+    fn random_nodes(&mut self) -> Vec<u64> {
         let mut nodes: Vec<u64> = (1..=self.nodes.len() as u64).collect();
         let count = if self.random.chance(70) {
             3
@@ -467,27 +470,27 @@ impl World {
         nodes
     }
 
-    /// Who is no member any more loses its replica, with all that it knew.
-    fn forget_all_but(&mut self, members: &[u64]) {
+    /// Wipes the replicas of all nodes except `members`.
+    fn wipe_all_except(&mut self, members: &[u64]) {
         for id in (1..=self.nodes.len() as u64).filter(|id| !members.contains(id)) {
-            self.note(&format!("{id} forgets"));
+            self.trace_event(&format!("{id} forgets"));
             let seed = self.random.next();
             let was_up = self.nodes[id as usize - 1].is_up();
-            self.nodes[id as usize - 1].forget(seed >> 8);
+            self.nodes[id as usize - 1].wipe(seed >> 8);
             self.network.disconnect(id);
             if was_up {
-                self.at(self.now + 20, Event::Open(id));
+                self.schedule(self.now + 20, Event::Open(id));
             }
         }
     }
 
-    fn fault(&mut self) {
+    fn inject_fault(&mut self) {
         let id = self.random.between(1, self.nodes.len() as u64 + 1);
         let others: Vec<u64> = (1..=self.nodes.len() as u64).filter(|&other| other != id).collect();
         let leader =
             (1..=self.nodes.len() as u64).find(|&id| matches!(self.nodes[id as usize - 1].role(), Role::Leader(_)));
         let what = self.random.between(0, 12);
-        self.note(&format!("fault {what} at {id}"));
+        self.trace_event(&format!("fault {what} at {id}"));
         let Faults { network, kills, disks } = self.faults;
         let log = Path::new(PARTITION);
         let journal = Path::new("data/journal");
@@ -505,7 +508,7 @@ impl World {
                 if let Some(leader) = leader.filter(|&leader| leader != id) {
                     self.count("leader transfers", 1);
                     let member = self.nodes[id as usize - 1].member();
-                    self.act(leader, |node| {
+                    self.on_node(leader, |node| {
                         let _ = node.replica().map(|replica| replica.transfer_leader(member));
                     });
                 }
@@ -513,20 +516,20 @@ impl World {
             5 if kills => {
                 self.count("kills", 1);
                 let cut = disks && self.random.chance(50);
-                self.down(id, |node| node.kill(cut));
+                self.take_down(id, |node| node.kill(cut));
             }
             6 if kills => {
                 let mut is_stopped = false;
-                self.act(id, |node| is_stopped = node.stop());
+                self.on_node(id, |node| is_stopped = node.stop());
                 if is_stopped {
                     self.count("orderly stops", 1);
                     self.network.disconnect(id);
-                    self.at(self.now + 50, Event::Open(id));
+                    self.schedule(self.now + 50, Event::Open(id));
                 }
             }
             7 if disks => {
                 self.count("power cuts", 1);
-                self.down(id, Node::cut_power);
+                self.take_down(id, Node::cut_power);
             }
             8 if disks => {
                 let within = self.random.between(1, 40);
@@ -542,27 +545,27 @@ impl World {
                 self.nodes[id as usize - 1].disk.fail_next(Fault::NoSpace, under, times);
             }
             10 if disks => {
-                let fault = if self.random.chance(50) {
+                let inject_fault = if self.random.chance(50) {
                     Fault::WriteError
                 } else {
                     Fault::ShortWrite
                 };
-                self.nodes[id as usize - 1].disk.fail_next(fault, log, 2);
+                self.nodes[id as usize - 1].disk.fail_next(inject_fault, log, 2);
             }
             11 if disks => {
-                let (fault, under) = match self.random.between(0, 3) {
+                let (inject_fault, under) = match self.random.between(0, 3) {
                     0 => (Fault::SyncDataError, log),
                     1 => (Fault::SyncDirError, log),
                     _ => (Fault::SyncDataError, journal),
                 };
-                self.nodes[id as usize - 1].disk.fail_next(fault, under, 1);
+                self.nodes[id as usize - 1].disk.fail_next(inject_fault, under, 1);
             }
             _ => {}
         }
     }
 
-    /// Takes a node down, to come back after a while.
-    fn down(&mut self, id: u64, how: impl FnOnce(&mut Node)) {
+    /// Stops a node and schedules its restart.
+    fn take_down(&mut self, id: u64, how: impl FnOnce(&mut Node)) {
         let node = &mut self.nodes[id as usize - 1];
         let was_up = node.is_up();
         how(node);
@@ -573,13 +576,13 @@ impl World {
             self.random.between(1, 100)
         };
         if was_up || self.nodes[id as usize - 1].is_up() {
-            self.at(self.now + delay, Event::Open(id));
+            self.schedule(self.now + delay, Event::Open(id));
         }
     }
 
     /// Kills a node's process and starts another.
     pub(super) fn restart(&mut self, id: u64) {
-        self.down(id, |node| node.kill(false));
+        self.take_down(id, |node| node.kill(false));
     }
 
     fn open(&mut self, id: u64) {
@@ -588,27 +591,27 @@ impl World {
         if node.is_up() {
             return;
         }
-        if node.open(&self.voters, self.durability, now_ms) && !node.is_lost() {
-            let (start, end) = (node.start, node.end());
-            self.note(&format!("{id} starts for the {start}. time, its log ends at {end}"));
+        if node.open(&self.voters, self.durability, now_ms) && !node.has_failed() {
+            let (start, end) = (node.incarnation, node.end());
+            self.trace_event(&format!("{id} starts for the {start}. time, its log ends at {end}"));
             self.network.disconnect(id);
-            return self.settle(id);
+            return self.send_and_check(id);
         }
-        self.note(&format!("{id} cannot start"));
+        self.trace_event(&format!("{id} cannot start"));
         self.count("starts that failed", 1);
         let node = &mut self.nodes[id as usize - 1];
         match self.faults.disks {
             true => node.cut_power(),
             false => node.kill(false),
         }
-        self.at(self.now + 50, Event::Open(id));
+        self.schedule(self.now + 50, Event::Open(id));
     }
 
     pub(super) fn count(&mut self, what: &'static str, times: u64) {
         *self.counts.entry(what).or_default() += times;
     }
 
-    fn note(&mut self, event: &str) {
+    fn trace_event(&mut self, event: &str) {
         if self.prints {
             println!("{:>6} {event}", self.now);
         }
@@ -617,14 +620,14 @@ impl World {
         }
     }
 
-    /// Of all events and all operations on the disks.
+    /// Hashes of all events and disk operations.
     pub(super) fn trace_hash(&self) -> Vec<u64> {
         let disks = self.nodes.iter().filter_map(|node| node.disk.trace_hash());
         disks.chain([self.trace]).collect()
     }
 }
 
-fn name(fault: Fault) -> &'static str {
+fn fault_name(fault: Fault) -> &'static str {
     match fault {
         Fault::ReadError => "read errors",
         Fault::NoDescriptor => "refused descriptors",
