@@ -5,7 +5,7 @@
 
 #![deny(unsafe_code)]
 
-// Here, since every other crate comes after this one.
+// Checked here because all other crates build on this one.
 #[cfg(not(all(unix, any(target_arch = "x86_64", target_arch = "aarch64"))))]
 compile_error!(
     "Weir supports only Linux and macOS on x86_64 and aarch64: build it on one of these, or in a container."

@@ -14,22 +14,22 @@ fn require_hooks() {
     }
 }
 
-/// One mistake that the code could make.
+/// A bug that a test can plant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bug {
-    /// A produce with acks=all is answered once its batch is written.
+    /// An `acks=all` produce is acknowledged before its batch is synced.
     AckBeforeSync,
-    /// The high watermark moves to the end of what is written.
+    /// The high watermark advances to the log end, past the synced end.
     WatermarkAboveSyncedEnd,
-    /// Damage below the synced mark is cut like a torn tail.
+    /// Corruption below the synced mark is truncated like a torn tail.
     CutBelowSyncedMark,
-    /// A start forgets the idempotent producers.
+    /// Recovery drops the idempotent producers' state.
     DedupeStateLostAtRestart,
-    /// The offset index answers the entry after the right one.
+    /// An offset index lookup returns the entry after the correct one.
     IndexOffByOne,
-    /// An offset commit is answered before its record is committed.
+    /// An offset commit is acknowledged before its record is committed.
     OffsetCommitAnsweredEarly,
-    /// A flush syncs new files, and not the directories with their names.
+    /// A flush syncs new files but not their directories.
     NewFileWithoutDirectorySync,
     /// The entry that begins a term is not written to the journal.
     JournalEntryLost,
@@ -37,209 +37,209 @@ pub enum Bug {
     RetentionDeletesActiveEnd,
     /// Compaction drops the latest record of a key with the earlier ones.
     LatestRecordDropped,
-    /// Compaction drops a tombstone in the round that meets it first.
+    /// Compaction drops a tombstone without waiting for its delete horizon.
     TombstoneDroppedAtOnce,
-    /// A cleaned segment takes the place of the old ones before it is synced.
+    /// A cleaned segment is swapped in before it is synced.
     CleanedWithoutSync,
-    /// A cleaned segment takes the place of the old ones before the journal has synced that Raft begins behind it.
+    /// A cleaned segment is swapped in before its journal record is synced.
     CleanedBeforeJournal,
-    /// The last batch of a producer goes with its records.
+    /// Compaction drops a producer's last batch once it is empty.
     LastBatchOfProducerDropped,
-    /// A coordinator's word lets a transaction begin though a marker has come since.
+    /// A coordinator's partition verification (KIP-890) stays valid after a marker is written.
     GuardOutlivesMarker,
-    /// A transaction is stable once its marker is written.
+    /// A transaction becomes stable when its marker is written, before that is committed.
     StableBeforeMarkerCommitted,
-    /// A transaction whose marker was cut off does not hold readers back again.
+    /// Truncating a transaction's marker does not reopen the transaction.
     CutMarkerStillEnds,
-    /// A `.txnindex` counts as it is found.
+    /// A `.txnindex` is used without validation.
     TxnIndexTrusted,
-    /// The cleaner lets an aborted record take the place of its key's earlier ones.
+    /// The cleaner lets an aborted record supersede earlier records of its key.
     AbortedRecordMapped,
     /// The cleaner drops a marker whose transaction still has records.
     MarkerDroppedEarly,
-    /// An EndTxn of version 2 that comes late ends its producer's next transaction (KAFKA-17754).
+    /// A delayed EndTxn (transaction version 2) ends the producer's next transaction (KAFKA-17754).
     LateEndHitsNext,
-    /// A commit that comes after the coordinator's abort is answered like a repeat.
+    /// A commit that arrives after the coordinator's abort is acknowledged as a retry.
     AbortTakenForRepeat,
-    /// A coordinator takes a transaction that it loads as decided for one that has its markers.
+    /// A coordinator does not resend the markers of a prepared transaction after loading it.
     MarkersNotResumed,
-    /// A marker that was ordered counts as written.
+    /// A marker counts as written even if the write failed.
     FailedMarkerCounts,
-    /// The markers of a producer id's last transaction name the id that follows it.
+    /// The markers of a producer id's last transaction carry the next producer id.
     MarkersNameNextId,
-    /// A producer's successor gets the same epoch.
+    /// A new producer instance gets the same epoch as the previous one.
     SuccessorSharesEpoch,
-    /// A producer's successor begins while its transaction is open.
+    /// A new producer instance starts while the previous one's transaction is still open.
     SuccessorLeavesOpen,
-    /// Partitions that are added take the place of those that the transaction had.
+    /// Adding partitions to a transaction replaces its existing partitions.
     AddForgetsPartitions,
-    /// A coordinator vouches for partitions that are not in the transaction.
+    /// Partition verification succeeds for partitions that are not in the transaction.
     UnlistedVouchedFor,
-    /// A transaction that times out leaves its producer the epoch.
+    /// A transaction timeout does not bump the producer epoch.
     TimeOutKeepsEpoch,
     /// An open transaction that is loaded never times out.
     LoadedNeverTimesOut,
-    /// The offsets of an aborted transaction count.
+    /// Offset commits of an aborted transaction take effect.
     AbortedOffsetsCount,
-    /// A checkpoint lacks the offsets that are pending.
+    /// A coordinator checkpoint omits pending transactional offsets.
     PendingNotInCheckpoint,
-    /// Who asks for stable offsets is answered though some are pending.
+    /// An offset fetch that requires stable offsets succeeds although some are pending.
     PendingTakenForStable,
-    /// A member of a consumer group gets a partition of its target that another still holds.
+    /// A consumer group member is assigned a partition that another member still owns.
     HeldPartitionGiven,
-    /// Its next heartbeat counts as its word that it has given up partitions, whatever that says.
+    /// A member's next heartbeat confirms a revocation, whichever partitions it reports.
     RevocationTakenForDone,
-    /// A member is told of a change of its group before that is committed.
+    /// A member learns of a group change before that change is committed.
     MemberToldEarly,
-    /// A member commits with an earlier epoch for a partition that it has not held since then.
+    /// A member commits with a stale epoch for a partition that it has not owned continuously since.
     StaleEpochCommits,
-    /// A member that is loaded has no session until its next heartbeat.
+    /// A loaded member has no session timeout until its next heartbeat.
     LoadedMemberNeverExpires,
-    /// A checkpoint lacks the groups that the coordinator assigns for.
+    /// A checkpoint omits the groups with server-side assignment.
     MembersNotInCheckpoint,
-    /// A task is made active at a member while it is still so at another.
+    /// A task becomes active on one member while still active on another.
     HeldTaskGiven,
-    /// A member that does not say which tasks it has is taken to have given them up.
+    /// A heartbeat that omits the member's tasks counts as revoking them.
     SilenceTakenForRevocation,
     /// A thread gets a task that another thread of its process still has.
     TaskTwiceInProcess,
-    /// A member's earlier epoch commits for tasks that it does not have.
+    /// A member commits with a stale epoch for tasks that it does not own.
     OldEpochCommitsAnyTask,
-    /// A member whose answer was lost is not told its tasks again.
+    /// A member's assignment is not resent after a lost response.
     TasksToldOnce,
-    /// A share consumer's verdict counts for a record that another holds.
+    /// A share consumer can acknowledge a record that another consumer has acquired.
     VerdictOfOtherCounts,
-    /// A lock that is renewed ends when it would have.
+    /// Renewing an acquisition lock does not extend it.
     RenewalInVain,
-    /// A queue takes what has changed while it was saved for saved, too.
+    /// A share partition treats changes made during a state write as persisted.
     SaveCoversLaterChanges,
-    /// Records that are held are saved as if they were settled.
+    /// Acquired records are persisted as if they were acknowledged.
     HeldSavedAsSettled,
-    /// A new leader delivers again what is accepted behind the start.
+    /// A new leader redelivers accepted records above the share partition's start offset.
     AcceptedLoadedAsAvailable,
-    /// A share group that reads what is committed gets aborted records.
+    /// A `read_committed` share group receives aborted records.
     AbortedRecordShared,
-    /// It gets those of open transactions.
+    /// A `read_committed` share group receives records of open transactions.
     OpenRecordShared,
-    /// A partition that the disk refuses to open counts as damaged.
+    /// A transient I/O error while opening a partition is treated as corruption.
     RefusalTakenForDamage,
-    /// Who waits for a batch is told once the watermark has passed its offset, whoever's batch stands there.
+    /// An append is acknowledged once the high watermark passes its offset, even if another batch has replaced it.
     WaiterByOffset,
-    /// The same of a block of producer ids, and of all else in the metadata.
+    /// Like `WaiterByOffset`, for producer id blocks and other metadata records.
     IdBlockByOffset,
-    /// A voter answers before its vote is synced.
+    /// A voter responds before its vote is synced.
     VoteBeforeSync,
     /// A replica that journals a membership change does not journal that the one before is committed.
     NoCommitBesideEntries,
-    /// It journals that, and takes it back with its next mark.
+    /// A replica journals that commit index, but lowers it again with its next synced mark.
     CommitTakenBack,
-    /// A leader that is no member any more stays in office.
+    /// A leader does not step down after it is removed from the group.
     LeaderOutsideItsMembers,
-    /// A follower keeps in mind the batches that its disk refuses, though there is no leader any more.
+    /// A follower keeps buffering batches that it failed to write, although the group has no leader.
     RefusedBatchesKept,
-    /// A follower forgets producers by the time of their records, and not of their coming.
+    /// A follower expires producers by record timestamp instead of arrival time.
     ProducersByRecordTime,
-    /// A replica that has left, and forgotten its vote, comes back as the same member.
+    /// A removed replica, whose vote was deleted, rejoins with the same member id.
     MemberIdReused,
-    /// Files that take the place of a replica's log count before they are synced.
+    /// A snapshot is installed before its files are synced.
     InstallBeforeSync,
-    /// What has come of a transfer that broke off takes that place.
+    /// An incompletely transferred snapshot is installed.
     PartialInstall,
-    /// A replica forgets its vote with the log that files take the place of.
+    /// Installing a snapshot drops the replica's vote.
     InstallDropsVote,
-    /// A node makes and removes replicas before its journal has that the metadata which says so is committed.
+    /// A node creates and removes replicas before journaling that the corresponding metadata is committed.
     DeedsNotNoted,
-    /// Nodes that are not in a partition's new target go at once, though its group may still need them.
+    /// Replicas outside a partition's new assignment are removed at once, although its Raft group may still need them.
     TargetDropsMembers,
-    /// A leader changes its group's members by metadata that is older than its election.
+    /// A leader changes its group's membership based on metadata older than its election.
     MoveByOldMetadata,
-    /// A coordinator answers what is committed though another may have taken its place.
+    /// A coordinator serves committed offsets although it may have been replaced.
     DeposedCoordinatorAnswers,
-    /// A leader deletes records, and the others do not.
+    /// DeleteRecords is applied on the leader but not on followers.
     DeletionKeptToItself,
-    /// A controller decides on what its last lead had appended, and lost.
+    /// A controller bases decisions on records from its previous term that were truncated.
     DecidedOnLostRecords,
-    /// A leader lets others read without asking a majority whether it still leads.
+    /// A leader allows reads without confirming its leadership with a majority.
     ReadWithoutMajority,
-    /// A replica whose power was cut votes as if it had all that it has reported.
+    /// After a power loss, a replica votes as if it still had all entries that it acknowledged.
     LossForgotten,
-    /// Such a replica goes on in the term of a leader that counts on what it has reported.
+    /// After a power loss, a replica stays in the term of a leader that relies on its earlier acknowledgements.
     LeaderNotToldOfLoss,
-    /// A replica that is to be made anew goes on with the log and the vote of the member before it.
+    /// A recreated replica keeps the previous member's log and vote.
     SuccessorKeepsLog,
-    /// An empty disk opens the replicas that its node had on the one before, and votes in their name.
+    /// A node with an empty replacement disk reopens its old replicas and votes as them.
     EmptyDiskVotes,
-    /// A change of the members is said to be over before an entry behind it is committed.
+    /// A membership change is reported as complete before a later entry is committed.
     SettledWithoutConfirmation,
-    /// A leader knows no producer of which it has only heard as a follower.
+    /// A new leader loses the producer state that it built as a follower.
     DedupeLostAtFailover,
-    /// A table answers by its keydir alone, whatever is committed and not applied.
+    /// A table reads only its keydir, ignoring committed records that are not yet applied.
     TableWithoutWindow,
-    /// A table takes in the records of aborted transactions.
+    /// A table applies the records of aborted transactions.
     AbortedRowApplied,
-    /// A list of keys has them.
+    /// A segment's key list includes aborted records.
     AbortedRowListed,
-    /// A table's own write is checked and appended behind an open transaction.
+    /// A table write is validated and appended while an earlier transaction is still open.
     WriteBehindOpenTransaction,
-    /// A write is refused for a row that can still be lost.
+    /// A write is rejected because of a row that is not yet committed.
     RefusalAnsweredEarly,
-    /// A search by an index does not look at what was written since it began.
+    /// An index search ignores writes made since it started.
     SearchLooksOnce,
-    /// A row that is written while an index is built does not enter it.
+    /// A row written during an index build is not indexed.
     EntryLostWhileBuilt,
-    /// A client's turn is written whatever has become of the rows that it has read.
+    /// A client's batch of commands is committed without checking the rows that it read for conflicts.
     TurnRestsOnNothing,
-    /// A row that a commit over several partitions is about to write is read as it was.
+    /// A read returns the old value of a row locked by a cross-partition commit.
     HeldRowRead,
-    /// A producer writes such a row all the same.
+    /// A producer can write a row locked by a cross-partition commit.
     HeldRowWritten,
-    /// A unique value that such a row is about to have is given to another.
+    /// A unique value reserved by a cross-partition commit is given to another row.
     HeldValueTaken,
-    /// A search that a commit rests on does not see that such a row is about to come.
+    /// A commit's predicate reads ignore rows locked by a cross-partition commit.
     HeldRowNotSought,
-    /// A commit is written whatever its searches would find by now.
+    /// A commit does not revalidate its predicate reads.
     SearchRestsOnNothing,
-    /// A commit over several partitions is decided before all is committed that it rests on.
+    /// A cross-partition commit is decided before the data it depends on is committed.
     DecidedOnUncommitted,
-    /// A start writes the rows of a decision again that are there.
+    /// Recovery reapplies rows of a commit decision that are already written.
     DecisionCarriedOutTwice,
-    /// Who takes a unique value is checked against the index alone, and not against what is appended and not in it.
+    /// A uniqueness check uses only the index, ignoring appended records that are not yet indexed.
     UniqueWithoutWindow,
-    /// A unique index is looked through for rows that share a value before writes are checked.
+    /// A new unique index is scanned for duplicates before it is enforced on writes.
     SharedValuesSoughtFirst,
-    /// A repeat of a producer's batch is checked for unique values that others have taken since.
+    /// A retried producer batch is rechecked against unique values that other rows have taken since.
     RepeatCheckedAgain,
-    /// A list of keys counts though its segment is another one by now.
+    /// A key list is used although its segment has been replaced.
     KeyListOfAnotherState,
-    /// A list of keys has no deletions.
+    /// A key list omits tombstones.
     DeletionNotListed,
-    /// A saved index counts though the log has lost what it was made of.
+    /// A saved index is used although the log has lost the records it was built from.
     SavedIndexOfAnotherLog,
-    /// A share group assigns a partition whose state is only asked for.
+    /// A share group assigns a partition whose state is still being initialized.
     ShareAssignedWithoutState,
-    /// A share group asks for a state again in the epoch in which it has asked before.
+    /// A share group reuses an epoch when it initializes partition state again.
     ShareStateAskedInSameEpoch,
-    /// A share group orders states before its record of that is committed.
+    /// A share group initializes partition state before its own record of that is committed.
     ShareOrderBeforeRecord,
-    /// States that are made begin no epoch of their share group.
+    /// Newly initialized partition state does not bump the share group's epoch.
     ShareNewStatesUnassigned,
-    /// A share group that is loaded does not go on with deleting its states.
+    /// A loaded share group does not resume deleting its partition state.
     ShareDeletionNotResumed,
-    /// Rows that were written since an index was saved do not enter it.
+    /// Rows written after an index was saved are not added when it is loaded.
     RowsSinceSavedLost,
     /// The header of an encrypted file is not written again with its first byte.
     HeaderWrittenOnce,
-    /// A read of an encrypted file past the page cache takes the header from the cache.
+    /// An uncached read of an encrypted file uses the cached header.
     HeaderOfTheCacheTrusted,
-    /// A start uses the keyring that it finds, whose name may not be durable.
+    /// Startup uses an existing keyring without syncing its directory.
     KeyringUsedUnsynced,
-    /// A log has moved to another directory before the last of its copy is synced.
+    /// A move to another log directory completes before the copy is fully synced.
     MovedBeforeSync,
-    /// The directory that a log has moved out of goes before the journal has synced that.
+    /// The source of a log directory move is deleted before the journal has synced the move.
     MovedBeforeJournal,
-    /// A file that is encrypted or decrypted takes the place of the old one before it is synced.
+    /// An encrypted or decrypted copy replaces the original file before it is synced.
     ConvertedWithoutSync,
-    /// A link goes on at the end of its copy without a look at the source's batch before it.
+    /// A cluster link resumes at the end of its mirror without checking the source for divergence.
     LinkResumesUnseen,
 }
 
@@ -248,21 +248,21 @@ thread_local! {
     static PLANTED: std::cell::Cell<Option<Bug>> = const { std::cell::Cell::new(None) };
 }
 
-/// Plants a bug in this thread, or takes it out.
+/// Plants a bug in this thread, or removes it with `None`.
 #[cfg(feature = "test-support")]
 pub fn plant(bug: Option<Bug>) {
     require_hooks();
     PLANTED.set(bug);
 }
 
-/// Whether this bug is to act.
+/// Whether `bug` is planted in this thread.
 #[cfg(feature = "test-support")]
 #[inline]
 pub fn is_planted(bug: Bug) -> bool {
     ENABLED && PLANTED.get() == Some(bug)
 }
 
-/// Whether this bug is to act: never.
+/// Always false without the `test-support` feature.
 #[cfg(not(feature = "test-support"))]
 #[inline(always)]
 pub const fn is_planted(_: Bug) -> bool {
@@ -275,7 +275,7 @@ pub const fn is_planted(_: Bug) -> bool {
 pub enum Defect {
     /// Retention and compaction act on settings that the controller has not confirmed.
     DeletesOnUnconfirmedSettings,
-    /// Recovery cuts what a failed sync has lost, and leaves no trace of that for a start that follows before the journal has it.
+    /// Recovery truncates data lost to a failed sync without writing the `.failedsync` marker first.
     FailedSyncCutUnmarked,
     /// An unlisted node keeps its vote on the metadata after the listed node is back.
     SubstituteKeepsVote,
@@ -303,9 +303,9 @@ pub enum Defect {
     RingRemovedBeforeReplay,
     /// A partition that is reopened while the node runs does not read the write-ahead ring.
     RingSkippedAtReopen,
-    /// A corrupt frame of the write-ahead ring is taken for a torn write.
+    /// A corrupt frame of the write-ahead ring is treated as a torn write.
     RingCorruptionTakenForTornWrite,
-    /// A torn write at the end of the write-ahead ring is taken for corruption.
+    /// A torn write at the end of the write-ahead ring is treated as corruption.
     RingTornWriteTakenForCorruption,
     /// The checksums of the write-ahead ring's frames are not verified.
     RingChecksumIgnored,
@@ -325,13 +325,13 @@ pub enum Defect {
     RingNotConverted,
     /// Offline tools do not see the write-ahead rings.
     RingIgnoredByTools,
-    /// A repair gives out offsets again that only the write-ahead ring knows of.
+    /// A repair reuses offsets that exist only in the write-ahead ring.
     RingOffsetsReusedByRepair,
     /// The metadata uses the write-ahead ring, where `weir cluster recover` does not look.
     RingTakesMetadata,
-    /// The format of a directory with a write-ahead ring does not keep older releases out.
+    /// A directory with a write-ahead ring keeps a format version that older releases accept.
     RingFormatNotRaised,
-    /// A write-ahead ring that is not needed any more stays, and keeps older releases out after an orderly stop.
+    /// An obsolete write-ahead ring is kept, which blocks a downgrade after a clean shutdown.
     RingNeverRemoved,
     /// The file of a write-ahead ring is removed while `weir.meta` still lists it.
     RingRemovedBeforeUnlisted,
@@ -393,9 +393,9 @@ pub enum Defect {
     RemoteRetentionByConfig,
     /// `retention.bytes` counts records twice that are in both tiers.
     RemoteSizeCountedTwice,
-    /// Checkpoints lack the pointer.
+    /// Journal checkpoints omit the remote log pointer.
     RemotePointerNotJournaled,
-    /// The files for a new replica come without the pointer.
+    /// The snapshot for a new replica omits the remote log pointer.
     RemoteInstallWithoutPointer,
     /// A replica whose local log begins above the remote end keeps the earlier log start offset.
     RemoteGapIgnored,

@@ -1,15 +1,15 @@
-//! One round over one log: maps the dirty part, then writes group after group of segments anew.
+//! One compaction round: builds the offset map from the dirty range, then rewrites the segments group by group.
 //!
-//! Invariant: the log is only read here. What is written goes to files of names of their own, synced, names included,
-//! before they are handed out; the owner has them take their place, and tells the journal first.
+//! Invariant: the log is only read here. Output goes to separate files, which are synced, with their directory, before
+//! they are returned. The log's owner records the replacement in the journal and then swaps them in.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::idempotency_hold::is_kept;
-use super::retain_records::{Filter, Filtered, LOOKED_UP_AT_ONCE, LastBatch};
-use super::transactions::Begun;
+use super::idempotency_hold::has_held_record;
+use super::retain_records::{Filter, Filtered, LastBatch, PREFETCH_KEYS};
+use super::transactions::OpenTransactions;
 use super::{Choice, KeyHash, OffsetMap, SegmentSize, group};
 use crate::log::{
     BatchReader, CleanedWriter, Corruption, LogError, LogPosition, LogReader, NextBatch, Replacement, Segment,
@@ -18,86 +18,80 @@ use crate::planted::{Bug, is_planted};
 use crate::record_batch::{BatchError, BatchHeader, HEADER_LEN, KeyedRecords};
 use crate::txn_index::AbortedSet;
 
-/// What a round goes by.
+/// Settings of a compaction round.
 #[derive(Debug, Clone, Copy)]
 pub struct CleanOptions {
-    /// The clock when the round begins, in milliseconds since the epoch.
+    /// Start time of the round, in milliseconds since the epoch.
     pub now_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// `segment.bytes`: segments become one up to this size.
+    /// `segment.bytes`: the maximum size of a merged segment.
     pub segment_bytes: u64,
-    /// `segment.index.bytes`, the same for the indexes.
+    /// `segment.index.bytes`: the maximum size of each index of a merged segment.
     pub segment_index_bytes: u64,
     /// `index.interval.bytes`.
     pub index_interval_bytes: u64,
-    /// Bytes of the map (`log.cleaner.dedupe.buffer.size`, shared by the threads).
+    /// Maximum size of the offset map (`log.cleaner.dedupe.buffer.size`, shared by the threads).
     pub map_bytes: usize,
     /// `log.cleaner.io.buffer.load.factor`.
     pub load_factor: f64,
     /// Bytes read and written at once (`log.cleaner.io.buffer.size`).
     pub io_bytes: usize,
-    /// Bytes written after which they are synced. Who stops the round waits for that sync at most.
+    /// Bytes written between syncs. Bounds how long cancelling a round can block on a sync.
     pub sync_bytes: u64,
-    /// What a batch may decompress to.
+    /// Maximum decompressed size of a batch.
     pub max_decompressed: usize,
-    /// The secret of the map's hash.
+    /// SipHash key of the offset map.
     pub secret: (u64, u64),
 }
 
 /// Why a round ended early. The log is as it was after the last replacement.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// A batch is damaged; the good ones end at the position.
+    /// A batch is corrupt. The position is the end of the valid batches.
     #[error("{0}")]
     Damaged(Corruption, LogPosition),
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The directory could not be synced: names in it are in doubt.
+    /// The directory sync failed, so its entries may not be durable.
     #[error("the partition directory could not be synced: {0}")]
     NamesInDoubt(LogError),
-    /// A batch with a right CRC makes no sense.
+    /// A batch has a valid CRC but cannot be parsed.
     #[error("cannot read the batch at offset {offset}: {source}")]
-    Batch {
-        /// Its base offset.
-        offset: i64,
-        /// What is wrong.
-        source: BatchError,
-    },
-    /// The partition is not here any more.
+    Batch { offset: i64, source: BatchError },
     #[error("the partition no longer exists")]
     Gone,
 }
 
-/// How far a round has come.
+/// The result of one compaction step.
 #[derive(Debug)]
 pub enum Progress {
     /// There is more to do.
     More,
-    /// This is to take the place of old segments before the round goes on.
+    /// The caller must swap in this cleaned segment before the next step.
     Replace(Box<Replacement>),
-    /// The round is over: all below this offset was looked at.
+    /// The round is complete.
     Done {
-        /// Where the next round begins.
+        /// First dirty offset for the next round.
         dirty_from: i64,
     },
 }
 
-/// What a round did.
+/// Statistics of a compaction round.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub struct CleanStats {
-    /// Bytes read, for the map and to be written anew.
+    /// Bytes read in both the map and the rewrite phase.
     pub bytes_read: u64,
     /// Bytes of batches written.
     pub bytes_written: u64,
     /// Bytes of the segments that were replaced.
     pub bytes_replaced: u64,
-    /// Batches read to be written anew.
+    /// Batches read in the rewrite phase.
     pub batches_read: u64,
-    /// Of those, dropped.
+    /// Batches removed entirely.
     pub batches_dropped: u64,
-    /// Of those, with less records, or another time for its tombstones.
+    /// Batches that lost records or were given a delete horizon.
     pub batches_rewritten: u64,
     /// Keys in the map.
     pub keys: u64,
@@ -105,7 +99,7 @@ pub struct CleanStats {
     pub map_utilization: f64,
 }
 
-/// A round.
+/// A compaction round in progress.
 #[derive(Debug)]
 pub struct Clean {
     reader: Arc<LogReader>,
@@ -113,11 +107,11 @@ pub struct Clean {
     choice: Choice,
     /// The sealed segments below the round's end.
     segments: Vec<Arc<Segment>>,
-    /// All segments as they were then: a transaction below the round's end may have its marker behind it.
-    all: Arc<Vec<Arc<Segment>>>,
-    /// What was aborted in the segment that is being read.
+    /// All segments at the start of the round: a transaction's marker may lie beyond the round's end.
+    all_segments: Arc<Vec<Arc<Segment>>>,
+    /// Aborted transactions that overlap the current segment.
     aborted: AbortedSet,
-    begun: Begun,
+    open_txns: OpenTransactions,
     map: OffsetMap,
     mapped_until: i64,
     stopped_at_kept_record: bool,
@@ -127,24 +121,24 @@ pub struct Clean {
 
 #[derive(Debug)]
 enum Phase {
-    /// Reads the dirty part.
+    /// Builds the offset map from the dirty range.
     Map {
-        place: usize,
+        index: usize,
         batches: Option<BatchReader>,
     },
-    /// Writes the groups that are left, the next one last.
+    /// Rewrites the remaining segment groups, which are stored in reverse order.
     Write {
         groups: Vec<Range<usize>>,
-        at: Option<Box<Writing>>,
+        current: Option<Box<GroupRewrite>>,
     },
     Done,
 }
 
-/// A group that is being written.
+/// State of the segment group being rewritten.
 #[derive(Debug)]
-struct Writing {
+struct GroupRewrite {
     group: Range<usize>,
-    place: usize,
+    index: usize,
     batches: BatchReader,
     writer: CleanedWriter,
     producers: BTreeMap<i64, LastBatch>,
@@ -152,35 +146,34 @@ struct Writing {
 }
 
 impl Clean {
-    /// Begins a round over what was chosen of the log.
+    /// Starts a round over the offset range in `choice`.
     pub fn new(reader: Arc<LogReader>, choice: Choice, options: CleanOptions) -> Self {
-        let all = reader.segments();
-        let below = all.partition_point(|segment| segment.base_offset() < choice.first_uncleanable);
-        let segments = all[..below.min(all.len() - 1)].to_vec();
-        // Offsets bound the keys that there can be.
+        let all_segments = reader.segments();
+        let below = all_segments.partition_point(|segment| segment.base_offset() < choice.first_uncleanable);
+        let segments = all_segments[..below.min(all_segments.len() - 1)].to_vec();
+        // The number of dirty offsets is an upper bound on the number of keys.
         let keys = (choice.first_uncleanable - choice.first_dirty).max(0) as u64;
         let map = OffsetMap::new(keys, options.map_bytes, options.load_factor, options.secret);
-        let place = segments.partition_point(|segment| segment.base_offset() <= choice.first_dirty);
+        let index = segments.partition_point(|segment| segment.base_offset() <= choice.first_dirty);
         Clean {
             reader,
             options,
             choice,
             segments,
-            all,
+            all_segments,
             aborted: AbortedSet::default(),
-            begun: Begun::default(),
+            open_txns: OpenTransactions::default(),
             map,
             mapped_until: choice.first_dirty - 1,
             stopped_at_kept_record: false,
             phase: Phase::Map {
-                place: place.saturating_sub(1),
+                index: index.saturating_sub(1),
                 batches: None,
             },
             stats: CleanStats::default(),
         }
     }
 
-    /// What the round did so far.
     pub fn stats(&self) -> CleanStats {
         CleanStats {
             keys: self.map.len() as u64,
@@ -189,10 +182,12 @@ impl Clean {
         }
     }
 
-    /// The bytes that the next step puts on the disk, at most: but for one batch, which may be larger than `budget`.
+    /// Upper bound on the bytes that the next step writes, unless a single batch exceeds `budget`.
     pub fn next_writes(&self, budget: u64) -> u64 {
         match &self.phase {
-            Phase::Write { at: Some(writing), .. } => writing.out.len() as u64 + budget + writing.writer.index_bytes(),
+            Phase::Write {
+                current: Some(writing), ..
+            } => writing.out.len() as u64 + budget + writing.writer.index_bytes(),
             _ => 0,
         }
     }
@@ -203,25 +198,25 @@ impl Clean {
         self.stopped_at_kept_record
     }
 
-    /// The offset behind the last that it may touch.
+    /// Exclusive end offset of the round.
     pub fn end(&self) -> i64 {
         self.choice.first_uncleanable
     }
 
-    /// Goes on, for about `budget` bytes read and written. `producers` answers each producer's last
-    /// batch, as of now; `None` where the partition is gone. After an error the round is to be abandoned.
+    /// Does about `budget` bytes of I/O. `producers` returns each producer's current last batch, or `None` if the
+    /// partition was removed. After an error, the caller must abandon the round.
     pub fn step(
         &mut self,
         budget: u64,
         producers: impl FnOnce() -> Option<BTreeMap<i64, LastBatch>>,
     ) -> Result<Progress, CleanError> {
         match &mut self.phase {
-            Phase::Map { .. } => self.map(budget),
-            Phase::Write { at: None, groups } => match groups.pop() {
+            Phase::Map { .. } => self.build_map(budget),
+            Phase::Write { current: None, groups } => match groups.pop() {
                 Some(group) => {
                     let producers = producers().ok_or(CleanError::Gone)?;
-                    let writing = self.begin(group, producers)?;
-                    self.phase_write(Box::new(writing));
+                    let writing = self.begin_group(group, producers)?;
+                    self.set_current_group(Box::new(writing));
                     Ok(Progress::More)
                 }
                 None => {
@@ -229,7 +224,7 @@ impl Clean {
                     Ok(self.done())
                 }
             },
-            Phase::Write { at, .. } => match at.take() {
+            Phase::Write { current, .. } => match current.take() {
                 Some(writing) => self.write(writing, budget),
                 None => Ok(Progress::More),
             },
@@ -237,9 +232,12 @@ impl Clean {
         }
     }
 
-    /// Ends the round here: what was written and not handed out goes.
+    /// Cancels the round and deletes its unfinished output.
     pub fn abandon(self) {
-        if let Phase::Write { at: Some(writing), .. } = self.phase {
+        if let Phase::Write {
+            current: Some(writing), ..
+        } = self.phase
+        {
             writing.writer.discard();
         }
     }
@@ -250,33 +248,37 @@ impl Clean {
         }
     }
 
-    /// Where the segment at `place` ends.
-    fn end_of(&self, place: usize) -> i64 {
-        let next = self.segments.get(place + 1);
+    /// Exclusive end offset of the segment at `index`.
+    fn segment_end(&self, index: usize) -> i64 {
+        let next = self.segments.get(index + 1);
         next.map_or(self.choice.first_uncleanable, |next| next.base_offset())
     }
 
-    fn aborted_in(&self, place: usize) -> Result<AbortedSet, LogError> {
-        let (from, until) = (self.segments[place].base_offset(), self.end_of(place));
-        Ok(AbortedSet::new(self.reader.aborted_among(&self.all, from, until)?))
+    fn aborted_in(&self, index: usize) -> Result<AbortedSet, LogError> {
+        let (from, until) = (self.segments[index].base_offset(), self.segment_end(index));
+        Ok(AbortedSet::new(self.reader.aborted_among(
+            &self.all_segments,
+            from,
+            until,
+        )?))
     }
 
-    fn map(&mut self, budget: u64) -> Result<Progress, CleanError> {
-        let Phase::Map { mut place, mut batches } = std::mem::replace(&mut self.phase, Phase::Done) else {
+    fn build_map(&mut self, budget: u64) -> Result<Progress, CleanError> {
+        let Phase::Map { mut index, mut batches } = std::mem::replace(&mut self.phase, Phase::Done) else {
             return Ok(Progress::More);
         };
         let mut left = budget;
         let mut is_full = false;
-        while left > 0 && !is_full && place < self.segments.len() {
-            let end = self.end_of(place);
+        while left > 0 && !is_full && index < self.segments.len() {
+            let end = self.segment_end(index);
             let reading = match &mut batches {
                 Some(reading) => reading,
                 None => {
-                    let segment = self.segments[place].clone();
+                    let segment = self.segments[index].clone();
                     let io_bytes = self.options.io_bytes;
                     let from = self.choice.first_dirty.max(segment.base_offset());
-                    self.aborted = self.aborted_in(place)?;
-                    batches.insert(BatchReader::from(&self.reader, segment, from, end, io_bytes)?)
+                    self.aborted = self.aborted_in(index)?;
+                    batches.insert(BatchReader::from_offset(&self.reader, segment, from, end, io_bytes)?)
                 }
             };
             match reading.next(&self.reader)? {
@@ -288,11 +290,11 @@ impl Clean {
                         self.mapped_until = self.mapped_until.max(header.last_offset());
                         continue;
                     }
-                    if header.base_offset >= first && is_kept(&header, bytes, self.options.now_ms) {
+                    if header.base_offset >= first && has_held_record(&header, bytes, self.options.now_ms) {
                         self.stopped_at_kept_record = true;
                         break;
                     }
-                    is_full = !note_keys(
+                    is_full = !map_batch_keys(
                         &mut self.map,
                         &mut self.mapped_until,
                         &header,
@@ -307,24 +309,24 @@ impl Clean {
                 }
                 NextBatch::End => {
                     self.mapped_until = self.mapped_until.max(end - 1);
-                    place += 1;
+                    index += 1;
                     batches = None;
                 }
-                NextBatch::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
+                NextBatch::Corrupt(damage, end) => return Err(CleanError::Damaged(damage, end)),
             }
         }
-        if place < self.segments.len() && !is_full && !self.stopped_at_kept_record {
-            self.phase = Phase::Map { place, batches };
+        if index < self.segments.len() && !is_full && !self.stopped_at_kept_record {
+            self.phase = Phase::Map { index, batches };
             return Ok(Progress::More);
         }
-        // Also the segment in which the map became full.
+        // Includes the segment in which the map filled up.
         let until = self.mapped_until;
         let mut groups = self.groups(until);
         if self.stopped_at_kept_record && self.map.is_empty() {
             groups.clear();
         }
         groups.reverse();
-        self.phase = Phase::Write { groups, at: None };
+        self.phase = Phase::Write { groups, current: None };
         Ok(Progress::More)
     }
 
@@ -340,22 +342,26 @@ impl Clean {
             .collect();
         let end = match below {
             0 => return Vec::new(),
-            below => self.end_of(below - 1),
+            below => self.segment_end(below - 1),
         };
         let (max_bytes, max_index_bytes) = (self.options.segment_bytes, self.options.segment_index_bytes);
         let interval = self.options.index_interval_bytes;
         group(&sizes, end, max_bytes, max_index_bytes, interval)
     }
 
-    fn begin(&mut self, group: Range<usize>, producers: BTreeMap<i64, LastBatch>) -> Result<Writing, CleanError> {
+    fn begin_group(
+        &mut self,
+        group: Range<usize>,
+        producers: BTreeMap<i64, LastBatch>,
+    ) -> Result<GroupRewrite, CleanError> {
         let base = self.segments[group.start].base_offset();
         self.aborted = self.aborted_in(group.start)?;
         let (interval, sync_bytes) = (self.options.index_interval_bytes, self.options.sync_bytes);
         let writer = CleanedWriter::create(self.reader.files(), base, interval, sync_bytes)?;
         let writer = writer.ok_or(CleanError::Gone)?;
-        Ok(Writing {
-            place: group.start,
-            batches: self.read(group.start),
+        Ok(GroupRewrite {
+            index: group.start,
+            batches: self.batch_reader(group.start),
             group,
             writer,
             producers,
@@ -363,18 +369,22 @@ impl Clean {
         })
     }
 
-    fn read(&self, place: usize) -> BatchReader {
-        BatchReader::whole(self.segments[place].clone(), self.end_of(place), self.options.io_bytes)
+    fn batch_reader(&self, index: usize) -> BatchReader {
+        BatchReader::from_start(
+            self.segments[index].clone(),
+            self.segment_end(index),
+            self.options.io_bytes,
+        )
     }
 
-    fn write(&mut self, mut writing: Box<Writing>, budget: u64) -> Result<Progress, CleanError> {
+    fn write(&mut self, mut writing: Box<GroupRewrite>, budget: u64) -> Result<Progress, CleanError> {
         match self.write_some(&mut writing, budget) {
             Ok(false) => {
-                self.phase_write(writing);
+                self.set_current_group(writing);
                 Ok(Progress::More)
             }
             Ok(true) => {
-                let end = self.end_of(writing.group.end - 1);
+                let end = self.segment_end(writing.group.end - 1);
                 let old = self.segments[writing.group.clone()].to_vec();
                 self.stats.bytes_replaced += old.iter().map(|segment| segment.size()).sum::<u64>();
                 Ok(Progress::Replace(Box::new(writing.writer.finish(old, end)?)))
@@ -386,17 +396,17 @@ impl Clean {
         }
     }
 
-    fn phase_write(&mut self, writing: Box<Writing>) {
-        if let Phase::Write { at, .. } = &mut self.phase {
-            *at = Some(writing);
+    fn set_current_group(&mut self, writing: Box<GroupRewrite>) {
+        if let Phase::Write { current, .. } = &mut self.phase {
+            *current = Some(writing);
         }
     }
 
-    /// Whether the group is written as a whole.
-    fn write_some(&mut self, writing: &mut Writing, budget: u64) -> Result<bool, CleanError> {
-        let Writing {
+    /// Returns `true` once the whole group is written.
+    fn write_some(&mut self, writing: &mut GroupRewrite, budget: u64) -> Result<bool, CleanError> {
+        let GroupRewrite {
             group,
-            place,
+            index,
             batches,
             writer,
             producers,
@@ -415,22 +425,22 @@ impl Clean {
         while left > 0 {
             let (header, bytes) = match batches.next(&self.reader)? {
                 NextBatch::Batch { header, bytes, .. } => (header, bytes),
-                NextBatch::Damaged(damage, end) => return Err(CleanError::Damaged(damage, end)),
+                NextBatch::Corrupt(damage, end) => return Err(CleanError::Damaged(damage, end)),
                 NextBatch::End => {
-                    *place += 1;
-                    if *place == group.end {
+                    *index += 1;
+                    if *index == group.end {
                         writer.write(out)?;
                         return Ok(true);
                     }
-                    *batches = self.read(*place);
-                    self.aborted = self.aborted_in(*place)?;
+                    *batches = self.batch_reader(*index);
+                    self.aborted = self.aborted_in(*index)?;
                     continue;
                 }
             };
             let begin = out.len();
-            let verdict = self.begun.see(&header, &self.aborted);
+            let verdict = self.open_txns.observe(&header, &self.aborted);
             if let Some(entry) = verdict.entry {
-                writer.note_aborted(entry);
+                writer.add_aborted(entry);
             }
             let filtered = filter.batch(&header, bytes, verdict.may_discard, out);
             let filtered = filtered.map_err(|source| CleanError::Batch {
@@ -445,10 +455,10 @@ impl Clean {
                     self.stats.batches_dropped += 1;
                     continue;
                 }
-                Filtered::Whole => writer.note(&header, &out[begin..]),
+                Filtered::Whole => writer.add_batch(&header, &out[begin..]),
                 Filtered::Rewritten(header) => {
                     self.stats.batches_rewritten += 1;
-                    writer.note(&header, &out[begin..]);
+                    writer.add_batch(&header, &out[begin..]);
                 }
             }
             self.stats.bytes_written += (out.len() - begin) as u64;
@@ -460,8 +470,9 @@ impl Clean {
     }
 }
 
-/// Puts a batch's keys into the map. False where it is full; `mapped_until` is the last offset that is in it then.
-fn note_keys(
+/// Adds a batch's keys to the map and advances `mapped_until` to the last mapped offset. Returns `false` if the map is
+/// full.
+fn map_batch_keys(
     map: &mut OffsetMap,
     mapped_until: &mut i64,
     header: &BatchHeader,
@@ -483,20 +494,20 @@ fn note_keys(
             }
         };
         let mut all = KeyedRecords::new(header, records);
-        let mut some: Vec<(i64, Option<KeyHash>)> = Vec::with_capacity(LOOKED_UP_AT_ONCE);
+        let mut chunk: Vec<(i64, Option<KeyHash>)> = Vec::with_capacity(PREFETCH_KEYS);
         loop {
-            some.clear();
-            for record in all.by_ref().take(LOOKED_UP_AT_ONCE) {
+            chunk.clear();
+            for record in all.by_ref().take(PREFETCH_KEYS) {
                 let record = record?;
                 let offset = header.base_offset + i64::from(record.offset_delta);
                 let key = record.key.filter(|_| offset >= first_dirty);
-                some.push((offset, key.map(|key| map.hash(key))));
+                chunk.push((offset, key.map(|key| map.hash(key))));
             }
-            if some.is_empty() {
+            if chunk.is_empty() {
                 break;
             }
-            std::hint::black_box(map.bring_near(some.iter().filter_map(|(_, key)| *key)));
-            for &(offset, key) in &some {
+            std::hint::black_box(map.bring_near(chunk.iter().filter_map(|(_, key)| *key)));
+            for &(offset, key) in &chunk {
                 if key.is_some_and(|key| !map.insert(key, offset)) {
                     return Ok(false);
                 }

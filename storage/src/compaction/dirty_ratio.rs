@@ -1,17 +1,17 @@
 //! Computes a log's dirty ratio, and whether to clean it now (Kafka: `LogCleanerManager.cleanableOffsets`, `LogToClean`; KIP-354
 //! for the maximum lag).
 
-/// What a topic's configuration says about its compaction.
+/// A topic's compaction settings.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CompactionConfig {
-    /// `delete.retention.ms`: how long a tombstone stays after the round that first met it, in milliseconds.
+    /// `delete.retention.ms`: how long a tombstone is retained after it is first compacted.
     pub delete_retention_ms: i64,
     /// `min.compaction.lag.ms`: a segment with a record younger than this is not cleaned yet, in milliseconds.
     pub min_lag_ms: i64,
-    /// `max.compaction.lag.ms`: a segment whose first batch is older than this is cleaned however little is dirty, in
-    /// milliseconds.
+    /// `max.compaction.lag.ms`: a segment whose first batch is older than this is cleaned regardless of the dirty
+    /// ratio.
     pub max_lag_ms: i64,
-    /// `min.cleanable.dirty.ratio`: a log is cleaned when more than this part of it is dirty.
+    /// `min.cleanable.dirty.ratio`: a log is cleaned once its dirty ratio exceeds this.
     pub min_dirty_ratio: f64,
 }
 
@@ -26,32 +26,30 @@ impl Default for CompactionConfig {
     }
 }
 
-/// A segment, for the choice. The times are asked for where they count only.
+/// A segment as seen by [`choose`], which loads timestamps separately and only if needed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentFacts {
-    /// Its base offset.
     pub base_offset: i64,
-    /// Its bytes.
     pub size: u64,
 }
 
-/// What of a log can be cleaned.
+/// The cleanable range of a log.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Choice {
-    /// The first offset that no round has looked at.
+    /// The first offset that has never been compacted.
     pub first_dirty: i64,
-    /// The first offset that this round may not look at: a segment's base offset, or `first_dirty`.
+    /// Exclusive end of the range: a segment's base offset, or `first_dirty`.
     pub first_uncleanable: i64,
     /// Bytes of the segments below `first_dirty`.
     pub clean_bytes: u64,
-    /// Bytes from there to `first_uncleanable`.
+    /// Bytes of the segments from `first_dirty` to `first_uncleanable`.
     pub cleanable_bytes: u64,
-    /// How long ago the maximum lag was passed, in milliseconds; 0 where it was not.
+    /// By how much `max.compaction.lag.ms` is exceeded, or 0.
     pub overdue_ms: i64,
 }
 
 impl Choice {
-    /// The part of the log that is dirty and can be cleaned, 0 to 1.
+    /// The fraction of the log that is dirty and cleanable, 0 to 1.
     pub fn dirty_ratio(&self) -> f64 {
         let all = self.clean_bytes + self.cleanable_bytes;
         if all == 0 {
@@ -66,9 +64,9 @@ impl Choice {
     }
 }
 
-/// Chooses what of a log can be cleaned. `segments` are all of them, the last is the active one; `dirty_from` is where the
-/// last round stopped; nothing at or above `stable_end` (the high watermark, or the first open transaction) is touched.
-/// `newest` answers a segment's largest timestamp and `oldest` its first batch's, by place; −1 where it has none.
+/// Computes the cleanable range. `segments` ends with the active segment. `dirty_from` is where the last round stopped,
+/// and `stable_end` is the high watermark or the first open transaction. Given a segment's index, `newest` returns its
+/// maximum timestamp and `oldest` the timestamp of its first batch, or −1 if there is none.
 pub fn choose<E>(
     segments: &[SegmentFacts],
     dirty_from: Option<i64>,
@@ -81,39 +79,39 @@ pub fn choose<E>(
     let (Some(first), Some(active)) = (segments.first(), segments.last()) else {
         return Ok(None);
     };
-    // A log that was cut, or began anew, is looked at from its beginning.
+    // Start from the log's beginning if a truncation or reset invalidated the checkpoint.
     let first_dirty = dirty_from
         .filter(|dirty| (first.base_offset..=stable_end).contains(dirty))
         .unwrap_or(first.base_offset);
-    let end_of = |place: usize| segments[place + 1].base_offset;
+    let end_of = |i: usize| segments[i + 1].base_offset;
     let sealed = segments.len() - 1;
-    let from = (0..sealed).find(|&place| end_of(place) > first_dirty).unwrap_or(sealed);
+    let from = (0..sealed).find(|&i| end_of(i) > first_dirty).unwrap_or(sealed);
     let mut first_uncleanable = active.base_offset;
     let mut overdue_ms = 0;
-    for (place, segment) in segments.iter().enumerate().take(sealed).skip(from) {
+    for (i, segment) in segments.iter().enumerate().take(sealed).skip(from) {
         // Only whole segments are replaced.
-        let is_open = end_of(place) > stable_end;
-        let is_young = config.min_lag_ms > 0 && newest(place)? > now_ms.saturating_sub(config.min_lag_ms);
+        let is_open = end_of(i) > stable_end;
+        let is_young = config.min_lag_ms > 0 && newest(i)? > now_ms.saturating_sub(config.min_lag_ms);
         if is_open || is_young {
             first_uncleanable = segment.base_offset;
             break;
         }
         if config.max_lag_ms < i64::MAX {
-            let oldest = oldest(place)?;
+            let oldest = oldest(i)?;
             if oldest > 0 {
                 overdue_ms = overdue_ms.max(crate::log::waited_ms(oldest, now_ms) - config.max_lag_ms.max(0));
             }
         }
     }
     let bytes = |is_in: &dyn Fn(usize) -> bool| {
-        let counted = (0..sealed).filter(|&place| is_in(place));
-        counted.map(|place| segments[place].size).sum()
+        let counted = (0..sealed).filter(|&i| is_in(i));
+        counted.map(|i| segments[i].size).sum()
     };
     Ok(Some(Choice {
         first_dirty,
         first_uncleanable: first_uncleanable.max(first_dirty),
-        clean_bytes: bytes(&|place| segments[place].base_offset < first_dirty),
-        cleanable_bytes: bytes(&|place| end_of(place) > first_dirty && segments[place].base_offset < first_uncleanable),
+        clean_bytes: bytes(&|i| segments[i].base_offset < first_dirty),
+        cleanable_bytes: bytes(&|i| end_of(i) > first_dirty && segments[i].base_offset < first_uncleanable),
         overdue_ms,
     }))
 }

@@ -6,13 +6,15 @@
 use crate::compression::Codec;
 use crate::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords};
 
-/// The header that marks such a record. It has no value and is the record's last.
+/// The header that exempts a record from compaction for [`KEEP_MS`]. It has a null value and is the record's last
+/// header.
 pub const KEEP_HEADER: &str = "once-keep";
 /// How long after its timestamp a marked record is kept, in milliseconds.
 pub const KEEP_MS: i64 = 600_000;
 
-/// Whether a batch has a marked record that is still to be kept. Only tables write them: uncompressed, and without a producer id.
-pub(super) fn is_kept(header: &BatchHeader, batch: &[u8], now_ms: i64) -> bool {
+/// Whether a batch has an unexpired [`KEEP_HEADER`] record. Only tables write these, uncompressed and without a
+/// producer id.
+pub(super) fn has_held_record(header: &BatchHeader, batch: &[u8], now_ms: i64) -> bool {
     /// The length −1 as a varint.
     const NO_VALUE: [u8; 1] = [1];
     let is_recent = header.max_timestamp.abs_diff(now_ms) < KEEP_MS as u64;

@@ -1,18 +1,18 @@
-//! The log cleaner: of each key the latest record stays, and tombstones until their time.
+//! The log cleaner: retains the latest record of each key, and tombstones until their delete horizon.
 //!
-//! Decisions and bytes, apart from the log's own files: what is to be cleaned ([`dirty_ratio`]), the latest offset of each key
-//! ([`OffsetMap`]), which records of a batch stay ([`Filter`]), which segments become one ([`segment_groups`]); and [`Clean`], which
-//! does one round over one log with them, in steps. That a cleaned segment takes the place of the old ones is the log's
-//! and its owner's part: see [`crate::log::Replacement`].
+//! [`dirty_ratio`] selects the range to clean, [`OffsetMap`] holds the latest offset of each key, [`Filter`] decides
+//! which records are retained, and [`segment_groups`] which segments are merged. [`Clean`] uses them to run one
+//! compaction round in steps. The log's owner then swaps in the cleaned segments: see [`crate::log::Replacement`].
 //!
 //! Invariants:
-//! - nothing at or above the round's end is touched, which is at or below the high watermark, below the active segment, and
-//!   at or below the last stable offset;
-//! - records of aborted transactions are not mapped, and go; a marker goes as a tombstone does, once its transaction has no batch left;
-//! - of a key's records, those below the latest one that the round has mapped go, and that one stays. So a round that was
-//!   broken off anywhere, or that mapped a part only, loses no key's latest record;
-//! - groups of segments are replaced from the log's beginning on: where a tombstone goes, what it deletes is gone before it;
-//! - offsets never change: a batch keeps its base offset and its last offset, so what is left has gaps.
+//! - nothing at or above the round's end is touched; that end is at most the high watermark, the last stable offset and
+//!   the active segment's base offset;
+//! - aborted records are removed without being mapped; once a transaction has no batches left, its marker expires like
+//!   a tombstone;
+//! - a record is superseded only by a later one in the offset map, so an interrupted or partial round never loses a
+//!   key's latest record;
+//! - segment groups are replaced oldest first, so a tombstone outlives the records it deletes;
+//! - offsets never change: a batch keeps its base and last offset, and removed records leave gaps.
 
 mod clean;
 mod dirty_ratio;

@@ -1,8 +1,8 @@
 //! Decides which records of a batch are retained (Kafka: `Cleaner.shouldRetainRecord`, `MemoryRecords.filterTo`; KIP-534 for
 //! tombstones).
 //!
-//! Invariant: a batch that loses nothing is copied byte for byte. One that is written anew keeps its base offset and last
-//! offset, its epoch, its producer's fields and its codec, and its records keep their offsets and timestamps.
+//! Invariant: an unchanged batch is copied byte for byte. A rewritten batch keeps its base and last offset, epoch,
+//! producer fields and codec, and its records keep their offsets and timestamps.
 
 use std::collections::BTreeMap;
 
@@ -14,25 +14,24 @@ use crate::record_batch::{
     BatchError, BatchHeader, HEADER_LEN, KeyedRecord, KeyedRecords, TimestampType, put_varlong, varlong_len,
 };
 
-/// Keys whose slots of the map are brought near together.
-pub(super) const LOOKED_UP_AT_ONCE: usize = 64;
+/// Number of keys whose offset map slots are prefetched together.
+pub(super) const PREFETCH_KEYS: usize = 64;
 
-/// The batch that tells how far a producer has come: it stays, if need be without records.
+/// Identifies a producer's last batch, which is retained, even if empty, to preserve the producer's state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LastBatch {
-    /// The one that ends at this offset has its last sequence.
+    /// The batch that ends at this offset holds the producer's last sequence number.
     Records(i64),
-    /// It has no sequence in its epoch: its markers tell the epoch.
+    /// The producer has written no data in its current epoch, so a transaction marker preserves the epoch.
     Marker {
-        /// The epoch.
         epoch: i16,
-        /// One that ends below this offset is not the last.
+        /// Markers that end below this offset are superseded.
         from: i64,
     },
 }
 
 impl LastBatch {
-    /// That of each producer.
+    /// Returns the last batch of each producer, by producer id.
     pub fn of_all(producers: &ProducerStates) -> BTreeMap<i64, LastBatch> {
         let last = |entry: &ProducerEntry| match entry.batches().last() {
             Some(batch) => LastBatch::Records(batch.last_offset),
@@ -44,7 +43,7 @@ impl LastBatch {
         producers.iter().map(|(id, entry)| (id, last(entry))).collect()
     }
 
-    fn is(self, header: &BatchHeader) -> bool {
+    fn matches(self, header: &BatchHeader) -> bool {
         match self {
             LastBatch::Records(last_offset) => header.last_offset() == last_offset,
             LastBatch::Marker { epoch, from } => {
@@ -54,42 +53,42 @@ impl LastBatch {
     }
 }
 
-/// What became of a batch.
+/// The result of filtering a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Filtered {
-    /// Nothing of it stays.
+    /// The whole batch is removed.
     Dropped,
-    /// It stays as it is.
+    /// The batch is retained unchanged.
     Whole,
-    /// It was written anew, with this header.
+    /// The batch was rewritten with this header.
     Rewritten(BatchHeader),
 }
 
-/// Decides on batch after batch of one round.
+/// Filters the batches of one compaction round.
 #[derive(Debug)]
 pub struct Filter<'a> {
-    /// The latest offset of each key, of those that the round has mapped.
+    /// The latest offset of each key in the mapped range.
     pub map: &'a OffsetMap,
-    /// The last offset that is mapped: what is above stays.
+    /// The last mapped offset. All later records are retained.
     pub mapped_until: i64,
-    /// The offset behind the last that the round may touch. The batch that ends there stays, if need be without records: so
-    /// a reader finds something at every offset below.
+    /// Exclusive end offset of the round. The batch that ends there is retained even if empty, so a fetch from any
+    /// lower offset returns a batch.
     pub round_end: i64,
     /// The last batch of each producer.
     pub producers: &'a BTreeMap<i64, LastBatch>,
-    /// The clock, in milliseconds since the epoch.
+    /// Current time, in milliseconds since the epoch.
     pub now_ms: i64,
     /// `delete.retention.ms`.
     pub delete_retention_ms: i64,
-    /// What a batch may decompress to.
+    /// Maximum decompressed size of a batch.
     pub max_decompressed: usize,
     scratch: Scratch,
 }
 
-/// Memory that batches share.
+/// Buffers reused across batches.
 #[derive(Debug, Default)]
 struct Scratch {
-    /// Byte ranges of records that stay, neighbours as one.
+    /// Byte ranges of the retained records. Adjacent ranges are merged.
     runs: Vec<(usize, usize)>,
     records: Vec<u8>,
 }
@@ -99,11 +98,10 @@ struct RecordSummary {
     count: i32,
     max_timestamp: i64,
     has_tombstone: bool,
-    is_whole: bool,
+    all_retained: bool,
 }
 
 impl<'a> Filter<'a> {
-    /// A filter of one round.
     pub fn new(
         map: &'a OffsetMap,
         mapped_until: i64,
@@ -125,8 +123,8 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Decides on one batch, whose CRC is right, and adds to `out` what stays of it. An error is of a batch that cannot be
-    /// read; nothing was added. `may_discard`: its records are for nobody any more, by what transactions say.
+    /// Filters a CRC-checked batch and appends what is retained to `out`. Appends nothing if the batch cannot be
+    /// parsed. `may_discard` means that the batch is aborted or an obsolete transaction marker.
     pub fn batch(
         &mut self,
         header: &BatchHeader,
@@ -139,15 +137,15 @@ impl<'a> Filter<'a> {
             return Ok(Filtered::Whole);
         }
         let is_control = header.attributes.is_control();
-        // A marker goes only after a while, as a tombstone does.
+        // Like a tombstone, a marker is removed only after its delete horizon.
         let discards = may_discard && (!is_control || self.is_past_horizon(header));
-        let stays_empty = header.next_offset() == self.round_end
+        let retain_empty = header.next_offset() == self.round_end
             || (header.has_producer()
                 && !is_planted(Bug::LastBatchOfProducerDropped)
                 && self
                     .producers
                     .get(&header.producer_id)
-                    .is_some_and(|last| last.is(header)));
+                    .is_some_and(|last| last.matches(header)));
         let codec = header.attributes.codec()?;
         let mut scratch = std::mem::take(&mut self.scratch);
         scratch.runs.clear();
@@ -160,27 +158,28 @@ impl<'a> Filter<'a> {
                 &plain
             }
         };
-        let seen = match discards {
+        let summary = match discards {
             true => RecordSummary {
                 count: 0,
                 max_timestamp: -1,
                 has_tombstone: false,
-                is_whole: header.record_count == 0,
+                all_retained: header.record_count == 0,
             },
-            false => self.look(header, records, is_control, &mut scratch.runs)?,
+            false => self.scan_records(header, records, is_control, &mut scratch.runs)?,
         };
-        let stamps = (seen.has_tombstone || (may_discard && is_control)) && !header.attributes.has_delete_horizon();
-        let filtered = if seen.count == 0 {
-            match stays_empty {
-                true if seen.is_whole => Ok(Filtered::Whole),
-                true => empty(header, out).map(Filtered::Rewritten),
+        let sets_horizon =
+            (summary.has_tombstone || (may_discard && is_control)) && !header.attributes.has_delete_horizon();
+        let filtered = if summary.count == 0 {
+            match retain_empty {
+                true if summary.all_retained => Ok(Filtered::Whole),
+                true => write_empty_batch(header, out).map(Filtered::Rewritten),
                 false => Ok(Filtered::Dropped),
             }
-        } else if seen.is_whole && !stamps {
+        } else if summary.all_retained && !sets_horizon {
             Ok(Filtered::Whole)
         } else {
-            let horizon = stamps.then(|| self.now_ms.saturating_add(self.delete_retention_ms.max(0)));
-            rewrite(header, &seen, horizon, records, &mut scratch, out).map(Filtered::Rewritten)
+            let horizon = sets_horizon.then(|| self.now_ms.saturating_add(self.delete_retention_ms.max(0)));
+            rewrite(header, &summary, horizon, records, &mut scratch, out).map(Filtered::Rewritten)
         };
         if filtered == Ok(Filtered::Whole) {
             out.extend_from_slice(batch);
@@ -189,8 +188,8 @@ impl<'a> Filter<'a> {
         filtered
     }
 
-    /// Notes the records that stay.
-    fn look(
+    /// Collects the byte ranges of the retained records in `runs`.
+    fn scan_records(
         &self,
         header: &BatchHeader,
         records: &[u8],
@@ -198,34 +197,34 @@ impl<'a> Filter<'a> {
         runs: &mut Vec<(usize, usize)>,
     ) -> Result<RecordSummary, BatchError> {
         let is_past_horizon = self.is_past_horizon(header);
-        let mut seen = RecordSummary {
+        let mut summary = RecordSummary {
             count: 0,
             max_timestamp: -1,
             has_tombstone: false,
-            is_whole: true,
+            all_retained: true,
         };
         let mut all = KeyedRecords::new(header, records);
-        let mut some: Vec<(KeyedRecord<'_>, Option<KeyHash>)> = Vec::with_capacity(LOOKED_UP_AT_ONCE);
+        let mut chunk: Vec<(KeyedRecord<'_>, Option<KeyHash>)> = Vec::with_capacity(PREFETCH_KEYS);
         loop {
-            some.clear();
-            for record in all.by_ref().take(LOOKED_UP_AT_ONCE) {
+            chunk.clear();
+            for record in all.by_ref().take(PREFETCH_KEYS) {
                 let record = record?;
-                some.push((record, record.key.map(|key| self.map.hash(key))));
+                chunk.push((record, record.key.map(|key| self.map.hash(key))));
             }
-            if some.is_empty() {
-                return Ok(seen);
+            if chunk.is_empty() {
+                return Ok(summary);
             }
-            std::hint::black_box(self.map.bring_near(some.iter().filter_map(|(_, key)| *key)));
-            for (record, key) in &some {
+            std::hint::black_box(self.map.bring_near(chunk.iter().filter_map(|(_, key)| *key)));
+            for (record, key) in &chunk {
                 let offset = header.base_offset + i64::from(record.offset_delta);
-                if !is_control && !self.stays(record, *key, offset, is_past_horizon) {
-                    seen.is_whole = false;
+                if !is_control && !self.should_retain(record, *key, offset, is_past_horizon) {
+                    summary.all_retained = false;
                     continue;
                 }
-                seen.count += 1;
-                seen.has_tombstone |= !record.has_value && !is_control;
+                summary.count += 1;
+                summary.has_tombstone |= !record.has_value && !is_control;
                 let timestamp = header.base_timestamp.wrapping_add(record.timestamp_delta);
-                seen.max_timestamp = seen.max_timestamp.max(timestamp);
+                summary.max_timestamp = summary.max_timestamp.max(timestamp);
                 match runs.last_mut().filter(|(_, end)| *end == record.start) {
                     Some((_, end)) => *end = record.end,
                     None => runs.push((record.start, record.end)),
@@ -235,7 +234,13 @@ impl<'a> Filter<'a> {
     }
 
     #[inline]
-    fn stays(&self, record: &KeyedRecord<'_>, key: Option<KeyHash>, offset: i64, is_past_horizon: bool) -> bool {
+    fn should_retain(
+        &self,
+        record: &KeyedRecord<'_>,
+        key: Option<KeyHash>,
+        offset: i64,
+        is_past_horizon: bool,
+    ) -> bool {
         if offset > self.mapped_until {
             return true;
         }
@@ -249,14 +254,14 @@ impl<'a> Filter<'a> {
         }
     }
 
-    /// Whether the time is over for which the batch's tombstones stay.
+    /// Whether the batch's delete horizon has passed, so that its tombstones can be removed.
     fn is_past_horizon(&self, header: &BatchHeader) -> bool {
         header.attributes.has_delete_horizon() && header.base_timestamp <= self.now_ms
     }
 }
 
-/// The batch without records: it says how far its producer, and the log, had come.
-fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Result<BatchHeader, BatchError> {
+/// Writes the batch without records, which preserves its producer sequence and last offset.
+fn write_empty_batch(header: &BatchHeader, out: &mut Vec<u8>) -> Result<BatchHeader, BatchError> {
     let header = BatchHeader {
         attributes: header.attributes.with_codec(Codec::None).without_delete_horizon(),
         base_timestamp: -1,
@@ -265,25 +270,24 @@ fn empty(header: &BatchHeader, out: &mut Vec<u8>) -> Result<BatchHeader, BatchEr
     };
     let begin = out.len();
     out.resize(begin + HEADER_LEN, 0);
-    header.put_before_records(&mut out[begin..])
+    header.write_into(&mut out[begin..])
 }
 
-/// The batch with the records that stay. With a `horizon` that becomes the base timestamp, from which the records'
-/// timestamps are counted then.
+/// Writes the batch with only the retained records. A delete `horizon`, if given, becomes the new base timestamp.
 fn rewrite(
     header: &BatchHeader,
-    seen: &RecordSummary,
+    summary: &RecordSummary,
     horizon: Option<i64>,
     records: &[u8],
     scratch: &mut Scratch,
     out: &mut Vec<u8>,
 ) -> Result<BatchHeader, BatchError> {
     let mut rewritten = BatchHeader {
-        record_count: seen.count,
+        record_count: summary.count,
         ..*header
     };
     if header.attributes.timestamp_type() == TimestampType::CreateTime {
-        rewritten.max_timestamp = seen.max_timestamp;
+        rewritten.max_timestamp = summary.max_timestamp;
     }
     if let Some(horizon) = horizon {
         rewritten.attributes = header.attributes.with_delete_horizon();
@@ -309,11 +313,11 @@ fn rewrite(
         })
     };
     result
-        .and_then(|()| rewritten.put_before_records(&mut out[begin..]))
+        .and_then(|()| rewritten.write_into(&mut out[begin..]))
         .inspect_err(|_| out.truncate(begin))
 }
 
-/// Copies records; their timestamps are counted from `base_timestamp` then.
+/// Copies records, making their timestamp deltas relative to `base_timestamp`.
 fn copy_runs(
     records: &[u8],
     runs: &[(usize, usize)],

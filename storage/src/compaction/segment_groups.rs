@@ -1,25 +1,21 @@
 //! Groups adjacent segments that are merged into one (Kafka: `Cleaner.groupSegmentsBySize`).
 //!
-//! Invariant: what a group becomes fits a segment: by its bytes, the entries of its indexes, and the offsets that they can
-//! express.
+//! Invariant: a merged group stays within a segment's limits on size, index entries and relative offsets.
 
 use std::ops::Range;
 
 /// A segment to be cleaned.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SegmentSize {
-    /// Its base offset.
     pub base_offset: i64,
-    /// Its bytes.
     pub size: u64,
 }
 
-/// Bytes of an entry of the larger of the two indexes.
+/// Entry size of the time index, the larger of the two indexes.
 const ENTRY_BYTES: u64 = 12;
 
-/// Groups `segments`, which are neighbours and in order, and of which the last ends at `end_offset`. A group has at most
-/// `max_bytes`, and its indexes `max_index_bytes` each with one entry per `index_interval` bytes: unless a single segment
-/// has more.
+/// Groups consecutive `segments`, the last of which ends at `end_offset`. A group of several segments stays within
+/// `max_bytes`, and each of its indexes within `max_index_bytes`, assuming one entry per `index_interval` bytes.
 pub fn group(
     segments: &[SegmentSize],
     end_offset: i64,
@@ -31,19 +27,19 @@ pub fn group(
     let max_bytes = max_bytes.min(max_entries.saturating_mul(index_interval.max(1)));
     let mut groups: Vec<Range<usize>> = Vec::new();
     let mut bytes = 0;
-    for (place, segment) in segments.iter().enumerate() {
-        let end = segments.get(place + 1).map_or(end_offset, |next| next.base_offset);
+    for (i, segment) in segments.iter().enumerate() {
+        let end = segments.get(i + 1).map_or(end_offset, |next| next.base_offset);
         let fits = |group: &Range<usize>| {
             let base = segments[group.start].base_offset;
             bytes + segment.size <= max_bytes && (segment.size == 0 || end - 1 - base <= i64::from(i32::MAX))
         };
         match groups.last_mut().filter(|group| fits(group)) {
             Some(group) => {
-                group.end = place + 1;
+                group.end = i + 1;
                 bytes += segment.size;
             }
             None => {
-                groups.push(place..place + 1);
+                groups.push(i..i + 1);
                 bytes = segment.size;
             }
         }

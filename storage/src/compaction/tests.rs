@@ -1,4 +1,4 @@
-//! The decisions, each for itself.
+//! Unit tests of range selection, segment grouping and the offset map.
 
 use std::convert::Infallible;
 
@@ -18,10 +18,10 @@ fn facts(bases: &[(i64, u64)]) -> Vec<SegmentFacts> {
     facts.collect()
 }
 
-fn chosen(dirty_from: Option<i64>, stable_end: i64, config: &CompactionConfig, times: &[(i64, i64)]) -> Choice {
+fn choose_range(dirty_from: Option<i64>, stable_end: i64, config: &CompactionConfig, times: &[(i64, i64)]) -> Choice {
     let segments = facts(&[(0, 100), (10, 200), (20, 300), (30, 400)]);
-    let oldest = |place: usize| Ok::<_, Infallible>(times.get(place).map_or(-1, |times| times.0));
-    let newest = |place: usize| Ok::<_, Infallible>(times.get(place).map_or(-1, |times| times.1));
+    let oldest = |i: usize| Ok::<_, Infallible>(times.get(i).map_or(-1, |times| times.0));
+    let newest = |i: usize| Ok::<_, Infallible>(times.get(i).map_or(-1, |times| times.1));
     let choice = choose(&segments, dirty_from, stable_end, config, 1_000, newest, oldest);
     choice
         .unwrap_or_else(|never| match never {})
@@ -29,47 +29,51 @@ fn chosen(dirty_from: Option<i64>, stable_end: i64, config: &CompactionConfig, t
 }
 
 #[test]
-fn the_active_segment_and_what_is_not_committed_are_left_alone() {
-    let choice = chosen(None, 35, &CONFIG, &[]);
+fn skips_active_and_uncommitted_segments() {
+    let choice = choose_range(None, 35, &CONFIG, &[]);
     assert_eq!((choice.first_dirty, choice.first_uncleanable), (0, 30));
     assert_eq!((choice.clean_bytes, choice.cleanable_bytes), (0, 600));
-    let choice = chosen(None, 25, &CONFIG, &[]);
+    let choice = choose_range(None, 25, &CONFIG, &[]);
     assert_eq!((choice.first_uncleanable, choice.cleanable_bytes), (20, 300));
-    let choice = chosen(Some(20), 25, &CONFIG, &[]);
+    let choice = choose_range(Some(20), 25, &CONFIG, &[]);
     assert_eq!((choice.first_dirty, choice.first_uncleanable), (20, 20));
     assert!(!choice.is_due(&CONFIG));
 }
 
 #[test]
-fn how_much_is_dirty_decides() {
-    let choice = chosen(Some(20), 40, &CONFIG, &[]);
+fn compaction_is_due_above_min_dirty_ratio() {
+    let choice = choose_range(Some(20), 40, &CONFIG, &[]);
     assert_eq!((choice.clean_bytes, choice.cleanable_bytes), (300, 300));
     assert!(!choice.is_due(&CONFIG), "not more than half");
     assert!(
-        chosen(Some(15), 40, &CONFIG, &[]).is_due(&CONFIG),
+        choose_range(Some(15), 40, &CONFIG, &[]).is_due(&CONFIG),
         "a segment that is dirty in part counts as a whole"
     );
-    assert_eq!(chosen(Some(41), 40, &CONFIG, &[]).first_dirty, 0, "of another log");
+    assert_eq!(
+        choose_range(Some(41), 40, &CONFIG, &[]).first_dirty,
+        0,
+        "of another log"
+    );
 }
 
 #[test]
-fn the_lags_hold_back_and_press_on() {
+fn min_lag_delays_and_max_lag_forces_compaction() {
     let times = [(100, 200), (450, 500), (500, 950)];
     let young = CompactionConfig {
         min_lag_ms: 100,
         ..CONFIG
     };
-    assert_eq!(chosen(None, 40, &young, &times).first_uncleanable, 20);
+    assert_eq!(choose_range(None, 40, &young, &times).first_uncleanable, 20);
     let old = CompactionConfig {
         max_lag_ms: 600,
         min_dirty_ratio: 1.0,
         ..CONFIG
     };
-    let choice = chosen(None, 40, &old, &times);
+    let choice = choose_range(None, 40, &old, &times);
     assert_eq!(choice.overdue_ms, 300);
     assert!(choice.is_due(&old));
     assert!(
-        !chosen(Some(10), 40, &old, &times).is_due(&old),
+        !choose_range(Some(10), 40, &old, &times).is_due(&old),
         "the old segment is clean"
     );
 }
@@ -86,7 +90,7 @@ fn groups(
 }
 
 #[test]
-fn segments_become_one_as_far_as_they_fit() {
+fn groups_segments_within_size_index_and_offset_limits() {
     let sizes: Vec<SegmentSize> = [(0, 40), (10, 40), (20, 40), (30, 200), (40, 0), (50, 10)]
         .map(|(base_offset, size)| SegmentSize { base_offset, size })
         .into();
@@ -107,7 +111,7 @@ fn segments_become_one_as_far_as_they_fit() {
 }
 
 #[test]
-fn the_map_has_the_latest_offset_of_each_key_and_says_when_it_is_full() {
+fn offset_map_keeps_latest_offset_and_reports_full() {
     let mut map = OffsetMap::new(1_000, 24 * 100, 0.9, (1, 2));
     assert_eq!(map.size(), 24 * 100);
     let mut taken = 0;
@@ -132,7 +136,7 @@ fn the_map_has_the_latest_offset_of_each_key_and_says_when_it_is_full() {
 }
 
 #[test]
-fn a_large_map_grows_with_its_keys_to_what_it_may_take() {
+fn large_offset_map_grows_within_memory_limit() {
     const SLOTS: i64 = 100_000;
     let limit = SLOTS as usize * BYTES_PER_KEY;
     for load_factor in [0.9, 1.0] {
@@ -140,7 +144,7 @@ fn a_large_map_grows_with_its_keys_to_what_it_may_take() {
         assert!(map.size() < limit / 4);
         let key = |map: &OffsetMap, number: i64| map.hash(&number.to_be_bytes());
         let mut taken = 0;
-        // Each key twice, so that growing keeps what was noted before and what is noted after.
+        // Update earlier keys too, to check that both inserts and updates survive resizing.
         for number in 0..SLOTS {
             if !map.insert(key(&map, number), number) || !map.insert(key(&map, number / 2), SLOTS + number) {
                 break;

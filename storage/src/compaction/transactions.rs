@@ -1,7 +1,7 @@
-//! What transactions say of the batches that a round meets, in the order of the log.
+//! Tracks transactions during compaction, to find aborted batches and obsolete markers.
 //!
-//! Invariant: a marker stays, and an aborted transaction's entry with it, in every round that meets a batch of its transaction, even
-//! one that this round drops: the segments are replaced one group after the other, and a reader may have seen that batch.
+//! Invariant: a round that sees any batch of a transaction, even one that it drops, retains the marker and the
+//! transaction index entry. Segments are replaced one group at a time, so a reader may already have seen that batch.
 
 use std::collections::HashSet;
 
@@ -9,22 +9,22 @@ use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
 use crate::txn_index::{Aborted, AbortedSet};
 
-/// What is to become of a batch.
+/// How its transaction affects the compaction of a batch.
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
-    /// Its records are for nobody any more: they were aborted, or it is the marker of a transaction that has no batch left.
+    /// The batch is aborted, or is the marker of a transaction with no batches left.
     pub(super) may_discard: bool,
-    /// It is the marker of this transaction, which readers still have to be told of.
+    /// For a retained abort marker, the entry to write to the new transaction index.
     pub(super) entry: Option<Aborted>,
 }
 
-/// The producers with a batch in this round since their last marker.
+/// Ids of the producers that have a transactional batch in this round since their last marker.
 #[derive(Debug, Default)]
-pub(super) struct Begun(HashSet<i64>);
+pub(super) struct OpenTransactions(HashSet<i64>);
 
-impl Begun {
-    /// Takes the next batch.
-    pub(super) fn see(&mut self, header: &BatchHeader, aborted: &AbortedSet) -> Verdict {
+impl OpenTransactions {
+    /// Must be called for each batch, in log order.
+    pub(super) fn observe(&mut self, header: &BatchHeader, aborted: &AbortedSet) -> Verdict {
         if !header.is_of_transaction() {
             return Verdict::default();
         }

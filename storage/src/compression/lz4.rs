@@ -10,9 +10,9 @@
 //! u32 content checksum    if FLG says so; not verified, as in Kafka: the batch has a CRC
 //! ```
 //!
-//! All numbers are little endian. A frame without its end mark is refused, for Java consumers fail on it. What follows the
-//! frame is left alone, as in Java. The reader stands here because the library's takes a frame that breaks off between two
-//! blocks for a whole one, and linked blocks, which Java refuses.
+//! All numbers are little endian. As in Java, a frame without an end mark is rejected and trailing bytes are ignored.
+//! The library's frame reader is not used because it accepts frames truncated between blocks, and linked blocks, both
+//! of which Java consumers reject.
 
 use std::io;
 
@@ -64,7 +64,7 @@ pub(super) struct Reader<'a> {
     largest_block: usize,
     block_checksums: bool,
     finished: bool,
-    /// Decompressed bytes are `block[position..end]`; it only grows, so that a block costs no clearing.
+    /// Decompressed bytes are `block[position..end]`. The buffer never shrinks, to avoid zeroing it for each block.
     block: Vec<u8>,
     position: usize,
     end: usize,
@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        // A block can be empty, so look further until there are bytes or the end mark. Each turn takes from `rest`.
+        // Skip empty blocks. Each iteration consumes input, so the loop terminates.
         while self.position == self.end && !self.finished {
             self.read_block()?;
         }
@@ -142,16 +142,16 @@ impl<'a> Reader<'a> {
             rest = after;
         }
         self.rest = rest;
-        let most = if length & STORED == 0 {
+        let max_len = if length & STORED == 0 {
             self.largest_block.min(size.saturating_mul(MAX_RATIO))
         } else {
             size
         };
-        if self.block.len() < most {
-            self.block.resize(most, 0);
+        if self.block.len() < max_len {
+            self.block.resize(max_len, 0);
         }
         self.end = if length & STORED == 0 {
-            lz4_flex::block::decompress_into(compressed, &mut self.block[..most])
+            lz4_flex::block::decompress_into(compressed, &mut self.block[..max_len])
                 .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?
         } else {
             self.block[..size].copy_from_slice(compressed);

@@ -20,9 +20,8 @@ mod tests;
 
 /// Bytes that the gzip and zstd readers decompress at a time.
 const STREAM_BUFFER: usize = 16 * 1024;
-/// What [`decompress`] reserves at first: this many times the compressed size, within the limit.
+/// [`decompress`] initially reserves this multiple of the compressed size, up to the limit.
 const EXPECTED_RATIO: usize = 3;
-/// The levels that gzip knows.
 const GZIP_LEVELS: std::ops::RangeInclusive<i32> = 0..=9;
 
 /// How the records of a batch are compressed: the three lowest bits of its attributes.
@@ -44,7 +43,7 @@ impl Codec {
     /// Every codec, in the order of their ids.
     pub const ALL: [Self; 5] = [Self::None, Self::Gzip, Self::Snappy, Self::Lz4, Self::Zstd];
 
-    /// The codec with an id as it stands in a batch's attributes, if there is one.
+    /// Returns the codec for an id from a batch's attributes.
     pub fn from_id(id: u8) -> Option<Self> {
         Self::ALL.get(usize::from(id)).copied()
     }
@@ -54,7 +53,7 @@ impl Codec {
         self as u8
     }
 
-    /// The name that clients and tools give it.
+    /// The codec's name in `compression.type`.
     pub fn name(self) -> &'static str {
         match self {
             Self::None => "none",
@@ -75,35 +74,24 @@ impl fmt::Display for Codec {
 /// Why bytes could not be compressed or decompressed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CompressionError {
-    /// The bytes are not what the codec writes.
+    /// The input is not valid for the codec.
     #[error("the {codec} data cannot be decompressed: {reason}")]
-    Corrupt {
-        /// The codec that was to read them.
-        codec: Codec,
-        /// What its reader found.
-        reason: String,
-    },
-    /// There is more in them than the caller allows, a decompression bomb perhaps.
+    Corrupt { codec: Codec, reason: String },
+    /// The output exceeds the caller's limit, which guards against decompression bombs.
     #[error("the {codec} data decompresses to more than the {limit} bytes allowed")]
     TooLarge {
-        /// The codec that read them.
         codec: Codec,
         /// The limit, in bytes.
         limit: usize,
     },
     /// The compressor refused its input.
     #[error("{codec} compression failed: {reason}")]
-    Compress {
-        /// The codec that was to write.
-        codec: Codec,
-        /// What its writer said.
-        reason: String,
-    },
+    Compress { codec: Codec, reason: String },
 }
 
-/// Compresses `input`. Without a level the codec's own default; a level out of range counts as the nearest in range, and
-/// gzip's −1 as its default. Snappy has no levels, and lz4 has one: its higher ones ask for a slower search that the
-/// encoder used here does not have, the frames are the same.
+/// Compresses `input`. `level` is clamped to the codec's range; `None`, or −1 for gzip, selects the default. Snappy has
+/// no levels. The level is also ignored for lz4, whose encoder here has no high-compression mode; the frame format is
+/// the same.
 pub fn compress(codec: Codec, level: Option<i32>, input: &[u8]) -> Result<Vec<u8>, CompressionError> {
     let written = match codec {
         Codec::None => Ok(input.to_vec()),
@@ -142,7 +130,7 @@ pub fn decompress(codec: Codec, input: &[u8], limit: usize) -> Result<Vec<u8>, C
             return Ok(output);
         }
         if output.capacity() - output.len() < chunk.len() {
-            // Doubled, but not beyond the limit, of which the chunk leaves something.
+            // Double the capacity, up to the limit.
             output.reserve_exact(chunk.len().max(output.len().min(limit - output.len())));
         }
         output.extend_from_slice(chunk);
@@ -151,7 +139,7 @@ pub fn decompress(codec: Codec, input: &[u8], limit: usize) -> Result<Vec<u8>, C
     }
 }
 
-/// Reads compressed bytes piece by piece, so that a batch can be looked through without holding all of it.
+/// A streaming decompressor, for scanning a batch without holding all of it in memory.
 pub struct Decompressor<'a> {
     codec: Codec,
     limit: usize,
@@ -159,7 +147,7 @@ pub struct Decompressor<'a> {
     stream: Stream<'a>,
 }
 
-/// One reader per codec; an enum and not a box, for a record is read byte by byte.
+/// An enum rather than a trait object, because records are parsed byte by byte.
 enum Stream<'a> {
     Plain(&'a [u8]),
     Gzip(BufReader<MultiGzDecoder<&'a [u8]>>),
@@ -200,7 +188,7 @@ impl<'a> Decompressor<'a> {
         })
     }
 
-    /// The next decompressed bytes; none at the end. What is not consumed comes again.
+    /// Returns the buffered decompressed bytes, like `BufRead::fill_buf`. Empty at the end.
     #[inline]
     pub fn chunk(&mut self) -> Result<&[u8], CompressionError> {
         let (codec, limit) = (self.codec, self.limit);
@@ -218,7 +206,7 @@ impl<'a> Decompressor<'a> {
         Ok(chunk)
     }
 
-    /// Takes `len` bytes off the front of the last [`Decompressor::chunk`], which has at least as many.
+    /// Consumes `len` bytes, which must not exceed the length of the last [`Decompressor::chunk`].
     #[inline]
     pub fn consume(&mut self, len: usize) {
         self.consumed += len;
@@ -248,7 +236,7 @@ fn read_error(codec: Codec, limit: usize, error: &io::Error) -> CompressionError
     }
 }
 
-/// An error of a framing read here, with what is wrong.
+/// An error for invalid snappy or lz4 framing.
 fn invalid(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

@@ -18,7 +18,7 @@ const VERSION: i32 = 1;
 const HEADER_LEN: usize = 16;
 /// Uncompressed bytes in a block, as Java writes them.
 const BLOCK: usize = 32 * 1024;
-/// A snappy element of 3 bytes yields at most 64 bytes: a block that declares more than this per byte lies.
+/// A 3-byte snappy element yields at most 64 bytes, so a block that declares a higher ratio is invalid.
 const MAX_RATIO: usize = 22;
 
 /// Compresses in blocks, with the framing.
@@ -62,7 +62,7 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn fill_buf(&mut self) -> io::Result<&[u8]> {
-        // A block can be empty, so look further until there are bytes or nothing is left. Each turn takes from `rest`.
+        // Skip empty blocks. Each iteration consumes input, so the loop terminates.
         while self.position == self.block.len() && !self.rest.is_empty() {
             let compressed = self.next_block()?;
             let declared = snap::raw::decompress_len(compressed)?;
@@ -103,7 +103,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// What follows the header at the front of `input`, which begins with the magic.
+/// Validates the stream header and returns the bytes after it.
 fn after_header(input: &[u8]) -> io::Result<&[u8]> {
     let (header, rest) = input
         .split_first_chunk::<HEADER_LEN>()

@@ -16,7 +16,7 @@ fn pseudo_random(len: usize) -> Vec<u8> {
 }
 
 #[test]
-fn every_codec_reads_what_it_wrote() {
+fn every_codec_round_trips() {
     let mut inputs = vec![
         Vec::new(),
         vec![7],
@@ -24,7 +24,7 @@ fn every_codec_reads_what_it_wrote() {
         vec![0; 1 << 20],
         pseudo_random(200_000),
     ];
-    // Around the sizes of blocks.
+    // Lengths around the codecs' block sizes.
     for len in [32 * 1024 - 1, 32 * 1024, 32 * 1024 + 1, 64 * 1024, 64 * 1024 + 1] {
         inputs.push(b"a block of text ".iter().copied().cycle().take(len).collect());
     }
@@ -42,7 +42,7 @@ fn every_codec_reads_what_it_wrote() {
 }
 
 #[test]
-fn levels_out_of_range_are_brought_into_it() {
+fn clamps_out_of_range_levels() {
     let input = b"level ".repeat(1000);
     for codec in Codec::ALL {
         for level in [i32::MIN, -1, 0, 1, 9, 17, 22, i32::MAX] {
@@ -53,7 +53,7 @@ fn levels_out_of_range_are_brought_into_it() {
 }
 
 #[test]
-fn a_bomb_is_refused_before_it_unfolds() {
+fn rejects_decompression_bomb() {
     let input = vec![0; 4 * 1024 * 1024];
     for codec in Codec::ALL {
         let compressed = compress(codec, None, &input).unwrap();
@@ -69,7 +69,7 @@ fn a_bomb_is_refused_before_it_unfolds() {
 }
 
 #[test]
-fn data_that_breaks_off_is_refused() {
+fn rejects_truncated_input() {
     let input = pseudo_random(100_000);
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let compressed = compress(codec, None, &input).unwrap();
@@ -109,14 +109,14 @@ fn concatenated_snappy_streams_are_read() {
 }
 
 #[test]
-fn a_snappy_block_that_declares_too_much_is_refused() {
-    // 4 GiB - 1 declared, nothing there.
+fn rejects_snappy_block_with_impossible_length() {
+    // Declares 4 GiB - 1 but has no data.
     let read = decompress(Codec::Snappy, &[0xff, 0xff, 0xff, 0xff, 0x0f, 0], usize::MAX);
     assert!(matches!(read, Err(CompressionError::Corrupt { .. })), "{read:?}");
 }
 
 #[test]
-fn lz4_frames_that_java_refuses_are_refused() {
+fn rejects_lz4_frames_that_java_rejects() {
     let good = compress(Codec::Lz4, None, b"good").unwrap();
     assert_eq!(decompress(Codec::Lz4, &good, LIMIT).unwrap(), b"good");
     let header = |flg: u8, bd: u8| {
@@ -162,14 +162,14 @@ fn lz4_block_checksums_and_content_sizes_are_read() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_read_without_a_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_input_does_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         for codec in Codec::ALL {
             let _ = decompress(codec, &bytes, 10_000);
         }
     }
 
     #[test]
-    fn damaged_data_is_read_without_a_panic(
+    fn corrupt_input_does_not_panic(
         input in proptest::collection::vec(0u8..4, 0..3000),
         at in any::<proptest::sample::Index>(),
         flip in 1u8..,

@@ -1,8 +1,7 @@
-//! What becomes of a read from a map for which the disk has no page: the system sends `SIGBUS`, which would end the process.
+//! Handles the `SIGBUS` raised when a memory-mapped page cannot be read, which would otherwise kill the process.
 //!
-//! Invariant: only a signal that a guarded copy has caused is dealt with here; every other goes to whoever had the signal
-//! before. A program that sets a handler of its own later passes on in turn what is not its own, or takes this protection
-//! away.
+//! Invariant: only faults inside [`guard`] are handled; others are forwarded to the previous handler. A program that
+//! installs its own handler later must forward likewise, or it disables this protection.
 
 #![allow(unsafe_code)]
 
@@ -15,15 +14,14 @@ use std::sync::atomic::{Ordering, compiler_fence};
 use super::map::Map;
 
 thread_local! {
-    /// The map that this thread copies from.
+    /// The memory map that this thread is currently copying from.
     static COPIED: Cell<*const Map> = const { Cell::new(std::ptr::null()) };
 }
 
-/// Who had the signal before.
-static BEFORE: OnceLock<libc::sigaction> = OnceLock::new();
-static IS_CAUGHT: OnceLock<bool> = OnceLock::new();
+static PREVIOUS_HANDLER: OnceLock<libc::sigaction> = OnceLock::new();
+static IS_INSTALLED: OnceLock<bool> = OnceLock::new();
 
-/// Copies from a map. Where a page cannot be had the map is lost afterwards.
+/// Runs `copy`. If it raises `SIGBUS`, `map` is poisoned instead of killing the process.
 pub(super) fn guard(map: &Map, copy: impl FnOnce()) {
     COPIED.set(map);
     // The handler runs in this thread, in the middle of the copy.
@@ -33,49 +31,49 @@ pub(super) fn guard(map: &Map, copy: impl FnOnce()) {
     COPIED.set(std::ptr::null());
 }
 
-/// Has the signal from now on.
-pub(super) fn catch() -> io::Result<()> {
-    let is_caught = *IS_CAUGHT.get_or_init(|| {
-        // SAFETY: all zeroes are an action, and the calls get valid ones. The handler does only what one may.
+/// Installs the `SIGBUS` handler on the first call.
+pub(super) fn install_handler() -> io::Result<()> {
+    let is_installed = *IS_INSTALLED.get_or_init(|| {
+        // SAFETY: an all-zero `sigaction` is valid, as are the pointers passed. The handler is async-signal-safe.
         unsafe {
-            let mut before: libc::sigaction = std::mem::zeroed();
-            if libc::sigaction(libc::SIGBUS, std::ptr::null(), &mut before) != 0 {
+            let mut previous: libc::sigaction = std::mem::zeroed();
+            if libc::sigaction(libc::SIGBUS, std::ptr::null(), &mut previous) != 0 {
                 return false;
             }
-            let _ = BEFORE.set(before);
+            let _ = PREVIOUS_HANDLER.set(previous);
             let mut action: libc::sigaction = std::mem::zeroed();
             action.sa_sigaction = on_signal as *const () as usize;
             action.sa_flags = libc::SA_SIGINFO | libc::SA_ONSTACK;
             libc::sigaction(libc::SIGBUS, &action, std::ptr::null_mut()) == 0
         }
     });
-    match is_caught {
+    match is_installed {
         true => Ok(()),
         false => Err(io::Error::other("cannot install a SIGBUS handler")),
     }
 }
 
 extern "C" fn on_signal(signal: c_int, info: *mut libc::siginfo_t, context: *mut libc::c_void) {
-    // SAFETY: the pointer is null, or of a map that this thread was borrowing when the signal came.
+    // SAFETY: the pointer is null, or points to a map that this thread was borrowing when the signal arrived.
     let map = unsafe { COPIED.get().as_ref() };
-    // SAFETY: the system gives a valid `info`, whose address lies where the fault was.
+    // SAFETY: the kernel passes a valid `info` that holds the faulting address.
     let address = unsafe { (*info).si_addr() } as usize;
-    if map.is_some_and(|map| map.has(address) && map.lose()) {
+    if map.is_some_and(|map| map.contains(address) && map.poison()) {
         return;
     }
-    // SAFETY: what stood there before was valid as it stands, and a handler gets what it was registered for.
+    // SAFETY: the previous handler is valid, and is called with the signature it was registered with.
     unsafe {
-        match BEFORE.get() {
-            Some(before) if ![libc::SIG_DFL, libc::SIG_IGN].contains(&before.sa_sigaction) => {
-                if before.sa_flags & libc::SA_SIGINFO != 0 {
+        match PREVIOUS_HANDLER.get() {
+            Some(previous) if ![libc::SIG_DFL, libc::SIG_IGN].contains(&previous.sa_sigaction) => {
+                if previous.sa_flags & libc::SA_SIGINFO != 0 {
                     type Handler = extern "C" fn(c_int, *mut libc::siginfo_t, *mut libc::c_void);
-                    std::mem::transmute::<usize, Handler>(before.sa_sigaction)(signal, info, context);
+                    std::mem::transmute::<usize, Handler>(previous.sa_sigaction)(signal, info, context);
                 } else {
-                    std::mem::transmute::<usize, extern "C" fn(c_int)>(before.sa_sigaction)(signal);
+                    std::mem::transmute::<usize, extern "C" fn(c_int)>(previous.sa_sigaction)(signal);
                 }
             }
             _ => {
-                // It comes again when this handler returns, and ends the process as it would have without it.
+                // The signal is redelivered after this handler returns, and terminates the process as usual.
                 libc::signal(signal, libc::SIG_DFL);
                 libc::raise(signal);
             }

@@ -1,10 +1,10 @@
-//! A bounded set of open descriptors over any number of file handles.
+//! A bounded cache of open file descriptors, shared by any number of file handles.
 //!
-//! Invariant: a handle with bytes that are not known to be durable keeps its descriptor. The kernel reports a failed
-//! write-back once to each descriptor that was open at the time; closing one early could lose that report.
+//! Invariant: a file with unsynced writes keeps its descriptor. The kernel reports a writeback error once to each
+//! descriptor that was open at the time, so closing it early could lose the error.
 //!
-//! The way of a read or a write takes no lock here: one load of an `ArcSwap`. Opening, evicting and forgetting take the
-//! ring's mutex; no system call is made under it.
+//! Reads and writes are lock-free: one `ArcSwap` load. Opening, eviction and removal take the ring's mutex, under which
+//! no system call is made.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,36 +19,34 @@ use arc_swap::{ArcSwapOption, Guard};
 use parking_lot::Mutex;
 use rustix::io::Errno;
 
-/// Slots that one call looks at, at most, to find a descriptor to close. Where all of them are dirty the set stays above
-/// its limit until a later call.
+/// Maximum slots examined per eviction sweep. If all are dirty, the cache stays over its limit until a later sweep.
 const SWEEP_STEPS: usize = 128;
 
-/// How long a sync waits for a descriptor. Whoever has them all for longer will not give them back soon.
-const SYNC_PATIENCE: Duration = Duration::from_secs(60);
-/// How long between two tries.
-const SYNC_PAUSE: Duration = Duration::from_millis(10);
+/// How long a sync waits for a free descriptor before it fails.
+const SYNC_OPEN_TIMEOUT: Duration = Duration::from_secs(60);
+const SYNC_OPEN_BACKOFF: Duration = Duration::from_millis(10);
 
 /// A borrowed or shared descriptor; always `Some`.
 pub(super) type DescriptorGuard = Guard<Option<Arc<OwnedFd>>>;
 
-/// The descriptor of one handle, and what decides whether it may be closed.
+/// A file handle's descriptor, and the state that determines whether it can be evicted.
 #[derive(Default)]
 pub(super) struct Slot {
-    /// The place in the ring; unique in one disk.
+    /// Key in the eviction ring; unique per disk.
     pub(super) id: u64,
     descriptor: ArcSwapOption<OwnedFd>,
     recently_used: AtomicBool,
-    /// The file has no name any more, so it could not be opened again; or it was asked to stay open.
+    /// The file is unlinked, so it could not be reopened.
     detached: AtomicBool,
     kept_open: AtomicBool,
-    /// Grows before and after each write, so that a sync that ran beside a write does not cover it.
+    /// Incremented before and after each write, so that a concurrent sync does not count as covering the write.
     written: AtomicU64,
-    /// What `written` was when the last sync that succeeded began.
+    /// The value of `written` at the start of the last successful sync.
     synced: AtomicU64,
     /// A sync of this file failed: its error state is kept for as long as the handle lives.
     sync_failed: AtomicBool,
-    /// A sync of the whole filesystem failed while this file was dirty: only its own sync can clear it.
-    in_doubt: AtomicBool,
+    /// A `syncfs` failed while this file was dirty. Only a sync of the file itself clears this.
+    syncfs_failed: AtomicBool,
     /// The device of the filesystem, for [`Descriptors::dirty_on`].
     device: u64,
 }
@@ -62,12 +60,11 @@ impl Slot {
         }
     }
 
-    /// The device of its filesystem.
     pub(super) fn device(&self) -> u64 {
         self.device
     }
 
-    /// The descriptor, where it is open.
+    /// Returns the descriptor if it is open.
     pub(super) fn get(&self) -> Option<DescriptorGuard> {
         let guard = self.descriptor.load();
         if guard.is_none() {
@@ -79,8 +76,8 @@ impl Slot {
         Some(guard)
     }
 
-    /// To be called before the descriptor is taken for a write. From here on it is not evicted: the eviction takes the
-    /// descriptor out first and looks for dirt after, so that one of the two sees the other.
+    /// Pins the descriptor; call before loading it for a write. Eviction removes the descriptor first and then rechecks
+    /// for writes, so one side always observes the other.
     pub(super) fn begin_write(&self) {
         self.written.fetch_add(1, Ordering::SeqCst);
         fence(Ordering::SeqCst);
@@ -90,26 +87,26 @@ impl Slot {
         self.written.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// In the place of [`Slot::end_write`], where the file could not be opened to be written to: a clean one stays clean.
-    pub(super) fn not_written(&self) {
+    /// Replaces [`Slot::end_write`] if the file could not be opened, so that a clean file stays clean.
+    pub(super) fn cancel_write(&self) {
         let now = self.written.fetch_add(1, Ordering::SeqCst) + 1;
         let _ = self
             .synced
             .compare_exchange(now - 2, now, Ordering::SeqCst, Ordering::SeqCst);
     }
 
-    /// To be called before a sync; the answer goes to [`Slot::synced`] if it succeeds.
+    /// Call before a sync, and pass the result to [`Slot::mark_synced`] on success.
     pub(super) fn begin_sync(&self) -> u64 {
         self.written.load(Ordering::SeqCst)
     }
 
-    pub(super) fn synced(&self, covered: u64) {
+    pub(super) fn mark_synced(&self, covered: u64) {
         self.synced.fetch_max(covered, Ordering::SeqCst);
-        self.in_doubt.store(false, Ordering::SeqCst);
+        self.syncfs_failed.store(false, Ordering::SeqCst);
     }
 
     pub(super) fn synced_with_filesystem(&self, covered: u64) {
-        if !self.in_doubt.load(Ordering::SeqCst) {
+        if !self.syncfs_failed.load(Ordering::SeqCst) {
             self.synced.fetch_max(covered, Ordering::SeqCst);
         }
     }
@@ -119,7 +116,7 @@ impl Slot {
     }
 
     pub(super) fn filesystem_sync_failed(&self) {
-        self.in_doubt.store(true, Ordering::SeqCst);
+        self.syncfs_failed.store(true, Ordering::SeqCst);
     }
 
     pub(super) fn set_detached(&self, detached: bool) {
@@ -139,7 +136,7 @@ impl Slot {
         self.is_dirty() || self.detached.load(Ordering::SeqCst) || self.kept_open.load(Ordering::SeqCst)
     }
 
-    /// Takes the descriptor out, unless it has to stay.
+    /// Removes and returns the descriptor, unless it is pinned.
     fn evict(&self) -> Option<Arc<OwnedFd>> {
         if self.is_pinned() {
             return None;
@@ -147,7 +144,7 @@ impl Slot {
         let taken = self.descriptor.swap(None)?;
         fence(Ordering::SeqCst);
         if self.is_pinned() {
-            // A write began in between. Nobody has opened the file anew: that needs the ring's lock, which we hold.
+            // A write started meanwhile. The file cannot have been reopened, because we hold the ring's lock.
             self.descriptor.store(Some(taken));
             return None;
         }
@@ -170,8 +167,8 @@ impl fmt::Debug for Slot {
 pub(super) struct Descriptors {
     limit: usize,
     ring: Mutex<Ring>,
-    /// Held only to be given up for a sync that finds no other.
-    spare: Mutex<Option<OwnedFd>>,
+    /// A reserved descriptor, closed if a sync hits the open file limit.
+    reserved: Mutex<Option<OwnedFd>>,
 }
 
 #[derive(Debug, Default)]
@@ -181,16 +178,16 @@ struct Ring {
 }
 
 impl Descriptors {
-    /// At most `limit` descriptors stay open, beside those of dirty and of removed files and those that are in use.
+    /// Keeps at most `limit` descriptors open, plus those of dirty, unlinked and in-use files.
     pub(super) fn new(limit: usize) -> Self {
         Descriptors {
             limit: limit.max(1),
             ring: Mutex::default(),
-            spare: Mutex::new(open_spare()),
+            reserved: Mutex::new(open_reserved()),
         }
     }
 
-    /// How many stay open at most, of those that may be closed.
+    /// Maximum number of evictable descriptors.
     pub(super) fn limit(&self) -> usize {
         self.limit
     }
@@ -200,15 +197,14 @@ impl Descriptors {
         self.ring.lock().open.len()
     }
 
-    /// Opens the slot's file, unless another thread was faster. Where the process has no descriptor left, idle ones are
-    /// closed and the opening is tried once more.
+    /// Opens the slot's file and caches the descriptor, unless another thread did so first.
     pub(super) fn open(&self, slot: &Arc<Slot>, open: impl Fn() -> io::Result<OwnedFd>) -> io::Result<DescriptorGuard> {
-        let descriptor = self.make_room_for(open)?;
-        Ok(self.keep(slot, descriptor))
+        let descriptor = self.retry_after_evicting(open)?;
+        Ok(self.insert(slot, descriptor))
     }
 
-    /// Runs an opening; where the process has no descriptor left, closes idle ones and tries once more.
-    pub(super) fn make_room_for<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
+    /// Calls `open`. If the process is out of descriptors, evicts idle ones and retries once.
+    pub(super) fn retry_after_evicting<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         match open() {
             Err(error) if is_out_of_descriptors(&error) => {
                 let closed = self.ring.lock().sweep(0);
@@ -222,32 +218,32 @@ impl Descriptors {
         }
     }
 
-    /// Opens what is to be synced. A sync that cannot be tried counts as one that failed, and would put a sound log out of
-    /// service: so one descriptor is kept for it, and where another thread was faster with that, it waits.
+    /// Opens a file for a sync. A failure would count as a failed sync and take a healthy log offline, so this releases
+    /// the reserved descriptor if needed, and waits if another thread takes it first.
     pub(super) fn open_for_sync<T>(&self, open: impl Fn() -> io::Result<T>) -> io::Result<T> {
         let begin = Instant::now();
         loop {
-            match self.make_room_for(&open) {
-                Err(error) if is_out_of_descriptors(&error) && begin.elapsed() < SYNC_PATIENCE => {}
+            match self.retry_after_evicting(&open) {
+                Err(error) if is_out_of_descriptors(&error) && begin.elapsed() < SYNC_OPEN_TIMEOUT => {}
                 other => return other,
             }
-            let freed = self.spare.lock().take().is_some();
+            let freed = self.reserved.lock().take().is_some();
             if !freed {
-                std::thread::sleep(SYNC_PAUSE);
+                std::thread::sleep(SYNC_OPEN_BACKOFF);
             }
         }
     }
 
-    /// After a sync: gets back the descriptor that was given up for it, if there is one.
-    pub(super) fn keep_spare(&self) {
-        let mut spare = self.spare.lock();
-        if spare.is_none() {
-            *spare = open_spare();
+    /// Reacquires the reserved descriptor if a sync released it.
+    pub(super) fn restore_reserved(&self) {
+        let mut reserved = self.reserved.lock();
+        if reserved.is_none() {
+            *reserved = open_reserved();
         }
     }
 
-    /// Puts a fresh descriptor into the slot, and closes others where that makes too many.
-    pub(super) fn keep(&self, slot: &Arc<Slot>, descriptor: OwnedFd) -> DescriptorGuard {
+    /// Stores a new descriptor in the slot, evicting others if the cache is full.
+    pub(super) fn insert(&self, slot: &Arc<Slot>, descriptor: OwnedFd) -> DescriptorGuard {
         let mut ring = self.ring.lock();
         if let Some(guard) = slot.get() {
             drop(ring);
@@ -263,11 +259,11 @@ impl Descriptors {
         slot.descriptor.store(Some(descriptor.clone()));
         ring.open.insert(slot.id, slot.clone());
         drop(ring);
-        drop(closed); // `close` may take long: after the lock
+        drop(closed); // `close` can be slow, so unlock first
         Guard::from_inner(Some(descriptor))
     }
 
-    /// Closes what may be closed of too many. To be called when files have become clean.
+    /// Evicts descriptors above the limit. Call after files have been synced.
     pub(super) fn shrink(&self) {
         let closed = {
             let mut ring = self.ring.lock();
@@ -280,8 +276,8 @@ impl Descriptors {
         drop(closed);
     }
 
-    /// Takes a handle's descriptor out for good.
-    pub(super) fn forget(&self, slot: &Slot) {
+    /// Permanently removes a handle's descriptor from the cache.
+    pub(super) fn remove(&self, slot: &Slot) {
         let slot = self.ring.lock().open.remove(&slot.id);
         if let Some(slot) = slot {
             slot.descriptor.store(None);
@@ -300,7 +296,7 @@ impl Descriptors {
 }
 
 impl Ring {
-    /// Evicts slots, from the hand on, until no more than `keep` are open or enough have been looked at.
+    /// Advances the clock hand and evicts slots until at most `keep` are open, for up to [`SWEEP_STEPS`] steps.
     fn sweep(&mut self, keep: usize) -> Vec<Arc<OwnedFd>> {
         let mut closed = Vec::new();
         for _ in 0..SWEEP_STEPS {
@@ -330,11 +326,11 @@ impl Ring {
     }
 }
 
-fn open_spare() -> Option<OwnedFd> {
+fn open_reserved() -> Option<OwnedFd> {
     std::fs::File::open("/dev/null").ok().map(OwnedFd::from)
 }
 
-/// Whether the process, or the machine, has no descriptor left: a file that is not open was not touched then.
+/// Whether the error is `EMFILE` or `ENFILE`, in which case the file was neither opened nor modified.
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {
     [Errno::MFILE, Errno::NFILE]
         .iter()

@@ -1,4 +1,4 @@
-//! What Linux offers beyond the calls that all systems have. Other systems do without (`portable.rs`).
+//! Linux-specific disk access. `portable.rs` provides the same items on other systems.
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
@@ -15,36 +15,36 @@ use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 pub(super) use super::residency::is_cached;
 pub(super) use super::writeback::start_writeback;
 
-/// Opens a file for reads past the page cache.
+/// The open flag that bypasses the page cache.
 pub(super) const DIRECT: Option<OFlags> = Some(OFlags::DIRECT);
-/// What says that bytes are lost, not just out of reach.
-pub(super) const LOST: [Errno; 4] = [Errno::IO, Errno::UCLEAN, Errno::BADMSG, Errno::NODATA];
+/// Errors that indicate lost data rather than a temporary failure.
+pub(super) const DATA_LOSS_ERRNOS: [Errno; 4] = [Errno::IO, Errno::UCLEAN, Errno::BADMSG, Errno::NODATA];
 
 /// Slices that one `pwritev` takes (`IOV_MAX`).
 const MAX_SLICES: usize = 1024;
 /// Asks `statx` for an id that no other mount of this boot has (`STATX_MNT_ID_UNIQUE`).
 const UNIQUE_MOUNT_ID: StatxFlags = StatxFlags::from_bits_retain(0x4000);
-/// An attribute that no file has.
-const NO_ATTRIBUTE: &std::ffi::CStr = c"user.weir.none";
+/// An extended attribute that is never set.
+const PROBE_XATTR: &std::ffi::CStr = c"user.weir.none";
 
-/// The id of this boot, and of this mount where the system gives each an id of its own: older ids are used again.
+/// The boot id, plus the unique mount id if the kernel has one. Legacy mount ids are reused, so they are ignored.
 pub(super) fn boot_id(path: &Path, dir: &Path) -> io::Result<String> {
     let boot = std::fs::read_to_string(path)?;
     let boot = boot.trim();
     Ok(match rustix::fs::statx(CWD, dir, AtFlags::empty(), UNIQUE_MOUNT_ID) {
-        Ok(told) if told.stx_mask & UNIQUE_MOUNT_ID.bits() != 0 => format!("{boot} {}", told.stx_mnt_id),
+        Ok(stat) if stat.stx_mask & UNIQUE_MOUNT_ID.bits() != 0 => format!("{boot} {}", stat.stx_mnt_id),
         _ => boot.to_owned(),
     })
 }
 
-/// Whether something is mounted at a directory, be it another place of the same filesystem.
-pub(super) fn is_mounted(dir: &Path) -> bool {
-    let found = rustix::fs::statx(CWD, dir, AtFlags::empty(), StatxFlags::BASIC_STATS);
-    found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
+/// Whether `dir` is a mount point, including a bind mount.
+pub(super) fn is_mount_point(dir: &Path) -> bool {
+    let stat = rustix::fs::statx(CWD, dir, AtFlags::empty(), StatxFlags::BASIC_STATS);
+    stat.is_ok_and(|stat| stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT))
 }
 
-/// Has the page cache forget a range, as far as it follows that advice.
-pub(super) fn forget(file: BorrowedFd<'_>, start: u64, length: u64) -> io::Result<()> {
+/// Advises the kernel to drop a range from the page cache.
+pub(super) fn drop_cached(file: BorrowedFd<'_>, start: u64, length: u64) -> io::Result<()> {
     Ok(rustix::fs::fadvise(
         file,
         start,
@@ -53,8 +53,9 @@ pub(super) fn forget(file: BorrowedFd<'_>, start: u64, length: u64) -> io::Resul
     )?)
 }
 
-/// Reads without waiting for a device: `AGAIN` where it would have to, `OPNOTSUPP` where the filesystem cannot tell.
-pub(super) fn read_now(file: BorrowedFd<'_>, parts: &mut [IoSliceMut<'_>], position: u64) -> Result<usize, Errno> {
+/// Reads only from the page cache. Fails with `AGAIN` if it would block, or `OPNOTSUPP` if the filesystem lacks
+/// `RWF_NOWAIT`.
+pub(super) fn read_nowait(file: BorrowedFd<'_>, parts: &mut [IoSliceMut<'_>], position: u64) -> Result<usize, Errno> {
     retry_on_intr(|| rustix::io::preadv2(file, parts, position, ReadWriteFlags::NOWAIT))
 }
 
@@ -82,19 +83,19 @@ pub(super) fn sync_data(file: BorrowedFd<'_>) -> Result<(), Errno> {
     retry_on_intr(|| rustix::fs::fdatasync(file))
 }
 
-/// Makes all of a file or directory durable.
+/// Makes the data and metadata of a file or directory durable.
 pub(super) fn sync_all(file: BorrowedFd<'_>) -> Result<(), Errno> {
     retry_on_intr(|| rustix::fs::fsync(file))
 }
 
-/// What a filesystem is asked after a sync that answered well: whether it still takes changes. One that met an error (ext4
-/// with `errors=remount-ro`) takes none any more, and then syncs can answer well for what never came to the disk: older
-/// kernels answer so ever after, newer ones to a sync that was under way. The change asked for is one that changes nothing,
-/// the removal of an attribute that no file has: it begins a transaction, where an aborted journal is seen (some 5 µs on ext4).
-pub(super) fn still_takes_changes(file: BorrowedFd<'_>) -> Result<(), Errno> {
-    match rustix::fs::fremovexattr(file, NO_ATTRIBUTE) {
+/// Checks, after a successful sync, that the filesystem is still writable. After an error, ext4 with
+/// `errors=remount-ro` can report success for data that never reached the disk: older kernels for all later syncs,
+/// newer ones for syncs in progress. Removing a nonexistent attribute changes nothing, but starts a transaction and so
+/// detects an aborted journal (about 5 µs on ext4).
+pub(super) fn check_writable(file: BorrowedFd<'_>) -> Result<(), Errno> {
+    match rustix::fs::fremovexattr(file, PROBE_XATTR) {
         Err(errno @ (Errno::ROFS | Errno::IO)) => Err(errno),
-        // No such attribute, or none at all in this filesystem.
+        // The attribute does not exist, or the filesystem has no extended attributes.
         _ => Ok(()),
     }
 }

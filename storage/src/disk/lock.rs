@@ -4,11 +4,10 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// The name of the file in the data directory that is locked. It stays when the lock is given back: removing it could
-/// leave two processes with a lock each, on two files.
+/// The lock file in the data directory. It is never deleted, since two processes could then lock two different files.
 pub const LOCK_FILE: &str = ".lock";
 
-/// Holds a data directory, by `flock` on [`LOCK_FILE`]; given back when dropped, and by the system when the process dies.
+/// An exclusive `flock` on a data directory's [`LOCK_FILE`]. Released on drop or when the process dies.
 #[derive(Debug)]
 pub struct DirLock {
     path: PathBuf,
@@ -18,22 +17,16 @@ pub struct DirLock {
 /// Why a data directory could not be locked.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Another process, or another part of this one, holds it.
-    #[error("{} is in use by {}", .dir.display(), who(.holder))]
+    /// The lock is held by another process or elsewhere in this one.
+    #[error("{} is in use by {}", .dir.display(), describe_holder(.holder))]
     Held {
-        /// The data directory.
         dir: PathBuf,
-        /// What the holder wrote into the lock file, `process 123`, or `unknown`.
+        /// `process <pid>`, from the lock file, or `unknown`.
         holder: String,
     },
     /// The lock file could not be opened, written or locked.
     #[error("cannot lock {}: {source}", .path.display())]
-    Io {
-        /// The lock file.
-        path: PathBuf,
-        /// What the system answered.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
 impl DirLock {
@@ -48,7 +41,7 @@ impl DirLock {
             .read(true)
             .write(true)
             .create(true)
-            .truncate(false) // the holder's number stays readable until the lock is ours
+            .truncate(false) // keep the holder's pid readable until we own the lock
             .open(&path)
             .map_err(failed)?;
         lock(&mut file, dir, &path)?;
@@ -58,8 +51,8 @@ impl DirLock {
         Ok(DirLock { path, _file: file })
     }
 
-    /// As [`DirLock::acquire`], for who changes nothing: where the lock file cannot be written, as on a disk that is mounted
-    /// to be read, it is locked as it is.
+    /// Like [`DirLock::acquire`], for read-only tools: also works if the lock file is not writable, as on a read-only
+    /// mount.
     pub fn acquire_to_read(dir: &Path) -> Result<DirLock, LockError> {
         match Self::acquire(dir) {
             Err(LockError::Io { source, .. })
@@ -68,15 +61,15 @@ impl DirLock {
                     io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem
                 ) =>
             {
-                Self::acquire_as_it_is(dir)
+                Self::acquire_read_only(dir)
             }
             done => done,
         }
     }
 
-    fn acquire_as_it_is(dir: &Path) -> Result<DirLock, LockError> {
+    fn acquire_read_only(dir: &Path) -> Result<DirLock, LockError> {
         let path = dir.join(LOCK_FILE);
-        // Without a lock file nobody holds it, and the directory stands for it.
+        // Without a lock file there is no holder, so lock the directory instead.
         let opened = match File::open(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => File::open(dir),
             opened => opened,
@@ -100,7 +93,7 @@ fn lock(file: &mut File, dir: &Path, path: &Path) -> Result<(), LockError> {
         Ok(()) => Ok(()),
         Err(TryLockError::WouldBlock) => Err(LockError::Held {
             dir: dir.to_path_buf(),
-            holder: holder(file),
+            holder: read_holder(file),
         }),
         Err(TryLockError::Error(source)) => Err(LockError::Io {
             path: path.to_path_buf(),
@@ -109,19 +102,19 @@ fn lock(file: &mut File, dir: &Path, path: &Path) -> Result<(), LockError> {
     }
 }
 
-/// Who has a directory, and what to do: it may be this program itself.
-fn who(holder: &str) -> String {
+/// Describes the lock holder, which may be this process, and the remedy.
+fn describe_holder(holder: &str) -> String {
     match holder == format!("process {}", std::process::id()) {
         true => "this program already: reuse the open handle, or close it first".to_owned(),
         false => format!("another process ({holder}): stop it first, or choose another data directory"),
     }
 }
 
-fn holder(file: &mut File) -> String {
-    const LONGEST: u64 = 20;
+fn read_holder(file: &mut File) -> String {
+    const MAX_PID_LEN: u64 = 20;
     let mut text = String::new();
     match file
-        .take(LONGEST)
+        .take(MAX_PID_LEN)
         .read_to_string(&mut text)
         .map(|_| text.trim().parse::<u32>())
     {
@@ -134,21 +127,20 @@ fn holder(file: &mut File) -> String {
 mod tests {
     use super::*;
 
-    /// What a disk that is mounted to be read leaves to do.
     #[test]
-    fn without_writing_a_holder_is_seen_all_the_same() {
+    fn read_only_lock_is_exclusive_and_writes_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        // Nobody was ever here: nothing is made.
-        drop(DirLock::acquire_as_it_is(dir.path()).unwrap());
+        // A missing lock file is not created.
+        drop(DirLock::acquire_read_only(dir.path()).unwrap());
         assert!(!dir.path().join(LOCK_FILE).exists());
         let broker = DirLock::acquire(dir.path()).unwrap();
-        let refused = DirLock::acquire_as_it_is(dir.path()).unwrap_err();
+        let refused = DirLock::acquire_read_only(dir.path()).unwrap_err();
         assert!(matches!(refused, LockError::Held { .. }), "{refused}");
         assert!(refused.to_string().contains("this program already"), "{refused}");
-        assert!(who("process 1").starts_with("another process (process 1): stop it"));
+        assert!(describe_holder("process 1").starts_with("another process (process 1): stop it"));
         drop(broker);
         let before = std::fs::read(dir.path().join(LOCK_FILE)).unwrap();
-        let reader = DirLock::acquire_as_it_is(dir.path()).unwrap();
+        let reader = DirLock::acquire_read_only(dir.path()).unwrap();
         assert!(DirLock::acquire(dir.path()).is_err());
         drop(reader);
         assert_eq!(std::fs::read(dir.path().join(LOCK_FILE)).unwrap(), before);

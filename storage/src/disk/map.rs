@@ -1,8 +1,8 @@
 //! Parts of files mapped into memory, for many small reads without a system call each.
 //!
-//! Invariant: bytes are only ever copied out of a map, never lent: whoever else changes the file changes no Rust value. And a
-//! copy counts only if all of it was there: a page that the disk cannot give ends no process ([`super::bus_error`]), and the
-//! file is read as usual from then on.
+//! Invariant: bytes are copied out of a map, never borrowed, so external changes to the file cannot alter a Rust value.
+//! An unreadable page fails the copy instead of killing the process ([`super::bus_error`]), and later reads use system
+//! calls.
 
 #![allow(unsafe_code)]
 
@@ -19,90 +19,90 @@ use super::bus_error;
 
 /// Bytes of a file in one map; the file may be shorter.
 pub(super) const MAP_BYTES: usize = 128 << 20;
-/// Maps that there are at most: a process may have some 65,000 (`vm.max_map_count`), and its memory needs some of them.
+/// Leaves most of the process's roughly 65,000 mappings (`vm.max_map_count`) to the allocator.
 const MAX_MAPS: usize = 16_384;
-/// Pages that are looked at together: as many as one page fault maps.
-const PAGES: usize = 16;
-/// Bytes that the processor fetches at once.
+/// Residency is checked in groups of this many pages, the number that one page fault maps.
+const GROUP_PAGES: usize = 16;
 const CACHE_LINE: usize = 64;
-/// Of what is longer it fetches the rest by itself.
+/// The hardware prefetcher loads the rest of a longer range.
 const PREFETCHED_LINES: usize = 4;
-/// So many seconds, a power of two, make a unit of time.
-const SECONDS: u64 = 4;
-/// A page that was in memory is taken to be there for so many units more.
-const TRUSTED_FOR: u32 = 2;
+/// Resolution of residency timestamps. A power of two.
+const TICK_SECS: u64 = 4;
+/// How many ticks a page is assumed to stay resident after `mincore` reported it.
+const RESIDENCY_TTL_TICKS: u32 = 2;
 
-/// How many there are.
-static MAPS: AtomicUsize = AtomicUsize::new(0);
+static MAP_COUNT: AtomicUsize = AtomicUsize::new(0);
 
-/// One map's share of the limit.
+/// Counts one map against [`MAX_MAPS`] until dropped.
 #[derive(Debug)]
 struct MapPermit;
 
 impl MapPermit {
     fn take() -> io::Result<MapPermit> {
-        let place = MapPermit;
-        match MAPS.fetch_add(1, Ordering::Relaxed) {
+        let permit = MapPermit;
+        match MAP_COUNT.fetch_add(1, Ordering::Relaxed) {
             MAX_MAPS.. => Err(io::Error::other("the limit of memory maps is reached")),
-            _ => Ok(place),
+            _ => Ok(permit),
         }
     }
 }
 
 impl Drop for MapPermit {
     fn drop(&mut self) {
-        MAPS.fetch_sub(1, Ordering::Relaxed);
+        MAP_COUNT.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
-/// One part of a file.
+/// A read-only memory map of one region of a file.
 #[derive(Debug)]
 pub(super) struct Map {
-    /// Raw, because a slice would promise bytes that never change and that the file has.
+    /// Not a slice, which would require the bytes to be immutable and backed by the file.
     mapping: MmapRaw,
-    page: usize,
-    /// For each [`PAGES`] pages: which were in memory when last looked at, and in the upper half when that was.
-    seen: Box<[AtomicU32]>,
-    /// The disk did not give a page: what the map has is not the file any more.
-    pub(super) is_lost: AtomicBool,
-    _place: MapPermit,
+    page_size: usize,
+    /// Cached `mincore` result per page group: a bitmap in the lower 16 bits, the tick of the check in the upper 16.
+    residency: Box<[AtomicU32]>,
+    /// A page was unreadable, and the mapping has been replaced with zeroes.
+    pub(super) is_poisoned: AtomicBool,
+    _permit: MapPermit,
 }
 
 impl Map {
     /// Maps the bytes of a file from `position` on, a multiple of [`MAP_BYTES`].
     pub(super) fn new(file: BorrowedFd<'_>, position: u64) -> io::Result<Map> {
-        let place = MapPermit::take()?;
-        bus_error::catch()?;
+        let permit = MapPermit::take()?;
+        bus_error::install_handler()?;
         let mapping = MmapOptions::new()
             .offset(position)
             .len(MAP_BYTES)
             .map_raw_read_only(&file)?;
-        let page = rustix::param::page_size();
+        let page_size = rustix::param::page_size();
         Ok(Map {
             mapping,
-            page,
-            seen: (0..MAP_BYTES / (PAGES * page)).map(|_| AtomicU32::new(0)).collect(),
-            is_lost: AtomicBool::new(false),
-            _place: place,
+            page_size,
+            residency: (0..MAP_BYTES / (GROUP_PAGES * page_size))
+                .map(|_| AtomicU32::new(0))
+                .collect(),
+            is_poisoned: AtomicBool::new(false),
+            _permit: permit,
         })
     }
 
-    /// Copies bytes of the file, which has to have them; `false` where they are not known to be in memory.
+    /// Copies a range that must lie within the file. Returns `false` unless it is known to be resident.
     pub(super) fn copy(&self, buf: &mut [u8], at: usize) -> bool {
         let is_inside = at.checked_add(buf.len()).is_some_and(|end| end <= MAP_BYTES);
-        if !is_inside || self.is_lost.load(Ordering::Relaxed) || !self.is_in_memory(at, buf.len()) {
+        if !is_inside || self.is_poisoned.load(Ordering::Relaxed) || !self.is_in_memory(at, buf.len()) {
             return false;
         }
         bus_error::guard(self, || {
-            // SAFETY: the range lies in the map, which lives as long as `self`, and `buf` is memory of its own.
+            // SAFETY: the range lies in the map, which lives as long as `self`, and does not overlap `buf`.
             unsafe { std::ptr::copy_nonoverlapping(self.mapping.as_ptr().add(at), buf.as_mut_ptr(), buf.len()) };
         });
-        // What was copied is looked at before this is.
+        // Orders the copy before the load of `is_poisoned`.
         fence(Ordering::Acquire);
-        !self.is_lost.load(Ordering::Relaxed)
+        !self.is_poisoned.load(Ordering::Relaxed)
     }
 
-    /// Has the processor fetch bytes while it does something else. Where they are not there nothing happens.
+    /// Prefetches a range into the CPU cache. Has no effect on non-resident pages.
     fn prefetch(&self, at: usize, len: usize) {
         #[cfg(target_arch = "x86_64")]
         for line in (at..(at + len).min(MAP_BYTES))
@@ -110,7 +110,7 @@ impl Map {
             .take(PREFETCHED_LINES)
         {
             use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-            // SAFETY: it is no access, and the address lies in the map.
+            // SAFETY: a prefetch does not dereference the address, which lies in the map.
             unsafe { _mm_prefetch::<_MM_HINT_T0>(self.mapping.as_ptr().add(line).cast()) };
         }
         #[cfg(not(target_arch = "x86_64"))]
@@ -118,15 +118,14 @@ impl Map {
     }
 
     /// Whether an address lies in the map.
-    pub(super) fn has(&self, address: usize) -> bool {
+    pub(super) fn contains(&self, address: usize) -> bool {
         (self.mapping.as_ptr() as usize..self.mapping.as_ptr() as usize + MAP_BYTES).contains(&address)
     }
 
-    /// Puts zeroes in the place of the file; whether that was possible. In a signal's handler: it must do nothing but system
-    /// calls.
-    pub(super) fn lose(&self) -> bool {
-        self.is_lost.store(true, Ordering::SeqCst);
-        // SAFETY: it takes the place of this map alone, of which all know by now that it is lost.
+    /// Replaces the mapping with zero pages, and returns whether that succeeded. Must be async-signal-safe.
+    pub(super) fn poison(&self) -> bool {
+        self.is_poisoned.store(true, Ordering::SeqCst);
+        // SAFETY: this replaces only our own mapping, which is already flagged as poisoned.
         let replaced = unsafe {
             let flags = MapFlags::PRIVATE | MapFlags::FIXED | MapFlags::NORESERVE;
             rustix::mm::mmap_anonymous(self.mapping.as_mut_ptr().cast(), MAP_BYTES, ProtFlags::READ, flags)
@@ -136,49 +135,50 @@ impl Map {
 
     /// Whether all pages of a range were in memory a few seconds ago, or are now.
     fn is_in_memory(&self, at: usize, len: usize) -> bool {
-        let (first, last) = (at / self.page, (at + len.max(1) - 1) / self.page);
-        (first / PAGES..=last / PAGES).all(|group| {
-            let begin = group * PAGES;
-            let (from, to) = (first.max(begin) - begin, last.min(begin + PAGES - 1) - begin);
+        let (first, last) = (at / self.page_size, (at + len.max(1) - 1) / self.page_size);
+        (first / GROUP_PAGES..=last / GROUP_PAGES).all(|group| {
+            let begin = group * GROUP_PAGES;
+            let (from, to) = (first.max(begin) - begin, last.min(begin + GROUP_PAGES - 1) - begin);
             let wanted = (1u32 << (to + 1)) - (1u32 << from);
             let now = now();
-            let seen = self.seen[group].load(Ordering::Relaxed);
-            let is_recent = now.wrapping_sub(seen >> PAGES) & 0xffff <= TRUSTED_FOR;
-            (seen & wanted == wanted && is_recent) || self.look_at(group, now) & wanted == wanted
+            let cached = self.residency[group].load(Ordering::Relaxed);
+            let is_recent = now.wrapping_sub(cached >> GROUP_PAGES) & 0xffff <= RESIDENCY_TTL_TICKS;
+            (cached & wanted == wanted && is_recent) || self.refresh_residency(group, now) & wanted == wanted
         })
     }
 
-    /// Which pages of a group are in memory, a bit for each.
+    /// Calls `mincore` for a page group, and caches and returns the bitmap.
     #[cold]
-    fn look_at(&self, group: usize, now: u32) -> u32 {
-        let mut found = [0u8; PAGES];
+    fn refresh_residency(&self, group: usize, now: u32) -> u32 {
+        let mut found = [0u8; GROUP_PAGES];
         // SAFETY: the group lies in the map, and `found` has a byte for each of its pages.
-        let looked = unsafe {
-            let start = self.mapping.as_mut_ptr().add(group * PAGES * self.page);
-            libc::mincore(start.cast(), PAGES * self.page, found.as_mut_ptr())
+        let status = unsafe {
+            let start = self.mapping.as_mut_ptr().add(group * GROUP_PAGES * self.page_size);
+            libc::mincore(start.cast(), GROUP_PAGES * self.page_size, found.as_mut_ptr())
         };
-        if looked != 0 {
+        if status != 0 {
             return 0;
         }
         let bits = (0..)
             .zip(found)
             .fold(0, |bits, (page, found)| bits | u32::from(found & 1) << page);
-        self.seen[group].store(now << PAGES | bits, Ordering::Relaxed);
+        self.residency[group].store(now << GROUP_PAGES | bits, Ordering::Relaxed);
         bits
     }
 }
 
-/// The time in units that a map counts in; only that it moves matters.
+/// Monotonic time in ticks, wrapping at 16 bits.
 fn now() -> u32 {
-    (clock_gettime(ClockId::MonotonicCoarse).tv_sec as u64 / SECONDS) as u32 & 0xffff
+    (clock_gettime(ClockId::MonotonicCoarse).tv_sec as u64 / TICK_SECS) as u32 & 0xffff
 }
 
-/// The maps of one file, made as they are needed.
+/// The memory maps of one file, created lazily.
 #[derive(Debug, Default)]
 pub(super) struct Maps([OnceLock<Option<Map>>; 32]);
 
 impl Maps {
-    /// Copies bytes of the file that `open` gives; `false` where they are to be read otherwise.
+    /// Copies from the map for `position`, created by `open` if needed. Returns `false` if the caller must read the
+    /// file instead.
     pub(super) fn copy(&self, buf: &mut [u8], position: u64, open: impl FnOnce(u64) -> io::Result<Map>) -> bool {
         let (number, at) = (position / MAP_BYTES as u64, position % MAP_BYTES as u64);
         let Some(map) = self.0.get(number as usize) else {
@@ -216,25 +216,25 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_memory_is_copied() {
+    fn copies_only_resident_ranges() {
         let (file, content) = file(300_000);
         let map = Map::new(file.as_fd(), 0).unwrap();
         let mut buf = [0; 70_000];
         assert!(map.copy(&mut buf, 65_000) && buf == content[65_000..135_000]);
         assert!(map.copy(&mut buf[..1], 299_999) && buf[0] == content[299_999]);
         assert!(map.copy(&mut [], 0));
-        // Nothing is there to be in memory.
+        // Past the end of the file.
         assert!(!map.copy(&mut buf[..9], 400_000));
         assert!(!map.copy(&mut buf[..2], MAP_BYTES - 1) && !map.copy(&mut buf[..2], usize::MAX));
     }
 
     #[test]
-    fn a_page_that_cannot_be_read_ends_no_process() {
+    fn unreadable_page_poisons_map_without_crashing() {
         let (file, content) = file(300_000);
         let (map, other) = (Map::new(file.as_fd(), 0).unwrap(), Map::new(file.as_fd(), 0).unwrap());
         let mut buf = [0; 100];
         assert!(map.copy(&mut buf, 200_000) && buf == content[200_000..200_100]);
-        // It is taken to be there, and is not any more.
+        // Truncate a page that the map still assumes to be resident.
         file.set_len(100_000).unwrap();
         assert!(!map.copy(&mut buf, 200_000));
         assert!(!map.copy(&mut buf, 0), "a map that has lost a page is used again");

@@ -1,11 +1,12 @@
-//! What the log, the journal and recovery need of a disk, as traits.
+//! The filesystem abstraction used by the log, the journal and recovery.
 //!
-//! Invariant: everything that Weir keeps on disk goes through [`Disk`], so that the simulation's faulty disk sees every
-//! write, sync and rename in order. Nothing here retries: a caller decides what an error means (`ENOSPC` on a write is
-//! passing, a failed sync is final).
+//! Invariant: all of Weir's file I/O goes through [`Disk`], so the simulated disk sees every write, sync and rename in
+//! order. Nothing here retries: the caller interprets errors (`ENOSPC` on a write is transient, a failed sync is
+//! permanent).
 //!
-//! What a sync covers, as on Linux: [`DiskFile::sync_data`] the bytes and the length of one file, never its name;
-//! [`Disk::sync_dir`] the names in one directory (created, renamed, removed); [`Disk::sync_filesystem`] all of both.
+//! Syncs have Linux semantics: [`DiskFile::sync_data`] covers one file's data and length, but not its directory entry;
+//! [`Disk::sync_dir`] covers one directory's creations, renames and removals; [`Disk::sync_filesystem`] covers
+//! everything.
 
 #[cfg(feature = "encryption")]
 pub mod encrypted;
@@ -54,7 +55,7 @@ pub use page_cache::read_into_cache;
 pub use real::RealDisk;
 pub use simulated::SimulatedDisk;
 
-// Released names.
+// Alias kept for API compatibility.
 pub use NoSpace as NoRoom;
 
 /// A directory tree on which Weir keeps its data.
@@ -65,37 +66,37 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// The entries of a directory, ordered by name.
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>>;
-    /// Creates a directory and those above it that are missing; no error where it exists.
+    /// Creates a directory and any missing parents. Succeeds if it already exists.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
     /// Renames a file or a directory, replacing a file of that name. Open handles of a renamed file stay usable.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file. Open handles stay usable as far as the system keeps them open.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory and all in it; no error where it does not exist.
+    /// Removes a directory recursively. Succeeds if it does not exist.
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()>;
-    /// Makes the names in a directory durable.
+    /// Makes a directory's entries durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
-    /// Makes everything durable by one sync of the filesystem that holds `dir` (`syncfs`), the directory of all data. An error
-    /// names no file, is told to all that are under way, and after it no later success proves anything. [`io::ErrorKind::Unsupported`] where it would not be
-    /// all: nothing was done then.
+    /// Syncs the whole filesystem of the data directory `dir` (`syncfs`). An error identifies no file and is reported
+    /// to all concurrent callers; a later success does not prove durability. Does nothing and returns
+    /// [`io::ErrorKind::Unsupported`] if the sync would not cover all files.
     fn sync_filesystem(&self, dir: &Path) -> io::Result<()>;
-    /// Differs when the page cache of the filesystem that holds `dir` may be another one: after every reboot
-    /// (`/proc/sys/kernel/random/boot_id`), and, from Linux 6.8 on, after every mount.
+    /// An id that changes whenever the page cache of `dir`'s filesystem may have been lost: after a reboot
+    /// (`/proc/sys/kernel/random/boot_id`) and, since Linux 6.8, after a remount.
     fn boot_id(&self, dir: &Path) -> io::Result<String>;
     /// Bytes that an unprivileged writer can still put on the filesystem that holds `dir`.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
     /// Bytes of the whole filesystem that holds `dir`.
     fn total_bytes(&self, dir: &Path) -> io::Result<u64>;
-    /// How many files should be written to between two syncs: dirty ones stay open.
+    /// Recommended maximum number of files written between syncs, since dirty files must stay open.
     fn max_dirty_files(&self) -> usize {
         usize::MAX
     }
-    /// Whether what is written to files is stored encrypted.
+    /// Whether files are encrypted at rest.
     fn is_encrypted(&self) -> bool {
         false
     }
-    /// The cipher for a write-ahead ring, whose file the disk stores as it is given: under this data key, or the newest. `None` if
-    /// the disk does not encrypt.
+    /// Returns the cipher with which a write-ahead ring encrypts its own frames, using the given data key or else the
+    /// newest. `None` if the disk is not encrypted.
     fn stream_cipher(&self, _key_id: Option<[u8; 8]>, _salt: &[u8]) -> io::Result<Option<Box<dyn StreamCipher>>> {
         Ok(None)
     }
@@ -103,7 +104,7 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
 
 /// Encrypts and decrypts without changing the length.
 pub trait StreamCipher: Send + Sync + fmt::Debug {
-    /// The data key that it is derived from.
+    /// Id of the data key from which the cipher is derived.
     fn key_id(&self) -> [u8; 8];
     /// Encrypts, or decrypts, in place. A nonce must not be used for two different plaintexts.
     fn apply(&self, nonce: u64, bytes: &mut [u8]) -> io::Result<()>;
@@ -111,72 +112,68 @@ pub trait StreamCipher: Send + Sync + fmt::Debug {
 
 /// One open file.
 pub trait DiskFile: Send + Sync + fmt::Debug {
-    /// Bytes in the file.
     fn len(&self) -> io::Result<u64>;
-    /// Whether the file has no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Reads at a position; fewer bytes than asked, at the end of the file or before; 0 at the end.
+    /// Reads at `position`. The read may be short, and returns 0 at the end of the file.
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Copies bytes that are in memory, without a system call where that is possible; `false` where they are to be read by
-    /// [`DiskFile::read_at`]. The caller knows that the file has them, and that nobody changes them.
+    /// Copies cached bytes, if possible without a system call. Returns `false` if the caller must use
+    /// [`DiskFile::read_at`] instead. The range must be within the file and must not be modified concurrently.
     fn copy_resident(&self, _buf: &mut [u8], _position: u64) -> bool {
         false
     }
-    /// Bytes that [`DiskFile::copy_resident`] is asked for soon: the processor may fetch them meanwhile.
+    /// CPU prefetch hint for a range that [`DiskFile::copy_resident`] will read soon.
     fn prefetch(&self, _position: u64, _len: usize) {}
-    /// As [`DiskFile::read_at`], but what the device holds, not what the page cache holds. The caller has synced the
-    /// file before.
+    /// Like [`DiskFile::read_at`], but bypasses the page cache. The caller must sync the file first.
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize>;
-    /// Writes at a position, possibly fewer bytes than given. They are to reach the file's end: an encrypted file takes no others.
+    /// Writes at `position`; the write may be short. Encrypted files reject writes that end before the end of the file.
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize>;
-    /// Writes past the page cache, and makes these bytes durable (`O_DIRECT` and `O_DSYNC`). Their address, length and position are
-    /// multiples of 4,096. [`io::ErrorKind::Unsupported`] if the system or the filesystem cannot do that.
+    /// Writes durably, bypassing the page cache (`O_DIRECT` and `O_DSYNC`). Address, length and position must be
+    /// multiples of 4,096. Returns [`io::ErrorKind::Unsupported`] if the OS or filesystem lacks support.
     fn overwrite_durably(&self, _blocks: &[u8], _position: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
-    /// Cuts or extends (with zeroes) the file.
+    /// Truncates the file, or extends it with zeroes.
     fn set_len(&self, len: u64) -> io::Result<()>;
-    /// Makes the file's bytes and length durable (`fdatasync`). After an error the file's unsynced bytes are in doubt for
-    /// ever: a later success proves nothing about them.
+    /// Makes the file's data and length durable (`fdatasync`). After an error, unsynced data may be lost even if a
+    /// later sync succeeds.
     fn sync_data(&self) -> io::Result<()>;
     /// Starts writing the dirty pages below `end` to the device, so that the next sync has less to do. It makes nothing durable, and
     /// leaves errors for that sync to report.
     fn start_writeback(&self, _end: u64) {}
-    /// The file is written to as long as the process lives, whatever else wants descriptors: it stays open.
+    /// Exempts the file's descriptor from eviction. For files that are written throughout the life of the process.
     fn keep_open(&self) {}
     /// Whether reading these bytes needs no device I/O.
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool>;
-    /// The descriptor for `sendfile`; `None` where the disk has none (simulated), or stores other bytes than are read (encrypted).
+    /// The descriptor for `sendfile`. `None` for simulated and encrypted files.
     fn descriptor(&self) -> io::Result<Option<Arc<OwnedFd>>>;
 }
 
-/// A name in a directory.
+/// A directory entry.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Entry {
     /// The last component of the path.
     pub name: String,
-    /// Whether it is a directory.
     pub is_dir: bool,
 }
 
-/// Whether there is no room for a write.
+/// Whether a write failed for lack of disk space.
 pub fn is_full(error: &io::Error) -> bool {
     NoSpace::of(error).is_some()
 }
 
-/// Whether the device, or the filesystem, says that it cannot give what was written there: another try may end as this one.
-/// Any other error of a read says nothing of the bytes.
+/// Whether a read error means that the data is unreadable on the device or filesystem. Other errors do not indicate
+/// data loss.
 pub fn is_lost(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::UnexpectedEof
-        || system::LOST
+        || system::DATA_LOSS_ERRNOS
             .iter()
             .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-/// Gives a directory another name. An overlay filesystem cannot rename one that is in a lower layer of it: there its files are
-/// moved one by one.
+/// Renames a directory. Falls back to moving files one by one, because overlayfs cannot rename a directory in a lower
+/// layer.
 pub fn move_dir(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     match disk.rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {}
@@ -193,7 +190,7 @@ pub fn move_dir(disk: &dyn Disk, from: &Path, to: &Path) -> io::Result<()> {
     disk.remove_dir_all(from)
 }
 
-/// Writes all of `parts` at `position`. After an error nothing is known of what reached the file, but that nothing did where
+/// Writes all of `parts` at `position`. An error may leave a partial write, unless it satisfies
 /// [`is_out_of_descriptors`].
 pub fn write_all_at(file: &dyn DiskFile, parts: &[&[u8]], mut position: u64) -> io::Result<()> {
     let mut skip = 0;
@@ -222,7 +219,7 @@ pub fn write_all_at(file: &dyn DiskFile, parts: &[&[u8]], mut position: u64) -> 
     Ok(())
 }
 
-/// Fills `buf` from `position`; `UnexpectedEof` where the file ends before.
+/// Fills `buf` from `position`, or fails with `UnexpectedEof` if the file is too short.
 pub fn read_exact_at(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io::Result<()> {
     let mut done = 0;
     while done < buf.len() {
@@ -242,8 +239,7 @@ pub fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Vec<u8>> {
     Ok(content)
 }
 
-/// Replaces a small file as a whole: after a crash at any moment it has the old or the new content. The order: new bytes
-/// synced under a temporary name, renamed over the old, the directory synced.
+/// Atomically replaces a small file: writes and syncs a temporary file, renames it, then syncs the directory.
 pub fn replace_file(disk: &dyn Disk, path: &Path, content: &[u8]) -> io::Result<()> {
     let dir = path.parent().unwrap_or(Path::new("."));
     let temporary = path.with_added_extension("tmp");

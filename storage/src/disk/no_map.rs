@@ -1,9 +1,8 @@
-//! Where nobody tells which pages of a file are in memory no file is mapped: all are read as usual.
+//! A stub of `map.rs` for systems other than Linux: no file is mapped, and all reads use system calls.
 
 use std::io;
 use std::os::fd::BorrowedFd;
 
-/// None.
 #[derive(Debug)]
 pub(super) struct Map;
 
@@ -13,7 +12,6 @@ impl Map {
     }
 }
 
-/// The maps of one file.
 #[derive(Debug, Default)]
 pub(super) struct Maps;
 

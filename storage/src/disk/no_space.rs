@@ -8,17 +8,16 @@ use std::io;
 pub enum NoSpace {
     /// The filesystem is full.
     Device,
-    /// The quota of who writes is used up.
+    /// The user's disk quota is exhausted.
     Quota,
-    /// The file is as long as the process may make one.
+    /// The file reached the process's file size limit.
     FileSize,
 }
 
 impl NoSpace {
-    /// All of them.
     pub const ALL: [NoSpace; 3] = [NoSpace::Device, NoSpace::Quota, NoSpace::FileSize];
 
-    /// What an error says of it; `None` where it is another error.
+    /// Classifies an I/O error. Returns `None` if it is unrelated to disk space.
     pub fn of(error: &io::Error) -> Option<NoSpace> {
         match error.kind() {
             io::ErrorKind::StorageFull => Some(NoSpace::Device),
@@ -28,7 +27,7 @@ impl NoSpace {
         }
     }
 
-    /// What is missing, in words.
+    /// A description for error messages.
     pub fn text(self) -> &'static str {
         match self {
             NoSpace::Device => "no space left on the device",
@@ -37,7 +36,7 @@ impl NoSpace {
         }
     }
 
-    /// What helps.
+    /// The remedy to suggest to the operator.
     pub fn step(self) -> &'static str {
         match self {
             NoSpace::Device => "free disk space",

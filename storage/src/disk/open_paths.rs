@@ -1,7 +1,7 @@
 //! Tracks the current path of each open handle, so that handles follow a rename and a removed file is never mistaken for a new one
 //! of the same name.
 //!
-//! Invariant: a slot has a path here exactly as long as its file has a name; without a path it is marked as detached.
+//! Invariant: a slot has a path here until its file is unlinked, and is marked as detached from then on.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use super::descriptors::Slot;
 
-/// The handles by path and by id. Paths are compared as they are spelled, component by component.
+/// Open handles by path and by id. Paths are compared literally, without canonicalization.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(super) struct OpenPaths {
     by_path: BTreeMap<(PathBuf, u64), Arc<Slot>>,
     by_id: BTreeMap<u64, PathBuf>,
 }
 
-impl Names {
+impl OpenPaths {
     pub(super) fn insert(&mut self, path: PathBuf, slot: Arc<Slot>) {
         slot.set_detached(false);
         self.by_id.insert(slot.id, path.clone());
@@ -33,22 +33,22 @@ impl Names {
         self.by_id.get(&id).map(PathBuf::as_path)
     }
 
-    /// Takes the path from every handle at `path` or below it, and returns what it took.
+    /// Detaches and returns all handles at or under `path`.
     pub(super) fn detach(&mut self, path: &Path) -> Vec<(PathBuf, Arc<Slot>)> {
-        let taken = self.take_below(path);
+        let taken = self.take_subtree(path);
         for (_, slot) in &taken {
             slot.set_detached(true);
         }
         taken
     }
 
-    /// Follows a rename that has happened: handles of a replaced file lose their path, those at `from` or below move.
+    /// Applies a completed rename: detaches the handles of a replaced file, and moves those at or under `from`.
     pub(super) fn rename(&mut self, from: &Path, to: &Path) {
         if from == to {
             return;
         }
         self.detach(to);
-        for (path, slot) in self.take_below(from) {
+        for (path, slot) in self.take_subtree(from) {
             let moved = match path.strip_prefix(from) {
                 Ok(rest) if !rest.as_os_str().is_empty() => to.join(rest),
                 _ => to.to_path_buf(),
@@ -57,7 +57,7 @@ impl Names {
         }
     }
 
-    fn take_below(&mut self, path: &Path) -> Vec<(PathBuf, Arc<Slot>)> {
+    fn take_subtree(&mut self, path: &Path) -> Vec<(PathBuf, Arc<Slot>)> {
         let keys: Vec<_> = self
             .by_path
             .range((path.to_path_buf(), 0)..)

@@ -14,7 +14,7 @@ pub fn read_into_cache(file: &dyn DiskFile, mut range: Range<u64>) -> io::Result
     if let Ok(Some(descriptor)) = file.descriptor() {
         range.start = system::read_without_copy(descriptor.as_fd(), range.clone());
     }
-    // What failed there is read again, so that `file` sees the error.
+    // Read the remainder through `file`, so that any error is reported there.
     let mut buffer = Vec::new();
     for position in range.clone().step_by(COPY_BYTES as usize) {
         buffer.resize(COPY_BYTES.min(range.end - position) as usize, 0);

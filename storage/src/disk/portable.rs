@@ -15,33 +15,33 @@ use rustix::io::{Errno, retry_on_intr};
 
 pub(super) use super::residency::is_cached;
 
-/// There are no reads past the page cache.
+/// Direct I/O is not supported.
 pub(super) const DIRECT: Option<OFlags> = None;
-/// What says that bytes are lost, not just out of reach.
-pub(super) const LOST: [Errno; 2] = [Errno::IO, Errno::BADMSG];
+/// Errors that indicate lost data rather than a temporary failure.
+pub(super) const DATA_LOSS_ERRNOS: [Errno; 2] = [Errno::IO, Errno::BADMSG];
 
-/// Slices are copied together up to so many bytes: one call costs more than that.
-const COPIED: usize = 64 << 10;
+/// Slices are coalesced up to this size, because the copy is cheaper than another system call.
+const MAX_COALESCED: usize = 64 << 10;
 
-/// Each process is taken for one of another boot.
-static PROCESS: LazyLock<String> = LazyLock::new(|| {
+static PROCESS_BOOT_ID: LazyLock<String> = LazyLock::new(|| {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("process {} at {}", std::process::id(), since.as_nanos())
 });
 
-/// An id that no other process has: after a reboot the page cache is another one, and nobody tells.
+/// Returns an id unique to this process. Loss of the page cache cannot be detected, so every restart counts as a
+/// reboot.
 pub(super) fn boot_id(_: &Path, _: &Path) -> io::Result<String> {
-    Ok(PROCESS.clone())
+    Ok(PROCESS_BOOT_ID.clone())
 }
 
 /// Whether another filesystem is mounted at a directory.
-pub(super) fn is_mounted(dir: &Path) -> bool {
+pub(super) fn is_mount_point(dir: &Path) -> bool {
     let device = |dir: &Path| fs::metadata(dir).map(|found| found.dev()).ok();
     device(dir) != device(&dir.join(".."))
 }
 
 /// Leaves the page cache as it is.
-pub(super) fn forget(_: BorrowedFd<'_>, _: u64, _: u64) -> io::Result<()> {
+pub(super) fn drop_cached(_: BorrowedFd<'_>, _: u64, _: u64) -> io::Result<()> {
     Ok(())
 }
 
@@ -53,8 +53,8 @@ pub(super) fn read_without_copy(_: BorrowedFd<'_>, range: std::ops::Range<u64>) 
     range.start
 }
 
-/// Reads cannot be told not to wait. This error makes the caller use [`is_cached`].
-pub(super) fn read_now(_: BorrowedFd<'_>, _: &mut [IoSliceMut<'_>], _: u64) -> Result<usize, Errno> {
+/// Non-blocking file reads are not supported. This error makes the caller use [`is_cached`].
+pub(super) fn read_nowait(_: BorrowedFd<'_>, _: &mut [IoSliceMut<'_>], _: u64) -> Result<usize, Errno> {
     Err(Errno::OPNOTSUPP)
 }
 
@@ -63,15 +63,15 @@ pub(super) fn write(file: BorrowedFd<'_>, parts: &[IoSlice<'_>], position: u64) 
     let total: usize = parts.iter().map(|part| part.len()).sum();
     let first = parts.iter().find(|part| !part.is_empty());
     let Some(first) = first else { return Ok(0) };
-    if first.len() == total || first.len() > COPIED {
+    if first.len() == total || first.len() > MAX_COALESCED {
         return retry_on_intr(|| rustix::io::pwrite(file, first, position));
     }
-    let mut together = Vec::with_capacity(total.min(COPIED));
+    let mut buffer = Vec::with_capacity(total.min(MAX_COALESCED));
     for part in parts {
-        let room = COPIED - together.len();
-        together.extend_from_slice(&part[..part.len().min(room)]);
+        let free = MAX_COALESCED - buffer.len();
+        buffer.extend_from_slice(&part[..part.len().min(free)]);
     }
-    retry_on_intr(|| rustix::io::pwrite(file, &together, position))
+    retry_on_intr(|| rustix::io::pwrite(file, &buffer, position))
 }
 
 /// Makes a file's bytes and length durable.
@@ -79,7 +79,7 @@ pub(super) fn sync_data(file: BorrowedFd<'_>) -> Result<(), Errno> {
     sync_all(file)
 }
 
-/// Makes all of a file or directory durable. On macOS only `F_FULLFSYNC` flushes the device's cache, and not every filesystem
+/// Makes a file or directory durable. On macOS only `F_FULLFSYNC` flushes the device's cache, and not every filesystem
 /// supports it.
 pub(super) fn sync_all(file: BorrowedFd<'_>) -> Result<(), Errno> {
     #[cfg(target_vendor = "apple")]
@@ -90,27 +90,26 @@ pub(super) fn sync_all(file: BorrowedFd<'_>) -> Result<(), Errno> {
     retry_on_intr(|| rustix::fs::fsync(file))
 }
 
-/// Trusts a sync that answered well.
-pub(super) fn still_takes_changes(_: BorrowedFd<'_>) -> Result<(), Errno> {
+/// No check is available, so a successful sync is trusted.
+pub(super) fn check_writable(_: BorrowedFd<'_>) -> Result<(), Errno> {
     Ok(())
 }
 
-/// A filesystem of which no call syncs all.
+/// A filesystem without `syncfs`.
 #[derive(Debug)]
 pub(super) struct Filesystem(OwnedFd);
 
 impl Filesystem {
-    /// The one that a directory is on.
+    /// The filesystem that holds the directory `descriptor`.
     pub(super) fn of(descriptor: OwnedFd) -> io::Result<Self> {
         Ok(Filesystem(descriptor))
     }
 
-    /// Never.
-    pub(super) fn is_synced_whole(&self) -> bool {
+    pub(super) fn has_reliable_syncfs(&self) -> bool {
         false
     }
 
-    /// Nobody asks for it.
+    /// Never called, because `has_reliable_syncfs` is false.
     pub(super) fn sync(&self) -> Result<(), Errno> {
         Err(Errno::NOSYS)
     }
@@ -122,7 +121,7 @@ impl AsFd for Filesystem {
     }
 }
 
-/// Nobody can tell whether a filesystem is memory itself.
-pub(super) fn is_memory(_: BorrowedFd<'_>) -> io::Result<bool> {
+/// Memory-backed filesystems are not detected on these systems.
+pub(super) fn is_tmpfs(_: BorrowedFd<'_>) -> io::Result<bool> {
     Ok(false)
 }

@@ -1,12 +1,12 @@
-//! The disk of the machine.
+//! The [`Disk`] backed by the operating system's filesystem.
 //!
-//! Invariant: a handle means one file, whatever happens to its name: it follows renames, and after a removal it never
-//! opens another file of the same name. Paths must be spelled one way (all relative to one directory, or all absolute).
+//! Invariant: a handle always refers to the same file. It follows renames, and after a removal never reopens another
+//! file of the same name. Paths must be spelled consistently (all relative to one directory, or all absolute).
 //!
 //! A handle is a path and a descriptor that is opened when needed; [`super::descriptors`] bounds how many are open.
 
-/// A link whose target is not there is another thing than no directory: what it leads to may be mounted later.
-fn not_mounted(dir: &Path, error: io::Error) -> io::Error {
+/// Distinguishes a dangling symlink, whose target may be mounted later, from a missing directory.
+fn explain_dangling_link(dir: &Path, error: io::Error) -> io::Error {
     match fs::read_link(dir) {
         Ok(target) if error.kind() == io::ErrorKind::NotFound => io::Error::other(format!(
             "it is a symbolic link to {}, which does not exist: mount its filesystem",
@@ -35,25 +35,25 @@ use rustix::io::{Errno, retry_on_intr};
 use super::descriptors::{DescriptorGuard, Descriptors, Slot};
 use super::filesystem::{self, Filesystem};
 use super::map::{Map, Maps};
-use super::open_paths::Names;
-use super::system::{self, still_takes_changes};
+use super::open_paths::OpenPaths;
+use super::system::{self, check_writable};
 use super::{Disk, DiskFile, Entry};
-use crate::log::{PARTITION_METADATA, is_weirs};
+use crate::log::{PARTITION_METADATA, is_weir_file};
 
-/// Where Linux tells the id of this boot.
+/// The file in which Linux exposes the boot id.
 pub const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 
 /// On Linux, rustix's `OFlags::DSYNC` is `O_SYNC`, with which an overwrite also waits for the inode's timestamps.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
-/// What direct reads are aligned to, in memory and on disk; a multiple of every usual sector size.
+/// Memory and file alignment for direct reads; a multiple of all common sector sizes.
 const DIRECT_ALIGNMENT: usize = 4096;
 /// The largest single direct read.
 const DIRECT_CHUNK: usize = 1 << 20;
-/// How far apart [`DiskFile::is_resident`] looks. Pages come in by read-ahead and leave by runs; 64 KiB is half of the
+/// Distance between the probes of [`DiskFile::is_resident`]. Pages are loaded and evicted in runs; this is half the
 /// usual read-ahead window.
 const RESIDENCY_STRIDE: usize = 64 << 10;
 
-/// The disk of the machine. Cheap to clone; clones share descriptors and names.
+/// The operating system's filesystem. Cheap to clone; clones share the descriptor cache.
 #[derive(Debug, Clone)]
 pub struct RealDisk {
     shared: Arc<Shared>,
@@ -62,59 +62,58 @@ pub struct RealDisk {
 #[derive(Debug)]
 struct Shared {
     descriptors: Descriptors,
-    /// Held for writing while names change, for reading while a handle opens its file again. Taken before the
-    /// descriptors' lock.
-    names: RwLock<Names>,
+    /// Write-locked while paths change, read-locked while a handle reopens its file. Lock order: before `descriptors`.
+    paths: RwLock<OpenPaths>,
     next_id: AtomicU64,
     boot_id_path: PathBuf,
-    /// How files are opened.
+    /// `RDONLY` or `RDWR`.
     access: OFlags,
-    /// Whether a sync syncs.
-    syncs: bool,
-    /// Those of directories, by device.
+    /// If false, syncs are no-ops.
+    sync_enabled: bool,
+    /// The filesystems in use, by device id.
     filesystems: Mutex<BTreeMap<u64, Arc<Filesystem>>>,
-    /// The device of the first file or directory.
+    /// Device id of the first file or directory that was accessed.
     device: OnceLock<u64>,
-    /// A sync of a whole filesystem in the place of one directory's has failed, and [`Disk::sync_filesystem`] did not say so yet.
-    untold_failure: AtomicBool,
-    /// There is another one (partitions behind links, or mounted apart): no sync of one filesystem syncs all.
-    is_spread: AtomicBool,
+    /// A `syncfs` that replaced a directory sync failed. The next [`Disk::sync_filesystem`] must report this too.
+    pending_sync_error: AtomicBool,
+    /// A second device was seen (a symlinked or separately mounted partition), so one `syncfs` cannot cover all data.
+    spans_devices: AtomicBool,
 }
 
 impl RealDisk {
-    /// At most `max_descriptors` files stay open, beside dirty ones, removed ones and those being read at the moment.
+    /// Keeps at most `max_descriptors` files open, plus those that are dirty, unlinked or being read.
     pub fn new(max_descriptors: usize) -> Self {
         Self::with_boot_id_path(max_descriptors, PathBuf::from(BOOT_ID_PATH))
     }
 
-    /// As [`RealDisk::new`], for who changes nothing: a write to a file fails, and what this user may only read is read.
+    /// Like [`RealDisk::new`], but opens files read-only.
     pub fn to_read(max_descriptors: usize) -> Self {
-        Self::with(max_descriptors, PathBuf::from(BOOT_ID_PATH), OFlags::RDONLY, true)
+        Self::with_options(max_descriptors, PathBuf::from(BOOT_ID_PATH), OFlags::RDONLY, true)
     }
 
-    /// As [`RealDisk::new`], for data that is not to outlive its process: a sync does nothing, and answers well.
+    /// Like [`RealDisk::new`], but syncs are no-ops. For temporary data.
     pub fn without_syncs(max_descriptors: usize) -> Self {
-        Self::with(max_descriptors, PathBuf::from(BOOT_ID_PATH), OFlags::RDWR, false)
+        Self::with_options(max_descriptors, PathBuf::from(BOOT_ID_PATH), OFlags::RDWR, false)
     }
 
-    /// As [`RealDisk::new`], with another file to read the boot id from (for tests that play a reboot).
+    /// Like [`RealDisk::new`], but reads the boot id from another file, so that tests can simulate a reboot.
     pub fn with_boot_id_path(max_descriptors: usize, boot_id_path: PathBuf) -> Self {
-        Self::with(max_descriptors, boot_id_path, OFlags::RDWR, true)
+        Self::with_options(max_descriptors, boot_id_path, OFlags::RDWR, true)
     }
 
-    fn with(max_descriptors: usize, boot_id_path: PathBuf, access: OFlags, syncs: bool) -> Self {
+    fn with_options(max_descriptors: usize, boot_id_path: PathBuf, access: OFlags, sync_enabled: bool) -> Self {
         RealDisk {
             shared: Arc::new(Shared {
                 descriptors: Descriptors::new(max_descriptors),
-                names: RwLock::default(),
+                paths: RwLock::default(),
                 next_id: AtomicU64::new(1),
                 boot_id_path,
                 access,
-                syncs,
+                sync_enabled,
                 filesystems: Mutex::default(),
                 device: OnceLock::new(),
-                untold_failure: AtomicBool::new(false),
-                is_spread: AtomicBool::new(false),
+                pending_sync_error: AtomicBool::new(false),
+                spans_devices: AtomicBool::new(false),
             }),
         }
     }
@@ -125,12 +124,12 @@ impl RealDisk {
     }
 
     fn open_handle(&self, path: &Path, extra: OFlags) -> io::Result<Arc<dyn DiskFile>> {
-        // The names stay locked until the handle is among them: a rename in between would pass it by.
-        let mut names = self.shared.names.write();
+        // Hold the lock until the handle is registered, or a concurrent rename would miss it.
+        let mut paths = self.shared.paths.write();
         let descriptor = self
             .shared
             .descriptors
-            .make_room_for(|| open_file(path, self.shared.access | extra))?;
+            .retry_after_evicting(|| open_file(path, self.shared.access | extra))?;
         let stat = rustix::fs::fstat(&descriptor)?;
         if !rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file() {
             return Err(io::Error::new(
@@ -139,25 +138,26 @@ impl RealDisk {
             ));
         }
         let device = device_of(&stat);
-        self.note_device(device);
+        self.record_device(device);
         let slot = Arc::new(Slot::new(self.shared.next_id.fetch_add(1, Ordering::Relaxed), device));
-        names.insert(path.to_path_buf(), slot.clone());
-        drop(names);
-        self.shared.descriptors.keep(&slot, descriptor);
+        paths.insert(path.to_path_buf(), slot.clone());
+        drop(paths);
+        self.shared.descriptors.insert(&slot, descriptor);
         Ok(Arc::new(RealFile {
             slot,
             shared: self.shared.clone(),
-            is_memory: OnceLock::new(),
+            is_tmpfs: OnceLock::new(),
             maps: OnceLock::new(),
             direct: OnceLock::new(),
         }))
     }
 
-    /// The filesystem that holds `dir`, and its device. From here on `syncfs` learns of failed write-backs there.
+    /// Returns the device and filesystem of `dir`. `syncfs` reports the writeback errors that occur after the first
+    /// call.
     fn filesystem(&self, dir: &Path) -> io::Result<(u64, Arc<Filesystem>)> {
-        let descriptor = self.shared.descriptors.make_room_for(|| open_dir(dir))?;
+        let descriptor = self.shared.descriptors.retry_after_evicting(|| open_dir(dir))?;
         let device = device_of(&rustix::fs::fstat(&descriptor)?);
-        self.note_device(device);
+        self.record_device(device);
         let mut filesystems = self.shared.filesystems.lock();
         let filesystem = match filesystems.entry(device) {
             btree_map::Entry::Occupied(known) => known.into_mut(),
@@ -166,20 +166,20 @@ impl RealDisk {
         Ok((device, filesystem.clone()))
     }
 
-    /// Syncs a directory that cannot be opened, by its whole filesystem: a sync that was never tried is none that failed, and
-    /// would put a sound log out of service. `None` where that is no way.
-    fn sync_dir_unopened(&self, dir: &Path) -> Option<io::Result<()>> {
+    /// Fallback for a directory that cannot be opened, so that a healthy log is not taken offline for a failed sync.
+    /// Returns `None` if `syncfs` cannot be used.
+    fn sync_dir_by_syncfs(&self, dir: &Path) -> Option<io::Result<()>> {
         let device = fs::metadata(dir).ok()?.dev();
         let filesystem = self.shared.filesystems.lock().get(&device).cloned();
-        let filesystem = filesystem.filter(|filesystem| filesystem.is_synced_whole())?;
-        let synced = filesystem.sync().and_then(|()| still_takes_changes(filesystem.as_fd()));
-        let told = synced.inspect_err(|_| self.shared.untold_failure.store(true, Ordering::SeqCst));
-        Some(told.map_err(io::Error::from))
+        let filesystem = filesystem.filter(|filesystem| filesystem.has_reliable_syncfs())?;
+        let synced = filesystem.sync().and_then(|()| check_writable(filesystem.as_fd()));
+        let result = synced.inspect_err(|_| self.shared.pending_sync_error.store(true, Ordering::SeqCst));
+        Some(result.map_err(io::Error::from))
     }
 
-    fn note_device(&self, device: u64) {
+    fn record_device(&self, device: u64) {
         if *self.shared.device.get_or_init(|| device) != device {
-            self.shared.is_spread.store(true, Ordering::Release);
+            self.shared.spans_devices.store(true, Ordering::Release);
         }
     }
 }
@@ -194,9 +194,13 @@ impl Disk for RealDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
-        self.note_device(fs::metadata(dir).map_err(|error| not_mounted(dir, error))?.dev());
+        self.record_device(
+            fs::metadata(dir)
+                .map_err(|error| explain_dangling_link(dir, error))?
+                .dev(),
+        );
         let mut entries = Vec::new();
-        for entry in self.shared.descriptors.make_room_for(|| fs::read_dir(dir))? {
+        for entry in self.shared.descriptors.retry_after_evicting(|| fs::read_dir(dir))? {
             let entry = entry?;
             let mut kind = entry.file_type()?;
             if kind.is_symlink() {
@@ -206,7 +210,7 @@ impl Disk for RealDisk {
                     Err(error) => return Err(error),
                 };
             }
-            // Weir's own names are ASCII; a foreign one is only there to be seen.
+            // Lossy conversion is safe: Weir's own names are ASCII, and foreign files are only listed.
             entries.push(Entry {
                 name: entry.file_name().to_string_lossy().into_owned(),
                 is_dir: kind.is_dir(),
@@ -218,74 +222,75 @@ impl Disk for RealDisk {
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
         fs::create_dir_all(dir)?;
-        self.filesystem(dir).map(drop) // from here on `syncfs` learns of failed write-backs there
+        self.filesystem(dir).map(drop) // start tracking writeback errors for `syncfs`
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let mut names = self.shared.names.write();
+        let mut paths = self.shared.paths.write();
         fs::rename(from, to)?;
-        names.rename(from, to);
+        paths.rename(from, to);
         Ok(())
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        // Detached before, so that no handle opens the path while it goes; the system call itself may take long.
-        let detached = self.shared.names.write().detach(path);
+        // Detach first, so that no handle reopens the path and the slow system call runs without the lock.
+        let detached = self.shared.paths.write().detach(path);
         fs::remove_file(path).inspect_err(|_| {
-            let mut names = self.shared.names.write();
+            let mut paths = self.shared.paths.write();
             for (path, slot) in detached {
-                names.insert(path, slot);
+                paths.insert(path, slot);
             }
         })
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        // Also after an error halfway: which files are left is not known.
-        self.shared.names.write().detach(dir);
-        match self.shared.descriptors.make_room_for(|| remove_tree(dir)) {
+        // Handles stay detached after an error, because it is unknown which files remain.
+        self.shared.paths.write().detach(dir);
+        match self.shared.descriptors.retry_after_evicting(|| remove_tree(dir)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             other => other,
         }
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        if !self.shared.syncs {
+        if !self.shared.sync_enabled {
             return Ok(());
         }
-        let descriptor = match self.shared.descriptors.make_room_for(|| open_dir(dir)) {
+        let descriptor = match self.shared.descriptors.retry_after_evicting(|| open_dir(dir)) {
             Ok(descriptor) => descriptor,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(error),
-            Err(_) => match self.sync_dir_unopened(dir) {
+            Err(_) => match self.sync_dir_by_syncfs(dir) {
                 Some(synced) => return synced,
                 None => self.shared.descriptors.open_for_sync(|| open_dir(dir))?,
             },
         };
         system::sync_all(descriptor.as_fd())?;
-        still_takes_changes(descriptor.as_fd())?;
+        check_writable(descriptor.as_fd())?;
         drop(descriptor);
-        self.shared.descriptors.keep_spare();
+        self.shared.descriptors.restore_reserved();
         Ok(())
     }
 
     fn sync_filesystem(&self, dir: &Path) -> io::Result<()> {
-        // The only one, or the answer is no. It needs no descriptor then, and an error is one of the sync.
+        // Only a single filesystem is supported, so use the cached one. That needs no new descriptor, so any error
+        // comes from the sync.
         let known = || {
             let device = *self.shared.device.get()?;
             Some((device, self.shared.filesystems.lock().get(&device)?.clone()))
         };
         let (device, filesystem) = known().map_or_else(|| self.filesystem(dir), Ok)?;
-        if self.shared.is_spread.load(Ordering::Acquire) {
+        if self.shared.spans_devices.load(Ordering::Acquire) {
             return Err(unsupported("the data spans several filesystems"));
         }
-        if !filesystem.is_synced_whole() {
+        if !filesystem.has_reliable_syncfs() {
             return Err(unsupported("syncfs is not known to be reliable on this filesystem"));
         }
         let dirty = self.shared.descriptors.dirty_on(device);
         let covered: Vec<u64> = dirty.iter().map(|slot| slot.begin_sync()).collect();
-        let synced = match self.shared.untold_failure.swap(false, Ordering::SeqCst) {
-            _ if !self.shared.syncs => Ok(()),
+        let synced = match self.shared.pending_sync_error.swap(false, Ordering::SeqCst) {
+            _ if !self.shared.sync_enabled => Ok(()),
             true => Err(Errno::IO),
-            false => filesystem.sync().and_then(|()| still_takes_changes(filesystem.as_fd())),
+            false => filesystem.sync().and_then(|()| check_writable(filesystem.as_fd())),
         };
         match synced {
             Ok(()) => {
@@ -305,8 +310,8 @@ impl Disk for RealDisk {
     }
 
     fn boot_id(&self, dir: &Path) -> io::Result<String> {
-        let ask = || system::boot_id(&self.shared.boot_id_path, dir);
-        self.shared.descriptors.make_room_for(ask)
+        let read = || system::boot_id(&self.shared.boot_id_path, dir);
+        self.shared.descriptors.retry_after_evicting(read)
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
@@ -329,44 +334,44 @@ impl Disk for RealDisk {
 struct RealFile {
     slot: Arc<Slot>,
     shared: Arc<Shared>,
-    /// Whether its filesystem is memory itself; known once it was asked.
-    is_memory: OnceLock<bool>,
-    /// Of who reads much that is small.
+    /// Determined on first use.
+    is_tmpfs: OnceLock<bool>,
+    /// For [`DiskFile::copy_resident`].
     maps: OnceLock<Box<Maps>>,
     /// For [`DiskFile::overwrite_durably`].
     direct: OnceLock<OwnedFd>,
 }
 
 impl RealFile {
-    fn is_memory(&self, descriptor: BorrowedFd<'_>) -> io::Result<bool> {
-        if let Some(known) = self.is_memory.get() {
+    fn is_tmpfs(&self, descriptor: BorrowedFd<'_>) -> io::Result<bool> {
+        if let Some(known) = self.is_tmpfs.get() {
             return Ok(*known);
         }
-        let is_memory = filesystem::is_memory(descriptor)?;
-        Ok(*self.is_memory.get_or_init(|| is_memory))
+        let is_tmpfs = filesystem::is_tmpfs(descriptor)?;
+        Ok(*self.is_tmpfs.get_or_init(|| is_tmpfs))
     }
 
     fn open_descriptor(&self) -> io::Result<DescriptorGuard> {
         match self.slot.get() {
             Some(guard) => Ok(guard),
-            None => self.open_again(),
+            None => self.reopen(),
         }
     }
 
     #[cold]
-    fn open_again(&self) -> io::Result<DescriptorGuard> {
-        let names = self.shared.names.read();
-        let path = names.path_of(self.slot.id).ok_or_else(removed)?;
+    fn reopen(&self) -> io::Result<DescriptorGuard> {
+        let paths = self.shared.paths.read();
+        let path = paths.path_of(self.slot.id).ok_or_else(removed_error)?;
         self.shared
             .descriptors
             .open(&self.slot, || open_file(path, self.shared.access))
     }
 
     /// Runs something that makes the file dirty.
-    fn change<T>(&self, change: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
+    fn modify<T>(&self, modify: impl FnOnce(BorrowedFd<'_>) -> io::Result<T>) -> io::Result<T> {
         self.slot.begin_write();
-        let guard = self.open_descriptor().inspect_err(|_| self.slot.not_written())?;
-        let result = change(borrow(&guard));
+        let guard = self.open_descriptor().inspect_err(|_| self.slot.cancel_write())?;
+        let result = modify(borrow(&guard));
         self.slot.end_write();
         result
     }
@@ -376,34 +381,34 @@ impl RealFile {
             return Ok(descriptor);
         }
         let direct = system::DIRECT.ok_or_else(|| unsupported("this system does not support direct I/O"))?;
-        let names = self.shared.names.read();
-        let path = names.path_of(self.slot.id).ok_or_else(removed)?;
+        let paths = self.shared.paths.read();
+        let path = paths.path_of(self.slot.id).ok_or_else(removed_error)?;
         let open = || open_file(path, self.shared.access | direct | DSYNC);
-        match self.shared.descriptors.make_room_for(open) {
+        match self.shared.descriptors.retry_after_evicting(open) {
             Err(error) if is_unsupported(&error) => Err(unsupported("this filesystem does not support direct I/O")),
             opened => opened.map(|descriptor| self.direct.get_or_init(|| descriptor)),
         }
     }
 
-    /// Whether a sync that succeeded counts: see [`still_takes_changes`].
+    /// Checks that a successful sync can be trusted: see [`check_writable`].
     fn check_filesystem(&self, descriptor: BorrowedFd<'_>) -> Result<(), Errno> {
-        // Asked of another inode where there is one: the answer would wait for writes that are under way to this one.
+        // Prefer another inode, because the check would block on writes in progress to this file.
         let filesystem = self.shared.filesystems.lock().get(&self.slot.device()).cloned();
-        still_takes_changes(filesystem.as_ref().map_or(descriptor, |filesystem| filesystem.as_fd()))
+        check_writable(filesystem.as_ref().map_or(descriptor, |filesystem| filesystem.as_fd()))
     }
 
-    /// Reads by `O_DIRECT`, or says with `None` that this filesystem cannot.
+    /// Reads with `O_DIRECT`. Returns `None` if that is unsupported or the file is unlinked.
     fn read_direct(&self, buf: &mut [u8], position: u64) -> io::Result<Option<usize>> {
         let Some(direct) = system::DIRECT else { return Ok(None) };
         let descriptor = {
-            let names = self.shared.names.read();
-            let Some(path) = names.path_of(self.slot.id) else {
+            let paths = self.shared.paths.read();
+            let Some(path) = paths.path_of(self.slot.id) else {
                 return Ok(None);
             };
             let opened = self
                 .shared
                 .descriptors
-                .make_room_for(|| open_file(path, OFlags::RDONLY | direct));
+                .retry_after_evicting(|| open_file(path, OFlags::RDONLY | direct));
             match opened {
                 Err(error) if is_unsupported(&error) => return Ok(None),
                 other => other?,
@@ -451,8 +456,8 @@ impl DiskFile for RealFile {
         }
     }
 
-    /// By `O_DIRECT` on a descriptor of its own, at most 1 MiB a call. Where the filesystem has no direct reads, or the
-    /// file no name, the range is dropped from the page cache as far as the kernel follows that advice, then read.
+    /// Reads up to 1 MiB with `O_DIRECT` on a separate descriptor. If that is impossible, advises the kernel to drop
+    /// the range from the page cache, then reads it normally.
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         if let Some(n) = self.read_direct(buf, position)? {
             return Ok(n);
@@ -463,12 +468,12 @@ impl DiskFile for RealFile {
         let alignment = DIRECT_ALIGNMENT as u64;
         let start = position - position % alignment;
         let length = (position - start + buf.len() as u64).next_multiple_of(alignment);
-        system::forget(descriptor, start, length)?;
+        system::drop_cached(descriptor, start, length)?;
         Ok(retry_on_intr(|| rustix::io::pread(descriptor, &mut *buf, position))?)
     }
 
     fn write_at(&self, parts: &[IoSlice<'_>], position: u64) -> io::Result<usize> {
-        self.change(|descriptor| Ok(system::write(descriptor, parts, position)?))
+        self.modify(|descriptor| Ok(system::write(descriptor, parts, position)?))
     }
 
     fn overwrite_durably(&self, blocks: &[u8], position: u64) -> io::Result<()> {
@@ -484,26 +489,26 @@ impl DiskFile for RealFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.change(|descriptor| Ok(retry_on_intr(|| rustix::fs::ftruncate(descriptor, len))?))
+        self.modify(|descriptor| Ok(retry_on_intr(|| rustix::fs::ftruncate(descriptor, len))?))
     }
 
     fn sync_data(&self) -> io::Result<()> {
         let covered = self.slot.begin_sync();
-        if !self.shared.syncs {
-            self.slot.synced(covered);
+        if !self.shared.sync_enabled {
+            self.slot.mark_synced(covered);
             self.shared.descriptors.shrink();
             return Ok(());
         }
         let guard = match self.slot.get() {
             Some(guard) => guard,
-            None => self.shared.descriptors.open_for_sync(|| self.open_again())?,
+            None => self.shared.descriptors.open_for_sync(|| self.reopen())?,
         };
         let descriptor = borrow(&guard);
         match system::sync_data(descriptor).and_then(|()| self.check_filesystem(descriptor)) {
             Ok(()) => {
-                self.slot.synced(covered);
+                self.slot.mark_synced(covered);
                 self.shared.descriptors.shrink();
-                self.shared.descriptors.keep_spare();
+                self.shared.descriptors.restore_reserved();
                 Ok(())
             }
             Err(errno) => {
@@ -524,14 +529,14 @@ impl DiskFile for RealFile {
         self.slot.keep_open();
     }
 
-    /// Looks at one byte in every 64 KiB, and at the last page, without waiting (`preadv2` with `RWF_NOWAIT`). So `false` is
-    /// certain but for luck, and `true` can overlook a gap of less than 64 KiB: such a read waits for the device, and is
-    /// no error. Bytes past the end count as resident. If the filesystem lacks that flag, `mincore` is used.
+    /// Probes one byte per 64 KiB, and the last page, with `RWF_NOWAIT`, or uses `mincore` if the filesystem lacks that
+    /// flag. A smaller uncached gap can be missed, which only makes the later read block. Bytes past the end count as
+    /// resident.
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool> {
         let Some(last) = len.checked_sub(1) else {
             return Ok(true);
         };
-        if self.is_memory.get() == Some(&true) {
+        if self.is_tmpfs.get() == Some(&true) {
             return Ok(true);
         }
         let guard = self.open_descriptor()?;
@@ -540,12 +545,12 @@ impl DiskFile for RealFile {
             let mut byte = [0];
             let mut slices = [IoSliceMut::new(&mut byte)];
             let at = position + distance as u64;
-            match system::read_now(borrow(&guard), &mut slices, at) {
+            match system::read_nowait(borrow(&guard), &mut slices, at) {
                 Ok(0) => return Ok(true),
                 Ok(_) => {}
                 Err(Errno::OPNOTSUPP) => {
                     let file = borrow(&guard);
-                    return Ok(self.is_memory(file)? || system::is_cached(file, position, len).unwrap_or(false));
+                    return Ok(self.is_tmpfs(file)? || system::is_cached(file, position, len).unwrap_or(false));
                 }
                 Err(Errno::AGAIN | Errno::NOSYS) => return Ok(false),
                 Err(errno) => return Err(errno.into()),
@@ -562,8 +567,8 @@ impl DiskFile for RealFile {
 
 impl Drop for RealFile {
     fn drop(&mut self) {
-        self.shared.names.write().remove(self.slot.id);
-        self.shared.descriptors.forget(&self.slot);
+        self.shared.paths.write().remove(self.slot.id);
+        self.shared.descriptors.remove(&self.slot);
     }
 }
 
@@ -572,21 +577,21 @@ fn open_file(path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
     Ok(retry_on_intr(|| rustix::fs::open(path, flags | OFlags::CLOEXEC, mode))?)
 }
 
-/// Removes a directory with all in it. Where it is a link, or a filesystem of its own, as for a partition on another disk, only
-/// Weir's files go, and the place unless something else is in it or mounted there.
+/// Removes a directory recursively. For a symlink or mount point (a partition on another disk), removes only Weir's
+/// files, and then the directory if it is empty and not a mount point.
 fn remove_tree(dir: &Path) -> io::Result<()> {
     let is_link = fs::read_link(dir).is_ok();
-    if !is_link && !system::is_mounted(dir) {
+    if !is_link && !system::is_mount_point(dir) {
         return fs::remove_dir_all(dir);
     }
-    let target = dir.canonicalize().map_err(|error| not_mounted(dir, error))?;
-    // Last, the one that says whose they are: the removal may be cut short.
+    let target = dir.canonicalize().map_err(|error| explain_dangling_link(dir, error))?;
+    // Remove `partition.metadata` last, so that the files can still be identified after an interruption.
     let mut last = None;
     for entry in fs::read_dir(&target)? {
         let entry = entry?;
         if entry.file_name() == PARTITION_METADATA {
             last = Some(entry.path());
-        } else if entry.file_name().to_str().is_some_and(is_weirs) && !entry.file_type()?.is_dir() {
+        } else if entry.file_name().to_str().is_some_and(is_weir_file) && !entry.file_type()?.is_dir() {
             fs::remove_file(entry.path())?;
         }
     }
@@ -598,7 +603,7 @@ fn remove_tree(dir: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The device of a file's filesystem, a number of another size on each system.
+/// The device id, whose integer type varies by platform.
 #[allow(clippy::unnecessary_cast)]
 fn device_of(stat: &rustix::fs::Stat) -> u64 {
     stat.st_dev as u64
@@ -627,7 +632,7 @@ fn is_unsupported(error: &io::Error) -> bool {
         .any(|errno| error.raw_os_error() == Some(errno.raw_os_error()))
 }
 
-fn removed() -> io::Error {
+fn removed_error() -> io::Error {
     io::Error::new(
         io::ErrorKind::NotFound,
         "the file was removed and its descriptor is closed",

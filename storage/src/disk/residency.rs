@@ -1,4 +1,4 @@
-//! `mincore`, for macOS and for filesystems such as overlayfs that cannot read without waiting.
+//! `mincore`, for macOS and for filesystems such as overlayfs that lack `RWF_NOWAIT`.
 
 #![allow(unsafe_code)]
 

@@ -1,25 +1,25 @@
-//! What both disks promise.
+//! Conformance tests that run against both the real and the simulated disk.
 
 use super::*;
 use std::io::ErrorKind;
 
 #[test]
-fn the_real_disk_conforms() {
+fn real_disk_passes_conformance_suite() {
     let dir = tempfile::tempdir().unwrap();
-    conforms(&RealDisk::new(100), dir.path());
+    check_conformance(&RealDisk::new(100), dir.path());
     let dir = tempfile::tempdir().unwrap();
-    conforms(&RealDisk::new(1), dir.path());
+    check_conformance(&RealDisk::new(1), dir.path());
 }
 
 #[test]
 #[cfg(target_os = "linux")]
-fn the_real_disk_conforms_in_memory() {
+fn real_disk_on_tmpfs_passes_conformance_suite() {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
-    conforms(&RealDisk::new(100), dir.path());
+    check_conformance(&RealDisk::new(100), dir.path());
 }
 
 #[test]
-fn a_link_to_what_is_not_mounted_is_not_taken_for_a_missing_directory() {
+fn dangling_symlink_is_not_reported_as_missing_directory() {
     let dir = tempfile::tempdir().unwrap();
     let (link, target) = (dir.path().join("t-0"), dir.path().join("mount/t-0"));
     std::os::unix::fs::symlink(&target, &link).unwrap();
@@ -32,7 +32,7 @@ fn a_link_to_what_is_not_mounted_is_not_taken_for_a_missing_directory() {
 }
 
 #[test]
-fn what_a_removed_link_leads_to_goes_as_well() {
+fn removing_symlinked_directory_deletes_only_weir_files() {
     let dir = tempfile::tempdir().unwrap();
     let (link, target) = (dir.path().join("t-0"), dir.path().join("other/t-0"));
     let disk = RealDisk::new(100);
@@ -64,11 +64,11 @@ fn what_a_removed_link_leads_to_goes_as_well() {
 }
 
 #[test]
-fn the_simulated_disk_conforms() {
-    conforms(&SimulatedDisk::new(1), Path::new("/data"));
+fn simulated_disk_passes_conformance_suite() {
+    check_conformance(&SimulatedDisk::new(1), Path::new("/data"));
 }
 
-fn conforms(disk: &dyn Disk, root: &Path) {
+fn check_conformance(disk: &dyn Disk, root: &Path) {
     let dir = root.join("conformance");
     disk.create_dir_all(&dir).unwrap();
     disk.create_dir_all(&dir).unwrap();
@@ -129,7 +129,7 @@ fn contents(disk: &dyn Disk, dir: &Path) {
     file.is_resident(0, 10).unwrap();
     assert!(file.is_resident(1000, 10).is_ok());
 
-    // A second handle is the same file; more slices than one system call takes are a short write.
+    // Both handles see the same file. The write has more slices than one system call accepts.
     let second = disk.open(&dir.join("a")).unwrap();
     let parts = vec![&b"ab"[..]; 2000];
     write_all_at(&*second, &parts, 0).unwrap();

@@ -1,5 +1,5 @@
-//! The journal on a disk that fails and loses power at any operation. After each crash the journal must be what it was
-//! after some append, at or behind the last that was synced.
+//! Runs the journal with disk faults and power loss at any operation. The recovered state must equal the state after
+//! some append, no earlier than the last synced one.
 
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{RngAlgorithm, TestRng, TestRunner};
@@ -12,7 +12,7 @@ use crate::disk::simulated::{CrashOptions, Fault, Keep, SimulatedDisk};
 use proptest::prelude::Strategy;
 
 const SEEDS: u64 = 400;
-const LIVES: usize = 6;
+const RESTARTS: usize = 6;
 const STEPS: usize = 40;
 
 /// A run of one seed: what was appended, and how much of it must survive.
@@ -20,14 +20,14 @@ struct Run {
     disk: SimulatedDisk,
     random: StdRng,
     records: TestRunner,
-    /// The state after each append, from the one that was recovered on.
-    history: Vec<Mirror>,
-    /// The first of them that a crash may leave.
+    /// The recovered state, followed by the state after each append.
+    history: Vec<JournalImage>,
+    /// Index in `history` of the oldest state that may survive a crash.
     durable: usize,
-    /// The position of each.
+    /// The journal position of each state in `history`.
     positions: Vec<JournalPosition>,
-    /// The state with an append that failed and is not taken back yet: a crash may leave it.
-    uncut: Option<Mirror>,
+    /// The state including a failed append that is not rolled back yet, which may survive a crash.
+    failed_append: Option<JournalImage>,
 }
 
 impl Run {
@@ -38,15 +38,15 @@ impl Run {
             disk: disk(seed),
             random: StdRng::seed_from_u64(seed),
             records: TestRunner::new_with_rng(Default::default(), TestRng::from_seed(RngAlgorithm::ChaCha, &bytes)),
-            history: vec![Mirror::default()],
+            history: vec![JournalImage::default()],
             durable: 0,
             positions: vec![JournalPosition(0)],
-            uncut: None,
+            failed_append: None,
         }
     }
 
-    /// Opens the journal, checks what it recovered, works on it, until the power fails.
-    fn live(&mut self, faults: bool) {
+    /// Opens the journal, checks the recovered state, runs random operations, and crashes.
+    fn run_until_crash(&mut self, faults: bool) {
         if faults && self.random.random_bool(0.3) {
             self.disk
                 .halt_at(self.disk.operations() + self.random.random_range(1..12));
@@ -56,7 +56,7 @@ impl Run {
             Ok(opened) => opened,
             Err(JournalError::Io { .. }) if faults => {
                 self.crash();
-                return self.live(false);
+                return self.run_until_crash(false);
             }
             Err(error) => panic!("{error}"),
         };
@@ -110,20 +110,20 @@ impl Run {
         }
     }
 
-    /// A rewriting with appends and syncs between its steps.
+    /// Rewrites the journal, with appends and syncs between the steps.
     fn rewrite(&mut self, journal: &Journal) -> Result<(), JournalError> {
         let Some(rewriting) = journal.begin_rewriting()? else {
             return Ok(());
         };
-        self.meanwhile(journal);
+        self.interleave_writes(journal);
         let new = journal.build(&rewriting)?;
-        self.meanwhile(journal);
+        self.interleave_writes(journal);
         journal.switch_to(new)?;
-        self.meanwhile(journal);
+        self.interleave_writes(journal);
         journal.finish(&rewriting)
     }
 
-    fn meanwhile(&mut self, journal: &Journal) {
+    fn interleave_writes(&mut self, journal: &Journal) {
         for _ in 0..self.random.random_range(0..3) {
             self.append(journal);
         }
@@ -152,22 +152,22 @@ impl Run {
         self.appended(journal, state, written);
     }
 
-    fn appended(&mut self, journal: &Journal, state: Mirror, written: Result<JournalPosition, JournalError>) {
+    fn appended(&mut self, journal: &Journal, state: JournalImage, written: Result<JournalPosition, JournalError>) {
         match written {
             Ok(position) => {
                 assert!(position > *self.positions.last().unwrap(), "positions grow");
-                assert_eq!(journal.state.lock().mirror.groups, state.groups);
+                assert_eq!(journal.state.lock().image.groups, state.groups);
                 self.history.push(state);
                 self.positions.push(position);
-                self.uncut = None;
+                self.failed_append = None;
             }
-            // It could not be taken back, so it may be there after the crash. Nothing can follow.
+            // The rollback failed, so the append may survive the crash. The journal is poisoned.
             Err(JournalError::Io { .. }) if journal.state.lock().poisoned.is_some() => {
                 self.history.push(state);
                 self.positions.push(JournalPosition(u64::MAX));
             }
-            Err(JournalError::Io { operation: "write", .. }) if journal.state.lock().file.uncut.is_some() => {
-                self.uncut = Some(state);
+            Err(JournalError::Io { operation: "write", .. }) if journal.state.lock().file.failed_write.is_some() => {
+                self.failed_append = Some(state);
             }
             Err(_) => {}
         }
@@ -191,31 +191,31 @@ impl Run {
     }
 
     fn check(&mut self, journal: &Journal, recovered: &RecoveredJournal) {
-        let found = journal.state.lock().mirror.clone();
+        let found = journal.state.lock().image.clone();
         assert_eq!(found.groups, recovered.groups);
-        let same = |state: &&Mirror| {
+        let same = |state: &&JournalImage| {
             state.groups == found.groups && state.boot_id == found.boot_id && state.stopped == found.stopped
         };
         let durable = &self.history[self.durable..];
         assert!(
-            durable.iter().chain(&self.uncut).any(|state| same(&state)),
+            durable.iter().chain(&self.failed_append).any(|state| same(&state)),
             "{} states, found {found:#?}",
             durable.len()
         );
         self.history = vec![found];
         self.positions = vec![journal.written()];
         self.durable = 0;
-        self.uncut = None;
+        self.failed_append = None;
     }
 }
 
 #[test]
-fn what_is_synced_survives_every_crash() {
+fn synced_records_survive_every_crash() {
     let mut counts = BTreeMap::new();
     for seed in 0..SEEDS {
         let mut run = Run::new(seed);
-        for _ in 0..LIVES {
-            run.live(true);
+        for _ in 0..RESTARTS {
+            run.run_until_crash(true);
         }
         let (journal, recovered) = open(&run.disk).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
         run.check(&journal, &recovered);
@@ -237,9 +237,9 @@ fn what_is_synced_survives_every_crash() {
     }
 }
 
-/// A write that failed may be on the disk in full, and the cut that took it back may be lost.
+/// A failed write may be fully on disk, and a crash could lose its rollback.
 #[test]
-fn a_failed_append_never_comes_back() {
+fn failed_append_does_not_reappear_after_crash() {
     for seed in 0..4000 {
         let disk = disk(seed);
         let (journal, _) = open(&disk).unwrap();
@@ -250,9 +250,9 @@ fn a_failed_append_never_comes_back() {
     }
 }
 
-/// The write that completes a generation failed, but may be on the disk in full: the old one went on.
+/// The write of `Complete` failed but may be fully on disk, while appends continued in the old generation.
 #[test]
-fn a_generation_that_was_given_up_never_counts() {
+fn recovery_ignores_abandoned_generation() {
     for seed in 0..400 {
         let disk = disk(seed);
         let (journal, _) = open(&disk).unwrap();
@@ -270,7 +270,7 @@ fn a_generation_that_was_given_up_never_counts() {
 }
 
 #[test]
-fn damage_below_the_synced_end_is_always_detected() {
+fn corruption_below_synced_end_is_always_detected() {
     for seed in 0..SEEDS {
         let mut run = Run::new(seed);
         let (journal, _) = open(&run.disk).unwrap();

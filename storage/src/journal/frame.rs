@@ -1,31 +1,28 @@
 //! The header of a journal file and the frame around each write (layout: see the journal's module page).
 
-/// Bytes of the file's header.
-pub(super) const HEADER: usize = 24;
-/// Bytes of a write before its records.
-pub(super) const HEAD: usize = 24;
-/// Bytes of a write that its length does not count.
-const UNCOUNTED: usize = 8;
-/// Records that a frame may hold: what one append may have.
+pub(super) const FILE_HEADER_LEN: usize = 24;
+pub(super) const HEAD_LEN: usize = 24;
+/// The length and CRC fields, which a frame's length excludes.
+const PREFIX_LEN: usize = 8;
+/// Maximum size of a frame's records.
 const MAX_BODY: usize = super::MAX_APPEND;
 
 pub(super) const VERSION: u32 = 1;
 const MAGIC: &[u8; 8] = b"weirjrnl";
 
-/// What stands at the front of a file.
+/// The result of validating a file header.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Header {
-    /// The header of this generation.
-    Sound,
-    /// A sound header of another version.
+    /// Valid for the expected generation.
+    Valid,
+    /// Valid, but with an unsupported version.
     Version(u32),
-    /// None, torn, or another file's.
-    Bad,
+    /// Missing, torn, or from another generation.
+    Invalid,
 }
 
-/// The header of a file.
-pub(super) fn header(generation: u64) -> [u8; HEADER] {
-    let mut header = [0; HEADER];
+pub(super) fn header(generation: u64) -> [u8; FILE_HEADER_LEN] {
+    let mut header = [0; FILE_HEADER_LEN];
     header[..8].copy_from_slice(MAGIC);
     header[8..12].copy_from_slice(&VERSION.to_be_bytes());
     header[12..20].copy_from_slice(&generation.to_be_bytes());
@@ -34,64 +31,64 @@ pub(super) fn header(generation: u64) -> [u8; HEADER] {
     header
 }
 
-/// Looks at the front of a file.
+/// Validates the file header.
 pub(super) fn read_header(file: &[u8], generation: u64) -> Header {
-    let Some(header) = file.first_chunk::<HEADER>() else {
-        return Header::Bad;
+    let Some(header) = file.first_chunk::<FILE_HEADER_LEN>() else {
+        return Header::Invalid;
     };
     let crc = crc32c::crc32c(&header[..20]);
     if header[..8] != *MAGIC || header[12..20] != generation.to_be_bytes() || header[20..] != crc.to_be_bytes() {
-        return Header::Bad;
+        return Header::Invalid;
     }
     match u32_at(header, 8) {
-        VERSION => Header::Sound,
+        VERSION => Header::Valid,
         other => Header::Version(other),
     }
 }
 
-/// What stands before the records `body` of a write.
-pub(super) fn head(generation: u64, position: u64, synced_end: u64, body: &[u8]) -> [u8; HEAD] {
-    let mut head = [0; HEAD];
-    let length = u32::try_from(HEAD - UNCOUNTED + body.len()).expect("the body is bounded");
+/// Encodes the frame header for the records in `body`.
+pub(super) fn head(generation: u64, position: u64, synced_end: u64, body: &[u8]) -> [u8; HEAD_LEN] {
+    let mut head = [0; HEAD_LEN];
+    let length = u32::try_from(HEAD_LEN - PREFIX_LEN + body.len()).expect("the body is bounded");
     head[..4].copy_from_slice(&length.to_be_bytes());
     head[8..16].copy_from_slice(&position.to_be_bytes());
     head[16..].copy_from_slice(&synced_end.to_be_bytes());
-    let crc = crc(generation, &[&head[UNCOUNTED..], body]);
+    let crc = crc(generation, &[&head[PREFIX_LEN..], body]);
     head[4..8].copy_from_slice(&crc.to_be_bytes());
     head
 }
 
-/// A sound write.
+/// A validated frame.
 #[derive(Debug)]
 pub(super) struct Frame<'a> {
     /// How far the file was known to be synced.
     pub(super) synced_end: u64,
     /// The records.
     pub(super) body: &'a [u8],
-    /// Where the next write begins.
+    /// Position of the next frame.
     pub(super) end: usize,
 }
 
-/// The write that begins at byte `at` of a file's content, if a sound one does.
+/// Returns the frame at byte `at`, if it is valid.
 pub(super) fn read(file: &[u8], at: usize, generation: u64) -> Option<Frame<'_>> {
     let bytes = file.get(at..)?;
-    let head = bytes.first_chunk::<HEAD>()?;
+    let head = bytes.first_chunk::<HEAD_LEN>()?;
     let synced_end = u64_at(head, 16);
     if u64_at(head, 8) != at as u64 || synced_end > at as u64 {
         return None;
     }
     let length = u32_at(head, 0) as usize;
-    if !(HEAD - UNCOUNTED..=HEAD - UNCOUNTED + MAX_BODY).contains(&length) {
+    if !(HEAD_LEN - PREFIX_LEN..=HEAD_LEN - PREFIX_LEN + MAX_BODY).contains(&length) {
         return None;
     }
-    let counted = bytes.get(UNCOUNTED..UNCOUNTED + length)?;
+    let counted = bytes.get(PREFIX_LEN..PREFIX_LEN + length)?;
     if u32_at(head, 4) != crc(generation, &[counted]) {
         return None;
     }
     Some(Frame {
         synced_end,
-        body: &counted[HEAD - UNCOUNTED..],
-        end: at + UNCOUNTED + length,
+        body: &counted[HEAD_LEN - PREFIX_LEN..],
+        end: at + PREFIX_LEN + length,
     })
 }
 

@@ -1,7 +1,6 @@
-//! What the journal's records add up to.
+//! The in-memory state built by applying journal records.
 //!
-//! Invariant: applying the same records in the same order gives the same state, whether they come from an append, from the
-//! file at open, or from the live state of a rewritten file and what was appended since.
+//! Invariant: the state is the same whether it is built from appends, by replay at startup, or from a rewritten file.
 
 use std::collections::BTreeMap;
 
@@ -10,15 +9,15 @@ use super::record::{
     Record, SyncedMark, decode,
 };
 
-/// Bytes of records after which the live state goes on in another write.
-const LIVE_WRITE: usize = 1 << 20;
+/// A rewrite splits the live state into frames of about this size.
+const REWRITE_FRAME_BYTES: usize = 1 << 20;
 
 /// The state of one group.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GroupState {
     /// Term and vote.
     pub hard_state: HardState,
-    /// Raft's own entries, by increasing index; between them stand the batches of the segments.
+    /// Non-data Raft entries, ordered by index. The indexes between them belong to batches in the segments.
     pub entries: Vec<RaftEntry>,
     /// The last checkpoint. Each anchor carries a commit and an applied index as well, which may be newer.
     pub checkpoint: Option<Checkpoint>,
@@ -26,33 +25,33 @@ pub struct GroupState {
     pub anchors: BTreeMap<i64, Anchor>,
     /// How far the segments are synced.
     pub synced_mark: Option<SyncedMark>,
-    /// The log start offset that was asked for, if ever: see [`Record::StartOffset`].
+    /// The requested log start offset, if any: see [`Record::StartOffset`].
     pub start_offset: Option<i64>,
-    /// The segments that the cleaner has written, by base offset: all those below the first anchor.
+    /// The compacted segments, by base offset. These are all segments below the first anchor.
     pub cleaned: BTreeMap<i64, CleanedSegment>,
-    /// The one of them that may still have to be put in its place.
+    /// Base offset of a cleaned segment whose swap may be incomplete.
     pub replacing: Option<i64>,
-    /// How far the cleaner has looked at the log.
+    /// The first offset that has not been compacted.
     pub dirty_from: Option<i64>,
-    /// Its log comes from another replica, and may still lie beside the partition's directory.
+    /// A snapshot from another replica is being installed, and its files may still be in the staging directory.
     pub is_installing: bool,
-    /// The terms that began below the first anchor, where there are cleaned segments: Raft has no entries of them any more.
+    /// Start offsets of the terms in the cleaned segments, whose Raft entries have been dropped.
     pub epochs: Vec<EpochStart>,
-    /// The member that all this belongs to, if that was ever said.
+    /// The Raft member id that owns this state, if recorded.
     pub member: Option<u64>,
-    /// Whether it may lack what it has reported, if it ever reported anything before its sync.
+    /// Whether acknowledged entries may have been lost. `None` if the replica never acknowledged before syncing.
     pub caching: Option<Caching>,
-    /// The directory that has its log.
+    /// The log directory that holds the group's log.
     pub home: Home,
 }
 
 impl GroupState {
-    /// Whether its log cannot have a batch yet: none is written before the journal has a term.
+    /// Whether the log must still be empty, because no batch is written before the journal has a term.
     pub fn is_blank(&self) -> bool {
         self.hard_state.term == 0 && self.synced_mark.is_none()
     }
 
-    /// The record of where its log lies, unless that goes without saying.
+    /// The [`Record::Home`] for this group, or `None` if it is in the default log directory.
     pub fn home_record(&self) -> Option<Record> {
         (self.home != Home::default()).then_some(Record::Home(self.home))
     }
@@ -66,7 +65,7 @@ impl GroupState {
             }
             Record::Cut { from_index } => {
                 self.drop_entries_from(*from_index);
-                // An anchor's index is the last before its segment, so one at `from_index - 1` still stands.
+                // An anchor holds the last index before its segment, so an anchor at `from_index - 1` stays valid.
                 self.anchors.retain(|_, anchor| anchor.index < *from_index);
                 self.synced_mark = self.synced_mark.filter(|mark| mark.last_index < *from_index);
             }
@@ -76,13 +75,13 @@ impl GroupState {
             }
             Record::AnchorsDropped { below } => {
                 self.drop_anchors_below(*below);
-                // The last that began before is in force there.
+                // Keep the epoch that is in effect at the new log start.
                 let begun = self.epochs.partition_point(|epoch| epoch.start <= *below);
                 self.epochs.drain(..begun.saturating_sub(1));
                 self.cleaned = self.cleaned.split_off(below);
                 if self.cleaned.is_empty() {
-                    // Terms may have begun since whose entries go with the anchors: the first one left says which is in
-                    // force there.
+                    // These epochs may be stale, since entries of later terms are dropped with their anchors. The first
+                    // remaining anchor has the term.
                     self.epochs.clear();
                 }
                 self.replacing = self.replacing.filter(|base| base >= below);
@@ -117,12 +116,12 @@ impl GroupState {
         }
     }
 
-    /// Remembers where the terms began whose entries go with the anchors below `base`.
+    /// Saves the start offsets of terms whose entries will be dropped with the anchors below `base`.
     fn keep_epochs_below(&mut self, base: i64) {
         let Some((&first, anchor)) = self.anchors.first_key_value() else {
             return;
         };
-        // The entry that began the term in force there has expired, or was never here: files have taken its place.
+        // The first entry of the oldest term was removed by retention or a snapshot, so take the term from the anchor.
         if self.entries.first().is_none_or(|entry| entry.index > 1) {
             self.push_epoch(EpochStart {
                 term: anchor.term_before,
@@ -142,7 +141,7 @@ impl GroupState {
         }
     }
 
-    /// An epoch that has no batch counts for nothing: the next one begins where it did.
+    /// Adds a newer epoch, replacing preceding epochs that have no batches.
     fn push_epoch(&mut self, epoch: EpochStart) {
         if self.epochs.last().is_some_and(|last| last.term >= epoch.term) {
             return;
@@ -153,7 +152,7 @@ impl GroupState {
         self.epochs.push(epoch);
     }
 
-    /// The records of the cleaned segments: the one that is not in its place yet comes last.
+    /// The records that restore the compaction state. A segment whose swap is incomplete comes last.
     fn cleaned_records(&self) -> impl Iterator<Item = Record> {
         let is_replacing = |base: &i64| Some(*base) == self.replacing;
         let in_place = self.cleaned.iter().filter(move |(base, _)| !is_replacing(base));
@@ -171,9 +170,9 @@ impl GroupState {
             .truncate(self.entries.partition_point(|entry| entry.index < index));
     }
 
-    /// The fewest records that give this state.
+    /// A minimal sequence of records that rebuilds this state.
     fn live_records(&self) -> impl Iterator<Item = Record> {
-        // What the cleaner did stands before the anchors: there it drops none.
+        // `Cleaned` records drop anchors when applied, so they must come before the anchors.
         std::iter::once(Record::HardState(self.hard_state))
             .chain(self.cleaned_records())
             .chain(self.entries.iter().cloned().map(Record::Entry))
@@ -190,19 +189,19 @@ impl GroupState {
 
 /// The state of all groups and of the node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Mirror {
+pub(super) struct JournalImage {
     pub(super) groups: BTreeMap<GroupId, GroupState>,
-    /// Of the last start.
+    /// Boot id of the last startup.
     pub(super) boot_id: Option<String>,
     /// Whether the last record says that the node stopped.
     pub(super) stopped: bool,
-    /// Whether the file's live state is whole.
+    /// Whether the file's `Complete` record has been seen.
     pub(super) complete: bool,
-    /// Bytes of the records in [`Self::live`], heads of writes aside.
+    /// Encoded size of the records in [`Self::encode_live`], without frame headers.
     live_bytes: usize,
 }
 
-impl Mirror {
+impl JournalImage {
     pub(super) fn apply(&mut self, group: GroupId, record: &Record) {
         self.stopped = false;
         if matches!(record, Record::GroupRemoved) {
@@ -257,8 +256,8 @@ impl Mirror {
         }
     }
 
-    /// Applies the records of a sound write. An error says what is not understood.
-    pub(super) fn apply_write(&mut self, mut body: &[u8]) -> Result<(), &'static str> {
+    /// Decodes and applies the records of a validated frame.
+    pub(super) fn apply_frame(&mut self, mut body: &[u8]) -> Result<(), &'static str> {
         while !body.is_empty() {
             match decode(&mut body)? {
                 Decoded::Group(group, record) => self.apply(group, &record),
@@ -268,35 +267,35 @@ impl Mirror {
         Ok(())
     }
 
-    /// About the bytes of a file that holds nothing but the live state.
+    /// Approximate size of the journal after a rewrite.
     pub(super) fn live_bytes(&self) -> usize {
         self.live_bytes
     }
 
-    /// The live state, as the records of several writes.
-    pub(super) fn live(&self) -> Vec<Vec<u8>> {
-        let mut writes = Vec::new();
-        let mut write = Vec::new();
+    /// Encodes the live state as a list of frame bodies.
+    pub(super) fn encode_live(&self) -> Vec<Vec<u8>> {
+        let mut bodies = Vec::new();
+        let mut body = Vec::new();
         if let Some(boot_id) = &self.boot_id {
             NodeRecord::Started {
                 boot_id: boot_id.clone(),
             }
-            .encode(&mut write);
+            .encode(&mut body);
         }
         for (group, state) in &self.groups {
             for record in state.live_records() {
-                record.encode(*group, &mut write);
-                if write.len() >= LIVE_WRITE {
-                    writes.push(std::mem::take(&mut write));
+                record.encode(*group, &mut body);
+                if body.len() >= REWRITE_FRAME_BYTES {
+                    bodies.push(std::mem::take(&mut body));
                 }
             }
         }
         if self.stopped {
-            NodeRecord::Stopped.encode(&mut write);
+            NodeRecord::Stopped.encode(&mut body);
         }
-        if !write.is_empty() {
-            writes.push(write);
+        if !body.is_empty() {
+            bodies.push(body);
         }
-        writes
+        bodies
     }
 }

@@ -1,15 +1,16 @@
-//! The node journal: what Raft keeps outside the segments.
+//! The node journal: Raft state that is not stored in the segments.
 //!
-//! Invariant: what [`Journal::sync`] answered for is there after any crash, in the order in which it was written, and
-//! nothing that was torn is ever taken for a record. Damage to what was synced is an error at open, never a shorter journal.
+//! Invariant: everything covered by a successful [`Journal::sync`] survives any crash, in order, and torn writes are
+//! never read as records. Corruption of synced data fails the open instead of truncating the journal.
 //!
-//! One append-only file for all groups of a node, so that thousands of elections share one sync: term and vote, raft's own
-//! entries (the batches are in the segments), checkpoints, anchors of segments, synced marks. It is rewritten, as the next
-//! generation, when it is mostly dead. In memory it is mirrored as the state of each group.
+//! All Raft groups of a node share one append-only file, so that thousands of elections share one sync. It holds term
+//! and vote, non-data Raft entries, checkpoints, segment anchors and synced marks. Each group's state is mirrored in
+//! memory. Once most of the file is obsolete, it is rewritten as the next generation.
 //!
 //! # Files
 //!
-//! `journal/<generation, 20 digits>.journal` in the data directory, big-endian. A header, then writes until the end:
+//! `journal/<generation, 20 digits>.journal` in the data directory, big-endian. A header is followed by one frame per
+//! write:
 //!
 //! ```text
 //!  0                 8         12                20        24
@@ -22,29 +23,26 @@
 //!  +---------+---------+-----------------+-----------------+------------
 //!  0         4         8                 16                24
 //!
-//!  length      bytes behind the crc
-//!  crc         CRC32C of the generation (u64) and of all that is behind the crc
+//!  length      bytes after the crc
+//!  crc         CRC32C of the generation (u64) and of everything after the crc
 //!  position    where this write begins in this file
 //!  synced end  how far this file was known to be synced when this was written
 //! ```
 //!
-//! The records of one write appear together or not at all. Their layout is in the `record` module.
+//! The records of a frame are atomic. Their layout is in the `record` module.
 //!
-//! At open the file is read to the first write whose length, position or crc does not fit. If any sound write, before it or
-//! behind it, carries a synced end behind that place, this is damage and an error. Otherwise what is there was never
-//! synced, and is cut.
+//! Recovery reads up to the first frame with an invalid length, position or CRC. If any valid frame, even a later one,
+//! has a synced end beyond that point, the journal is corrupt. Otherwise the rest was never synced, and is truncated.
 //!
 //! # Rewriting
 //!
-//! The next generation counts once it holds its `Complete` record, with every write before it sound; until then the one
-//! before it is the journal. The order that makes a crash harmless at every step:
+//! A new generation takes effect once it is valid up to its `Complete` record. This order is crash-safe at every step:
 //!
-//! 1. under the lock, the live state is encoded; from here on each append is kept for catching up, too;
-//! 2. the new file is created, gets the live state, is synced; then its directory is synced, so that its name is there
-//!    before anything relies on it;
-//! 3. under the lock, the appends kept and `Complete` are written to it, and it takes the place of the old one;
-//! 4. it is synced. Until that is over, everything synced is in the old file as well, which is whole;
-//! 5. the old file is removed.
+//! 1. Under the lock, encode the live state, and start buffering later appends.
+//! 2. Write the live state to the new file. Sync the file, then its directory.
+//! 3. Under the lock, write the buffered appends and `Complete`, and switch to the new file.
+//! 4. Sync it. Until then, the old file is intact and holds all synced records.
+//! 5. Remove the old file.
 
 mod error;
 mod frame;
@@ -78,29 +76,28 @@ pub use record::{
 
 use crate::disk::{Disk, DiskFile, is_full, write_all_at};
 use crate::planted::{Bug, is_planted};
-use group_state::Mirror;
+use group_state::JournalImage;
 use record::NodeRecord;
 use rewrite::CatchUp;
 
-/// Bytes of records that one append may have.
+/// Maximum encoded size of the records of one append.
 pub const MAX_APPEND: usize = 16 << 20;
 
-/// A place in the journal. Grows with every append, over generations; means nothing after a restart.
+/// A logical position that increases with every append, across generations. Not valid after a restart.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Hash)]
 pub struct JournalPosition(pub u64);
 
-/// What was found at open.
+/// The state recovered by [`Journal::open`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoveredJournal {
-    /// The groups. Entries are those of the journal alone, in the order of their indexes; the batches between them are in
-    /// the segments. Only the two together show the last contiguous index, so dropping what is past it is the log's part
-    /// (by a [`Record::Cut`]).
+    /// Each group's state, with its journal entries only. The last contiguous index also depends on the segments, so
+    /// log recovery drops any later entries, with a [`Record::Cut`].
     pub groups: BTreeMap<GroupId, GroupState>,
-    /// The boot id that the last [`Journal::started`] noted.
+    /// The boot id recorded by the last [`Journal::started`].
     pub last_boot_id: Option<String>,
     /// Whether the very last thing written was [`Journal::stopped`].
     pub clean_shutdown: bool,
-    /// Whether there was none: nothing was ever written in this data directory, or the journal was lost.
+    /// No journal existed: the data directory is new, or its journal was lost.
     pub is_new: bool,
 }
 
@@ -111,8 +108,8 @@ pub struct Journal {
     /// The directory of the journal's files.
     dir: PathBuf,
     state: Mutex<State>,
-    /// Held during a sync: one at a time, the next one finds its work done. Taken before `state`, never while it is held.
-    syncing: Mutex<synced_position::Witness>,
+    /// Serializes syncs, so that a waiting thread may find its data already synced. Lock order: before `state`.
+    sync_lock: Mutex<synced_position::PositionFile>,
     /// Notified after each sync, also a failed one.
     sync_ended: Condvar,
 }
@@ -120,18 +117,18 @@ pub struct Journal {
 #[derive(Debug)]
 struct State {
     file: OpenFile,
-    mirror: Mirror,
-    /// How far all is durable, as a [`JournalPosition`].
+    image: JournalImage,
+    /// The durable [`JournalPosition`].
     synced: u64,
-    /// The end of the last append that waits for a sync, as a [`JournalPosition`].
+    /// The [`JournalPosition`] after the last append that needs a prompt sync.
     urgent_end: u64,
-    /// When the oldest lazy append since the last sync began was made.
+    /// Time of the oldest lazy append since the last sync began.
     lazy_since: Option<u64>,
-    /// When the oldest lazy append was made that the sync under way covers.
+    /// Time of the oldest lazy append covered by the sync in progress.
     lazy_in_sync: Option<u64>,
-    /// Present while a rewriting is under way.
+    /// Present during a rewrite.
     catch_up: Option<CatchUp>,
-    /// Why nothing more can be promised.
+    /// The error of a failed sync, after which all writes are rejected.
     poisoned: Option<String>,
 }
 
@@ -141,37 +138,36 @@ struct OpenFile {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
     generation: u64,
-    /// The [`JournalPosition`] of its first byte.
+    /// The [`JournalPosition`] of the file's first byte.
     base: u64,
-    /// Its end.
     len: u64,
-    /// How far it is known to be synced.
+    /// Length of the prefix known to be durable.
     synced: u64,
-    /// A failed write may have left something behind the end that could not be cut off yet.
-    uncut: Option<Uncut>,
+    /// A failed write may have left bytes after `len` that still have to be truncated.
+    failed_write: Option<FailedWrite>,
 }
 
-/// What a failed write has left.
+/// How much of a failed write may have reached the file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Uncut {
-    /// Never all of it: there was no room.
-    Part,
-    /// Maybe all of it: a crash that lost only the cut would bring it back, so the cut is synced.
-    MaybeWhole,
+enum FailedWrite {
+    /// The disk was full, so the frame is incomplete.
+    Partial,
+    /// The frame may be complete. The truncation must be synced, or a crash could bring the frame back.
+    MaybeComplete,
 }
 
-/// What a sync under way covers.
+/// The data covered by a sync in progress.
 #[derive(Debug)]
-struct Covers {
+struct SyncTarget {
     file: Arc<dyn DiskFile>,
     generation: u64,
-    /// The end of that file.
+    /// File length at the start of the sync.
     len: u64,
-    /// The same as a [`JournalPosition`].
+    /// `len` as a [`JournalPosition`].
     written: u64,
 }
 
-/// Whether an append waits for a sync.
+/// Whether an append needs a prompt sync.
 #[derive(Debug, Clone, Copy)]
 enum Urgency {
     Urgent,
@@ -179,64 +175,61 @@ enum Urgency {
 }
 
 impl Journal {
-    /// Opens the journal in the data directory `dir`, or begins one there. What it answers is synced.
+    /// Opens or creates the journal in the data directory `dir`. The returned state is durable.
     ///
-    /// Errors: [`JournalError::Damaged`] where something that was synced cannot be read any more, and the node must not
-    /// start.
+    /// Fails with [`JournalError::Damaged`] if synced data is unreadable. The node must not start in that case.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path) -> Result<(Journal, RecoveredJournal), JournalError> {
         recovery::open(disk, dir)
     }
 
-    /// What [`Journal::open`] would find in the data directory `dir`, without a change to anything there; `None` where
-    /// no journal was ever in use. For a directory that no node holds.
+    /// Reads the journal of a stopped node without modifying `dir`. Returns `None` if no journal was ever in use.
     pub fn inspect(disk: &dyn Disk, dir: &Path) -> Result<Option<RecoveredJournal>, JournalError> {
         recovery::inspect(disk, dir)
     }
 
-    /// Writes the records, together, behind all before, and answers the position that a sync must reach to cover them.
+    /// Appends the records atomically, and returns the position that a sync must reach to cover them.
     ///
-    /// An error leaves the journal as it was, also where the disk is full: the next append may succeed. Only a failed sync
-    /// poisons it.
+    /// An error, including a full disk, leaves the journal unchanged and usable. Only a failed sync poisons it.
     pub fn append(&self, records: &[(GroupId, Record)]) -> Result<JournalPosition, JournalError> {
         self.append_records(records, Urgency::Urgent)
     }
 
-    /// As [`Self::append`], for synced marks and checkpoints, which no one waits for: they leave [`Self::needs_sync`] as
-    /// it is. `now_ms` is the monotonic time, milliseconds; see [`Self::lazy_since`].
+    /// Like [`Self::append`], but does not set [`Self::needs_sync`]. For synced marks and checkpoints, which nothing
+    /// waits for. `now_ms` is monotonic time; see [`Self::lazy_since`].
     pub fn append_lazily(&self, records: &[(GroupId, Record)], now_ms: u64) -> Result<JournalPosition, JournalError> {
         self.append_records(records, Urgency::Lazy { now_ms })
     }
 
-    /// Notes that the node has started under this boot id. Call it when recovery is over and not before: a start that
-    /// dies half-way through recovery has cut nothing yet that a reboot may have torn.
+    /// Records a startup under `boot_id`. Call only after recovery, so that an interrupted recovery is repeated with
+    /// the reboot still detected.
     pub fn started(&self, boot_id: &str) -> Result<JournalPosition, JournalError> {
         self.append_node_record(NodeRecord::Started {
             boot_id: boot_id.to_owned(),
         })
     }
 
-    /// Notes a clean shutdown and syncs. Call it last, after everything else on the disk is synced.
+    /// Records a clean shutdown and syncs. Call last, after everything else on the disk is synced.
     pub fn stopped(&self) -> Result<JournalPosition, JournalError> {
         self.append_node_record(NodeRecord::Stopped)?;
         self.sync()
     }
 
-    /// Makes durable what was written before the call, and answers how far the journal is durable then. Appends go on
-    /// meanwhile. A failed sync poisons the journal until the node restarts.
+    /// Syncs all earlier appends and returns the durable position. Does not block appends. A failure poisons the
+    /// journal until restart.
     pub fn sync(&self) -> Result<JournalPosition, JournalError> {
-        let wanted = self.state.lock().sound()?.written();
-        let witness = self.syncing.lock();
+        let wanted = self.state.lock().check_poison()?.written();
+        let position_file = self.sync_lock.lock();
         let mut state = self.state.lock();
-        if state.sound()?.synced >= wanted {
+        if state.check_poison()?.synced >= wanted {
             return Ok(JournalPosition(state.synced));
         }
-        let covers = state.begin_sync();
+        let target = state.begin_sync();
         drop(state);
-        let result = covers.file.sync_data();
+        let result = target.file.sync_data();
         if result.is_ok() {
-            witness.tell(covers.generation, covers.len);
+            position_file.record(target.generation, target.len);
         }
-        let synced = self.state.lock().end_sync(covers, result);
+        let synced = self.state.lock().end_sync(target, result);
         self.sync_ended.notify_all();
         synced
     }
@@ -259,19 +252,19 @@ impl Journal {
         JournalPosition(self.state.lock().synced)
     }
 
-    /// Whether something other than lazy records waits for a sync, or those were hurried.
+    /// Whether a non-lazy append, or one promoted by [`Self::hurry`], is still unsynced.
     pub fn needs_sync(&self) -> bool {
         let state = self.state.lock();
         state.urgent_end > state.synced
     }
 
-    /// What was appended lazily so far waits for a sync as well.
+    /// Promotes all lazy appends so far, so that they count for [`Self::needs_sync`].
     pub fn hurry(&self) {
         let mut state = self.state.lock();
         state.urgent_end = state.written();
     }
 
-    /// The `now_ms` of the oldest lazy append that is not durable yet: who owns the journal hurries it a second after it.
+    /// The `now_ms` of the oldest unsynced lazy append. The journal's owner calls [`Self::hurry`] a second later.
     pub fn lazy_since(&self) -> Option<u64> {
         let state = self.state.lock();
         state.lazy_in_sync.or(state.lazy_since)
@@ -279,7 +272,7 @@ impl Journal {
 
     /// A group's state, as of the last append.
     pub fn group(&self, group: GroupId) -> Option<GroupState> {
-        let mut state = self.state.lock().mirror.groups.get(&group).cloned();
+        let mut state = self.state.lock().image.groups.get(&group).cloned();
         if is_planted(Bug::CutBelowSyncedMark)
             && let Some(state) = &mut state
         {
@@ -288,27 +281,27 @@ impl Journal {
         state
     }
 
-    /// Whether it has any record of a group, as of the last append.
+    /// Whether the journal has state for a group, as of the last append.
     pub fn has_group(&self, group: GroupId) -> bool {
-        self.state.lock().mirror.groups.contains_key(&group)
+        self.state.lock().image.groups.contains_key(&group)
     }
 
-    /// Where a group's log lies, as of the last append.
+    /// The log directory of a group, as of the last append.
     pub fn home(&self, group: GroupId) -> Home {
         let state = self.state.lock();
-        state.mirror.groups.get(&group).map(|it| it.home).unwrap_or_default()
+        state.image.groups.get(&group).map(|g| g.home).unwrap_or_default()
     }
 
-    /// How far a group's log was cleaned, as of the last append.
+    /// The first uncompacted offset of a group's log, as of the last append.
     pub fn dirty_from(&self, group: GroupId) -> Option<i64> {
-        self.state.lock().mirror.groups.get(&group)?.dirty_from
+        self.state.lock().image.groups.get(&group)?.dirty_from
     }
 
-    /// Whether the journal was not told yet that a group's last cleaned segment is in its place, as of the last append.
+    /// Whether the swap of a group's last cleaned segment is not yet recorded as complete.
     pub fn is_replacing(&self, group: GroupId) -> bool {
         let state = self.state.lock();
         state
-            .mirror
+            .image
             .groups
             .get(&group)
             .is_some_and(|state| state.replacing.is_some())
@@ -332,7 +325,7 @@ impl Journal {
         let mut state = self.state.lock();
         let position = state.write(body, urgency)?;
         for (group, record) in records {
-            state.mirror.apply(*group, record);
+            state.image.apply(*group, record);
         }
         Ok(position)
     }
@@ -343,7 +336,7 @@ impl Journal {
         record.encode(&mut body);
         let mut state = self.state.lock();
         let position = state.write(body, Urgency::Urgent)?;
-        state.mirror.apply_node(&record);
+        state.image.apply_node(&record);
         Ok(position)
     }
 }
@@ -353,8 +346,7 @@ impl State {
         self.file.base + self.file.len
     }
 
-    /// Itself, unless it is poisoned.
-    fn sound(&self) -> Result<&Self, JournalError> {
+    fn check_poison(&self) -> Result<&Self, JournalError> {
         match &self.poisoned {
             Some(reason) => Err(JournalError::Poisoned {
                 path: self.file.path.clone(),
@@ -369,9 +361,9 @@ impl State {
         self.poisoned.get_or_insert_with(|| error.to_string());
     }
 
-    fn begin_sync(&mut self) -> Covers {
+    fn begin_sync(&mut self) -> SyncTarget {
         self.lazy_in_sync = self.lazy_since.take();
-        Covers {
+        SyncTarget {
             file: self.file.file.clone(),
             generation: self.file.generation,
             len: self.file.len,
@@ -379,32 +371,32 @@ impl State {
         }
     }
 
-    fn end_sync(&mut self, covers: Covers, result: io::Result<()>) -> Result<JournalPosition, JournalError> {
+    fn end_sync(&mut self, target: SyncTarget, result: io::Result<()>) -> Result<JournalPosition, JournalError> {
         if let Err(source) = result {
             let error = JournalError::io("sync", &self.file.path, source);
             self.poison(&error);
             return Err(error);
         }
-        self.synced = self.synced.max(covers.written);
+        self.synced = self.synced.max(target.written);
         self.lazy_in_sync = None;
-        // Of a file that took its place meanwhile, only what was synced when it was built is known.
-        if self.file.generation == covers.generation {
-            self.file.synced = covers.len;
+        // If a rewrite switched files meanwhile, this sync did not cover the new file.
+        if self.file.generation == target.generation {
+            self.file.synced = target.len;
         }
         Ok(JournalPosition(self.synced))
     }
 
-    /// Writes one write behind the end.
+    /// Appends one frame.
     fn write(&mut self, body: Vec<u8>, urgency: Urgency) -> Result<JournalPosition, JournalError> {
-        self.sound()?;
-        self.take_back()?;
+        self.check_poison()?;
+        self.roll_back()?;
         let head = frame::head(self.file.generation, self.file.len, self.file.synced, &body);
         if let Err(source) = write_all_at(&*self.file.file, &[&head, &body], self.file.len) {
-            self.file.uncut = Some(match is_full(&source) {
-                true => Uncut::Part,
-                false => Uncut::MaybeWhole,
+            self.file.failed_write = Some(match is_full(&source) {
+                true => FailedWrite::Partial,
+                false => FailedWrite::MaybeComplete,
             });
-            if let Err(error) = self.take_back() {
+            if let Err(error) = self.roll_back() {
                 tracing::warn!(%error, "cannot roll back a failed journal write; will retry");
             }
             return Err(JournalError::io("write", &self.file.path, source));
@@ -422,20 +414,23 @@ impl State {
         Ok(JournalPosition(self.written()))
     }
 
-    /// Takes back a failed write, if one was not yet. Nothing is written before that is done. Only a failed sync is final.
-    fn take_back(&mut self) -> Result<(), JournalError> {
-        let Some(uncut) = self.file.uncut else { return Ok(()) };
+    /// Truncates the remains of a failed write, if any. Must succeed before the next write. Can be retried unless its
+    /// sync fails.
+    fn roll_back(&mut self) -> Result<(), JournalError> {
+        let Some(failed_write) = self.file.failed_write else {
+            return Ok(());
+        };
         let OpenFile { file, path, len, .. } = &self.file;
         file.set_len(*len)
             .map_err(|error| JournalError::io("roll back a failed write to", path, error))?;
-        if uncut == Uncut::MaybeWhole
+        if failed_write == FailedWrite::MaybeComplete
             && let Err(error) = file.sync_data()
         {
             let error = JournalError::io("sync the rollback of a failed write to", path, error);
             self.poison(&error);
             return Err(error);
         }
-        self.file.uncut = None;
+        self.file.failed_write = None;
         Ok(())
     }
 }

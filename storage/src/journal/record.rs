@@ -1,7 +1,7 @@
-//! The journal's records and their bytes.
+//! Journal records and their encoding.
 //!
-//! Big-endian, without gaps, one behind another in a write. A type byte first; records of a group go on with its topic id
-//! (16 bytes) and partition (i32); then the fields:
+//! Records are big-endian and packed back to back in a frame. Each has a type byte, then for group records the topic id
+//! (16 bytes) and partition (i32), then its fields:
 //!
 //! ```text
 //!   1 HardState       term u64, vote u64
@@ -26,33 +26,30 @@
 //!  20 Home            directory 16 bytes, moving u8 (0 no, 1 to, 2 arriving), to which directory 16 bytes
 //! ```
 //!
-//! A type that is not known is an error: skipping it could skip a vote.
+//! An unknown record type is an error, because skipping it could lose a vote.
 
 use bytes::Bytes;
 use uuid::Uuid;
 
 use super::error::JournalError;
 
-/// Bytes that an entry's payload, or a membership, may have.
+/// Maximum size of an entry payload or a membership.
 pub const MAX_PAYLOAD: usize = 1 << 20;
 
-/// The largest term that is taken from a file: a term is a leader epoch, an i32, and elections need some above it.
+/// The largest term accepted when decoding. A term is an `i32` leader epoch, and later elections need headroom.
 const MAX_TERM: u64 = 2_000_000_000;
 
 /// Type, topic id and partition.
-const KEY: usize = 1 + 16 + 4;
+const KEY_LEN: usize = 1 + 16 + 4;
 
 /// A Raft group: one partition of one topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GroupId {
-    /// The topic.
     pub topic_id: Uuid,
-    /// The partition's number.
     pub partition: i32,
 }
 
 impl GroupId {
-    /// The group of a topic's partition.
     pub const fn new(topic_id: Uuid, partition: i32) -> Self {
         GroupId { topic_id, partition }
     }
@@ -69,14 +66,15 @@ impl std::fmt::Display for GroupId {
 pub struct HardState {
     /// The current term.
     pub term: u64,
-    /// Whom this node voted for in it, 0 for none.
+    /// The member voted for in this term, or 0.
     pub vote: u64,
 }
 
-/// What an entry of raft's own is.
+/// The kind of a non-data Raft entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EntryKind {
-    /// A new leader's first entry, or a refused change of membership; with content, a log start offset or a remote pointer.
+    /// A new leader's no-op or a rejected membership change. With a payload: a log start offset or a remote log
+    /// pointer.
     Empty,
     /// A change of membership.
     ConfChange,
@@ -85,29 +83,26 @@ pub enum EntryKind {
 /// An entry of the Raft log that takes no Kafka offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RaftEntry {
-    /// Its raft index.
     pub index: u64,
-    /// Its term.
     pub term: u64,
-    /// The Kafka offset that the next batch behind it gets.
+    /// The Kafka offset of the next batch after this entry.
     pub next_offset: i64,
-    /// What it is.
     pub kind: EntryKind,
-    /// Its content, at most [`MAX_PAYLOAD`] bytes.
+    /// At most [`MAX_PAYLOAD`] bytes.
     pub payload: Bytes,
 }
 
-/// How far a group has come.
+/// A group's commit index, applied index and membership.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checkpoint {
     /// The commit index.
     pub commit: u64,
     /// The index up to which entries are applied; at most `commit`.
     pub applied: u64,
-    /// The members as of `membership_index` and a tiered partition's remote state, in the caller's coding, at most [`MAX_PAYLOAD`]
-    /// bytes.
+    /// The membership as of `membership_index` and a tiered partition's remote state, encoded by the caller. At most
+    /// [`MAX_PAYLOAD`] bytes.
     pub membership: Bytes,
-    /// The index of the change that made this membership.
+    /// Index of the configuration change that produced this membership.
     pub membership_index: u64,
 }
 
@@ -118,38 +113,36 @@ pub struct Anchor {
     pub segment_base: i64,
     /// The index of the last raft entry before the segment's first batch.
     pub index: u64,
-    /// The term of that entry.
+    /// The term of the entry at `index`.
     pub term_before: u64,
-    /// The commit index at that time. The log never begins behind the commit and applied index that are synced, so an
-    /// anchor carries both.
+    /// The commit index when the anchor was written. Stored here so that the log never starts after its durable commit
+    /// and applied index.
     pub commit: u64,
-    /// The applied index at that time.
+    /// The applied index when the anchor was written.
     pub applied: u64,
 }
 
 /// How far a group's segments are synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SyncedMark {
-    /// The base offset of the segment in which the synced end lies.
+    /// Base offset of the segment that contains the mark.
     pub segment_base: i64,
-    /// The synced end in that segment's file, bytes.
+    /// Byte position of the mark in that segment.
     pub position: u64,
-    /// The offset behind the last synced batch.
+    /// The offset after the last synced batch.
     pub next_offset: i64,
     /// The raft index of the last synced batch.
     pub last_index: u64,
 }
 
-/// A segment that the cleaner has written. It lies below Raft's beginning, and its offsets have gaps.
+/// A compacted segment. It precedes the start of the Raft log, and its offsets may have gaps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CleanedSegment {
-    /// Its base offset.
     pub base_offset: i64,
     /// The base offset of the next segment.
     pub end_offset: i64,
-    /// Bytes of its file.
     pub size: u64,
-    /// CRC32C of what stands before the CRCs of its batches (offset, length and epoch of each), one after the other.
+    /// CRC32C over the base offset, length and leader epoch of every batch, which the batch CRCs do not cover.
     pub stamps: u32,
 }
 
@@ -157,48 +150,47 @@ impl CleanedSegment {
     /// The `stamps` of a segment that was taken over from Kafka without being read. Requires data format 6.
     pub const UNKNOWN_STAMPS: u32 = u32::from_be_bytes(*b"UNRD");
 
-    /// Whether a segment whose batches give these stamps can be this one.
+    /// Whether a checksum computed from the file matches this record's `stamps`.
     pub fn accepts_stamps(&self, stamps: u32) -> bool {
         self.stamps == stamps || self.stamps == Self::UNKNOWN_STAMPS
     }
 }
 
-/// Where a term began, of which Raft has no entry any more.
+/// The start offset of a term whose Raft entries have been dropped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochStart {
-    /// The term.
     pub term: u64,
-    /// The offset of its first batch.
+    /// The offset of the term's first batch.
     pub start: i64,
 }
 
-/// Whether a replica may lack batches that it has reported to others (`write.caching`).
+/// Whether a replica may have lost batches that it acknowledged (`write.caching`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Caching {
-    /// It reports batches that are only written.
+    /// The replica acknowledges batches before syncing them.
     pub is_on: bool,
-    /// The last term of which a power cut may have taken some; 0 for none.
+    /// The last term in which a power loss may have dropped acknowledged batches, or 0.
     pub lost_in: u64,
 }
 
-/// In which of the node's directories a group's log lies.
+/// The log directory that holds a group's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Home {
     /// The directory's id; nil for the first, which has the journal.
     pub dir: Uuid,
-    /// Whether the log is on its way.
+    /// State of a move to another log directory.
     pub moving: Moving,
 }
 
-/// How far a log has come on its way to another directory.
+/// State of a log's move between log directories.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Moving {
-    /// It stays.
+    /// No move is in progress.
     #[default]
     No,
-    /// It is to go to this one. What was copied there counts for nothing yet.
+    /// The log is being copied to this directory. The source is still authoritative.
     To(Uuid),
-    /// The copy is the log now. It may not have its name yet, and the old one may still be there.
+    /// The copy is authoritative, but may not be renamed yet, and the source may still exist.
     Arriving,
 }
 
@@ -207,126 +199,105 @@ pub enum Moving {
 pub enum Record {
     /// Replaces term and vote.
     HardState(HardState),
-    /// Adds an entry; those at and behind its index are gone.
+    /// Appends an entry, replacing any entries at or after its index.
     Entry(RaftEntry),
-    /// The entries at and behind the index are gone, and with them the anchors of segments that began behind them and a
-    /// synced mark that covered them. The new mark goes behind the cut, into the same append.
-    Cut {
-        /// The first index that is gone.
-        from_index: u64,
-    },
+    /// Truncates the Raft log from `from_index` on, dropping the anchors and synced mark in that range. The new synced
+    /// mark follows in the same append.
+    Cut { from_index: u64 },
     /// Replaces the checkpoint.
     Checkpoint(Checkpoint),
     /// Adds or replaces the anchor of a segment.
     Anchor(Anchor),
-    /// The segments below an offset are gone: so are their anchors, and the entries at and before the first anchor left.
+    /// Records the deletion of old segments: drops their anchors, and the entries up to the first remaining anchor.
     AnchorsDropped {
         /// The base offset of the first segment left.
         below: i64,
     },
     /// Replaces the synced mark.
     SyncedMark(SyncedMark),
-    /// The segments from a base offset up to another are replaced by one that the cleaner has written, which is synced under
-    /// a name of its own and may still have to be put in its place. Raft begins no earlier than at its end: the anchors
-    /// below are gone, and the entries at and before the first anchor left.
+    /// Commits the replacement of a range of segments by a cleaned segment, which is synced under a temporary name and
+    /// may not be renamed yet. Drops the anchors below its end, and the entries up to the first remaining anchor.
     Cleaned(CleanedSegment),
-    /// The last one that was cleaned is in its place, durably.
+    /// The last cleaned segment has been durably swapped in.
     CleanedInPlace,
-    /// The cleaner has looked at all below this offset.
-    DirtyFrom {
-        /// The first offset that it has to look at.
-        offset: i64,
-    },
-    /// A term began at an offset below Raft's beginning. Such records stand in the live state of a rewritten journal alone.
+    /// The log has been compacted below this offset.
+    DirtyFrom { offset: i64 },
+    /// A term that started before the start of the Raft log. Written only as part of a group's complete state.
     Epoch(EpochStart),
-    /// The records before it in the same write are of a log that comes from another replica. It lies beside the partition's
-    /// directory, and takes its place; or has taken it.
-    Installed {
-        /// Whether it has.
-        is_in_place: bool,
-    },
-    /// The member that all this belongs to. Only a node among several says so.
+    /// The preceding records of this frame describe a snapshot from another replica. `is_in_place` tells whether its
+    /// staging directory has replaced the partition directory.
+    Installed { is_in_place: bool },
+    /// The Raft member id that owns this state. Written only in a cluster.
     Member(u64),
-    /// Replaces what is known of batches that were reported before their sync.
+    /// Replaces the write caching state.
     Caching(Caching),
-    /// Replaces where the log lies. Only a node with several directories says so.
+    /// Replaces the log directory. Written only on nodes with several.
     Home(Home),
-    /// The group is gone, with all its records.
+    /// Removes all state of the group.
     GroupRemoved,
-    /// Replaces the log start offset that was asked for: what lies below it was deleted, though its segment may be there.
+    /// Replaces the requested log start offset. Records below it are deleted, even if their segment still exists.
     StartOffset {
         /// The first offset that can be read.
         offset: i64,
     },
 }
 
-/// A record of the node or of the file.
+/// A record that belongs to no group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum NodeRecord {
-    /// The node has started.
-    Started { boot_id: String },
-    /// The node has stopped in order.
+    Started {
+        boot_id: String,
+    },
+    /// The node shut down cleanly.
     Stopped,
-    /// All that was live when the file was begun stands before this.
+    /// Ends the live state at the start of a generation, and makes the generation valid.
     Complete,
 }
 
 impl RaftEntry {
-    /// Bytes of its record.
     pub(super) fn size(&self) -> usize {
-        KEY + 8 + 8 + 8 + 1 + 4 + self.payload.len()
+        KEY_LEN + 8 + 8 + 8 + 1 + 4 + self.payload.len()
     }
 }
 
 impl Checkpoint {
-    /// Bytes of its record.
     pub(super) fn size(&self) -> usize {
-        KEY + 8 + 8 + 8 + 4 + self.membership.len()
+        KEY_LEN + 8 + 8 + 8 + 4 + self.membership.len()
     }
 }
 
 impl HardState {
-    /// Bytes of its record.
-    pub(super) const SIZE: usize = KEY + 16;
+    pub(super) const SIZE: usize = KEY_LEN + 16;
 }
 
 impl Anchor {
-    /// Bytes of its record.
-    pub(super) const SIZE: usize = KEY + 40;
+    pub(super) const SIZE: usize = KEY_LEN + 40;
 }
 
 impl SyncedMark {
-    /// Bytes of its record.
-    pub(super) const SIZE: usize = KEY + 32;
+    pub(super) const SIZE: usize = KEY_LEN + 32;
 }
 
 impl EpochStart {
-    /// Bytes of its record.
-    pub(super) const SIZE: usize = KEY + 16;
+    pub(super) const SIZE: usize = KEY_LEN + 16;
 }
 
 impl CleanedSegment {
-    /// Bytes of its record.
-    pub(super) const SIZE: usize = KEY + 28;
-    /// Bytes of the record that it is in its place.
-    pub(super) const IN_PLACE_SIZE: usize = KEY;
-    /// Bytes of the record that says how far the cleaner has looked.
-    pub(super) const DIRTY_SIZE: usize = KEY + 8;
+    pub(super) const SIZE: usize = KEY_LEN + 28;
+    /// Encoded size of [`Record::CleanedInPlace`].
+    pub(super) const IN_PLACE_SIZE: usize = KEY_LEN;
+    /// Encoded size of [`Record::DirtyFrom`].
+    pub(super) const DIRTY_SIZE: usize = KEY_LEN + 8;
 }
 
 impl Record {
-    /// Bytes of a [`Record::StartOffset`].
-    pub(super) const START_OFFSET_SIZE: usize = KEY + 8;
-    /// Bytes of a [`Record::Installed`].
-    pub(super) const INSTALLED_SIZE: usize = KEY + 1;
-    /// Bytes of a [`Record::Member`].
-    pub(super) const MEMBER_SIZE: usize = KEY + 8;
-    /// Bytes of a [`Record::Caching`].
-    pub(super) const CACHING_SIZE: usize = KEY + 9;
-    /// Bytes of a [`Record::Home`].
-    pub(super) const HOME_SIZE: usize = KEY + 33;
+    pub(super) const START_OFFSET_SIZE: usize = KEY_LEN + 8;
+    pub(super) const INSTALLED_SIZE: usize = KEY_LEN + 1;
+    pub(super) const MEMBER_SIZE: usize = KEY_LEN + 8;
+    pub(super) const CACHING_SIZE: usize = KEY_LEN + 9;
+    pub(super) const HOME_SIZE: usize = KEY_LEN + 33;
 
-    /// Bytes that it takes.
+    /// Encoded size in bytes.
     pub(super) fn size(&self) -> usize {
         match self {
             Record::HardState(_) => HardState::SIZE,
@@ -334,13 +305,13 @@ impl Record {
             Record::Checkpoint(checkpoint) => checkpoint.size(),
             Record::Anchor(_) => Anchor::SIZE,
             Record::SyncedMark(_) => SyncedMark::SIZE,
-            Record::Cut { .. } | Record::AnchorsDropped { .. } => KEY + 8,
+            Record::Cut { .. } | Record::AnchorsDropped { .. } => KEY_LEN + 8,
             Record::StartOffset { .. } => Record::START_OFFSET_SIZE,
             Record::DirtyFrom { .. } => CleanedSegment::DIRTY_SIZE,
             Record::Epoch(_) => EpochStart::SIZE,
             Record::Cleaned(_) => CleanedSegment::SIZE,
             Record::CleanedInPlace => CleanedSegment::IN_PLACE_SIZE,
-            Record::GroupRemoved => KEY,
+            Record::GroupRemoved => KEY_LEN,
             Record::Installed { .. } => Record::INSTALLED_SIZE,
             Record::Member(_) => Record::MEMBER_SIZE,
             Record::Caching(_) => Record::CACHING_SIZE,
@@ -348,7 +319,7 @@ impl Record {
         }
     }
 
-    /// Whether it is small enough.
+    /// Checks the size limit.
     pub(super) fn check(&self) -> Result<(), JournalError> {
         let len = match self {
             Record::Entry(entry) => entry.payload.len(),
@@ -364,7 +335,7 @@ impl Record {
         Ok(())
     }
 
-    /// Appends its bytes; [`Self::check`] has passed.
+    /// Appends the encoded record. [`Self::check`] must have passed.
     pub(super) fn encode(&self, group: GroupId, out: &mut Vec<u8>) {
         let mut key = |kind: u8| {
             out.push(kind);
@@ -475,7 +446,7 @@ impl Record {
 }
 
 impl NodeRecord {
-    /// Whether it is small enough.
+    /// Checks the size limit.
     pub(super) fn check(&self) -> Result<(), JournalError> {
         match self {
             NodeRecord::Started { boot_id } if boot_id.len() > usize::from(u8::MAX) => Err(JournalError::TooLarge {
@@ -486,7 +457,7 @@ impl NodeRecord {
         }
     }
 
-    /// Appends its bytes; [`Self::check`] has passed.
+    /// Appends the encoded record. [`Self::check`] must have passed.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         match self {
             NodeRecord::Started { boot_id } => {
@@ -499,16 +470,15 @@ impl NodeRecord {
     }
 }
 
-/// A record read back.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decoded {
     Group(GroupId, Record),
     Node(NodeRecord),
 }
 
-/// Takes one record off the front of a sound write's bytes. An error says what is not understood.
+/// Decodes and consumes the next record of a frame body.
 pub(super) fn decode(bytes: &mut &[u8]) -> Result<Decoded, &'static str> {
-    let mut fields = Fields(bytes);
+    let mut fields = FieldReader(bytes);
     let kind = fields.u8()?;
     let decoded = match kind {
         16 => {
@@ -530,7 +500,7 @@ pub(super) fn decode(bytes: &mut &[u8]) -> Result<Decoded, &'static str> {
     Ok(decoded)
 }
 
-fn decode_fields(kind: u8, fields: &mut Fields<'_>) -> Result<Record, &'static str> {
+fn decode_fields(kind: u8, fields: &mut FieldReader<'_>) -> Result<Record, &'static str> {
     Ok(match kind {
         1 => Record::HardState(HardState {
             term: fields.term()?,
@@ -624,10 +594,10 @@ fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Takes fields off the front of a slice.
-struct Fields<'a>(&'a [u8]);
+/// Decodes fields from the front of a slice.
+struct FieldReader<'a>(&'a [u8]);
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     fn bytes(&mut self, len: usize) -> Result<&'a [u8], &'static str> {
         let (field, rest) = self.0.split_at_checked(len).ok_or("truncated record")?;
         self.0 = rest;

@@ -1,4 +1,4 @@
-//! Opening the journal: finding the generation that counts, reading it, cutting what was never synced.
+//! Journal recovery: finds the newest complete generation, replays it, and truncates its unsynced tail.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,8 +6,8 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::error::JournalError;
-use super::frame::{self, HEAD, HEADER, Header};
-use super::group_state::Mirror;
+use super::frame::{self, FILE_HEADER_LEN, HEAD_LEN, Header};
+use super::group_state::JournalImage;
 use super::record::NodeRecord;
 use super::{Journal, OpenFile, RecoveredJournal, State};
 use crate::disk::{Disk, DiskFile, remove_if_there, write_all_at};
@@ -15,24 +15,23 @@ use crate::disk::{Disk, DiskFile, remove_if_there, write_all_at};
 const DIRECTORY: &str = "journal";
 const SUFFIX: &str = ".journal";
 const FIRST_GENERATION: u64 = 1;
-/// Bytes of a file that was never used: header and the write with `Complete`.
-const UNUSED: usize = HEADER + HEAD + 1;
-/// Bytes read at once.
-const READ: usize = 1 << 20;
+/// Size of a journal without appends: the header and a frame with `Complete`.
+const EMPTY_LEN: usize = FILE_HEADER_LEN + HEAD_LEN + 1;
+const READ_CHUNK_BYTES: usize = 1 << 20;
 
 /// The file of a generation.
 pub(super) fn file_path(dir: &Path, generation: u64) -> PathBuf {
     dir.join(format!("{generation:020}{SUFFIX}"))
 }
 
-/// Reads the journal as [`open`] does, and changes nothing; `None` where none was ever in use.
+/// A read-only version of [`open`]. Returns `None` if no journal was ever in use.
 pub(super) fn inspect(disk: &dyn Disk, data_dir: &Path) -> Result<Option<RecoveredJournal>, JournalError> {
     let dir = data_dir.join(DIRECTORY);
     let generations = match generations(disk, &dir) {
         Err(JournalError::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         found => found?,
     };
-    Ok(newest_whole(disk, &dir, &generations)?.map(|found| found.recovered()))
+    Ok(newest_complete(disk, &dir, &generations)?.map(|found| found.recovered()))
 }
 
 pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, RecoveredJournal), JournalError> {
@@ -41,21 +40,21 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
         .map_err(|error| JournalError::io("create", &dir, error))?;
     disk.sync_dir(data_dir)
         .map_err(|error| JournalError::io("sync", data_dir, error))?;
-    // The first start may have been killed between making its file and this: the name would be in memory only.
+    // The first startup may have been killed after creating the file but before syncing the directory.
     disk.sync_dir(&dir)
         .map_err(|error| JournalError::io("sync", &dir, error))?;
     let generations = generations(&*disk, &dir)?;
     let mut is_new = false;
-    let found = match newest_whole(&*disk, &dir, &generations)? {
+    let found = match newest_complete(&*disk, &dir, &generations)? {
         Some(found) => found,
         None => {
             is_new = true;
             remove(&*disk, &dir, &generations, None)?;
-            begin(&*disk, &dir)?
+            create_first(&*disk, &dir)?
         }
     };
     let recovered = found.recovered();
-    let file = cut_tail(found.file, found.len)?;
+    let file = truncate_tail(found.file, found.len)?;
     remove(&*disk, &dir, &generations, Some(file.generation))?;
     let recovered = RecoveredJournal { is_new, ..recovered };
     file.file.keep_open();
@@ -63,7 +62,7 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
         synced: file.len,
         urgent_end: 0,
         file,
-        mirror: found.mirror,
+        image: found.image,
         lazy_since: None,
         lazy_in_sync: None,
         catch_up: None,
@@ -74,43 +73,43 @@ pub(super) fn open(disk: Arc<dyn Disk>, data_dir: &Path) -> Result<(Journal, Rec
             disk,
             dir,
             state: Mutex::new(state),
-            syncing: Mutex::default(),
+            sync_lock: Mutex::default(),
             sync_ended: parking_lot::Condvar::new(),
         },
         recovered,
     ))
 }
 
-/// A file that was read.
-struct Found {
-    /// As it can be appended to, once what is behind its `len` is cut.
+/// A replayed journal file.
+struct ReplayedFile {
+    /// Ready for appends once the file is truncated to `file.len`.
     file: OpenFile,
-    /// Bytes in the file, bad tail included.
+    /// File length, including any invalid tail.
     len: usize,
-    mirror: Mirror,
+    image: JournalImage,
 }
 
-impl Found {
+impl ReplayedFile {
     fn recovered(&self) -> RecoveredJournal {
         RecoveredJournal {
-            groups: self.mirror.groups.clone(),
-            last_boot_id: self.mirror.boot_id.clone(),
-            clean_shutdown: self.mirror.stopped && self.file.len == self.len as u64,
+            groups: self.image.groups.clone(),
+            last_boot_id: self.image.boot_id.clone(),
+            clean_shutdown: self.image.stopped && self.file.len == self.len as u64,
             is_new: false,
         }
     }
 }
 
-/// The generation that counts; `None` where there is none, or a first start died while it made one.
-fn newest_whole(disk: &dyn Disk, dir: &Path, generations: &[u64]) -> Result<Option<Found>, JournalError> {
+/// Returns the newest complete generation, or `None` if the first one was never completely created.
+fn newest_complete(disk: &dyn Disk, dir: &Path, generations: &[u64]) -> Result<Option<ReplayedFile>, JournalError> {
     let mut is_unused = true;
     for &generation in generations.iter().rev() {
         let found = read(disk, dir, generation)?;
-        if found.mirror.complete {
+        if found.image.complete {
             return Ok(Some(found));
         }
-        // A first start that died here: nothing was ever appended.
-        is_unused &= generation == FIRST_GENERATION && found.len <= UNUSED;
+        // The first startup crashed while creating this file, before any append.
+        is_unused &= generation == FIRST_GENERATION && found.len <= EMPTY_LEN;
     }
     match is_unused {
         true => Ok(None),
@@ -132,9 +131,9 @@ fn generations(disk: &dyn Disk, dir: &Path) -> Result<Vec<u64>, JournalError> {
     Ok(generations)
 }
 
-/// Syncs and reads a file, past the page cache: a sync that failed before the last stop may have left good pages over a bad
-/// disk.
-fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<Found, JournalError> {
+/// Syncs and replays a file, bypassing the page cache: after a failed sync, the cache may hold data that the disk
+/// lacks.
+fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<ReplayedFile, JournalError> {
     let path = file_path(dir, generation);
     let io = |operation| {
         let path = path.clone();
@@ -146,7 +145,7 @@ fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<Found, JournalEr
     let mut content = Vec::new();
     while (content.len() as u64) < len {
         let at = content.len();
-        content.resize(at + READ.min((len - at as u64) as usize), 0);
+        content.resize(at + READ_CHUNK_BYTES.min((len - at as u64) as usize), 0);
         let n = file
             .read_uncached_at(&mut content[at..], at as u64)
             .map_err(io("read"))?;
@@ -155,7 +154,7 @@ fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<Found, JournalEr
             break;
         }
     }
-    let (mirror, end) = scan(&path, generation, &content)?;
+    let (image, end) = scan(&path, generation, &content)?;
     let file = OpenFile {
         file,
         path,
@@ -163,23 +162,23 @@ fn read(disk: &dyn Disk, dir: &Path, generation: u64) -> Result<Found, JournalEr
         base: 0,
         len: end as u64,
         synced: end as u64,
-        uncut: None,
+        failed_write: None,
     };
-    Ok(Found {
+    Ok(ReplayedFile {
         file,
         len: content.len(),
-        mirror,
+        image,
     })
 }
 
-/// Reads the writes of a file and answers what they add up to, and where the sound ones end. A bad write before the newest
-/// synced end that any sound one carries is damage.
-fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(Mirror, usize), JournalError> {
-    let mut mirror = Mirror::default();
+/// Replays the valid frames, and returns the state and their end position. An invalid frame below the synced end of any
+/// valid frame is corruption.
+fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(JournalImage, usize), JournalError> {
+    let mut image = JournalImage::default();
     let mut end = 0;
     let mut synced_end = 0;
     match frame::read_header(content, generation) {
-        Header::Sound => end = HEADER,
+        Header::Valid => end = FILE_HEADER_LEN,
         Header::Version(found) => {
             return Err(JournalError::Version {
                 path: path.to_owned(),
@@ -187,7 +186,7 @@ fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(Mirror, usize),
                 expected: frame::VERSION,
             });
         }
-        Header::Bad => {}
+        Header::Invalid => {}
     }
     while end > 0
         && let Some(write) = frame::read(content, end, generation)
@@ -197,11 +196,11 @@ fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(Mirror, usize),
             position: end as u64,
             reason,
         };
-        mirror.apply_write(write.body).map_err(unknown)?;
+        image.apply_frame(write.body).map_err(unknown)?;
         synced_end = synced_end.max(write.synced_end);
         end = write.end;
     }
-    // Behind a bad write lengths lead nowhere, but each sound write knows its own position.
+    // After an invalid frame, search byte by byte: a valid frame contains its own position.
     let mut at = end + 1;
     while at < content.len() {
         match frame::read(content, at, generation) {
@@ -219,24 +218,24 @@ fn scan(path: &Path, generation: u64, content: &[u8]) -> Result<(Mirror, usize),
             synced_end,
         });
     }
-    Ok((mirror, end))
+    Ok((image, end))
 }
 
-/// Begins the first generation.
-fn begin(disk: &dyn Disk, dir: &Path) -> Result<Found, JournalError> {
+/// Creates the first generation.
+fn create_first(disk: &dyn Disk, dir: &Path) -> Result<ReplayedFile, JournalError> {
     let mut body = Vec::new();
     NodeRecord::Complete.encode(&mut body);
     let file = create(disk, dir, FIRST_GENERATION, &[body])?;
-    let mut mirror = Mirror::default();
-    mirror.apply_node(&NodeRecord::Complete);
-    Ok(Found {
+    let mut image = JournalImage::default();
+    image.apply_node(&NodeRecord::Complete);
+    Ok(ReplayedFile {
         len: file.len as usize,
         file,
-        mirror,
+        image,
     })
 }
 
-/// Creates the file of a generation with these writes; it and its name are synced.
+/// Creates a generation with the given frame bodies, and syncs the file and its directory.
 pub(super) fn create(
     disk: &dyn Disk,
     dir: &Path,
@@ -250,11 +249,11 @@ pub(super) fn create(
     };
     let file: Arc<dyn DiskFile> = disk.create(&path).map_err(io("create"))?;
     write_all_at(&*file, &[&frame::header(generation)], 0).map_err(io("write"))?;
-    let mut len = HEADER as u64;
+    let mut len = FILE_HEADER_LEN as u64;
     for body in writes {
         let head = frame::head(generation, len, 0, body);
         write_all_at(&*file, &[&head, body], len).map_err(io("write"))?;
-        len += (HEAD + body.len()) as u64;
+        len += (HEAD_LEN + body.len()) as u64;
     }
     file.sync_data().map_err(io("sync"))?;
     disk.sync_dir(dir)
@@ -266,14 +265,14 @@ pub(super) fn create(
         base: 0,
         len,
         synced: len,
-        uncut: None,
+        failed_write: None,
     })
 }
 
-/// Cuts what was never synced, if there is any.
-fn cut_tail(file: OpenFile, found: usize) -> Result<OpenFile, JournalError> {
-    if file.len < found as u64 {
-        tracing::warn!(path = %file.path.display(), from = file.len, to = found, "truncating the journal's unsynced tail");
+/// Truncates the unsynced tail, if any.
+fn truncate_tail(file: OpenFile, file_len: usize) -> Result<OpenFile, JournalError> {
+    if file.len < file_len as u64 {
+        tracing::warn!(path = %file.path.display(), from = file.len, to = file_len, "truncating the journal's unsynced tail");
         file.file
             .set_len(file.len)
             .map_err(|error| JournalError::io("cut", &file.path, error))?;
@@ -284,7 +283,7 @@ fn cut_tail(file: OpenFile, found: usize) -> Result<OpenFile, JournalError> {
     Ok(file)
 }
 
-/// Removes the files of these generations but one.
+/// Removes all `generations` except `keep`.
 fn remove(disk: &dyn Disk, dir: &Path, generations: &[u64], keep: Option<u64>) -> Result<(), JournalError> {
     let mut removed = false;
     for &generation in generations.iter().filter(|generation| Some(**generation) != keep) {

@@ -1,47 +1,47 @@
-//! Rewriting the journal as its next generation (the steps: see the journal's module page).
+//! Compacts the journal by rewriting it as its next generation. The parent module lists the steps.
 //!
-//! Invariant: at every step one whole generation on the disk holds everything that is synced, and no append goes to the old
-//! file once the new one may count.
+//! Invariant: one complete generation on disk always holds all synced records, and nothing is appended to the old file
+//! once recovery could choose the new one.
 
 use std::io;
 use std::path::PathBuf;
 
 use super::error::JournalError;
-use super::frame::{self, HEAD};
+use super::frame::{self, HEAD_LEN};
 use super::record::NodeRecord;
 use super::recovery::{create, file_path};
 use super::{Journal, OpenFile, State};
 use crate::disk::write_all_at;
 
 /// A smaller file is never rewritten.
-const MIN_LEN: u64 = 1 << 20;
-/// A file is mostly dead when it is this many times the size of its live state.
-const DEAD_FACTOR: u64 = 4;
-/// Bytes appended during a rewriting beyond which it is given up; the next try finds more dead bytes to gain.
+const MIN_REWRITE_LEN: u64 = 1 << 20;
+/// The file is rewritten once it exceeds this multiple of its live state.
+const REWRITE_RATIO: u64 = 4;
+/// A rewrite is abandoned, to be retried later, if more than this many bytes are appended during it.
 const MAX_CATCH_UP: usize = 64 << 20;
 
-/// What was appended since the live state was taken.
+/// Appends buffered since the live state was encoded.
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
     writes: Vec<Vec<u8>>,
     bytes: usize,
-    too_much: bool,
+    overflowed: bool,
 }
 
-/// A rewriting under way.
+/// A rewrite in progress.
 #[derive(Debug)]
 pub(super) struct Rewriting {
     generation: u64,
     old_path: PathBuf,
-    /// The live state, as the records of several writes.
+    /// The live state, encoded as frame bodies.
     live: Vec<Vec<u8>>,
 }
 
 impl CatchUp {
     pub(super) fn push(&mut self, body: Vec<u8>) {
         self.bytes += body.len();
-        self.too_much |= self.bytes > MAX_CATCH_UP;
-        if self.too_much {
+        self.overflowed |= self.bytes > MAX_CATCH_UP;
+        if self.overflowed {
             self.writes = Vec::new();
         } else {
             self.writes.push(body);
@@ -50,12 +50,12 @@ impl CatchUp {
 }
 
 impl Journal {
-    /// Rewrites the journal where it is larger than 1 MiB and four times its live state, and answers whether it was.
-    /// Appends and syncs go on meanwhile, but for two short moments. On an error the journal goes on with the old file.
+    /// Rewrites the journal if it exceeds both 1 MiB and four times its live state, and returns whether it did. Appends
+    /// and syncs are blocked only briefly. After an error, the old file stays in use.
     pub fn rewrite_if_mostly_dead(&self) -> Result<bool, JournalError> {
         let mostly_dead = {
             let state = self.state.lock();
-            state.file.len > MIN_LEN.max(DEAD_FACTOR * state.mirror.live_bytes() as u64)
+            state.file.len > MIN_REWRITE_LEN.max(REWRITE_RATIO * state.image.live_bytes() as u64)
         };
         if mostly_dead { self.rewrite() } else { Ok(false) }
     }
@@ -73,10 +73,10 @@ impl Journal {
         Ok(true)
     }
 
-    /// Takes the live state. From here on appends are kept for catching up.
+    /// Encodes the live state and starts buffering appends. Returns `None` if a rewrite is in progress.
     pub(super) fn begin_rewriting(&self) -> Result<Option<Rewriting>, JournalError> {
         let mut state = self.state.lock();
-        state.sound()?;
+        state.check_poison()?;
         if state.catch_up.is_some() {
             return Ok(None);
         }
@@ -85,41 +85,42 @@ impl Journal {
         Ok(Some(Rewriting {
             generation: generation + 1,
             old_path: path.clone(),
-            live: state.mirror.live(),
+            live: state.image.encode_live(),
         }))
     }
 
-    /// Creates the new file with the live state; it and its name are synced.
+    /// Creates the new file with the live state, and syncs it and its directory.
     pub(super) fn build(&self, rewriting: &Rewriting) -> Result<OpenFile, JournalError> {
         let Rewriting { generation, live, .. } = rewriting;
-        // What an earlier try left behind is not whole.
+        // An earlier attempt may have left an incomplete file.
         let new = self
             .remove_generation(*generation)
             .and_then(|()| create(&*self.disk, &self.dir, *generation, live));
         if new.is_err() {
-            let _ = self.remove_generation(*generation); // not whole: harmless where it stays
+            let _ = self.remove_generation(*generation); // recovery ignores an incomplete file
             self.state.lock().catch_up = None;
         }
         new
     }
 
-    /// Completes the new file and lets it take the old one's place. Answers false where too much was appended meanwhile.
+    /// Completes the new file and switches to it. Returns `false` if the catch-up buffer overflowed.
     pub(super) fn switch_to(&self, mut new: OpenFile) -> Result<bool, JournalError> {
         let mut state = self.state.lock();
         let catch_up = state.catch_up.take().unwrap_or_default();
-        // What a failed write has left in the old file could be read after a crash, in the place of what the new one has.
-        let result = match state.sound().map(drop).and_then(|()| state.take_back()) {
-            Ok(_) if !catch_up.too_much => complete(&mut new, &catch_up),
+        // Roll back first, or after a crash a failed write in the old file could be replayed.
+        let result = match state.check_poison().map(drop).and_then(|()| state.roll_back()) {
+            Ok(_) if !catch_up.overflowed => complete(&mut new, &catch_up),
             Ok(_) => Ok(false),
             Err(error) => Err(error),
         };
         match result {
             Ok(true) => {
-                state.take_over(new);
+                state.set_active_file(new);
                 Ok(true)
             }
             other => {
-                // It may look whole, after a write that failed: an append to the old file would not be in it.
+                // Even after a failed write the new file may look complete, and would then hide later appends to the
+                // old file.
                 if let Err(error) = self.remove_generation(new.generation) {
                     state.poison(&error);
                 }
@@ -156,8 +157,8 @@ impl Journal {
 }
 
 impl State {
-    /// Goes on with the new file: every position answered so far lies before its first byte's.
-    fn take_over(&mut self, mut new: OpenFile) {
+    /// Switches to the new file, whose positions continue after all earlier ones.
+    fn set_active_file(&mut self, mut new: OpenFile) {
         new.base = self.written();
         new.file.keep_open();
         let waiting = self.urgent_end > self.synced;
@@ -168,11 +169,11 @@ impl State {
     }
 }
 
-/// Writes what was appended meanwhile, and `Complete` last, in one go.
+/// Writes the buffered appends, followed by `Complete`, in a single write.
 fn complete(new: &mut OpenFile, catch_up: &CatchUp) -> Result<bool, JournalError> {
     let mut last = Vec::new();
     NodeRecord::Complete.encode(&mut last);
-    let mut bytes = Vec::with_capacity(catch_up.bytes + HEAD * (catch_up.writes.len() + 1) + last.len());
+    let mut bytes = Vec::with_capacity(catch_up.bytes + HEAD_LEN * (catch_up.writes.len() + 1) + last.len());
     for body in catch_up.writes.iter().chain([&last]) {
         let position = new.len + bytes.len() as u64;
         bytes.extend_from_slice(&frame::head(new.generation, position, new.synced, body));

@@ -1,4 +1,4 @@
-//! Rewriting, on a disk that keeps its promises; `crash_tests` has the others.
+//! Tests of journal rewriting. `crash_tests` covers crashes at arbitrary points.
 
 use std::thread;
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::disk::simulated::Fault;
 
 #[test]
-fn a_mostly_dead_journal_is_rewritten() {
+fn rewrites_journal_once_mostly_obsolete() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     let mut last = JournalPosition(0);
@@ -33,13 +33,13 @@ fn a_mostly_dead_journal_is_rewritten() {
         .collect();
     assert_eq!(names, ["00000000000000000002.journal"]);
     journal.sync().unwrap();
-    let groups = journal.state.lock().mirror.groups.clone();
+    let groups = journal.state.lock().image.groups.clone();
     power_cut(&disk);
     assert_eq!(open(&disk).unwrap().1.groups, groups);
 }
 
 #[test]
-fn a_rewriting_that_fails_leaves_the_old_file() {
+fn failed_rewrite_keeps_old_file_usable() {
     let new = Path::new("/data/journal/00000000000000000002.journal");
     for fault in [Fault::NoSpace, Fault::WriteError, Fault::SyncDataError] {
         let disk = disk(1);
@@ -56,7 +56,7 @@ fn a_rewriting_that_fails_leaves_the_old_file() {
 }
 
 #[test]
-fn appends_syncs_and_rewritings_go_on_together() {
+fn concurrent_appends_syncs_and_rewrites_lose_nothing() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     thread::scope(|scope| {
@@ -81,17 +81,17 @@ fn appends_syncs_and_rewritings_go_on_together() {
 }
 
 #[test]
-fn a_sync_of_the_old_file_says_nothing_of_the_new_one() {
+fn sync_of_old_generation_does_not_cover_new_one() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     for term in 1..100 {
         journal.append(&[(group(1), vote(term, 1))]).unwrap();
     }
-    let covers = journal.state.lock().begin_sync();
+    let target = journal.state.lock().begin_sync();
     let new = journal.build(&journal.begin_rewriting().unwrap().unwrap()).unwrap();
     assert!(journal.switch_to(new).unwrap());
-    let result = covers.file.sync_data();
-    let synced = journal.state.lock().end_sync(covers, result).unwrap();
+    let result = target.file.sync_data();
+    let synced = journal.state.lock().end_sync(target, result).unwrap();
     assert!(synced < journal.written() && journal.needs_sync());
     journal.append(&[(group(1), vote(100, 1))]).unwrap();
     journal.sync().unwrap();
@@ -101,22 +101,22 @@ fn a_sync_of_the_old_file_says_nothing_of_the_new_one() {
 
 proptest! {
     #[test]
-    fn the_live_state_says_the_same_as_all_records(records in prop::collection::vec((0u8..3, any_record()), 0..60)) {
-        let mut mirror = Mirror::default();
+    fn live_records_rebuild_the_same_state(records in prop::collection::vec((0u8..3, any_record()), 0..60)) {
+        let mut mirror = JournalImage::default();
         for (number, record) in &records {
             let mut bytes = Vec::new();
             record.encode(group(*number), &mut bytes);
             prop_assert_eq!(bytes.len(), record.size());
-            mirror.apply_write(&bytes).unwrap();
+            mirror.apply_frame(&bytes).unwrap();
             for state in mirror.groups.values() {
                 prop_assert!(state.entries.is_sorted_by(|a, b| a.index < b.index));
             }
         }
-        let live = mirror.live();
+        let live = mirror.encode_live();
         prop_assert_eq!(live.iter().map(Vec::len).sum::<usize>(), mirror.live_bytes());
-        let mut again = Mirror::default();
+        let mut again = JournalImage::default();
         for write in &live {
-            again.apply_write(write).unwrap();
+            again.apply_frame(write).unwrap();
         }
         prop_assert_eq!(again, mirror);
     }

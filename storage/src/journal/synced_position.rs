@@ -5,8 +5,8 @@
 //! journal.end:  generation u64 | synced end u64 | CRC32C of both u32        big-endian
 //! ```
 //!
-//! Invariant: it follows the journal's syncs, and never leads them. So it needs no sync of its own, and one that is missing, torn or
-//! old only says less.
+//! Invariant: the file is written only after a journal sync, so it is a lower bound. It needs no sync of its own: a
+//! missing, torn or stale file only weakens the check.
 
 use std::io;
 use std::sync::Arc;
@@ -21,47 +21,48 @@ const LOG_TARGET: &str = "storage::journal::witness";
 const EXTENSION: &str = "end";
 
 impl Journal {
-    /// Refuses a journal that ends below what its witness says, and keeps one from now on. Call it before the first append.
+    /// Fails if the journal is shorter than `journal.end` records, and updates that file from now on. Call before the
+    /// first append.
     pub fn keep_witness(&self) -> Result<(), JournalError> {
         let path = self.dir.with_extension(EXTENSION);
-        let (said, file) = match read_file(&*self.disk, &path) {
+        let (recorded, file) = match read_file(&*self.disk, &path) {
             Ok(bytes) => (decode(&bytes), self.disk.open(&path)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => (None, self.disk.create(&path)),
             Err(error) => return Err(JournalError::io("read", &path, error)),
         };
-        let mut witness = self.syncing.lock();
-        let own = &self.state.lock().file;
-        if let Some((_, synced_end)) = said.filter(|said| *said > (own.generation, own.len)) {
+        let mut end_file = self.sync_lock.lock();
+        let current = &self.state.lock().file;
+        if let Some((_, synced_end)) = recorded.filter(|recorded| *recorded > (current.generation, current.len)) {
             return Err(JournalError::Damaged {
-                path: own.path.clone(),
-                position: own.len,
+                path: current.path.clone(),
+                position: current.len,
                 synced_end,
             });
         }
-        *witness = Witness(Some(file.map_err(|error| JournalError::io("open", &path, error))?));
+        *end_file = PositionFile(Some(file.map_err(|error| JournalError::io("open", &path, error))?));
         Ok(())
     }
 }
 
-/// The file, where one is kept.
+/// The open `journal.end`, if enabled.
 #[derive(Debug, Default)]
-pub(super) struct Witness(Option<Arc<dyn DiskFile>>);
+pub(super) struct PositionFile(Option<Arc<dyn DiskFile>>);
 
-impl Witness {
-    /// The journal's file of this generation is synced up to `end`.
-    pub(super) fn tell(&self, generation: u64, end: u64) {
+impl PositionFile {
+    /// Records that `generation` is synced up to `end`.
+    pub(super) fn record(&self, generation: u64, end: u64) {
         let Some(file) = &self.0 else { return };
-        let place = [generation.to_be_bytes(), end.to_be_bytes()].concat();
-        if let Err(error) = write_all_at(&**file, &[&place, &crc32c(&place).to_be_bytes()], 0) {
+        let fields = [generation.to_be_bytes(), end.to_be_bytes()].concat();
+        if let Err(error) = write_all_at(&**file, &[&fields, &crc32c(&fields).to_be_bytes()], 0) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot record the journal's synced position; will retry at the next sync");
         }
     }
 }
 
 fn decode(bytes: &[u8]) -> Option<(u64, u64)> {
-    let (place, crc) = bytes.split_first_chunk::<16>()?;
-    let both = u128::from_be_bytes(*place);
-    (crc == crc32c(place).to_be_bytes()).then_some(((both >> 64) as u64, both as u64))
+    let (fields, crc) = bytes.split_first_chunk::<16>()?;
+    let both = u128::from_be_bytes(*fields);
+    (crc == crc32c(fields).to_be_bytes()).then_some(((both >> 64) as u64, both as u64))
 }
 
 #[cfg(test)]
@@ -72,7 +73,7 @@ mod tests {
     use crate::disk::{Disk, SimulatedDisk};
 
     #[test]
-    fn a_journal_that_has_lost_its_end_is_refused() {
+    fn rejects_journal_truncated_below_synced_position() {
         let (disk, dir) = (SimulatedDisk::new(1), Path::new("/data"));
         disk.create_dir_all(dir).unwrap();
         let open = || {

@@ -2,7 +2,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use uuid::Uuid;
 
-use super::frame::{HEAD, HEADER};
+use super::frame::{FILE_HEADER_LEN, HEAD_LEN};
 use super::*;
 use crate::disk::simulated::{CrashOptions, Fault, Keep, SimulatedDisk};
 use crate::disk::{read_file, write_all_at};
@@ -21,7 +21,7 @@ pub(super) fn open(disk: &SimulatedDisk) -> Result<(Journal, RecoveredJournal), 
     Journal::open(Arc::new(disk.clone()), Path::new(DIR))
 }
 
-/// Everything that was not synced is gone.
+/// Crashes the disk, losing all unsynced changes.
 pub(super) fn power_cut(disk: &SimulatedDisk) {
     disk.crash(CrashOptions {
         data: Keep::Nothing,
@@ -85,7 +85,7 @@ fn indexes(state: &GroupState) -> Vec<u64> {
 }
 
 #[test]
-fn the_file_is_as_drawn() {
+fn file_matches_documented_format() {
     let disk = disk(1);
     let (journal, recovered) = open(&disk).unwrap();
     assert_eq!(
@@ -120,7 +120,7 @@ fn the_file_is_as_drawn() {
 }
 
 #[test]
-fn what_is_synced_survives_and_the_rest_is_cut() {
+fn power_loss_keeps_synced_records_and_drops_the_rest() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     let records = [
@@ -151,7 +151,7 @@ fn what_is_synced_survives_and_the_rest_is_cut() {
 }
 
 #[test]
-fn cuts_and_dropped_anchors_take_along_what_they_end() {
+fn truncation_and_retention_drop_dependent_state() {
     let (journal, _) = open(&disk(1)).unwrap();
     let g = group(1);
     let append = |records: &[Record]| {
@@ -188,7 +188,7 @@ fn cuts_and_dropped_anchors_take_along_what_they_end() {
     );
     append(&[Record::GroupRemoved]);
     assert_eq!(journal.group(g), None);
-    assert_eq!(journal.state.lock().mirror.live_bytes(), 0);
+    assert_eq!(journal.state.lock().image.live_bytes(), 0);
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn lazy_appends_wait_for_the_next_sync() {
 }
 
 #[test]
-fn a_full_disk_is_no_poison() {
+fn full_disk_does_not_poison_journal() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     let before = journal.append(&[(group(1), vote(1, 1))]).unwrap();
@@ -237,7 +237,7 @@ fn disk_used(disk: &SimulatedDisk) -> u64 {
 }
 
 #[test]
-fn a_failed_sync_is_final() {
+fn failed_sync_poisons_journal() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     journal.append(&[(group(1), vote(1, 1))]).unwrap();
@@ -252,14 +252,14 @@ fn a_failed_sync_is_final() {
         Err(JournalError::Poisoned { .. })
     ));
     assert!(matches!(journal.rewrite(), Err(JournalError::Poisoned { .. })));
-    // The page cache may still show what the disk never got.
+    // The page cache may hold data that never reached the disk.
     disk.set_failed_sync_keeps(Keep::Nothing);
     disk.kill(false);
     open(&disk).unwrap();
 }
 
 #[test]
-fn good_pages_over_a_bad_disk_are_not_believed() {
+fn recovery_ignores_cached_data_missing_from_disk() {
     let disk = disk(1);
     disk.set_failed_sync_keeps(Keep::Nothing);
     let (journal, _) = open(&disk).unwrap();
@@ -276,7 +276,7 @@ fn good_pages_over_a_bad_disk_are_not_believed() {
 }
 
 #[test]
-fn nothing_is_written_before_a_failed_write_is_taken_back() {
+fn rejects_appends_until_failed_write_is_rolled_back() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     disk.fail_next(Fault::WriteError, Path::new(FIRST_FILE), 1);
@@ -293,7 +293,7 @@ fn nothing_is_written_before_a_failed_write_is_taken_back() {
 }
 
 #[test]
-fn a_clean_shutdown_is_the_last_word() {
+fn shutdown_is_clean_only_if_stop_record_is_last() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     journal.started("boot 1").unwrap();
@@ -323,7 +323,7 @@ fn a_clean_shutdown_is_the_last_word() {
 }
 
 #[test]
-fn every_flipped_bit_below_the_synced_end_is_damage() {
+fn every_bit_flip_below_synced_end_is_corruption() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     journal
@@ -378,16 +378,16 @@ fn with_files(files: &[(u64, &[u8])]) -> SimulatedDisk {
 }
 
 #[test]
-fn a_first_start_that_died_is_begun_again_but_no_journal_is_lost() {
+fn recreates_incomplete_journal_only_if_never_used() {
     let mut whole = frame::header(1).to_vec();
-    whole.extend_from_slice(&frame::head(1, HEADER as u64, 0, &[18]));
+    whole.extend_from_slice(&frame::head(1, FILE_HEADER_LEN as u64, 0, &[18]));
     whole.push(18);
     for len in 0..=whole.len() {
         let (journal, _) = open(&with_files(&[(1, &whole[..len])])).unwrap();
         journal.append(&[(group(1), vote(1, 1))]).unwrap();
         journal.sync().unwrap();
     }
-    whole[HEADER] ^= 1;
+    whole[FILE_HEADER_LEN] ^= 1;
     let longer = [&whole[..], &[0]].concat();
     for files in [
         &[(1, &longer[..])][..],
@@ -402,7 +402,7 @@ fn a_first_start_that_died_is_begun_again_but_no_journal_is_lost() {
 }
 
 #[test]
-fn what_a_later_version_wrote_is_not_skipped() {
+fn rejects_unknown_version_and_record_type() {
     let mut header = frame::header(1);
     header[11] = 2;
     let crc = crc32c::crc32c(&header[..20]);
@@ -413,7 +413,7 @@ fn what_a_later_version_wrote_is_not_skipped() {
     ));
     let mut file = frame::header(1).to_vec();
     let body = [99; 40];
-    file.extend_from_slice(&frame::head(1, HEADER as u64, 0, &body));
+    file.extend_from_slice(&frame::head(1, FILE_HEADER_LEN as u64, 0, &body));
     file.extend_from_slice(&body);
     assert!(matches!(
         open(&with_files(&[(1, &file)])),
@@ -421,9 +421,9 @@ fn what_a_later_version_wrote_is_not_skipped() {
     ));
 }
 
-/// A sound checksum does not make them sound: they would become leader epochs and offsets below 0.
+/// Despite a valid checksum, these would become negative leader epochs and offsets.
 #[test]
-fn terms_and_offsets_that_no_log_has_are_refused() {
+fn rejects_out_of_range_terms_and_offsets() {
     for record in [
         vote(u64::from(u32::MAX), 1),
         entry(1, 1 << 40),
@@ -457,7 +457,7 @@ fn terms_and_offsets_that_no_log_has_are_refused() {
 }
 
 #[test]
-fn too_much_is_refused_and_nothing_written() {
+fn rejects_oversized_append_without_writing() {
     let (journal, _) = open(&disk(1)).unwrap();
     let before = journal.written();
     let big = |len: usize| {
@@ -539,19 +539,19 @@ pub(super) fn any_record() -> impl Strategy<Value = Record> {
 
 proptest! {
     #[test]
-    fn any_records_are_answered_without_panic(body in prop::collection::vec(any::<u8>(), 0..100), kind in 0u8..20) {
-        let _ = Mirror::default().apply_write(&[&[kind], &body[..]].concat());
+    fn decoding_arbitrary_records_does_not_panic(body in prop::collection::vec(any::<u8>(), 0..100), kind in 0u8..20) {
+        let _ = JournalImage::default().apply_frame(&[&[kind], &body[..]].concat());
     }
 
     #[test]
-    fn any_file_is_answered_without_panic(tail in prop::collection::vec(any::<u8>(), 0..HEAD * 4), headed: bool) {
+    fn opening_arbitrary_file_does_not_panic(tail in prop::collection::vec(any::<u8>(), 0..HEAD_LEN * 4), headed: bool) {
         let head = if headed { frame::header(1).to_vec() } else { Vec::new() };
         let _ = open(&with_files(&[(1, &[&head[..], &tail[..]].concat())]));
     }
 }
 
 #[test]
-fn the_terms_of_cleaned_segments_go_with_the_last_of_them() {
+fn saved_epochs_are_dropped_with_last_compacted_segment() {
     let disk = disk(1);
     let (journal, _) = open(&disk).unwrap();
     let append = |records: Vec<Record>| {
@@ -590,7 +590,7 @@ fn the_terms_of_cleaned_segments_go_with_the_last_of_them() {
         cleaned(0, 100),
         Record::CleanedInPlace,
     ]);
-    // Term 2 begins behind what was cleaned; then retention passes both.
+    // Term 2 starts after the compacted range, then retention deletes past both.
     append(vec![entry(152, 2, 150), anchor(200, 202, 2)]);
     append(vec![Record::AnchorsDropped { below: 200 }]);
     append(vec![entry(253, 3, 250), anchor(300, 304, 3), cleaned(200, 300)]);
@@ -599,7 +599,7 @@ fn the_terms_of_cleaned_segments_go_with_the_last_of_them() {
         epochs.iter().map(|epoch| (epoch.term, epoch.start)).collect()
     };
     assert_eq!(found(), [(2, 200), (3, 250)]);
-    // Files end where term 5 begins, and the cleaner passes that place.
+    // An installed snapshot ends where term 5 starts, then compaction passes that offset.
     let before = Record::Epoch(EpochStart { term: 4, start: 0 });
     append(vec![Record::GroupRemoved, before, cleaned(0, 400), anchor(400, 406, 5)]);
     append(vec![anchor(500, 506, 5), cleaned(0, 500)]);

@@ -19,7 +19,7 @@ mod tests;
 /// The name of the file in a partition's directory.
 pub const FILE_NAME: &str = "leader-epoch-checkpoint";
 
-/// Answered where an epoch is not known (`UNDEFINED_EPOCH`, `UNDEFINED_EPOCH_OFFSET`).
+/// Returned for an unknown epoch (`UNDEFINED_EPOCH`, `UNDEFINED_EPOCH_OFFSET`).
 pub const UNDEFINED: (i32, i64) = (-1, -1);
 
 /// Epochs from this one on belong to a log that was restored, or recovered after the loss of its majority. Such a log assigns offsets
@@ -44,41 +44,33 @@ pub fn recovery_epoch(known: u64, wall_ms: i64) -> u64 {
     (known + RECOVERY_GAP as u64).max(FIRST_RECOVERY_EPOCH as u64 + seconds as u64)
 }
 
-/// One epoch.
+/// A leader epoch and its start offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEntry {
     /// The leader epoch (Raft term).
     pub epoch: i32,
-    /// The first offset written in it.
     pub start_offset: i64,
 }
 
-/// Why a checkpoint file is refused. The log then builds it again from its batches.
+/// Why a checkpoint file is invalid. The log then rebuilds it from its batches.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum LeaderEpochsError {
-    /// Not text.
     #[error("leader epoch checkpoint is not UTF-8")]
     NotText,
-    /// A version that is not known.
     #[error("leader epoch checkpoint has version {found:?}, expected {VERSION}")]
-    Version {
-        /// What stands in the first line.
-        found: String,
-    },
-    /// A line that is no entry, or one that does not lie behind the line before.
+    Version { found: String },
+    /// An entry is malformed or out of order.
     #[error("leader epoch checkpoint: bad line {line}: {found:?}")]
     Line {
         /// The line's number, from 1.
         line: usize,
-        /// Its text.
         found: String,
     },
-    /// Lines are missing or too many.
+    /// The number of entries differs from the declared count.
     #[error("leader epoch checkpoint has {found} entries, expected {expected}")]
     Count {
-        /// What the file's head says.
+        /// The count in the file's header.
         expected: usize,
-        /// Entries found.
         found: usize,
     },
 }
@@ -90,9 +82,8 @@ pub struct LeaderEpochs {
 }
 
 impl LeaderEpochs {
-    /// Notes that `epoch` begins at `start_offset` and answers whether anything changed. Entries that contradict it (the
-    /// same or a higher epoch, the same or a higher start) are dropped; the same epoch again changes nothing, unless it
-    /// begins earlier.
+    /// Records that `epoch` starts at `start_offset`, and returns whether anything changed. Conflicting entries (equal
+    /// or higher epoch or start offset) are dropped. Repeating the latest epoch is a no-op unless it starts earlier.
     pub fn assign(&mut self, epoch: i32, start_offset: i64) -> bool {
         debug_assert!(epoch >= 0 && start_offset >= 0, "epoch {epoch} from {start_offset}");
         if self
@@ -111,24 +102,21 @@ impl LeaderEpochs {
         true
     }
 
-    /// The latest epoch.
     pub fn latest(&self) -> Option<EpochEntry> {
         self.entries.last().copied()
     }
 
-    /// The earliest epoch.
     pub fn earliest(&self) -> Option<EpochEntry> {
         self.entries.first().copied()
     }
 
-    /// All, in order.
+    /// All epochs, oldest first.
     pub fn entries(&self) -> &[EpochEntry] {
         &self.entries
     }
 
-    /// What OffsetForLeaderEpoch answers: the largest known epoch at or below the asked one, and its end (the start of the
-    /// next, or the log's end for the latest). An epoch before all known ones is answered with the first known start; one
-    /// behind all, and −1, with [`UNDEFINED`].
+    /// The OffsetForLeaderEpoch response: the largest known epoch at or below `epoch`, and its end offset. An epoch
+    /// older than all known ones gets the first known start offset; a newer one, or −1, gets [`UNDEFINED`].
     pub fn end_offset_for(&self, epoch: i32, log_end_offset: i64) -> (i32, i64) {
         if epoch == UNDEFINED.0 {
             return UNDEFINED;
@@ -153,7 +141,7 @@ impl LeaderEpochs {
         next.checked_sub(1).map(|slot| self.entries[slot].epoch)
     }
 
-    /// The log now ends at `end_offset`: epochs that begin at or behind it are gone. Answers whether any was.
+    /// Removes the epochs that start at or after `end_offset`. Returns whether there were any.
     pub fn truncate_from_end(&mut self, end_offset: i64) -> bool {
         let before = self.entries.len();
         self.entries
@@ -161,8 +149,8 @@ impl LeaderEpochs {
         self.entries.len() < before
     }
 
-    /// The log now begins at `start_offset`: epochs that end before it are gone, the one that holds it begins there.
-    /// Answers whether anything changed.
+    /// Removes the epochs that end before `start_offset`, and makes the first remaining one start there. Returns
+    /// whether anything changed.
     pub fn truncate_from_start(&mut self, start_offset: i64) -> bool {
         let Some(first) = self
             .entries
@@ -177,7 +165,7 @@ impl LeaderEpochs {
         changed
     }
 
-    /// The content of the file.
+    /// Encodes the checkpoint file.
     pub fn encode(&self) -> Vec<u8> {
         let mut text = format!("{VERSION}\n{}\n", self.entries.len());
         for EpochEntry { epoch, start_offset } in &self.entries {
@@ -210,8 +198,8 @@ impl LeaderEpochs {
         let mut epochs = Self::default();
         for (line, found) in lines {
             let entry = parse_entry(found).ok_or_else(|| bad(line, found))?;
-            let behind = |last: EpochEntry| entry.epoch > last.epoch && entry.start_offset > last.start_offset;
-            if !epochs.latest().is_none_or(behind) {
+            let follows = |last: EpochEntry| entry.epoch > last.epoch && entry.start_offset > last.start_offset;
+            if !epochs.latest().is_none_or(follows) {
                 return Err(bad(line, found));
             }
             epochs.entries.push(entry);

@@ -18,7 +18,7 @@ fn pairs(epochs: &LeaderEpochs) -> Vec<(i32, i64)> {
 }
 
 #[test]
-fn the_file_is_kafkas() {
+fn checkpoint_matches_kafka_format() {
     let epochs = epochs(&[(3, 0), (7, 1042)]);
     assert_eq!(epochs.encode(), b"0\n2\n3 0\n7 1042\n");
     assert_eq!(LeaderEpochs::decode(b"0\n2\n3 0\n7 1042\n"), Ok(epochs));
@@ -28,7 +28,7 @@ fn the_file_is_kafkas() {
 }
 
 #[test]
-fn bad_files_are_refused() {
+fn rejects_malformed_checkpoints() {
     for bad in [
         "1\n0\n",
         "0\nx\n",
@@ -48,7 +48,7 @@ fn bad_files_are_refused() {
 }
 
 #[test]
-fn assigning_drops_what_contradicts() {
+fn assign_drops_conflicting_epochs() {
     let mut list = epochs(&[(1, 0), (2, 10), (4, 20)]);
     assert!(!list.assign(4, 25), "the epoch goes on");
     assert!(list.assign(5, 20), "epoch 4 wrote nothing");
@@ -61,7 +61,7 @@ fn assigning_drops_what_contradicts() {
 }
 
 #[test]
-fn end_offsets_are_answered_as_kafka_does() {
+fn end_offset_for_epoch_matches_kafka() {
     let list = epochs(&[(2, 10), (3, 20), (6, 30)]);
     for (epoch, answer) in [
         (-1, UNDEFINED),
@@ -79,7 +79,7 @@ fn end_offsets_are_answered_as_kafka_does() {
 }
 
 #[test]
-fn epochs_of_offsets() {
+fn finds_epoch_for_offset() {
     let list = epochs(&[(2, 10), (3, 20)]);
     for (offset, epoch) in [(9, None), (10, Some(2)), (19, Some(2)), (20, Some(3)), (500, Some(3))] {
         assert_eq!(list.epoch_for_offset(offset), epoch, "{offset}");
@@ -87,7 +87,7 @@ fn epochs_of_offsets() {
 }
 
 #[test]
-fn truncation_from_both_ends() {
+fn truncates_epochs_from_start_and_end() {
     let full = epochs(&[(2, 10), (3, 20), (6, 30)]);
     for (end, left) in [(31, 3), (30, 2), (21, 2), (20, 1), (10, 0)] {
         let mut list = full.clone();
@@ -111,7 +111,7 @@ fn truncation_from_both_ends() {
 
 proptest! {
     #[test]
-    fn stays_ordered_and_survives_the_file(steps in prop::collection::vec((0u8..3, 0i32..20, 0i64..50), 0..40)) {
+    fn epochs_stay_sorted_and_round_trip(steps in prop::collection::vec((0u8..3, 0i32..20, 0i64..50), 0..40)) {
         let mut list = LeaderEpochs::default();
         for (what, epoch, offset) in steps {
             match what {
@@ -125,13 +125,13 @@ proptest! {
     }
 
     #[test]
-    fn any_text_is_answered_without_panic(text in "0\n[0-3]\n([0-9 \n-]{0,20})") {
+    fn decoding_arbitrary_text_does_not_panic(text in "0\n[0-3]\n([0-9 \n-]{0,20})") {
         let _ = LeaderEpochs::decode(text.as_bytes());
     }
 }
 
 #[test]
-fn a_recovery_outruns_elections_that_no_survivor_saw() {
+fn recovery_epoch_exceeds_epochs_of_lost_replicas() {
     const NOW_MS: i64 = 1_800_000_000_000;
     const DAY: u64 = 86_400;
     let first = recovery_epoch(7, NOW_MS);

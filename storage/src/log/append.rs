@@ -6,35 +6,34 @@ use super::error::LogError;
 use super::files::{INDEX, LOG};
 use super::reader::LogPosition;
 use super::segment::{LiveIndex, Segment};
-use super::{Active, Log, Uncut};
+use super::{ActiveSegment, FailedWrite, Log};
 use crate::disk::{is_full, is_out_of_descriptors, write_all_at};
 use crate::record_batch::{BatchHeader, Marker, PREFIX_LEN, prefix};
 
-/// Bytes or batches after which the indexes and the producers' state are written out, so that a start has little to
-/// read: at most this much of each partition.
+/// Indexes and producer state are checkpointed after this many bytes or batches, which bounds the replay per partition
+/// at startup.
 const CHECKPOINT_BYTES: u64 = 16 << 20;
 const CHECKPOINT_BATCHES: u64 = 10_000;
 /// A segment is rolled for compaction only once it has been active for this long, or for the maximum lag if that is shorter. Else a
 /// producer of old timestamps would have the whole log rewritten without pause.
 const MIN_ROLL_INTERVAL_MS: i64 = 3_600_000;
 
-/// Where a batch went.
+/// The location of an appended batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Appended {
     /// The batch's header as written.
     pub header: BatchHeader,
-    /// Where it begins. A failed proposal is cut back to here.
+    /// Start of the batch. If the Raft proposal fails, the log is truncated to here.
     pub start: LogPosition,
-    /// Where the next one goes.
+    /// The new log end.
     pub end: LogPosition,
-    /// It is the first batch of a segment that a roll has made.
+    /// The batch is the first in a newly rolled segment.
     pub rolled: bool,
 }
 
 impl Log {
-    /// Appends one batch at the log's end, stamped with the end's offset and `leader_epoch`: the stamp lies outside the
-    /// batch's CRC, so its bytes are written as they came. After an error the log is as before; where that could not be
-    /// had, it is poisoned.
+    /// Appends a batch with the log end offset and `leader_epoch`. The CRC covers neither field, so the rest is written
+    /// unchanged. After an error, the log is either unchanged or poisoned.
     pub fn append(
         &mut self,
         header: &BatchHeader,
@@ -43,11 +42,11 @@ impl Log {
         now_ms: i64,
     ) -> Result<Appended, LogError> {
         let appended = self.write(header, bytes, leader_epoch, now_ms);
-        self.note_append(header, &appended);
+        self.record_append_result(header, &appended);
         appended
     }
 
-    /// From now on, each batch that `starts_segment` selects by its bytes is the first of a segment.
+    /// From now on, rolls a new segment before each batch for which `starts_segment` returns true.
     pub fn roll_before(&mut self, starts_segment: fn(&[u8]) -> bool) {
         self.starts_segment = Some(starts_segment);
     }
@@ -59,8 +58,8 @@ impl Log {
         leader_epoch: i32,
         now_ms: i64,
     ) -> Result<Appended, LogError> {
-        self.check_sound()?;
-        self.settle_cut()?;
+        self.check_poison()?;
+        self.roll_back_failed_write()?;
         debug_assert_eq!(header.size(), bytes.len());
         if self.starts_segment.is_some_and(|starts| starts(bytes)) {
             self.roll(now_ms)?;
@@ -81,7 +80,7 @@ impl Log {
         let stamp = prefix(start.offset, header.batch_length, leader_epoch);
         let segment = self.active.segment.clone();
         if let Err(error) = write_all_at(&**segment.file(), &[&stamp, &bytes[PREFIX_LEN..]], start.position) {
-            self.cut_back(&segment, &error);
+            self.handle_failed_write(&segment, &error);
             return Err(LogError::io(
                 "write",
                 self.files.path(segment.base_offset(), LOG),
@@ -93,7 +92,7 @@ impl Log {
             segment_base: segment.base_offset(),
             position: start.position + bytes.len() as u64,
         };
-        self.note(
+        self.track_batch(
             &segment,
             (&header, Marker::read(&header, bytes)),
             start.position,
@@ -111,20 +110,20 @@ impl Log {
         })
     }
 
-    /// Indexes a batch that stands in the file, and remembers its producer and the marker that is in it, if any.
-    pub(super) fn note(
+    /// Updates the indexes, producer state and leader epochs for a batch that is in the file.
+    pub(super) fn track_batch(
         &mut self,
         segment: &Segment,
         (header, marker): (&BatchHeader, Option<Marker>),
         position: u64,
         now_ms: i64,
     ) {
-        segment.with_live(|index| index.note(header, position, self.config.index_interval_bytes));
+        segment.with_live(|index| index.add_batch(header, position, self.config.index_interval_bytes));
         if self.active.first_timestamp.is_none() {
             self.active.first_timestamp = Some(header.max_timestamp);
         }
         if header.has_producer() {
-            self.note_producer(segment, (header, marker), position, now_ms);
+            self.track_producer(segment, (header, marker), position, now_ms);
         }
         let newer = self
             .reader
@@ -146,40 +145,40 @@ impl Log {
         }
     }
 
-    /// The next flush has to sync so many bytes of batches; with none, the segment's length.
+    /// Adds `bytes` of batches to the next flush. Zero means that the segment was truncated.
     pub(super) fn mark_dirty(&mut self, segment: &Segment, bytes: u64) {
         if !self.dirty.active {
             self.dirty.files.push(segment.file().clone());
             self.dirty.active = true;
         }
-        self.dirty.has_cut |= bytes == 0;
+        self.dirty.truncated |= bytes == 0;
         self.dirty.bytes += bytes;
     }
 
-    /// A write failed: what it left is cut off, now or before the next write.
-    fn cut_back(&mut self, segment: &Segment, failure: &std::io::Error) {
+    /// Truncates the remains of a failed write, now or before the next write.
+    fn handle_failed_write(&mut self, segment: &Segment, failure: &std::io::Error) {
         if is_out_of_descriptors(failure) {
-            return; // it was not even opened
+            return; // the file was never opened
         }
-        self.uncut = Some(match is_full(failure) {
-            true => Uncut::Part,
-            false => Uncut::MaybeWhole,
+        self.failed_write = Some(match is_full(failure) {
+            true => FailedWrite::Partial,
+            false => FailedWrite::MaybeComplete,
         });
-        // The next flush has to cover the cut: what comes after it would be lost with it.
+        // The next flush must cover the truncation, or later appends could be lost with it.
         self.mark_dirty(segment, 0);
-        if let Err(error) = self.settle_cut() {
+        if let Err(error) = self.roll_back_failed_write() {
             tracing::warn!(%error, "cannot roll back a failed write; will retry before the next write");
         }
     }
 
-    /// Cuts off what a failed write has left behind the log's end, if that was not done yet. Only a failed sync is final.
-    pub(super) fn settle_cut(&mut self) -> Result<(), LogError> {
-        let Some(uncut) = self.uncut else { return Ok(()) };
+    /// Truncates the remains of a failed write, if any. Can be retried unless its sync fails.
+    pub(super) fn roll_back_failed_write(&mut self) -> Result<(), LogError> {
+        let Some(failed) = self.failed_write else { return Ok(()) };
         let segment = self.active.segment.clone();
         let path = self.files.path(segment.base_offset(), LOG);
         let cut = segment.file().set_len(segment.size());
         cut.map_err(|error| LogError::io("roll back a failed write to", &path, error))?;
-        if uncut == Uncut::MaybeWhole
+        if failed == FailedWrite::MaybeComplete
             && let Err(error) = segment.file().sync_data()
         {
             tracing::error!(path = %path.display(), %error, "cannot sync the rollback of a failed write; the partition accepts no writes until a restart");
@@ -187,7 +186,7 @@ impl Log {
             self.poison(error.to_string());
             return Err(error);
         }
-        self.uncut = None;
+        self.failed_write = None;
         Ok(())
     }
 
@@ -221,7 +220,7 @@ impl Log {
             && self.reader.high_watermark().offset == self.reader.end().offset;
         if is_due {
             self.roll(now_ms)?;
-            // The caller notes the anchor now, and the first append is not to move it.
+            // The caller journals the anchor now, so the first append must not report the roll again.
             self.active.is_new = false;
         }
         Ok(is_due)
@@ -235,7 +234,7 @@ impl Log {
         entries.unwrap_or(0) as u64 >= self.config.segment_index_bytes / 12
     }
 
-    /// How old the active segment is by Kafka's rule: by the records' time where it has one, else by the clock.
+    /// Age of the active segment, as in Kafka: by record timestamps if present, otherwise by the wall clock.
     fn age(&mut self, timestamp: i64, now_ms: i64) -> i64 {
         // The clock may have been set back since.
         self.active.created_ms = self.active.created_ms.min(now_ms);
@@ -245,25 +244,25 @@ impl Log {
         }
     }
 
-    /// The clock jumped forward by so much, and is at `now_ms`. Records without timestamps do not age by that.
+    /// Compensates for a forward clock jump of `jumped_ms`, so that records without timestamps do not age by it.
     #[doc(hidden)]
     pub fn segments_follow_clock(&mut self, jumped_ms: i64, now_ms: i64) {
         self.active.created_ms = self.active.created_ms.saturating_add(jumped_ms).min(now_ms);
     }
 
-    /// Seals the active segment and begins a new one at the log's end. Does nothing where the active one is empty.
+    /// Seals the active segment, unless it is empty, and starts a new one at the log end.
     pub fn roll(&mut self, now_ms: i64) -> Result<(), LogError> {
-        self.check_sound()?;
-        self.settle_cut()?;
+        self.check_poison()?;
+        self.roll_back_failed_write()?;
         let old = self.active.segment.clone();
         if old.size() == 0 {
             return Ok(());
         }
         let end = self.reader.end();
-        // The indexes first: once the segment counts as sealed its indexes are read from the files.
+        // Write the indexes first, because a sealed segment reads them from the files.
         let write = |log: &mut Self| {
-            log.mend_index()?;
-            old.with_live(LiveIndex::note_time);
+            log.repair_index()?;
+            old.with_live(LiveIndex::push_time_entry);
             log.write_new_index_entries()
         };
         let indexes = write(self).map_err(|error| {
@@ -277,7 +276,7 @@ impl Log {
             .disk
             .create(&path)
             .map_err(|error| LogError::io("create", &path, error))?;
-        self.begin_index(end.offset);
+        self.create_index_files(end.offset);
         let segment = Arc::new(Segment::active(end.offset, file.clone(), 0));
         let mut segments = (**self.reader.segments.load()).clone();
         segments.push(segment.clone());
@@ -287,7 +286,7 @@ impl Log {
         self.dirty.active = true;
         self.dirty.directory = true;
         self.dirty.checkpoint_due = true;
-        self.active = Active::new(segment, now_ms, true);
+        self.active = ActiveSegment::new(segment, now_ms, true);
         *self.reader.end.write() = LogPosition::segment_start(end.offset);
         Ok(())
     }

@@ -4,29 +4,29 @@ use std::io;
 use std::sync::Arc;
 
 use super::Log;
-use super::flush_state::Shared;
+use super::flush_state::FlushState;
 use super::reader::LogPosition;
 use crate::disk::{DiskFile, read_exact_at};
 
 /// The last pages of a segment are left out of an early writeback: the next append changes them, and on some devices would wait for it.
 const WRITEBACK_UNIT: u64 = 64 << 10;
 
-/// Whole batches in one segment. It outlives its log.
+/// A range of whole batches in one segment. It remains usable after its log is dropped.
 #[derive(Debug, Clone)]
 pub struct AppendedRange {
     file: Arc<dyn DiskFile>,
-    shared: Arc<Shared>,
+    shared: Arc<FlushState>,
     position: u64,
     bytes: u64,
 }
 
 impl AppendedRange {
-    /// Bytes of the batches.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Copies the batches into `out`, which has [`Self::bytes`]. If the log is truncated meanwhile, that may fail or copy others.
+    /// Copies the batches into `out`, of length [`Self::bytes`]. After a concurrent truncation, this may fail or copy
+    /// different batches.
     pub fn read(&self, out: &mut [u8]) -> io::Result<()> {
         read_exact_at(&*self.file, out, self.position)
     }
@@ -36,15 +36,16 @@ impl AppendedRange {
         self.start_writeback_leaving(0);
     }
 
-    /// The same without the last `bytes`.
+    /// Like [`Self::start_writeback`], but excludes the last `bytes`.
     #[doc(hidden)]
     pub fn start_writeback_leaving(&self, bytes: u64) {
         let end = (self.position + self.bytes).saturating_sub(bytes);
         self.file.start_writeback(end - end % WRITEBACK_UNIT);
     }
 
-    /// Syncs the segment of a log that gets no more flushes; whether the batches are durable there now. They never are after any
-    /// sync of the log has failed. No flush of the log may be in flight, because only one of two syncs is told of an error.
+    /// Syncs the segment of a log that gets no more flushes, and returns whether the batches are durable. Always false
+    /// after any failed sync of the log. No flush may be in flight, because an error is reported to only one of two
+    /// concurrent syncs.
     pub fn sync_segment(&self) -> bool {
         if self.shared.has_failed_sync() {
             return false;
@@ -55,7 +56,7 @@ impl AppendedRange {
             Err(error) if error.kind() == io::ErrorKind::NotFound => true,
             Err(error) => {
                 tracing::error!(%error, "cannot sync the segment of a partition that is out of service");
-                self.shared.note_failed_sync();
+                self.shared.mark_sync_failed();
                 false
             }
         }
@@ -63,17 +64,17 @@ impl AppendedRange {
 }
 
 impl Log {
-    /// Whether nothing but appends to the active segment waits for a flush: no new file, and no truncation.
+    /// Whether the only unsynced changes are appends to the active segment: no new file and no truncation.
     pub fn has_only_appends(&self) -> bool {
         let dirty = &self.dirty;
-        !dirty.directory && !dirty.has_cut && dirty.files.len() == usize::from(dirty.active)
+        !dirty.directory && !dirty.truncated && dirty.files.len() == usize::from(dirty.active)
     }
 
-    /// The batches after `durable`, if copying them is all that it takes to make the log durable. Recovery puts them back behind
-    /// `durable`, so that has to be in the same segment.
+    /// Returns the batches after `durable`, if copying them to the write-ahead ring suffices to make the log durable.
+    /// Recovery re-appends them at `durable`, which must therefore be in the same segment.
     pub fn appended_since(&self, durable: LogPosition) -> Option<AppendedRange> {
         let end = self.end();
-        let is_plain = self.has_only_appends() && self.uncut.is_none();
+        let is_plain = self.has_only_appends() && self.failed_write.is_none();
         let has_new = durable.segment_base == end.segment_base && durable.position < end.position;
         (is_plain && has_new).then(|| AppendedRange {
             file: self.active.segment.file().clone(),

@@ -1,14 +1,14 @@
-//! Reads the batches of a sealed segment one after the other, in large pieces, and verifies each.
+//! Reads and verifies the batches of a sealed segment sequentially, in large chunks.
 //!
-//! Invariant: a batch that is answered is whole and good, and stands where it belongs: right behind the one before it, or in
-//! a segment that the cleaner has written, anywhere behind it.
+//! Invariant: each returned batch is complete, has a valid CRC, and continues the previous batch's offsets. Only
+//! compacted segments may have gaps.
 
 use std::sync::Arc;
 
 use super::error::{Corruption, LogError};
 use super::files::LOG;
 use super::reader::{LogPosition, LogReader};
-use super::recovery::{Fault, read_batch};
+use super::recovery::{BatchFault, read_batch};
 use super::segment::Segment;
 use crate::disk::read_exact_at;
 use crate::record_batch::{BatchHeader, HEADER_LEN, PREFIX_LEN, prefix, verify_crc};
@@ -17,9 +17,9 @@ use crate::record_batch::{BatchHeader, HEADER_LEN, PREFIX_LEN, prefix, verify_cr
 #[derive(Debug)]
 pub(crate) struct BatchReader {
     segment: Arc<Segment>,
-    /// The base offset of the segment after it.
+    /// Base offset of the next segment.
     end_offset: i64,
-    place: BatchCursor,
+    cursor: BatchCursor,
     position: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
@@ -29,19 +29,19 @@ pub(crate) struct BatchReader {
 /// The next item of a scan.
 #[derive(Debug)]
 pub(crate) enum NextBatch<'a> {
-    /// A good batch.
+    /// A verified batch.
     Batch { header: BatchHeader, bytes: &'a [u8] },
-    /// The segment's end, where it should be.
+    /// The segment ended as expected.
     End,
-    /// What is no good batch, and where the good ones end.
-    Damaged(Corruption, LogPosition),
+    /// Corrupt data, and the end of the valid batches.
+    Corrupt(Corruption, LogPosition),
 }
 
 impl BatchReader {
-    /// All batches of a segment that ends where the one at `end_offset` begins; `chunk` bytes are read at once.
-    pub(crate) fn whole(segment: Arc<Segment>, end_offset: i64, chunk: usize) -> Self {
+    /// Reads a segment from its start, `chunk` bytes at a time. `end_offset` is the next segment's base offset.
+    pub(crate) fn from_start(segment: Arc<Segment>, end_offset: i64, chunk: usize) -> Self {
         BatchReader {
-            place: BatchCursor::at_start(&segment),
+            cursor: BatchCursor::at_start(&segment),
             segment,
             end_offset,
             position: 0,
@@ -51,8 +51,8 @@ impl BatchReader {
         }
     }
 
-    /// The same from the batch on that holds `offset`, or from one before it.
-    pub(crate) fn from(
+    /// Starts at or before the batch that contains `offset`.
+    pub(crate) fn from_offset(
         reader: &LogReader,
         segment: Arc<Segment>,
         offset: i64,
@@ -63,20 +63,20 @@ impl BatchReader {
             true => segment.walk_to(reader.files(), offset, segment.size())?.position(),
             false => 0,
         };
-        let mut batches = BatchReader::whole(segment, end_offset, chunk);
+        let mut batches = BatchReader::from_start(segment, end_offset, chunk);
         if position > 0 {
             batches.position = position;
-            batches.place.is_known = false;
-            batches.place.is_part = true;
+            batches.cursor.offset_known = false;
+            batches.cursor.is_partial = true;
         }
         Ok(batches)
     }
 
-    /// The same from the batch on that begins at a byte. Whether that one has the right offset is for the caller to know.
-    pub(super) fn at(segment: Arc<Segment>, position: u64, end_offset: i64, chunk: usize) -> Self {
-        let mut batches = BatchReader::whole(segment, end_offset, chunk);
+    /// Starts at the batch at byte `position`. The caller must validate that batch's offset.
+    pub(super) fn from_position(segment: Arc<Segment>, position: u64, end_offset: i64, chunk: usize) -> Self {
+        let mut batches = BatchReader::from_start(segment, end_offset, chunk);
         batches.position = position;
-        batches.place.is_known = false;
+        batches.cursor.offset_known = false;
         batches
     }
 
@@ -85,30 +85,30 @@ impl BatchReader {
         self.position
     }
 
-    /// The next batch. What is bad is read again, past the page cache: it is the disk that is judged, not one read of it.
-    /// Who began in the middle is given the batches from the segment's beginning on then: where the good ones end shows only
-    /// from there.
+    /// Returns the next batch. Invalid data is reread from the device before it is reported as corrupt. A scan that
+    /// started mid-segment first restarts from the segment's beginning, returning earlier batches too, to find the true
+    /// end of the valid data.
     pub(crate) fn next(&mut self, reader: &LogReader) -> Result<NextBatch<'_>, LogError> {
         if self.position >= self.segment.size() {
-            return match self.place.end(&self.segment, self.end_offset) {
+            return match self.cursor.check_end(&self.segment, self.end_offset) {
                 None => Ok(NextBatch::End),
-                Some(_) if self.begins_anew() => self.next(reader),
-                Some(reason) => Ok(self.damaged(reader, None, reason)),
+                Some(_) if self.restart_if_partial() => self.next(reader),
+                Some(reason) => Ok(self.corrupt(reader, None, reason)),
             };
         }
         let position = self.position;
         let (header, from) = match self.load(reader)? {
             Ok(loaded) => loaded,
-            Err(_) if self.begins_anew() => return self.next(reader),
-            Err(reason) => return self.judge(reader, reason),
+            Err(_) if self.restart_if_partial() => return self.next(reader),
+            Err(reason) => return self.confirm_corruption(reader, reason),
         };
         let bytes = &self.chunk[from..from + header.size()];
         let checked = verify_crc(bytes, &header).map_err(|error| error.to_string());
-        let checked = checked.and_then(|()| self.place.next(&self.segment, reader, &header, bytes, self.end_offset));
+        let checked = checked.and_then(|()| self.cursor.next(&self.segment, reader, &header, bytes, self.end_offset));
         if let Err(reason) = checked {
-            return match self.begins_anew() {
+            return match self.restart_if_partial() {
                 true => self.next(reader),
-                false => self.judge(reader, reason),
+                false => self.confirm_corruption(reader, reason),
             };
         }
         self.position = position + header.size() as u64;
@@ -118,16 +118,16 @@ impl BatchReader {
         })
     }
 
-    /// Goes back to the segment's beginning, if it did not begin there. Once only: then it has.
-    fn begins_anew(&mut self) -> bool {
-        let is_part = self.place.is_part;
-        if is_part {
-            *self = BatchReader::whole(self.segment.clone(), self.end_offset, self.chunk.len());
+    /// Restarts a scan that began mid-segment from the beginning, and returns whether it did.
+    fn restart_if_partial(&mut self) -> bool {
+        let is_partial = self.cursor.is_partial;
+        if is_partial {
+            *self = BatchReader::from_start(self.segment.clone(), self.end_offset, self.chunk.len());
         }
-        is_part
+        is_partial
     }
 
-    /// Sees to it that the batch at the position is in the chunk; answers where.
+    /// Loads the current batch into `chunk`, and returns its header and its index there.
     fn load(&mut self, reader: &LogReader) -> Result<Result<(BatchHeader, usize), String>, LogError> {
         let left = self.segment.size() - self.position;
         let mut wanted = HEADER_LEN;
@@ -137,9 +137,9 @@ impl BatchReader {
                     "a batch of {wanted} bytes starts with only {left} bytes left"
                 )));
             }
-            let is_there = self.position >= self.chunk_start
+            let is_loaded = self.position >= self.chunk_start
                 && self.position + wanted as u64 <= self.chunk_start + self.chunk_len as u64;
-            if !is_there {
+            if !is_loaded {
                 if self.chunk.len() < wanted {
                     self.chunk.resize(wanted, 0);
                 }
@@ -162,70 +162,72 @@ impl BatchReader {
         }
     }
 
-    fn judge(&mut self, reader: &LogReader, reason: String) -> Result<NextBatch<'_>, LogError> {
+    fn confirm_corruption(&mut self, reader: &LogReader, reason: String) -> Result<NextBatch<'_>, LogError> {
         let path = || reader.files().path(self.segment.base_offset(), LOG);
-        let again = read_batch(&self.segment, self.position, true);
-        let again = again.map_err(|error| LogError::io("read", path(), error))?;
-        let is_good = match again {
-            Ok(header) => self.place.fits(&self.segment, reader, &header, self.end_offset).is_ok(),
-            Err(Fault::Torn(_) | Fault::Misplaced(_)) => false,
+        let reread = read_batch(&self.segment, self.position, true);
+        let reread = reread.map_err(|error| LogError::io("read", path(), error))?;
+        let is_valid = match reread {
+            Ok(header) => self
+                .cursor
+                .check(&self.segment, reader, &header, self.end_offset)
+                .is_ok(),
+            Err(BatchFault::Torn(_) | BatchFault::Misplaced(_)) => false,
         };
-        if is_good {
+        if is_valid {
             let error = std::io::Error::other(format!("repeated reads return different data: {reason}"));
             return Err(LogError::io("read", path(), error));
         }
-        Ok(self.damaged(reader, again.ok(), reason))
+        Ok(self.corrupt(reader, reread.ok(), reason))
     }
 
-    fn damaged(&self, reader: &LogReader, misfit: Option<BatchHeader>, reason: String) -> NextBatch<'static> {
+    fn corrupt(&self, reader: &LogReader, bad_header: Option<BatchHeader>, reason: String) -> NextBatch<'static> {
         let path = reader.files().path(self.segment.base_offset(), LOG);
-        let end = self.segment.place(self.place.offset, self.position);
-        let end = misfit.map_or(end, |header| self.place.good_end(&header, end));
+        let end = self.segment.position_at(self.cursor.offset, self.position);
+        let end = bad_header.map_or(end, |header| self.cursor.valid_end(&header, end));
         let damage = Corruption::new(&path, end.position, end.offset, reason);
-        NextBatch::Damaged(damage, end)
+        NextBatch::Corrupt(damage, end)
     }
 }
 
-/// Which batch may come next in a scan of a sealed segment.
+/// Validates the sequence of offsets and epochs during a scan of a sealed segment.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct BatchCursor {
-    /// The offset behind the last batch.
+    /// The offset after the last batch.
     pub(super) offset: i64,
-    /// CRC32C of the stamps so far.
+    /// Running CRC32C of each batch's offset, length and epoch.
     stamps: u32,
-    /// Whether `offset` is where the next batch of an unclean segment begins.
-    is_known: bool,
-    /// The walk began in the middle: the stamps say nothing.
-    is_part: bool,
-    /// The offset before the last batch and that batch's size, if there was a gap between them.
+    /// False if the scan has just started mid-segment, at an unknown offset.
+    offset_known: bool,
+    /// The scan began mid-segment, so `stamps` cannot be verified.
+    is_partial: bool,
+    /// If an offset gap preceded the last batch: the start of the gap and that batch's size.
     after_gap: Option<(i64, u64)>,
 }
 
 impl BatchCursor {
-    /// At the beginning of a segment.
     pub(super) fn at_start(segment: &Segment) -> Self {
         BatchCursor {
             offset: segment.base_offset(),
             stamps: 0,
-            is_known: true,
-            is_part: false,
+            offset_known: true,
+            is_partial: false,
             after_gap: None,
         }
     }
 
-    /// In the middle of a segment, where `offset` comes next.
+    /// Starts mid-segment, expecting `offset` next.
     pub(super) fn at(offset: i64) -> Self {
         BatchCursor {
             offset,
             stamps: 0,
-            is_known: true,
-            is_part: true,
+            offset_known: true,
+            is_partial: true,
             after_gap: None,
         }
     }
 
-    /// Whether a batch with this header may come next; an error says why not.
-    pub(super) fn fits(
+    /// Checks that `header` has valid offsets and the right epoch for the next batch.
+    pub(super) fn check(
         &self,
         segment: &Segment,
         reader: &LogReader,
@@ -245,17 +247,17 @@ impl BatchCursor {
                     to - 1
                 ));
             }
-        } else if found != self.offset && self.is_known {
+        } else if found != self.offset && self.offset_known {
             return Err(format!("found offset {found}, expected {}", self.offset));
         }
-        // Outside of the CRC, and known from elsewhere.
+        // The CRC does not cover the epoch, so compare it with the leader epoch cache.
         match reader.epoch_of(found).filter(|&known| known != header.leader_epoch) {
             Some(known) => Err(format!("found epoch {}, expected {known}", header.leader_epoch)),
             None => Ok(()),
         }
     }
 
-    /// Passes a batch that fits; an error says why it does not.
+    /// Checks a batch and advances past it.
     pub(super) fn next(
         &mut self,
         segment: &Segment,
@@ -264,29 +266,29 @@ impl BatchCursor {
         bytes: &[u8],
         end_offset: i64,
     ) -> Result<(), String> {
-        self.fits(segment, reader, header, end_offset)?;
-        self.pass(header, bytes);
+        self.check(segment, reader, header, end_offset)?;
+        self.advance(header, bytes);
         Ok(())
     }
 
-    /// Passes a batch, of which `bytes` has the beginning.
-    pub(super) fn pass(&mut self, header: &BatchHeader, bytes: &[u8]) {
+    /// Advances past a batch without checking it. `bytes` must include its prefix.
+    pub(super) fn advance(&mut self, header: &BatchHeader, bytes: &[u8]) {
         self.stamps = crc32c::crc32c_append(self.stamps, &bytes[..PREFIX_LEN]);
         self.after_gap =
-            (self.is_known && header.base_offset > self.offset).then_some((self.offset, header.size() as u64));
+            (self.offset_known && header.base_offset > self.offset).then_some((self.offset, header.size() as u64));
         self.offset = header.next_offset();
-        self.is_known = true;
+        self.offset_known = true;
     }
 
-    /// Passes a batch.
-    pub(super) fn pass_header(&mut self, header: &BatchHeader) {
+    /// Like [`Self::advance`], given only the header.
+    pub(super) fn advance_header(&mut self, header: &BatchHeader) {
         let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
-        self.pass(header, &stamp);
+        self.advance(header, &stamp);
     }
 
-    /// Where the good batches end if `header`, at `at`, does not fit. If it overlaps a batch that follows a gap, that one's offset may be
-    /// the wrong one.
-    pub(super) fn good_end(&self, header: &BatchHeader, at: LogPosition) -> LogPosition {
+    /// The end of the valid batches if `header`, at `at`, failed the check. If it overlaps a previous batch that
+    /// followed a gap, that batch is excluded too, since its offset may be the corrupt one.
+    pub(super) fn valid_end(&self, header: &BatchHeader, at: LogPosition) -> LogPosition {
         let previous = self.after_gap.filter(|_| header.base_offset < self.offset);
         previous.map_or(at, |(offset, size)| LogPosition {
             offset,
@@ -295,10 +297,10 @@ impl BatchCursor {
         })
     }
 
-    /// What is wrong with a segment that ends here, if anything is.
-    pub(super) fn end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
+    /// Checks that the segment may end here, and returns the reason if not.
+    pub(super) fn check_end(&self, segment: &Segment, end_offset: i64) -> Option<String> {
         match segment.cleaned() {
-            Some(cleaned) if !self.is_part && !cleaned.accepts_stamps(self.stamps) => {
+            Some(cleaned) if !self.is_partial && !cleaned.accepts_stamps(self.stamps) => {
                 Some("its offsets or epochs differ from those that the cleaner wrote".to_string())
             }
             Some(_) => None,
@@ -309,7 +311,7 @@ impl BatchCursor {
         }
     }
 
-    /// CRC32C of what stands before the CRCs of the batches passed.
+    /// CRC32C of the offset, length and epoch of all batches so far.
     pub(super) fn stamps(&self) -> u32 {
         self.stamps
     }

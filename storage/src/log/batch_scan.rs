@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
-use super::read_committed::place_of;
+use super::read_committed::segment_index;
 use super::reader::LogReader;
 use super::segment::Segment;
 use crate::record_batch::BatchHeader;
@@ -31,13 +31,13 @@ impl LogReader {
                 end,
             });
         }
-        for (place, segment) in segments.iter().enumerate().skip(place_of(segments, next)) {
+        for (index, segment) in segments.iter().enumerate().skip(segment_index(segments, next)) {
             if segment.base_offset() >= offsets.end {
                 break;
             }
-            let end = segments.get(place + 1).map_or(i64::MAX, |it| it.base_offset());
+            let end = segments.get(index + 1).map_or(i64::MAX, |s| s.base_offset());
             let chunk = READ_BYTES.min(segment.size() as usize);
-            let mut batches = BatchReader::from(self, segment.clone(), next, end, chunk)?;
+            let mut batches = BatchReader::from_offset(self, segment.clone(), next, end, chunk)?;
             let begin = batches.position();
             while next < offsets.end {
                 match batches.next(self)? {
@@ -49,8 +49,8 @@ impl LogReader {
                         next = header.next_offset();
                     }
                     NextBatch::End => break,
-                    NextBatch::Damaged(Corruption { reason, .. }, at) => {
-                        return Err(self.met_damage(segment, at.position, at.offset, reason));
+                    NextBatch::Corrupt(Corruption { reason, .. }, at) => {
+                        return Err(self.report_corruption(segment, at.position, at.offset, reason));
                     }
                 }
             }

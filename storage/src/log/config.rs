@@ -1,4 +1,4 @@
-//! What a topic's configuration says about its logs.
+//! The topic settings that apply to a log.
 
 use crate::compaction::CompactionConfig;
 use crate::producer_state::{ProducerBudget, ProducerStates};
@@ -14,29 +14,29 @@ pub struct LogConfig {
     pub segment_index_bytes: u64,
     /// `index.interval.bytes`: bytes of log between two index entries.
     pub index_interval_bytes: u64,
-    /// `retention.ms`, −1 for ever. Acts only where `delete` is set.
+    /// `retention.ms`, or −1 for no limit. Applies only if `delete` is set.
     pub retention_ms: i64,
-    /// `retention.bytes`, −1 for no bound. Acts only where `delete` is set.
+    /// `retention.bytes`, or −1 for no limit. Applies only if `delete` is set.
     pub retention_bytes: i64,
     /// `cleanup.policy` has `delete`.
     pub delete: bool,
     /// `cleanup.policy` has `compact`.
     pub compact: bool,
-    /// How it is compacted. Acts only where `compact` is set.
+    /// Applies only if `compact` is set.
     pub compaction: CompactionConfig,
-    /// `file.delete.delay.ms`: how long a deleted segment's file stays for readers that are at it.
+    /// `file.delete.delay.ms`: how long a deleted segment's file is kept for reads in progress.
     pub file_delete_delay_ms: i64,
     /// `producer.id.expiration.ms`: how long an idle producer's sequence is remembered.
     pub producer_expiration_ms: i64,
-    /// How many producers one log remembers; at the bound only expired ones make room.
+    /// Maximum number of producers tracked per log. At the limit, only expired producers are evicted.
     pub max_producers: usize,
-    /// What it shares with the node's other logs.
+    /// The producer state budget shared by all logs of the node.
     pub producer_room: ProducerBudget,
 }
 
 impl LogConfig {
-    /// No producers yet, within the bounds.
-    pub(super) fn no_producers(&self) -> ProducerStates {
+    /// Empty producer state with this configuration's limits.
+    pub(super) fn empty_producers(&self) -> ProducerStates {
         ProducerStates::new(self.max_producers).in_room(&self.producer_room)
     }
 }

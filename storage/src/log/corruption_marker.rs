@@ -8,15 +8,15 @@ use super::files::{DAMAGE, LogFiles, parse_name};
 use super::reader::LogPosition;
 
 impl LogFiles {
-    /// Writes the note, durably.
-    pub(super) fn note_damage(&self, damage: &Corruption, end: LogPosition) -> io::Result<()> {
+    /// Durably writes the corruption marker.
+    pub(super) fn write_corruption_marker(&self, damage: &Corruption, end: LogPosition) -> io::Result<()> {
         let Corruption { reason, .. } = damage;
         let LogPosition {
             offset,
             segment_base,
             position,
         } = end;
-        // One line each: what a person reads comes last.
+        // The format has one field per line.
         let reason = reason.replace('\n', " ");
         let content =
             format!("segment={segment_base:020}.log\nposition={position}\noffset={offset}\nreason={reason}\n");
@@ -24,13 +24,14 @@ impl LogFiles {
         self.disk.sync_dir(&self.dir)
     }
 
-    /// What a note says, and where the good batches end; `None` where there is none, or none that makes sense.
-    pub(super) fn noted_damage(&self) -> Result<Option<(Corruption, LogPosition)>, LogError> {
+    /// Returns the recorded corruption and the end of the valid batches, or `None` if the marker is missing or
+    /// malformed.
+    pub(super) fn read_corruption_marker(&self) -> Result<Option<(Corruption, LogPosition)>, LogError> {
         let content = self.read_derived(&self.dir.join(DAMAGE))?;
-        Ok(content.and_then(|content| self.parse_note(content)))
+        Ok(content.and_then(|content| self.parse_marker(content)))
     }
 
-    fn parse_note(&self, content: Vec<u8>) -> Option<(Corruption, LogPosition)> {
+    fn parse_marker(&self, content: Vec<u8>) -> Option<(Corruption, LogPosition)> {
         let text = String::from_utf8(content).ok()?;
         let value = |key: &str| text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
         let segment = value("segment")?;

@@ -1,30 +1,29 @@
 //! Moves the log start offset by request (DeleteRecords).
 //!
-//! In two steps, so that no crash brings back what was answered as deleted: [`Log::plan_start`] checks and says what the
-//! journal is to be told; once that is durable, [`Log::advance_start`] hides what lies below. Segments that lie wholly
-//! below go with the next retention run. The start never passes what is synced: a crash leaves no start behind the end.
+//! Two steps ensure that a crash cannot undo an acknowledged deletion: [`Log::plan_start`] validates the offset for the
+//! journal, and once that record is durable, [`Log::advance_start`] hides the records. The next retention run deletes
+//! the segments below. The start never passes the synced end, so it cannot exceed the log end after a crash.
 
 use super::{Log, LogError};
 
 impl Log {
-    /// Whether `offset` is behind what the journal was told, so that it is to be told. Only what is below the high
-    /// watermark can be deleted.
+    /// Returns whether `offset` advances the log start and must be journaled. Fails if it exceeds the high watermark.
     pub fn plan_start(&self, offset: i64) -> Result<bool, LogError> {
-        self.check_sound()?;
+        self.check_poison()?;
         let end = self.reader.high_watermark().offset;
         if !(0..=end).contains(&offset) {
             let start = self.reader.start_offset();
             return Err(LogError::OutOfRange { offset, start, end });
         }
-        Ok(offset > self.noted_start.max(self.reader.start_offset()))
+        Ok(offset > self.journaled_start.max(self.reader.start_offset()))
     }
 
-    /// The journal was told this start, durably or not yet.
+    /// Records that this log start offset was appended to the journal, though perhaps not synced yet.
     pub fn note_start(&mut self, offset: i64) {
-        self.noted_start = offset;
+        self.journaled_start = offset;
     }
 
-    /// Hides what lies below `offset`: the journal's record of it is durable. Answers the log start offset.
+    /// Advances and returns the log start offset. The journal record must already be durable.
     pub fn advance_start(&mut self, offset: i64) -> i64 {
         let start = self.reader.start_offset().max(offset);
         assert!(
@@ -36,9 +35,9 @@ impl Log {
         start
     }
 
-    /// At start: what the journal says, at most the log's end.
+    /// Restores the journaled log start offset during recovery. It must not exceed the log end.
     pub(super) fn restore_start(&mut self, offset: i64) {
-        self.noted_start = offset;
+        self.journaled_start = offset;
         self.set_start(offset.max(self.reader.start_offset()));
     }
 

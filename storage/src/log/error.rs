@@ -1,4 +1,4 @@
-//! What can go wrong with a log, with the place and the values that a person needs to act on it.
+//! Log errors, with the paths and values that an operator needs.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,26 +10,23 @@ use crate::producer_state::SequenceError;
 /// A failed operation on a log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The disk refused an operation; the log's content is as before.
+    /// An I/O operation failed. The log is unchanged.
     #[error("{operation} {path}: {source}")]
     Io {
-        /// What was tried, as a verb.
+        /// The failed operation, as a verb.
         operation: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
         source: io::Error,
     },
-    /// No room for the write; nothing was appended, and the next append may succeed.
+    /// Out of disk space. Nothing was appended, and the append can be retried.
     #[error("{room} for {path}: {}; writes then resume automatically", .room.step())]
     Full {
         /// The segment's file.
         path: PathBuf,
-        /// Which room it is.
+        /// The limit that was reached.
         room: NoSpace,
     },
-    /// A write failed and could not be cut back, or a sync failed: what the disk holds is in doubt until a restart
-    /// verifies it.
+    /// A sync, or the rollback of a failed write, failed. The disk's content is unknown until a restart verifies it.
     #[error("{dir}: an earlier write or sync failed; the log accepts no writes until the broker is restarted")]
     Poisoned {
         /// The partition's directory.
@@ -38,36 +35,34 @@ pub enum LogError {
     /// The offset is not in the log.
     #[error("offset {offset} is out of range: the log spans {start} to {end}")]
     OutOfRange {
-        /// The offset asked for.
         offset: i64,
         /// The log start offset.
         start: i64,
         /// The log end offset.
         end: i64,
     },
-    /// Bytes below the synced mark do not read as they were written.
+    /// Data below the synced mark is corrupt.
     #[error("{0}")]
     Damaged(Corruption),
-    /// The log could not be opened, and nothing of it is known to be wrong. It is tried again.
+    /// The log could not be opened, but is not known to be corrupt. Opening will be retried.
     #[error("{dir} is temporarily unavailable and will be reopened: {reason}")]
     Unavailable {
         /// The partition's directory.
         dir: PathBuf,
-        /// What the system said.
         reason: String,
     },
-    /// The producer's sequence does not fit.
+    /// The producer's sequence check failed.
     #[error(transparent)]
     Sequence(#[from] SequenceError),
 }
 
-/// Where and how a log is damaged. Offsets below `offset` can still be read.
+/// The location and cause of corruption in a log. Offsets below `offset` can still be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{file} is damaged at byte {position} (offset {offset}): {reason}")]
 pub struct Corruption {
     /// The segment's file.
     pub file: String,
-    /// The byte in it.
+    /// Byte position in the file.
     pub position: u64,
     /// The first offset that cannot be read.
     pub offset: i64,
@@ -87,8 +82,7 @@ impl Corruption {
 }
 
 impl LogError {
-    /// Whether it says nothing of what is on the disk: another try may find all in order. The disk's own word that it has lost
-    /// what was asked for is not of that kind, nor is damage.
+    /// Whether the error may be transient: it indicates neither corruption nor data loss on the device.
     pub fn says_nothing(&self) -> bool {
         match self {
             LogError::Io { source, .. } => !is_lost(source),
@@ -97,8 +91,8 @@ impl LogError {
         }
     }
 
-    /// An I/O error with its place; `ENOSPC`, `EDQUOT` and `EFBIG` become [`LogError::Full`], but for a sync, after which no room
-    /// brings back what was to be durable.
+    /// Wraps an I/O error. `ENOSPC`, `EDQUOT` and `EFBIG` become [`LogError::Full`], except in a sync, where freeing
+    /// space cannot recover the lost data.
     pub(crate) fn io(operation: &'static str, path: impl Into<PathBuf>, source: io::Error) -> Self {
         let path = path.into();
         match NoSpace::of(&source).filter(|_| !operation.starts_with("sync")) {

@@ -1,4 +1,4 @@
-//! Names of a partition's files, and the disk that they are on.
+//! File names and file operations in a partition's directory.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -19,45 +19,46 @@ pub const INDEX: &str = "index";
 pub const TIME_INDEX: &str = "timeindex";
 /// Suffix of a segment's aborted transactions.
 pub const TXN_INDEX: &str = "txnindex";
-/// Suffix of a list of the keys in a segment, which tables keep.
+/// Suffix of a table's list of the keys in a segment.
 pub const KEYS: &str = "keys";
-/// Suffix of an index of a table as it was saved. The number in the name stands for the index, and is no offset.
+/// Suffix of a table's saved secondary index. The number in the name identifies the index and is not an offset.
 pub const ENTRIES: &str = "entries";
 /// Suffix of a snapshot of the producers' state; its name is the exclusive end offset.
 pub const SNAPSHOT: &str = "snapshot";
-/// Suffix of an empty file that says that recovery has cut what a failed sync lost. The number in the name is a Raft term.
+/// Suffix of an empty marker file: recovery truncated data that a failed sync lost. The number in the name is a Raft
+/// term.
 pub(super) const FAILED_SYNC: &str = "failedsync";
-/// Suffix of a file that is out of use and waits for its removal.
+/// Suffix of a file that is scheduled for deletion.
 pub const DELETED: &str = "deleted";
-/// Suffix of a file of a segment that the cleaner has written and that is not yet in place.
+/// Suffix of the cleaner's output files until they are swapped in.
 pub const CLEANED: &str = "cleaned";
-/// Suffix of a file that is being written and not yet in place.
-pub(super) const TEMPORARY: &str = ".tmp";
+/// Suffix of a temporary file that is renamed when complete.
+pub(super) const TMP_SUFFIX: &str = ".tmp";
 /// Kafka's file of leader epochs.
 pub const LEADER_EPOCH_CHECKPOINT: &str = "leader-epoch-checkpoint";
 /// Kafka's file with the topic id.
 pub const PARTITION_METADATA: &str = "partition.metadata";
-/// What the coordinator of groups keeps beside the log.
+/// The group coordinator's checkpoint file.
 pub const GROUP_CHECKPOINT: &str = "group-checkpoint";
 
-/// The note of damage that was found while the partition served.
+/// Marker file for corruption found at run time.
 pub const DAMAGE: &str = "damage";
-/// The offset below which the segments that were adopted without being read have been verified.
+/// File with the offset up to which segments adopted from Kafka have been verified.
 pub(super) const VERIFIED: &str = "verified-offset";
-/// The note of what a repair under way is to come to.
+/// File with the plan of a repair in progress.
 pub(super) const REPAIR: &str = "repair";
 
 /// One partition's directory.
 #[derive(Debug, Clone)]
 pub struct LogFiles {
-    /// The disk.
     pub disk: Arc<dyn Disk>,
     /// `<topic>-<partition>`.
     pub dir: PathBuf,
-    /// Whether the directory's name is another's now, as after the topic was deleted. Held while names in it are changed.
-    is_gone: Arc<RwLock<bool>>,
-    /// What was put aside and waits for its removal.
-    aside: Arc<Mutex<BTreeSet<PathBuf>>>,
+    /// Set once the path may belong to another log, as after topic deletion. Read-locked while directory entries are
+    /// changed.
+    is_released: Arc<RwLock<bool>>,
+    /// Paths of `.deleted` files that await removal.
+    pending_deletes: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
 
 impl LogFiles {
@@ -66,20 +67,20 @@ impl LogFiles {
         LogFiles {
             disk,
             dir,
-            is_gone: Arc::default(),
-            aside: Arc::default(),
+            is_released: Arc::default(),
+            pending_deletes: Arc::default(),
         }
     }
 
-    /// The directory's name is about to become another's. From now on nothing that belongs to this log makes, renames or
-    /// removes a file under it; what is at it ends first.
+    /// Releases the directory path for reuse. Waits for file operations in progress; afterwards this log creates,
+    /// renames and removes nothing there.
     pub fn let_go(&self) {
-        *self.is_gone.write() = true;
+        *self.is_released.write() = true;
     }
 
-    /// Keeps the directory's name for this log; `None` if it is another's already.
+    /// Returns a guard that blocks [`Self::let_go`], or `None` if the directory was already released.
     pub fn hold(&self) -> Option<RwLockReadGuard<'_, bool>> {
-        Some(self.is_gone.read()).filter(|is_gone| !**is_gone)
+        Some(self.is_released.read()).filter(|is_released| !**is_released)
     }
 
     /// The file of a segment (or snapshot) with this offset in its name.
@@ -87,20 +88,20 @@ impl LogFiles {
         self.dir.join(format!("{offset:020}.{suffix}"))
     }
 
-    /// Renames a segment's file, so that readers that are at it can finish, to a name that no file has which waits for its
-    /// removal: one of the same segment may. `None` where there is no such file.
-    pub(super) fn put_aside(&self, base_offset: i64, suffix: &str) -> Result<Option<PathBuf>, LogError> {
+    /// Renames a segment file for delayed deletion, so that current readers can finish. The name is numbered if an
+    /// earlier file with the same base offset still awaits removal. Returns `None` if the file does not exist.
+    pub(super) fn rename_deleted(&self, base_offset: i64, suffix: &str) -> Result<Option<PathBuf>, LogError> {
         let path = self.path(base_offset, suffix);
-        let mut aside = self.aside.lock();
+        let mut pending_deletes = self.pending_deletes.lock();
         let names = (0..).map(|number| match number {
             0 => self.path(base_offset, &format!("{suffix}.{DELETED}")),
             _ => self.path(base_offset, &format!("{suffix}.{number}.{DELETED}")),
         });
-        let to = names.into_iter().find(|name| !aside.contains(name));
+        let to = names.into_iter().find(|name| !pending_deletes.contains(name));
         let to = to.expect("there are more numbers than files");
         match self.disk.rename(&path, &to) {
             Ok(()) => {
-                aside.insert(to.clone());
+                pending_deletes.insert(to.clone());
                 Ok(Some(to))
             }
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
@@ -108,18 +109,18 @@ impl LogFiles {
         }
     }
 
-    /// Removes a file that is out of use, and was put aside if it is one of a segment. The caller holds the directory.
+    /// Removes a file that was scheduled for deletion. The caller must have the guard from [`Self::hold`].
     pub fn remove_aside(&self, path: &Path) -> io::Result<()> {
         let removed = self.disk.remove_file(path);
-        let is_there = matches!(&removed, Err(error) if error.kind() != io::ErrorKind::NotFound);
-        if !is_there {
-            self.aside.lock().remove(path);
+        let still_exists = matches!(&removed, Err(error) if error.kind() != io::ErrorKind::NotFound);
+        if !still_exists {
+            self.pending_deletes.lock().remove(path);
         }
         removed
     }
 
-    /// Makes the names in the directory, and its own name, durable.
-    pub(super) fn sync_names(&self) -> Result<(), LogError> {
+    /// Syncs the partition directory and its parent.
+    pub(super) fn sync_dirs(&self) -> Result<(), LogError> {
         for dir in [Some(self.dir.as_path()), self.dir.parent()].into_iter().flatten() {
             self.disk
                 .sync_dir(dir)
@@ -128,32 +129,31 @@ impl LogFiles {
         Ok(())
     }
 
-    /// Replaces a small file as a whole. Its bytes are durable, its name is not: after a crash the file is there as it was
-    /// before or as it is now. A sync of the directory is for the log's flushes alone, for if it fails, names that they
-    /// vouch for are in doubt.
+    /// Atomically replaces a small file. The content is synced but the rename is not, so a crash leaves the old or the
+    /// new file. Directory syncs are left to the log's flushes, which must see any failure.
     pub fn put_in_place(&self, path: &Path, content: &[u8]) -> io::Result<()> {
-        let _held = self.hold().ok_or(io::ErrorKind::NotFound)?;
-        let put = self.write_aside(path, content).and_then(|(temporary, file)| {
+        let _guard = self.hold().ok_or(io::ErrorKind::NotFound)?;
+        let put = self.write_temporary(path, content).and_then(|(temporary, file)| {
             file.sync_data()?;
             self.disk.rename(&temporary, path)
         });
         if put.is_err() {
-            // What stays of it is removed at the next start, if not here.
+            // If this fails, the next startup removes the temporary file.
             let _ = self.disk.remove_file(&temporary_name(path));
         }
         put
     }
 
-    /// Writes a file under a temporary name beside `path`, unsynced; answers that name and the file.
-    pub(super) fn write_aside(&self, path: &Path, content: &[u8]) -> io::Result<(PathBuf, Arc<dyn DiskFile>)> {
+    /// Writes `content`, unsynced, to a temporary file next to `path`, and returns its path and handle.
+    pub(super) fn write_temporary(&self, path: &Path, content: &[u8]) -> io::Result<(PathBuf, Arc<dyn DiskFile>)> {
         let temporary = temporary_name(path);
         let file = create_or_empty(&*self.disk, &temporary)?;
         write_all_at(&*file, &[content], 0)?;
         Ok((temporary, file))
     }
 
-    /// The content of a small file that the log can do without; `None` where there is none, or the disk has lost it. Another
-    /// error says nothing of the file, and is one.
+    /// Reads a small file that can be rebuilt. Returns `None` if it is missing or the device has lost it. Other errors
+    /// may be transient and are returned.
     pub(super) fn read_derived(&self, path: &Path) -> Result<Option<Vec<u8>>, LogError> {
         let read = || read_file(&*self.disk, path);
         match read().or_else(|error| if is_lost(&error) { read() } else { Err(error) }) {
@@ -167,7 +167,7 @@ impl LogFiles {
         }
     }
 
-    /// Removes a file, if it is there.
+    /// Removes a file if it exists.
     pub(super) fn remove(&self, path: &Path) -> Result<(), LogError> {
         remove_if_there(&*self.disk, path).map_err(|error| LogError::io("remove", path, error))
     }
@@ -175,20 +175,20 @@ impl LogFiles {
 
 pub(super) fn temporary_name(path: &Path) -> PathBuf {
     let mut temporary = path.as_os_str().to_os_string();
-    temporary.push(TEMPORARY);
+    temporary.push(TMP_SUFFIX);
     PathBuf::from(temporary)
 }
 
-/// Whether a file in a partition's directory is one that a log makes.
+/// Whether a file in a partition's directory belongs to the log.
 pub fn is_own_name(name: &str) -> bool {
-    let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
+    let name = name.strip_suffix(TMP_SUFFIX).unwrap_or(name);
     parse_name(name).is_some()
         || [LEADER_EPOCH_CHECKPOINT, PARTITION_METADATA, DAMAGE, REPAIR, VERIFIED].contains(&name)
 }
 
-/// Whether a file in a partition's directory is one that Weir makes: the coordinator of groups has one beside the log.
-pub(crate) fn is_weirs(name: &str) -> bool {
-    is_own_name(name) || name.strip_suffix(TEMPORARY).unwrap_or(name) == GROUP_CHECKPOINT
+/// Like [`is_own_name`], but includes the group coordinator's checkpoint.
+pub(crate) fn is_weir_file(name: &str) -> bool {
+    is_own_name(name) || name.strip_suffix(TMP_SUFFIX).unwrap_or(name) == GROUP_CHECKPOINT
 }
 
 /// The offset and the suffix of a segment's or snapshot's file name, `None` for other names.
@@ -200,7 +200,7 @@ pub fn parse_name(name: &str) -> Option<(i64, &str)> {
     Some((digits.parse().ok()?, suffix))
 }
 
-/// The last part of a path, for messages.
+/// Formats a path for messages.
 pub(crate) fn display_name(path: &Path) -> String {
     path.display().to_string()
 }

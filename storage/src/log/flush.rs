@@ -1,5 +1,5 @@
-//! What a flush of a log has to sync, handed out so that the owner can sync without holding up appends; and the
-//! checkpoint of indexes and producers that rides on it.
+//! Log flushes, which the owner syncs without blocking appends, and the checkpoints of indexes and producer state that
+//! follow them.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use parking_lot::{MutexGuard, RwLockReadGuard};
 
 use super::error::LogError;
 use super::files::{INDEX, LEADER_EPOCH_CHECKPOINT, SNAPSHOT, TIME_INDEX, parse_name};
-use super::flush_state::Shared;
+use super::flush_state::FlushState;
 use super::reader::LogPosition;
 use super::segment::create_or_empty;
 use super::{Log, LogFiles};
@@ -17,13 +17,13 @@ use crate::disk::{DiskFile, write_all_at};
 use crate::planted::{Bug, is_planted};
 use crate::{offset_index, time_index};
 
-/// Snapshots that are kept: the newest, and one before it in case the newest is torn.
+/// Recent producer snapshots to keep: the newest, and a fallback in case it is torn.
 const KEPT_SNAPSHOTS: usize = 2;
 
-/// A flush of one log: what was written up to `end`.
+/// A flush of one log, covering all writes up to `end`.
 ///
-/// A log has one flush under way at a time: what a flush took is not in the next one, so the next one's success says
-/// nothing of it. A flush that failed poisons the log ([`Log::poison`]).
+/// Only one flush per log may be in flight: each takes over the dirty files, so a later flush does not cover an earlier
+/// one. A failed flush poisons the log ([`Log::poison`]).
 #[derive(Debug)]
 pub struct LogFlush {
     files: LogFiles,
@@ -31,14 +31,14 @@ pub struct LogFlush {
     directory: bool,
     /// Bytes of batches that the flush covers.
     pub bytes: u64,
-    /// After success, everything below is durable, as long as [`Log::is_current`] says so.
+    /// After a successful sync the log is durable up to here, provided that [`Log::is_current`] holds.
     pub end: LogPosition,
-    /// Small files to be written once the data is durable.
-    after: Vec<(PathBuf, Vec<u8>)>,
+    /// Checkpoint files to write once the data is durable.
+    checkpoint_files: Vec<(PathBuf, Vec<u8>)>,
     obsolete: Vec<PathBuf>,
-    shared: Arc<Shared>,
-    /// How often the log was cut before.
-    cuts: u64,
+    shared: Arc<FlushState>,
+    /// The log's truncation count when the flush was taken.
+    truncations: u64,
 }
 
 impl LogFlush {
@@ -47,7 +47,7 @@ impl LogFlush {
         self.dirty.len() + usize::from(self.directory)
     }
 
-    /// Whether names in the directory are to become durable.
+    /// Whether the flush includes a directory sync.
     pub fn covers_names(&self) -> bool {
         self.directory
     }
@@ -61,16 +61,16 @@ impl LogFlush {
     pub fn sync(&self) -> Result<(), LogError> {
         for file in &self.dirty {
             file.sync_data()
-                .inspect_err(|_| self.shared.note_failed_sync())
+                .inspect_err(|_| self.shared.mark_sync_failed())
                 .map_err(|error| LogError::io("sync a file in", &self.files.dir, error))?;
         }
         if self.directory && !is_planted(Bug::NewFileWithoutDirectorySync) {
-            self.files.sync_names()?;
+            self.files.sync_dirs()?;
         }
         self.check_sound()
     }
 
-    /// An error where a sync of this log has failed before: another one proves nothing.
+    /// Fails if the log is poisoned, since a sync after a failed one does not prove durability.
     pub fn check_sound(&self) -> Result<(), LogError> {
         if self.shared.is_poisoned() {
             let dir = self.files.dir.clone();
@@ -79,17 +79,17 @@ impl LogFlush {
         Ok(())
     }
 
-    /// After the data is durable: writes the small files that speak of it, under temporary names and unsynced. `None`
-    /// where there are none, or the log was cut meanwhile. A failure here costs only time at the next start.
+    /// Writes the checkpoint files under temporary names, unsynced. Call after the data is durable. Returns `None` if
+    /// there are none or the log was truncated meanwhile. A failure only slows the next startup.
     pub fn begin_checkpoint(&self) -> Option<CheckpointFiles<'_>> {
-        let present = self.files.hold()?;
-        let cuts = self.shared.cuts();
-        if *cuts != self.cuts || self.after.is_empty() {
+        let dir_guard = self.files.hold()?;
+        let truncations = self.shared.truncations();
+        if *truncations != self.truncations || self.checkpoint_files.is_empty() {
             return None;
         }
-        let mut written = Vec::with_capacity(self.after.len());
-        for (path, content) in &self.after {
-            match self.files.write_aside(path, content) {
+        let mut written = Vec::with_capacity(self.checkpoint_files.len());
+        for (path, content) in &self.checkpoint_files {
+            match self.files.write_temporary(path, content) {
                 Ok((temporary, file)) => written.push((temporary, path.as_path(), file)),
                 Err(error) => {
                     tracing::warn!(path = %path.display(), %error, "cannot write a checkpoint file");
@@ -100,12 +100,12 @@ impl LogFlush {
         Some(CheckpointFiles {
             flush: self,
             written,
-            _no_cut: cuts,
-            _present: present,
+            _truncation_guard: truncations,
+            _dir_guard: dir_guard,
         })
     }
 
-    /// Writes the small files of this flush alone, if it has any.
+    /// Runs all steps of this flush's checkpoint, if it has one.
     pub fn finish(&self) {
         if let Some(checkpoint) = self.begin_checkpoint()
             && checkpoint.sync()
@@ -117,20 +117,20 @@ impl LogFlush {
     }
 }
 
-/// The small files of one flush, on their way to their names. In order: synced (each, or with the filesystem), renamed,
-/// the names synced, then what they replace is removed.
+/// The temporary checkpoint files of a flush. In order, the caller syncs them (or the filesystem), renames them, syncs
+/// the directory, and removes obsolete files.
 #[derive(Debug)]
 pub struct CheckpointFiles<'a> {
     flush: &'a LogFlush,
     written: Vec<(PathBuf, &'a Path, Arc<dyn DiskFile>)>,
-    /// While this is held the log is not cut.
-    _no_cut: MutexGuard<'a, u64>,
-    /// While this is held the directory keeps its name.
-    _present: RwLockReadGuard<'a, bool>,
+    /// Blocks truncation of the log.
+    _truncation_guard: MutexGuard<'a, u64>,
+    /// Blocks release of the directory.
+    _dir_guard: RwLockReadGuard<'a, bool>,
 }
 
 impl CheckpointFiles<'_> {
-    /// Syncs their content; whether that went well.
+    /// Syncs the temporary files. Returns `false` on failure.
     pub fn sync(&self) -> bool {
         self.written.iter().all(|(temporary, _, file)| {
             let synced = file.sync_data();
@@ -141,7 +141,7 @@ impl CheckpointFiles<'_> {
         })
     }
 
-    /// Gives them their names; whether that went well.
+    /// Renames the files to their final names. Returns `false` on failure.
     pub fn rename(&self) -> bool {
         self.written.iter().all(|(temporary, path, _)| {
             let renamed = self.flush.files.disk.rename(temporary, path);
@@ -152,7 +152,7 @@ impl CheckpointFiles<'_> {
         })
     }
 
-    /// Syncs their names; whether that went well. A failure leaves the names of the directory in doubt: the log is poisoned.
+    /// Syncs the directory. On failure, poisons the log and returns `false`, since other entries may be lost too.
     pub fn sync_names(&self) -> bool {
         let LogFlush { files, shared, .. } = self.flush;
         let synced = files.disk.sync_dir(&files.dir);
@@ -163,7 +163,7 @@ impl CheckpointFiles<'_> {
         synced.is_ok()
     }
 
-    /// Their names are durable: from now on they count, and what they replace is removed.
+    /// Marks the new snapshot as durable and removes obsolete ones. Call after the directory sync.
     pub fn tidy(self) {
         if self.flush.shared.is_poisoned() {
             return;
@@ -190,7 +190,7 @@ impl Log {
         self.dirty.directory = true;
     }
 
-    /// A file of the partition's directory was replaced: the next flush syncs the directory.
+    /// Makes the next flush sync the directory, after a file in it was replaced.
     pub fn note_new_name(&mut self) {
         self.dirty.directory = true;
     }
@@ -200,31 +200,32 @@ impl Log {
         !self.dirty.files.is_empty() || self.dirty.directory
     }
 
-    /// Whether the directory has names that no flush has taken yet.
+    /// Whether the directory has changes that no flush covers yet.
     pub fn has_new_names(&self) -> bool {
         self.dirty.directory
     }
 
-    /// Bytes of batches that no flush has taken yet.
+    /// Bytes of batches that no flush covers yet.
     pub fn dirty_bytes(&self) -> u64 {
         self.dirty.bytes
     }
 
-    /// Whether the log was not cut since `flush` was taken: else its `end` may lie in batches that it does not cover.
+    /// Whether the log has not been truncated since `flush` was taken. Otherwise `flush.end` may include newer,
+    /// unsynced batches.
     pub fn is_current(&self, flush: &LogFlush) -> bool {
-        *self.shared.cuts() == flush.cuts
+        *self.shared.truncations() == flush.truncations
     }
 
-    /// Takes all that is dirty; `None` where nothing is. With `checkpoint` (at an orderly stop) the indexes and the
-    /// producers' state are written out as well, else when enough was appended since the last time.
+    /// Takes all unsynced changes, if any. Also checkpoints the indexes and producer state if one is due or
+    /// `checkpoint` is set, as at a clean shutdown.
     pub fn take_flush(&mut self, checkpoint: bool) -> Option<LogFlush> {
-        let _ = self.settle_cut(); // else before the next write
-        let mut after = Vec::new();
+        let _ = self.roll_back_failed_write(); // retried before the next write
+        let mut checkpoint_files = Vec::new();
         let mut obsolete = Vec::new();
         if self.dirty.checkpoint_due || (checkpoint && self.since_checkpoint.1 > 0) {
-            self.checkpoint(&mut after, &mut obsolete);
+            self.checkpoint(&mut checkpoint_files, &mut obsolete);
         }
-        if !self.is_dirty() && after.is_empty() {
+        if !self.is_dirty() && checkpoint_files.is_empty() {
             return None;
         }
         let dirty = std::mem::take(&mut self.dirty);
@@ -234,19 +235,19 @@ impl Log {
             directory: dirty.directory,
             bytes: dirty.bytes,
             end: self.reader.end(),
-            after,
+            checkpoint_files,
             obsolete,
-            cuts: *self.shared.cuts(),
+            truncations: *self.shared.truncations(),
             shared: self.shared.clone(),
         })
     }
 
-    /// Writes the active segment's new index entries, unsynced, and prepares the snapshot that vouches for them once
-    /// they are synced: recovery trusts index entries only below the newest whole snapshot.
-    fn checkpoint(&mut self, after: &mut Vec<(PathBuf, Vec<u8>)>, obsolete: &mut Vec<PathBuf>) {
+    /// Writes the active segment's new index entries and prepares a producer snapshot, to be written after they are
+    /// synced. Recovery trusts index entries only below the newest valid snapshot.
+    fn checkpoint(&mut self, to_write: &mut Vec<(PathBuf, Vec<u8>)>, obsolete: &mut Vec<PathBuf>) {
         self.dirty.checkpoint_due = false;
         self.since_checkpoint = (0, 0);
-        let written = self.mend_index().and_then(|()| self.write_new_index_entries());
+        let written = self.repair_index().and_then(|()| self.write_new_index_entries());
         match written {
             Ok(files) => self.dirty.files.extend(files),
             Err(error) => {
@@ -255,57 +256,57 @@ impl Log {
             }
         }
         let end = self.reader.end().offset;
-        after.push((self.files.path(end, SNAPSHOT), self.take_snapshot()));
+        to_write.push((self.files.path(end, SNAPSHOT), self.take_snapshot()));
         if self.epochs_changed {
             self.epochs_changed = false;
             let content = self.reader.epochs.read().encode();
-            after.push((self.files.dir.join(LEADER_EPOCH_CHECKPOINT), content));
+            to_write.push((self.files.dir.join(LEADER_EPOCH_CHECKPOINT), content));
         }
         if self.snapshots.last() != Some(&end) {
             self.snapshots.push(end);
         }
-        // The oldest stays: after a crash the durable mark may lie below all newer ones, and what retention has removed
-        // is remembered nowhere else.
+        // Also keep the oldest: after a crash the synced mark may precede all newer ones, and producer state from
+        // deleted segments exists nowhere else.
         while self.snapshots.len() > KEPT_SNAPSHOTS + 1 {
             obsolete.push(self.files.path(self.snapshots.remove(1), SNAPSHOT));
         }
     }
 
-    /// Forgets the index files of a segment, which are missing or make no sense. Where a snapshot vouches for what they
-    /// have, they go, durably: so nobody takes what is written next for whole. The snapshot stays, for it may be all that is
-    /// known of producers whose batches have expired.
+    /// Discards a segment's missing or invalid index files. If a snapshot would make recovery trust them, they are
+    /// removed durably, so that a partial rewrite cannot pass as complete. The snapshot is kept, since it may be the
+    /// only state of producers whose batches have expired.
     pub(super) fn drop_index(&mut self, base: i64) -> Result<(), LogError> {
         let paths = [INDEX, TIME_INDEX].map(|suffix| self.files.path(base, suffix));
         if self.snapshots.last().is_some_and(|&newest| newest > base) {
             for path in &paths {
                 self.files.remove(path)?;
             }
-            self.files.sync_names()?;
+            self.files.sync_dirs()?;
             self.active.is_rebuilt = true;
             return Ok(());
         }
         for path in &paths {
-            // Most are there, and empty: a node with thousands of partitions does not make them anew at each start.
+            // Usually the files exist and are empty. Avoid recreating them for thousands of partitions at each startup.
             let emptied = self.files.disk.open(path).and_then(|file| match file.len()? {
                 0 => Ok(()),
                 _ => file.set_len(0),
             });
             if emptied.is_err() {
                 self.files.remove(path)?;
-                self.begin_index_file(path);
+                self.create_index_file(path);
             }
         }
         Ok(())
     }
 
-    /// Index files are there from the segment's beginning, empty, for tools that look at it. The log itself does without.
-    pub(super) fn begin_index(&self, base: i64) {
+    /// Creates empty index files for external tools. The log itself does not need them yet.
+    pub(super) fn create_index_files(&self, base: i64) {
         for suffix in [INDEX, TIME_INDEX] {
-            self.begin_index_file(&self.files.path(base, suffix));
+            self.create_index_file(&self.files.path(base, suffix));
         }
     }
 
-    fn begin_index_file(&self, path: &Path) {
+    fn create_index_file(&self, path: &Path) {
         match self.files.disk.create(path) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => {
                 tracing::debug!(path = %path.display(), %error, "cannot create an index file; will retry");
@@ -314,8 +315,8 @@ impl Log {
         }
     }
 
-    /// After [`Self::drop_index`], once the active segment's index is whole in memory: writes its files, whole or not at
-    /// all.
+    /// Atomically writes the active segment's index files, once the index has been rebuilt in memory after
+    /// [`Self::drop_index`].
     pub(super) fn write_rebuilt_index(&mut self) -> Result<(), LogError> {
         if !std::mem::take(&mut self.active.is_rebuilt) {
             return Ok(());
@@ -336,12 +337,12 @@ impl Log {
         Ok(())
     }
 
-    /// Where a reader found the active segment's index to be wrong: makes it anew, in memory and its files.
-    pub(super) fn mend_index(&mut self) -> io::Result<()> {
+    /// Rebuilds the active segment's index, in memory and on disk, if a reader found it invalid.
+    pub(super) fn repair_index(&mut self) -> io::Result<()> {
         self.active.is_rebuilt |= self
             .active
             .segment
-            .replace_distrusted(self.config.index_interval_bytes)?;
+            .repair_live_index(self.config.index_interval_bytes)?;
         if !self.active.is_rebuilt {
             return Ok(());
         }
@@ -351,8 +352,8 @@ impl Log {
         written.map_err(io::Error::other)
     }
 
-    /// Adds the active segment's index entries to their files, without a sync; answers the files. What a file has beyond
-    /// the entries that are known to be in it is of no log that there is.
+    /// Appends the active segment's new index entries to their files, unsynced, and returns the files. Stale data after
+    /// the known entries is truncated.
     pub(super) fn write_new_index_entries(&mut self) -> io::Result<Vec<Arc<dyn DiskFile>>> {
         let base = self.active.segment.base_offset();
         let (have_offsets, have_times) = self.active.indexed;

@@ -1,7 +1,7 @@
 //! The state that a log shares with its running flushes, which are on other threads.
 //!
-//! Invariant: a flush that began before a cut writes no snapshot after it, and nothing that was synced after the log was
-//! poisoned is taken for durable.
+//! Invariant: a flush that began before a truncation writes no snapshot after it, and no sync counts as durable once
+//! the log is poisoned.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -10,21 +10,21 @@ use parking_lot::{Mutex, MutexGuard};
 
 /// Shared by a log and its flushes.
 #[derive(Debug, Default)]
-pub(super) struct Shared {
-    /// How often the log was cut. Held while a snapshot is written, and during a cut.
-    cuts: Mutex<u64>,
-    /// Why the log takes no writes until a restart, if it does not.
+pub(super) struct FlushState {
+    /// Number of truncations. Locked during a truncation and while a snapshot is written.
+    truncations: Mutex<u64>,
+    /// If set, the reason why the log rejects writes until a restart.
     poisoned: OnceLock<String>,
-    /// A sync of one of its files has failed, whether or not the log was told.
+    /// A file sync failed, even if the log has not been poisoned yet.
     has_failed_sync: AtomicBool,
-    /// The newest snapshot whose name is durable.
+    /// Offset of the newest durable producer snapshot.
     durable_snapshot: AtomicI64,
 }
 
-impl Shared {
-    /// Keeps cuts, and snapshots of flushes, out.
-    pub(super) fn cuts(&self) -> MutexGuard<'_, u64> {
-        self.cuts.lock()
+impl FlushState {
+    /// Locks the truncation count, which blocks truncations and snapshot writes.
+    pub(super) fn truncations(&self) -> MutexGuard<'_, u64> {
+        self.truncations.lock()
     }
 
     pub(super) fn is_poisoned(&self) -> bool {
@@ -45,21 +45,21 @@ impl Shared {
         self.is_poisoned() || self.has_failed_sync.load(Ordering::Acquire)
     }
 
-    pub(super) fn note_failed_sync(&self) {
+    pub(super) fn mark_sync_failed(&self) {
         self.has_failed_sync.store(true, Ordering::Release);
     }
 
-    /// The newest snapshot that a crash would leave; 0 for none.
+    /// Offset of the newest durable producer snapshot, or 0.
     pub(super) fn durable_snapshot(&self) -> i64 {
         self.durable_snapshot.load(Ordering::Acquire)
     }
 
-    /// The snapshot at `offset` is durable, its name included, and is the newest. Not during a cut.
+    /// Call after the snapshot and its directory are synced, and never concurrently with a truncation.
     pub(super) fn set_durable_snapshot(&self, offset: i64) {
         self.durable_snapshot.store(offset, Ordering::Release);
     }
 
-    /// The snapshots above `offset` are gone.
+    /// Records that the snapshots above `offset` were removed.
     pub(super) fn drop_snapshots_above(&self, offset: i64) {
         self.durable_snapshot.fetch_min(offset, Ordering::AcqRel);
     }

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use crate::disk::{DiskFile, read_exact_at, read_into_cache};
 use crate::record_batch::{BatchHeader, HEADER_LEN};
 
-/// Bytes read at once: several headers of small batches, one page.
+/// Default read size: one page, which holds several headers if batches are small.
 const CHUNK: usize = 4096;
-/// The same if all headers of a range are needed.
+/// Read size when all headers of a range are needed.
 const LARGE_CHUNK: usize = 64 << 10;
 /// Bytes of an uncached range that are loaded at once.
-const LOADED_AHEAD: u64 = 1 << 20;
+const READ_AHEAD_BYTES: u64 = 1 << 20;
 
 /// A cursor over the batches of `file` from `position` to `end`.
 pub struct HeaderWalk {
@@ -23,26 +23,26 @@ pub struct HeaderWalk {
     data_end: u64,
     chunk: Vec<u8>,
     chunk_start: u64,
-    /// Behind a batch longer than a chunk only the header is read: the next would not be in the chunk either.
+    /// Read only the next header, because the previous batch was larger than a chunk and the next probably is too.
     is_sparse: bool,
     /// From here on the range is not cached. It is loaded ahead of the walk, because skipping would defeat read-ahead.
     cold_from: Option<u64>,
     chunk_len: usize,
 }
 
-/// One step of a walk.
+/// The result of [`HeaderWalk::step`].
 #[derive(Debug)]
 pub enum Step {
-    /// A whole batch, as far as its header tells.
+    /// A batch that lies within the range, according to its header.
     Batch {
-        /// Its first byte.
+        /// Byte position of the batch.
         position: u64,
-        /// Its header; the bytes after it are not verified.
+        /// The records after the header are not verified.
         header: BatchHeader,
     },
     /// The end of the walked range.
     End,
-    /// What stands here is no whole batch.
+    /// An invalid or truncated batch.
     Bad {
         /// The byte where a batch should begin.
         position: u64,
@@ -68,7 +68,7 @@ impl HeaderWalk {
     }
 
     /// A walk for a caller that reads all headers of a range.
-    pub(super) fn whole(file: Arc<dyn DiskFile>, bytes: Range<u64>) -> Self {
+    pub(super) fn full_scan(file: Arc<dyn DiskFile>, bytes: Range<u64>) -> Self {
         let is_long = bytes.end > bytes.start + LARGE_CHUNK as u64;
         let is_cold = is_long && !file.is_resident(bytes.start.midpoint(bytes.end), 1).unwrap_or(false);
         HeaderWalk {
@@ -79,17 +79,17 @@ impl HeaderWalk {
         }
     }
 
-    /// The same walk to another end.
+    /// Changes the end of the walk.
     pub(super) fn until(self, end: u64) -> Self {
-        HeaderWalk { end, ..self }.within(end)
+        HeaderWalk { end, ..self }.with_data_end(end)
     }
 
-    /// The same walk, whose end may lie inside a batch. The batches go on to `data_end`.
-    pub(super) fn within(self, data_end: u64) -> Self {
+    /// Allows the walk's end to fall inside a batch, as long as the batch ends by `data_end`.
+    pub(super) fn with_data_end(self, data_end: u64) -> Self {
         HeaderWalk { data_end, ..self }
     }
 
-    /// The same walk from the batch at this position, unless it has passed that.
+    /// Skips forward to the batch at `position`. Never moves backwards.
     pub(super) fn skip_to(self, position: u64) -> Self {
         let position = position.max(self.position);
         HeaderWalk { position, ..self }
@@ -100,7 +100,7 @@ impl HeaderWalk {
         self.position
     }
 
-    /// What the next step answers.
+    /// Returns the next step without advancing.
     pub(super) fn peek(&mut self) -> io::Result<Step> {
         let position = self.position;
         let step = self.step();
@@ -150,7 +150,7 @@ impl HeaderWalk {
             position >= self.chunk_start && position + HEADER_LEN as u64 <= self.chunk_start + self.chunk.len() as u64;
         if !inside {
             if let Some(from) = self.cold_from.filter(|from| *from <= position) {
-                let to = self.end.min(position + LOADED_AHEAD);
+                let to = self.end.min(position + READ_AHEAD_BYTES);
                 // An error counts only if it affects a header.
                 self.cold_from = read_into_cache(&*self.file, from..to).ok().map(|()| to);
             }

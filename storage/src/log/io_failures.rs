@@ -12,13 +12,13 @@ use super::error::LogError;
 use super::files::LOG;
 use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogReader;
-use super::{Log, Uncut};
+use super::{FailedWrite, Log};
 use crate::disk::{DiskFile, is_out_of_descriptors, read_exact_at, write_all_at};
 use crate::record_batch::{BatchHeader, HEADER_LEN, MAGIC, PREFIX_LEN, prefix};
 
 const LOG_TARGET: &str = "storage::log::refused";
-/// A read is tried again at every so many turns at least.
-const MAX_TURNS: u32 = 8;
+/// Cap on the exponential backoff of read retries, in calls of `retry_read`.
+const MAX_BACKOFF_TICKS: u32 = 8;
 
 /// The transient I/O failures of one log.
 #[derive(Debug, Default)]
@@ -31,96 +31,94 @@ pub(super) struct IoFailures {
 struct FailedRead {
     reason: String,
     file: Arc<dyn DiskFile>,
-    what: Bytes,
-    /// How often it could have been tried again.
-    turns: AtomicU32,
+    target: ReadTarget,
+    /// Calls of `retry_read` since the failure.
+    ticks: AtomicU32,
 }
 
 /// Which bytes could not be read.
 #[derive(Debug, Clone, Copy)]
-enum Bytes {
+enum ReadTarget {
     Range {
         position: u64,
         len: u64,
     },
-    /// Some headers of batches below this byte.
+    /// One of the batch headers before this byte position.
     HeadersBelow(u64),
 }
 
 impl LogReader {
-    /// Why the last write failed, or a read that was not tried again with success; `None` where nothing is refused.
+    /// Describes the current write or read failure, or returns `None` if I/O is healthy.
     pub fn refused(&self) -> Option<String> {
-        let write = self.refused.write.load();
+        let write = self.io_failures.write.load();
         if let Some(reason) = &*write {
             return Some(format!("writes are failing: {reason}"));
         }
-        let read = self.refused.read.load();
+        let read = self.io_failures.read.load();
         read.as_ref().map(|read| format!("reads are failing: {}", read.reason))
     }
 
-    /// A segment's file, for who sends what is in it: an error that is met there is noted here.
+    /// Wraps a segment file for code that sends its bytes, so that read errors are recorded for this log.
     pub fn watched(self: &Arc<Self>, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
         let reader = self.clone();
         Arc::new(WatchedFile { file, reader })
     }
 
-    /// Whether a write was refused, and no other has succeeded since.
+    /// Whether the most recent write failed.
     pub fn refuses_writes(&self) -> bool {
-        self.refused.write.load().is_some()
+        self.io_failures.write.load().is_some()
     }
 
-    /// Tries again what could not be read.
+    /// Retries the failed read, if any, and clears the failure on success.
     pub fn retry_read(&self) {
-        let Some(refused) = self.refused.read.load_full() else {
+        let Some(failed) = self.io_failures.read.load_full() else {
             return;
         };
-        // A disk that fails may take long over it, and others read there as well.
-        let turn = refused.turns.fetch_add(1, Ordering::Relaxed) + 1;
-        if !turn.is_power_of_two() && !turn.is_multiple_of(MAX_TURNS) {
+        // Back off: reads on a failing disk can be slow and delay other readers.
+        let tick = failed.ticks.fetch_add(1, Ordering::Relaxed) + 1;
+        if !tick.is_power_of_two() && !tick.is_multiple_of(MAX_BACKOFF_TICKS) {
             return;
         }
-        if self.has(&refused.file) && refused.retry().is_err() {
+        if self.is_live_file(&failed.file) && failed.retry().is_err() {
             return;
         }
-        self.refused.read.store(None);
+        self.io_failures.read.store(None);
         tracing::info!(target: LOG_TARGET, dir = %self.files.dir.display(), "reads have recovered");
     }
 
-    /// Whether a file is of a segment that is still there. Who reads one that was just removed is refused nothing.
-    fn has(&self, file: &Arc<dyn DiskFile>) -> bool {
+    /// Whether `file` belongs to a current segment. Errors on removed segments are not recorded.
+    fn is_live_file(&self, file: &Arc<dyn DiskFile>) -> bool {
         let segments = self.segments();
         self.files.hold().is_some() && segments.iter().any(|segment| Arc::ptr_eq(segment.file(), file))
     }
 
-    fn note_read(&self, file: &Arc<dyn DiskFile>, what: Bytes, reason: String) {
-        if self.refused.read.load().is_some() || !self.has(file) {
+    fn record_read_error(&self, file: &Arc<dyn DiskFile>, what: ReadTarget, reason: String) {
+        if self.io_failures.read.load().is_some() || !self.is_live_file(file) {
             return;
         }
         tracing::error!(target: LOG_TARGET, dir = %self.files.dir.display(), reason, "a read failed; retrying every few seconds");
         let file = file.clone();
-        self.refused.read.store(Some(Arc::new(FailedRead {
+        self.io_failures.read.store(Some(Arc::new(FailedRead {
             reason,
             file,
-            what,
-            turns: AtomicU32::new(0),
+            target: what,
+            ticks: AtomicU32::new(0),
         })));
     }
 
-    /// A read of a whole batch failed.
-    pub(super) fn note_batch(&self, file: &Arc<dyn DiskFile>, position: u64, len: u64, error: &LogError) {
-        self.note_read(file, Bytes::Range { position, len }, error.to_string());
+    pub(super) fn record_batch_error(&self, file: &Arc<dyn DiskFile>, position: u64, len: u64, error: &LogError) {
+        self.record_read_error(file, ReadTarget::Range { position, len }, error.to_string());
     }
 
-    /// A read of a segment's headers failed.
-    pub(super) fn note_headers(&self, file: &Arc<dyn DiskFile>, len: u64, error: &LogError) {
-        self.note_read(file, Bytes::HeadersBelow(len), error.to_string());
+    pub(super) fn record_header_error(&self, file: &Arc<dyn DiskFile>, len: u64, error: &LogError) {
+        self.record_read_error(file, ReadTarget::HeadersBelow(len), error.to_string());
     }
 
-    /// Notes that the log takes writes, or why it does not.
-    fn note_write(&self, refusal: Option<String>) {
+    /// Records a write failure, or clears it with `None`, and logs the transition.
+    fn set_write_failure(&self, failure: Option<String>) {
         let dir = self.files.dir.display();
-        let before = self.refused.write.load_full();
-        match (&before, &refusal) {
+        let before = self.io_failures.write.load_full();
+        match (&before, &failure) {
             (None, None) => return,
             (None, Some(reason)) => {
                 tracing::error!(target: LOG_TARGET, %dir, reason, "writes are failing; retrying every few seconds");
@@ -129,15 +127,15 @@ impl LogReader {
             (Some(before), Some(reason)) if **before == *reason => return,
             (Some(_), Some(_)) => {}
         }
-        self.refused.write.store(refusal.map(Arc::new));
+        self.io_failures.write.store(failure.map(Arc::new));
     }
 }
 
 impl FailedRead {
     fn retry(&self) -> io::Result<()> {
-        match self.what {
-            Bytes::Range { position, len } => read_exact_at(&*self.file, &mut vec![0; len as usize], position),
-            Bytes::HeadersBelow(end) => {
+        match self.target {
+            ReadTarget::Range { position, len } => read_exact_at(&*self.file, &mut vec![0; len as usize], position),
+            ReadTarget::HeadersBelow(end) => {
                 let mut walk = HeaderWalk::new(self.file.clone(), 0, end);
                 while let Step::Batch { .. } = walk.step()? {}
                 Ok(())
@@ -147,34 +145,34 @@ impl FailedRead {
 }
 
 impl Log {
-    /// An append has ended so.
-    pub(super) fn note_append<T>(&mut self, header: &BatchHeader, result: &Result<T, LogError>) {
+    /// Records or clears the write failure after an append.
+    pub(super) fn record_append_result<T>(&mut self, header: &BatchHeader, result: &Result<T, LogError>) {
         match result {
-            Ok(_) if self.refused.is_none() => {}
+            Ok(_) if self.failed_append.is_none() => {}
             Ok(_) => {
-                self.refused = None;
-                self.reader.note_write(None);
+                self.failed_append = None;
+                self.reader.set_write_failure(None);
             }
             Err(error @ (LogError::Io { .. } | LogError::Full { .. })) if !self.is_poisoned() => {
-                self.refused = Some(Box::new(*header));
-                self.reader.note_write(Some(error.to_string()));
+                self.failed_append = Some(Box::new(*header));
+                self.reader.set_write_failure(Some(error.to_string()));
             }
             Err(_) => {}
         }
     }
 
-    /// Tries again what the last refused append needs, without its records: a part of a batch as long, which is cut off again.
-    /// Were the broker killed in between, a start would find a batch that the kill cut off.
+    /// Probes whether the last failed append would now succeed, by writing an incomplete dummy batch of about its size
+    /// and truncating it. After a kill in between, recovery sees an ordinary torn write.
     pub fn retry_write(&mut self, now_ms: i64) {
-        if let Some(header) = self.refused.as_deref().copied() {
-            let result = self.write_part(&header, now_ms);
-            self.note_append(&header, &result);
+        if let Some(header) = self.failed_append.as_deref().copied() {
+            let result = self.probe_write(&header, now_ms);
+            self.record_append_result(&header, &result);
         }
     }
 
-    fn write_part(&mut self, header: &BatchHeader, now_ms: i64) -> Result<(), LogError> {
-        self.check_sound()?;
-        self.settle_cut()?;
+    fn probe_write(&mut self, header: &BatchHeader, now_ms: i64) -> Result<(), LogError> {
+        self.check_poison()?;
+        self.roll_back_failed_write()?;
         self.roll_if_due(header, now_ms)?;
         let segment = self.active.segment.clone();
         let mut part = vec![0; header.size().saturating_sub(1).max(HEADER_LEN)];
@@ -182,9 +180,9 @@ impl Log {
         part[PREFIX_LEN] = MAGIC as u8;
         let written = write_all_at(&**segment.file(), &[&part], segment.size());
         if !written.as_ref().is_err_and(is_out_of_descriptors) {
-            self.uncut = Some(Uncut::Part);
+            self.failed_write = Some(FailedWrite::Partial);
             self.mark_dirty(&segment, 0);
-            self.settle_cut()?;
+            self.roll_back_failed_write()?;
         }
         written.map_err(|error| LogError::io("write", self.files.path(segment.base_offset(), LOG), error))
     }
@@ -208,7 +206,7 @@ impl DiskFile for WatchedFile {
             let reason = format!("read {} at byte {position}: {error}", self.reader.files.dir.display());
             let len = buf.len() as u64;
             self.reader
-                .note_read(&self.file, Bytes::Range { position, len }, reason);
+                .record_read_error(&self.file, ReadTarget::Range { position, len }, reason);
         }
         read
     }

@@ -10,37 +10,38 @@ use super::Log;
 use super::reader::{LogPosition, Watermarks};
 use crate::planted::{Bug, is_planted};
 
-/// Ended transactions that are told apart. A start that reads a whole log meets more, before it knows what is committed: the oldest
-/// then wait for a later marker than their own.
+/// Maximum number of ended transactions tracked individually. Recovery of a whole log can exceed it before the commit
+/// point is known; the oldest are then merged, and wait for a later marker.
 const MAX_ENDED: usize = 1 << 16;
 
-/// Where a transaction begins: its offset, and its segment and byte if it was met since the log was opened.
-type First = (i64, Option<(i64, u64)>);
+/// A transaction's first offset, with its segment and byte position if that batch was seen since the log was opened.
+type TxnStart = (i64, Option<(i64, u64)>);
 
 /// The transactions of one log that are not stable.
 #[derive(Debug, Default)]
-pub(super) struct Unstable {
+pub(super) struct UnstableTxns {
     open: BTreeMap<i64, Option<(i64, u64)>>,
-    /// With their markers' offsets. Both go up: one that began later and ended earlier than another holds nothing back.
-    ended: VecDeque<(i64, First)>,
+    /// Marker offset and start of ended transactions, both ascending. A transaction nested within another cannot affect
+    /// the last stable offset and is dropped.
+    ended: VecDeque<(i64, TxnStart)>,
 }
 
-impl Unstable {
-    /// A transaction begins here.
+impl UnstableTxns {
+    /// Records that a transaction starts at `at`.
     pub(super) fn begin(&mut self, at: LogPosition) {
         self.open.insert(at.offset, Some((at.segment_base, at.position)));
     }
 
-    /// The one that began at `first` has its marker.
+    /// Records the marker offset of the transaction that started at `first`.
     pub(super) fn end(&mut self, first: i64, marker: i64) {
-        let place = self.open.remove(&first).flatten();
+        let location = self.open.remove(&first).flatten();
         if is_planted(Bug::StableBeforeMarkerCommitted) {
             return;
         }
         while self.ended.back().is_some_and(|(_, (later, _))| *later > first) {
             self.ended.pop_back();
         }
-        self.ended.push_back((marker, (first, place)));
+        self.ended.push_back((marker, (first, location)));
         if self.ended.len() > MAX_ENDED
             && let Some((_, oldest)) = self.ended.pop_front()
         {
@@ -48,7 +49,7 @@ impl Unstable {
         }
     }
 
-    /// The log ends at `end`, and the transactions that begin at these offsets are open there.
+    /// Resets to a log that ends at `end`, given the first offsets of its `open` transactions.
     pub(super) fn reset(&mut self, end: i64, open: impl Iterator<Item = i64>) {
         self.ended.retain(|(marker, _)| *marker < end);
         self.open = open
@@ -56,12 +57,12 @@ impl Unstable {
             .collect();
     }
 
-    /// Where the first open one begins.
+    /// First offset of the oldest open transaction.
     pub(super) fn first_open(&self) -> Option<i64> {
         self.open.keys().next().copied()
     }
 
-    /// Marker's offset and first offset of those that have ended.
+    /// The (marker offset, first offset) of each ended transaction.
     pub(super) fn ended(&self) -> Vec<(i64, i64)> {
         self.ended
             .iter()
@@ -73,12 +74,12 @@ impl Unstable {
         self.open.is_empty() && self.ended.is_empty()
     }
 
-    /// Forgets those whose marker lies below the high watermark; answers the first of the others.
-    fn first_at(&mut self, committed: i64) -> Option<First> {
+    /// Drops transactions whose marker is committed, and returns the start of the oldest remaining one.
+    fn first_unstable(&mut self, committed: i64) -> Option<TxnStart> {
         while self.ended.front().is_some_and(|(marker, _)| *marker < committed) {
             self.ended.pop_front();
         }
-        let open = self.open.first_key_value().map(|(first, place)| (*first, *place));
+        let open = self.open.first_key_value().map(|(first, location)| (*first, *location));
         open.into_iter()
             .chain(self.ended.front().map(|(_, first)| *first))
             .min()
@@ -86,16 +87,16 @@ impl Unstable {
 }
 
 impl Log {
-    /// Tells readers whether a transaction is open.
+    /// Publishes to readers whether any transaction is open.
     pub(super) fn publish_open(&self) {
         let is_open = !self.unstable.open.is_empty();
         self.reader.is_in_transaction.store(is_open, Ordering::Release);
     }
 
-    /// Tells readers this high watermark, and the last stable offset that goes with it.
-    pub(super) fn publish(&mut self, committed: LogPosition) {
+    /// Publishes the high watermark and the resulting last stable offset to readers.
+    pub(super) fn publish_watermarks(&mut self, committed: LogPosition) {
         let start = self.reader.start_offset();
-        let stable = match self.unstable.first_at(committed.offset) {
+        let stable = match self.unstable.first_unstable(committed.offset) {
             Some((first, _)) if first.max(start) >= committed.offset => committed,
             Some((offset, Some((segment_base, position)))) if offset >= start => LogPosition {
                 offset,

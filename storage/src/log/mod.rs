@@ -1,17 +1,16 @@
-//! The log of one partition: segments of batches in Kafka's file format, which are at once the Raft log's entries.
+//! The log of one partition: segments in Kafka's file format, whose batches are also the Raft log's entries.
 //!
-//! [`Log`] is the writing half: one owner, no locks of its own. [`LogReader`] is the reading half, shared with every
-//! consumer. Nothing here syncs a batch: [`Log::take_flush`] hands out what is dirty, the owner syncs it when it likes
-//! and notes in the journal how far the log is durable (the synced mark).
+//! [`Log`] is the single-owner writer, and [`LogReader`] the reader shared by all consumers. Neither syncs batches:
+//! [`Log::take_flush`] returns the dirty files, and the owner syncs them and records the durable end in the journal
+//! (the *synced mark*).
 //!
-//! Which sync orders what:
-//! - a segment's file is created, and its directory dirty, before its first batch; both are in the flush that makes that
-//!   batch durable;
-//! - when a segment is rolled its indexes are written and join the next flush, so below the synced mark of a later
-//!   segment they are durable (and they are checked before use and can be made anew all the same);
-//! - a snapshot of the producers is written after the flush that made its offset durable;
-//! - an old segment is removed only when its successor's name, and the journal's anchor for it, are durable;
-//! - the log start offset moves by request only when the journal's record of it is durable.
+//! Sync ordering:
+//! - a new segment's file and directory entry are synced by the flush that covers its first batch;
+//! - a rolled segment's indexes join the next flush, so they are durable once the synced mark is in a later segment
+//!   (they are still validated before use, and can be rebuilt);
+//! - a producer snapshot is written after the flush that made its offset durable;
+//! - an old segment is removed only after its successor's directory entry and journal anchor are durable;
+//! - a requested log start offset takes effect only after its journal record is durable.
 
 mod append;
 mod appended_range;
@@ -62,7 +61,7 @@ pub use appended_range::AppendedRange;
 pub(crate) use batch_reader::{BatchReader, NextBatch};
 pub use config::LogConfig;
 pub use error::{Corruption, LogError};
-pub(crate) use files::is_weirs;
+pub(crate) use files::is_weir_file;
 pub use files::{
     CLEANED, DAMAGE, DELETED, ENTRIES, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, PARTITION_METADATA,
     SNAPSHOT, TIME_INDEX, TXN_INDEX,
@@ -85,15 +84,15 @@ use crate::disk::DiskFile;
 use crate::leader_epochs::LeaderEpochs;
 use crate::producer_state::{ProducerStates, SequenceCheck};
 use crate::record_batch::BatchHeader;
-use flush_state::Shared;
+use flush_state::FlushState;
 use io_failures::IoFailures;
-use last_stable_offset::Unstable;
+use last_stable_offset::UnstableTxns;
 
-// Released names.
+// Alias kept for API compatibility.
 pub use Corruption as Damage;
 
-/// Between two regular looks for old producers there is less.
-const PRODUCER_EXPIRY_APART_MS: i64 = 60_000;
+/// Upper bound on the time between two periodic producer expiry runs.
+const MAX_EXPIRY_INTERVAL_MS: i64 = 60_000;
 
 /// The writing half of a log.
 #[derive(Debug)]
@@ -102,47 +101,47 @@ pub struct Log {
     config: Arc<LogConfig>,
     reader: Arc<LogReader>,
     producers: ProducerStates,
-    unstable: Unstable,
-    active: Active,
+    unstable: UnstableTxns,
+    active: ActiveSegment,
     dirty: Dirty,
-    /// A failed write may have left something behind the log's end that could not be cut off yet.
-    uncut: Option<Uncut>,
-    /// The batch whose append the disk refused last, and no other was taken since.
-    refused: Option<Box<BatchHeader>>,
+    /// A failed write may have left bytes after the log end that still have to be truncated.
+    failed_write: Option<FailedWrite>,
+    /// The last batch whose write failed, until another append succeeds.
+    failed_append: Option<Box<BatchHeader>>,
     /// Bytes and batches since the last checkpoint of indexes and producers.
     since_checkpoint: (u64, u64),
-    /// When producers were last looked through for old ones, regularly.
+    /// Time of the last periodic producer expiry.
     producers_expired_ms: i64,
-    /// The snapshot files that exist, by offset, oldest first.
+    /// Offsets of the producer snapshot files, oldest first.
     snapshots: Vec<i64>,
     epochs_changed: bool,
-    /// The log start offset that the journal was last told; 0 for none.
-    noted_start: i64,
+    /// The log start offset last written to the journal, or 0.
+    journaled_start: i64,
     /// See [`Log::roll_before`].
     starts_segment: Option<fn(&[u8]) -> bool>,
-    shared: Arc<Shared>,
+    shared: Arc<FlushState>,
 }
 
-/// What the writer remembers of the active segment.
+/// The writer's state for the active segment.
 #[derive(Debug)]
-struct Active {
+struct ActiveSegment {
     segment: Arc<Segment>,
     created_ms: i64,
     /// The first batch's largest timestamp, from which `segment.ms` counts.
     first_timestamp: Option<i64>,
-    /// Entries of each index that its file already has. They are never written again in place: a snapshot of the
-    /// producers inside the segment vouches for them.
+    /// Numbers of offset and time index entries already in the files. These are never overwritten, because recovery
+    /// trusts them up to a producer snapshot.
     indexed: (usize, usize),
-    /// The index was made anew though a snapshot vouches for what the files have: they are gone, and are to be whole
-    /// before anything is added to them.
+    /// The in-memory index was rebuilt and its files removed. Recovery trusts index files up to a producer snapshot, so
+    /// they must be rewritten completely before entries are appended.
     is_rebuilt: bool,
-    /// A roll made it, and no append has said so yet.
+    /// The segment was created by a roll that no append has reported yet.
     is_new: bool,
 }
 
-impl Active {
+impl ActiveSegment {
     fn new(segment: Arc<Segment>, created_ms: i64, is_new: bool) -> Self {
-        Active {
+        ActiveSegment {
             segment,
             created_ms,
             first_timestamp: None,
@@ -153,31 +152,31 @@ impl Active {
     }
 }
 
-/// What a failed write has left behind the log's end.
+/// How much of a failed write may have reached the segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Uncut {
-    /// Never a whole batch: there was no room.
-    Part,
-    /// Maybe a whole one: a crash that lost only the cut would bring it back in the place of a batch that others have, so the
-    /// cut is synced.
-    MaybeWhole,
+enum FailedWrite {
+    /// The disk was full, so the batch is incomplete.
+    Partial,
+    /// The batch may be complete. The truncation must be synced, or a crash could bring it back in place of a
+    /// replicated batch.
+    MaybeComplete,
 }
 
-/// What is written and not yet synced.
+/// Changes that the next flush must sync.
 #[derive(Debug, Default)]
 struct Dirty {
     files: Vec<Arc<dyn DiskFile>>,
     /// The active segment's file is among `files`.
     active: bool,
     directory: bool,
-    /// The active segment's length was set.
-    has_cut: bool,
+    /// The active segment was truncated.
+    truncated: bool,
     bytes: u64,
     checkpoint_due: bool,
 }
 
 impl Log {
-    /// Makes a new, empty log: its directory and its first segment. Nothing is durable before the first flush.
+    /// Creates an empty log with its directory and first segment. Nothing is durable before the first flush.
     pub fn create(files: LogFiles, config: Arc<LogConfig>, base_offset: i64, now_ms: i64) -> Result<Log, LogError> {
         let dir = files.dir.clone();
         files
@@ -200,7 +199,7 @@ impl Log {
             LeaderEpochs::default(),
             now_ms,
         );
-        log.begin_index(base_offset);
+        log.create_index_files(base_offset);
         log.dirty = Dirty {
             files: vec![file],
             active: true,
@@ -231,27 +230,27 @@ impl Log {
             has_unstable: false.into(),
             committed: 0.into(),
             epochs: RwLock::new(epochs),
-            damage: ArcSwapOption::empty(),
+            corruption: ArcSwapOption::empty(),
             suspected: ArcSwapOption::empty(),
             unavailable: OnceLock::new(),
-            refused: IoFailures::default(),
+            io_failures: IoFailures::default(),
             verified_below: Default::default(),
         });
         Log {
             files,
-            producers: config.no_producers(),
-            unstable: Unstable::default(),
+            producers: config.empty_producers(),
+            unstable: UnstableTxns::default(),
             config,
             reader,
-            active: Active::new(segment, now_ms, false),
+            active: ActiveSegment::new(segment, now_ms, false),
             dirty: Dirty::default(),
-            uncut: None,
-            refused: None,
+            failed_write: None,
+            failed_append: None,
             since_checkpoint: (0, 0),
             producers_expired_ms: i64::MAX,
             snapshots: Vec::new(),
             epochs_changed: false,
-            noted_start: 0,
+            journaled_start: 0,
             starts_segment: None,
             shared: Arc::default(),
         }
@@ -262,24 +261,23 @@ impl Log {
         &self.reader
     }
 
-    /// The end of what is written.
+    /// The log end offset and its file position.
     pub fn end(&self) -> LogPosition {
         self.reader.end()
     }
 
-    /// The settings in force.
     pub fn config(&self) -> &Arc<LogConfig> {
         &self.config
     }
 
-    /// Replaces the settings; they act from the next append or retention run on.
+    /// Replaces the settings, effective from the next append or retention run.
     pub fn set_config(&mut self, config: Arc<LogConfig>) {
         self.producers.set_max(config.max_producers);
         self.producers.set_room(&config.producer_room);
         self.config = config;
     }
 
-    /// Moves the end of what consumers may see. It never goes back, and never beyond what is written.
+    /// Advances the high watermark. Panics if it moves backwards or past the log end.
     pub fn set_high_watermark(&mut self, position: LogPosition) {
         let mark = self.reader.high_watermark();
         assert!(
@@ -292,20 +290,21 @@ impl Log {
             position.offset <= self.reader.end().offset,
             "the high watermark passed the log's end"
         );
-        self.publish(position);
+        self.publish_watermarks(position);
     }
 
-    /// Whether a batch of an idempotent producer is new, a repeat, or out of order.
+    /// Checks whether an idempotent producer's batch is new, a duplicate, or out of order.
     pub fn check_producer(&self, header: &BatchHeader) -> Result<SequenceCheck, LogError> {
         Ok(self.producers.check(header)?)
     }
 
-    /// What is known of the idempotent producers.
+    /// The state of the idempotent producers.
     pub fn producers(&self) -> &ProducerStates {
         &self.producers
     }
 
-    /// The clock jumped forward by so much, and is at `now_ms`: no producer is older by that, nor after an orderly stop.
+    /// Compensates for a forward clock jump of `jumped_ms`, so that producers do not expire early. Survives a clean
+    /// shutdown.
     pub fn producers_follow_clock(&mut self, jumped_ms: i64, now_ms: i64) {
         if !self.producers.is_empty() {
             self.producers.follow_clock(jumped_ms, now_ms);
@@ -319,22 +318,22 @@ impl Log {
         self.producers.expire(now_ms, self.config.producer_expiration_ms);
     }
 
-    /// The same where there is no room for a new one, between two regular times: where the clock is further than that can be, it
-    /// has jumped.
+    /// Expires producers on demand when the producer limit is reached. The time since the last periodic run is capped,
+    /// in case the clock jumped.
     pub fn make_room_for_producer(&mut self, now_ms: i64) {
-        let latest = self.producers_expired_ms.saturating_add(PRODUCER_EXPIRY_APART_MS);
+        let latest = self.producers_expired_ms.saturating_add(MAX_EXPIRY_INTERVAL_MS);
         self.producers
             .expire(now_ms.min(latest), self.config.producer_expiration_ms);
     }
 
-    /// Notes that `epoch` begins at the log's end.
+    /// Records that `epoch` starts at the log end offset.
     pub fn begin_epoch(&mut self, epoch: i32) {
         let end = self.reader.end().offset;
         self.reader.epochs.write().assign(epoch, end);
         self.epochs_changed = true;
     }
 
-    /// Forgets the epochs that begin at the log's end or behind it, but for `last`, which begins there.
+    /// Removes the epochs that start at or after the log end, then starts `last` there, if given.
     pub fn settle_epochs(&mut self, last: Option<i32>) {
         let end = self.reader.end().offset;
         self.epochs_changed |= self.reader.epochs.write().truncate_from_end(end);
@@ -358,7 +357,7 @@ impl Log {
         self.shared.poison(reason);
     }
 
-    fn check_sound(&self) -> Result<(), LogError> {
+    fn check_poison(&self) -> Result<(), LogError> {
         match self.shared.is_poisoned() {
             true => Err(LogError::Poisoned {
                 dir: self.files.dir.clone(),
@@ -373,7 +372,7 @@ impl Log {
 
     fn set_start(&mut self, start: i64) {
         self.reader.start.store(start, Ordering::Release);
-        self.publish(self.reader.high_watermark());
+        self.publish_watermarks(self.reader.high_watermark());
         self.reader.epochs.write().truncate_from_start(start);
     }
 }

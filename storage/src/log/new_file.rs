@@ -1,4 +1,4 @@
-//! A file that the log can do without, written piece by piece and then put in its place.
+//! Incremental writing and atomic replacement of a derived file in a partition's directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,7 @@ use super::files::{LogFiles, temporary_name};
 use super::segment::create_or_empty;
 use crate::disk::{DiskFile, write_all_at};
 
-/// What is written to take the place of a file, or to be the first of that name. Until then it has a temporary name, and goes
-/// at the next start if nobody removes it before.
+/// A file being written under a temporary name. If it is neither renamed nor discarded, the next startup removes it.
 #[derive(Debug)]
 pub struct NewFile {
     files: LogFiles,
@@ -19,9 +18,9 @@ pub struct NewFile {
 }
 
 impl NewFile {
-    /// Begins one beside the log.
+    /// Creates the temporary file for `path`.
     pub fn begin(files: &LogFiles, path: &Path) -> io::Result<NewFile> {
-        let _held = files.hold().ok_or(io::ErrorKind::NotFound)?;
+        let _guard = files.hold().ok_or(io::ErrorKind::NotFound)?;
         Ok(NewFile {
             files: files.clone(),
             path: path.to_owned(),
@@ -30,29 +29,29 @@ impl NewFile {
         })
     }
 
-    /// Adds to it.
+    /// Appends `bytes`.
     pub fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         write_all_at(&*self.file, &[bytes], self.len)?;
         self.len += bytes.len() as u64;
         Ok(())
     }
 
-    /// Makes durable what was written until now, so that the end does not wait for all at once.
+    /// Syncs the data written so far, to keep the final sync short.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
     }
 
-    /// Gives it its name. Its bytes are durable then, as [`LogFiles::put_in_place`] says.
+    /// Syncs the file and renames it, with the guarantees of [`LogFiles::put_in_place`].
     pub fn put_in_place(self) -> io::Result<()> {
         self.file.sync_data()?;
-        let _held = self.files.hold().ok_or(io::ErrorKind::NotFound)?;
+        let _guard = self.files.hold().ok_or(io::ErrorKind::NotFound)?;
         self.files.disk.rename(&temporary_name(&self.path), &self.path)
     }
 
-    /// It is not wanted after all.
+    /// Removes the temporary file.
     pub fn discard(self) {
-        if let Some(_held) = self.files.hold() {
-            // What stays of it is removed at the next start.
+        if let Some(_guard) = self.files.hold() {
+            // If this fails, the next startup removes it.
             let _ = self.files.disk.remove_file(&temporary_name(&self.path));
         }
     }

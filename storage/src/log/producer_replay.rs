@@ -1,8 +1,8 @@
 //! Rebuilds the state of producers and their transactions at an offset, from the newest snapshot at or below it and the later
 //! batches.
 //!
-//! Invariant: a snapshot names each segment with an aborted transaction below it. Without a snapshot all batches are looked at. So
-//! no aborted transaction is forgotten, whatever becomes of a `.txnindex`.
+//! Invariant: a snapshot lists every earlier segment that has an aborted transaction, and without a snapshot all
+//! batches are replayed. A lost or corrupt `.txnindex` therefore never hides an aborted transaction.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,8 +11,8 @@ use super::batch_reader::{BatchReader, NextBatch};
 use super::error::{Corruption, LogError};
 use super::files::{LOG, SNAPSHOT};
 use super::header_walk::{HeaderWalk, Step};
-use super::last_stable_offset::Unstable;
-use super::read_committed::{READ_AT_ONCE, place_of};
+use super::last_stable_offset::UnstableTxns;
+use super::read_committed::{SCAN_CHUNK_BYTES, segment_index};
 use super::{Log, Segment};
 use crate::disk::read_exact_at;
 use crate::planted::{Bug, Defect, is_planted};
@@ -26,24 +26,24 @@ const LOG_TARGET: &str = "storage::log::replay";
 pub(super) struct ReplayedState {
     pub(super) producers: ProducerStates,
     appendix: Appendix,
-    /// The offset.
+    /// The offset from which replay continues.
     pub(super) from: i64,
 }
 
 impl Log {
-    /// What was remembered of producers at or below `end`, as a snapshot has it, and where that was.
+    /// Returns the newest producer snapshot at or below `end`, encoded, and its offset.
     pub fn producers_below(&self, end: i64) -> Result<(Vec<u8>, i64), LogError> {
-        let remembered = self.newest_snapshot(end)?;
-        Ok((remembered.producers.encode_snapshot(), remembered.from))
+        let state = self.newest_snapshot(end)?;
+        Ok((state.producers.encode_snapshot(), state.from))
     }
 
-    /// The newest whole snapshot at or below `end`; an empty state at the log's start without one. One from before the log's start
-    /// does not know of batches that have expired since, nor one from before Raft's start of those that the cleaner has dropped:
-    /// without a later one, what the cleaner has kept says what it can.
+    /// Loads the newest valid snapshot at or below `end`. Snapshots below the first uncompacted segment are unusable,
+    /// because retention or compaction may have removed later batches. Without a snapshot, the state is rebuilt from
+    /// the compacted segments, if any.
     pub(super) fn newest_snapshot(&self, end: i64) -> Result<ReplayedState, LogError> {
         let usable = self.first_uncleaned()..=end;
         for &offset in self.snapshots.iter().rev().filter(|&offset| usable.contains(offset)) {
-            match self.look_at_snapshot(offset)? {
+            match self.read_snapshot(offset)? {
                 Ok((states, appendix)) => {
                     return Ok(ReplayedState {
                         producers: states.in_room(&self.config.producer_room),
@@ -57,36 +57,37 @@ impl Log {
                 }
             }
         }
-        self.remembered_of_cleaned(end)
+        self.state_from_cleaned(end)
     }
 
     /// Rebuilds the state from the compacted and installed segments below `end`, which hold each producer's last batch. Fails if one
     /// is unreadable or corrupt: skipping it could expose an open or aborted transaction, or accept a retried batch twice.
-    fn remembered_of_cleaned(&self, end: i64) -> Result<ReplayedState, LogError> {
-        let (mut producers, mut appendix) = (self.config.no_producers(), Appendix::default());
+    fn state_from_cleaned(&self, end: i64) -> Result<ReplayedState, LogError> {
+        let (mut producers, mut appendix) = (self.config.empty_producers(), Appendix::default());
         let from = self.first_uncleaned();
         for segment in self
             .reader
             .segments()
             .iter()
-            .filter(|it| it.base_offset() < from.min(end))
+            .filter(|s| s.base_offset() < from.min(end))
         {
             let mut firsts = Vec::new();
             let replayed = self.replay_cleaned(segment, end, |header, marker| {
                 let was_open = producers.record_with(header, marker, header.max_timestamp);
                 if header.attributes.is_control() {
-                    firsts.extend(was_open.filter(|&first| Aborted::by(header, marker, first, None).is_some()));
+                    firsts
+                        .extend(was_open.filter(|&first| Aborted::from_marker(header, marker, first, None).is_some()));
                 }
             });
             if !Defect::ProducerReplaySkipsSegment.is_planted() {
                 replayed?;
             }
-            let witness = firsts.into_iter().min().map(|lowest_first| Witness {
+            let summary = firsts.into_iter().min().map(|lowest_first| Witness {
                 segment_base: segment.base_offset(),
                 lowest_first,
                 tally: None,
             });
-            appendix.aborted.extend(witness);
+            appendix.aborted.extend(summary);
         }
         Ok(ReplayedState {
             producers,
@@ -107,7 +108,7 @@ impl Log {
             .cleaned()
             .expect("it precedes the first uncleaned segment")
             .end_offset;
-        let mut batches = BatchReader::whole(segment.clone(), end, READ_AT_ONCE);
+        let mut batches = BatchReader::from_start(segment.clone(), end, SCAN_CHUNK_BYTES);
         let mut next = base;
         while end <= until || next < until {
             match batches.next(&self.reader)? {
@@ -119,27 +120,30 @@ impl Log {
                 }
                 NextBatch::End => break,
                 // An earlier batch has a wrong offset or epoch, and it may be any of them.
-                NextBatch::Damaged(damage, at) if at.position >= segment.size() || at.offset >= end => {
-                    return Err(self.reader.met_damage(segment, 0, base, damage.reason));
+                NextBatch::Corrupt(damage, at) if at.position >= segment.size() || at.offset >= end => {
+                    return Err(self.reader.report_corruption(segment, 0, base, damage.reason));
                 }
-                NextBatch::Damaged(damage, at) => {
-                    return Err(self.reader.met_damage(segment, at.position, at.offset, damage.reason));
+                NextBatch::Corrupt(damage, at) => {
+                    return Err(self
+                        .reader
+                        .report_corruption(segment, at.position, at.offset, damage.reason));
                 }
             }
         }
         Ok(())
     }
 
-    /// What a snapshot holds, which is not to be remembered: it takes no room. The inner error says what is wrong with it, the
-    /// outer one nothing of it.
-    pub(super) fn look_at_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
+    /// Decodes a snapshot without charging the producer budget. The inner error means that it is invalid; the outer one
+    /// is a possibly transient I/O error.
+    pub(super) fn read_snapshot(&self, offset: i64) -> Result<Result<(ProducerStates, Appendix), String>, LogError> {
         let Some(bytes) = self.files.read_derived(&self.files.path(offset, SNAPSHOT))? else {
             return Ok(Err("it is missing or unreadable".to_string()));
         };
         Ok(ProducerStates::decode_snapshot_with(&bytes, self.config.max_producers).map_err(|error| error.to_string()))
     }
 
-    /// The content of a snapshot at the log's end. The aborted transactions that it names are written first, and join the next flush.
+    /// Encodes a snapshot at the log end. First writes the transaction indexes that it refers to, which join the next
+    /// flush.
     pub(super) fn take_snapshot(&mut self) -> Vec<u8> {
         let mut appendix = Appendix {
             ended: self.unstable.ended(),
@@ -148,17 +152,17 @@ impl Log {
         if self.reader.has_aborts() {
             self.save_aborts();
             let segments = self.reader.segments.load();
-            let witnesses = segments.iter().filter_map(|it| it.aborts.witness(it.base_offset()));
-            appendix.aborted.extend(witnesses);
+            let summaries = segments.iter().filter_map(|s| s.aborts.summary(s.base_offset()));
+            appendix.aborted.extend(summaries);
         }
         self.producers.encode_snapshot_with(&appendix)
     }
 
-    /// Makes each `.txnindex` say what is known. The next flush syncs them, for Kafka's tools: the log itself does without.
+    /// Rewrites stale `.txnindex` files. The next flush syncs them for Kafka's tools; the log itself can rebuild them.
     pub(super) fn save_aborts(&mut self) {
         let files = self.files.clone();
-        let Some(_present) = files.hold() else { return };
-        for segment in self.reader.segments().iter().filter(|it| it.aborts.is_stale()) {
+        let Some(_guard) = files.hold() else { return };
+        for segment in self.reader.segments().iter().filter(|s| s.aborts.is_stale()) {
             match segment.aborts.save(&files, segment.base_offset()) {
                 Ok(file) => self.dirty.files.extend(file),
                 Err(error) => {
@@ -169,56 +173,56 @@ impl Log {
         }
     }
 
-    /// At a start: goes back to what is remembered. The batches from there on are to be noted.
-    pub(super) fn resume(&mut self, remembered: ReplayedState) -> Result<(), LogError> {
+    /// Installs snapshot state during recovery. The caller then replays the later batches.
+    pub(super) fn restore_producers(&mut self, state: ReplayedState) -> Result<(), LogError> {
         let ReplayedState {
             producers,
             appendix,
             from,
-        } = remembered;
+        } = state;
         self.producers = producers;
-        self.unstable = Unstable::default();
+        self.unstable = UnstableTxns::default();
         for &(marker, first) in &appendix.ended {
             self.unstable.end(first, marker);
         }
         self.unstable.reset(from, self.producers.open_transactions());
         self.publish_open();
         let segments = self.reader.segments();
-        for (place, segment) in segments.iter().enumerate() {
+        for (index, segment) in segments.iter().enumerate() {
             let base = segment.base_offset();
-            let end = segments.get(place + 1).map_or(i64::MAX, |next| next.base_offset());
-            let below = |offset| appendix.aborted.partition_point(|it| it.segment_base < offset);
-            let witnesses = appendix.aborted.get(below(base)..below(end)).unwrap_or_default();
-            // Who wrote the snapshot did not know of this file, or it is left over.
-            let unknown = (witnesses.is_empty() && end <= from && segment.aborts.has_file()).then(|| Witness {
+            let end = segments.get(index + 1).map_or(i64::MAX, |next| next.base_offset());
+            let below = |offset| appendix.aborted.partition_point(|s| s.segment_base < offset);
+            let summaries = appendix.aborted.get(below(base)..below(end)).unwrap_or_default();
+            // The snapshot does not list this `.txnindex`: its writer was unaware of it, or the file is stale.
+            let unknown = (summaries.is_empty() && end <= from && segment.aborts.has_file()).then(|| Witness {
                 segment_base: base,
                 lowest_first: segments[0].base_offset(),
                 tally: None,
             });
-            segment.aborts.witnessed(if unknown.is_some() {
+            segment.aborts.restore(if unknown.is_some() {
                 unknown.as_slice()
             } else {
-                witnesses
+                summaries
             });
             self.reader
                 .has_aborts
                 .fetch_or(segment.aborts.has_file(), Ordering::AcqRel);
         }
-        self.continue_aborts(from)
+        self.truncate_aborts(from)
     }
 
-    /// The log is about to be written on from this offset: the aborted transactions that end there or behind are forgotten.
-    pub(super) fn continue_aborts(&self, from: i64) -> Result<(), LogError> {
+    /// Prepares the transaction index for appends at `from`: drops aborted transactions whose marker is at or after it.
+    pub(super) fn truncate_aborts(&self, from: i64) -> Result<(), LogError> {
         let segments = self.reader.segments();
-        let place = place_of(&segments, from);
-        segments[place].aborts.pin(true);
-        self.reader.load_aborts(&segments, place, from)?;
-        segments[place].aborts.continue_at(from);
+        let index = segment_index(&segments, from);
+        segments[index].aborts.pin(true);
+        self.reader.load_aborts(&segments, index, from)?;
+        segments[index].aborts.truncate_to(from);
         Ok(())
     }
 
-    /// Remembers what a producer's batch says, which stands at this byte of the segment.
-    pub(super) fn note_producer(
+    /// Updates producer and transaction state for the batch at byte `position`.
+    pub(super) fn track_producer(
         &mut self,
         segment: &Segment,
         (header, marker): (&BatchHeader, Option<Marker>),
@@ -228,30 +232,31 @@ impl Log {
         match self.producers.record_with(header, marker, now_ms) {
             Some(first) if header.attributes.is_control() => {
                 self.unstable.end(first, header.last_offset());
-                if let Some(aborted) = Aborted::by(header, marker, first, self.unstable.first_open()) {
+                if let Some(aborted) = Aborted::from_marker(header, marker, first, self.unstable.first_open()) {
                     self.reader.has_aborts.store(true, Ordering::Release);
                     segment.aborts.push(aborted);
                 }
             }
             None if header.attributes.is_transactional() && !header.attributes.is_control() => {
-                self.unstable.begin(segment.place(header.base_offset, position));
+                self.unstable.begin(segment.position_at(header.base_offset, position));
             }
             _ => return,
         }
         self.publish_open();
     }
 
-    /// After a cut: makes the producers' state as of `end`. When a producer was last heard of is known better than its batches say.
+    /// Rebuilds producer state as of `end` after a truncation. Keeps each producer's last activity time, which is more
+    /// reliable than batch timestamps.
     pub(super) fn rebuild_producers(&mut self, end: i64) -> Result<(), LogError> {
         let ReplayedState {
             mut producers, from, ..
         } = self.newest_snapshot(end)?;
         let segments = self.reader.segments();
-        for segment in &segments[place_of(&segments, from)..] {
+        for segment in &segments[segment_index(&segments, from)..] {
             self.replay(segment, from, end, |header, _, marker| {
                 let known = self.producers.get(header.producer_id);
-                let heard = known.map_or(header.max_timestamp, |entry| entry.last_timestamp());
-                producers.record_with(header, marker, heard);
+                let last_seen = known.map_or(header.max_timestamp, |entry| entry.last_timestamp());
+                producers.record_with(header, marker, last_seen);
             })?;
         }
         producers.adopt_below(&self.producers, end);
@@ -263,34 +268,35 @@ impl Log {
         Ok(())
     }
 
-    /// Of a log that is damaged at `end`: finds out how its transactions stand there. Where that fails, none of it is stable.
-    pub(super) fn resume_below_damage(&mut self, end: i64, now_ms: i64) {
+    /// Restores the transaction state of a log that is corrupt at `end`. If that fails, the whole log is treated as
+    /// unstable.
+    pub(super) fn restore_below_corruption(&mut self, end: i64, now_ms: i64) {
         let segments = self.reader.segments();
         if let Err(error) = self.replay_below(end, now_ms) {
             tracing::warn!(target: LOG_TARGET, %error, "cannot determine which records before the corruption are committed");
             self.unstable.reset(0, [segments[0].base_offset()].into_iter());
         }
-        self.publish(self.reader.high_watermark());
+        self.publish_watermarks(self.reader.high_watermark());
     }
 
     fn replay_below(&mut self, end: i64, now_ms: i64) -> Result<(), LogError> {
         let segments = self.reader.segments();
-        // Most logs have no transactions, which a snapshot behind the damage says without a look at their batches.
+        // Most logs have no transactions. A snapshot after the corruption can show that without a replay.
         let has_none = |(producers, appendix): (ProducerStates, Appendix)| {
             appendix.is_empty() && producers.open_transactions().next().is_none()
         };
         let later = self.snapshots.last().filter(|&&offset| offset >= end);
-        let is_plain = |&offset: &i64| self.look_at_snapshot(offset).is_ok_and(|read| read.is_ok_and(has_none));
+        let is_plain = |&offset: &i64| self.read_snapshot(offset).is_ok_and(|read| read.is_ok_and(has_none));
         if end <= segments[0].base_offset() || later.is_some_and(is_plain) {
             return Ok(());
         }
-        let remembered = self.newest_snapshot(end)?;
-        let from = remembered.from;
-        self.resume(remembered)?;
-        for segment in &segments[place_of(&segments, from)..] {
+        let state = self.newest_snapshot(end)?;
+        let from = state.from;
+        self.restore_producers(state)?;
+        for segment in &segments[segment_index(&segments, from)..] {
             let files = self.files.clone();
             replay(&files, segment, 0, (from, end), |header, position, marker| {
-                self.note_producer(segment, (header, marker), position, now_ms);
+                self.track_producer(segment, (header, marker), position, now_ms);
             })?;
         }
         Ok(())
@@ -301,46 +307,47 @@ impl Log {
         segment: &Segment,
         from: i64,
         until: i64,
-        see: impl FnMut(&BatchHeader, u64, Option<Marker>),
+        visit: impl FnMut(&BatchHeader, u64, Option<Marker>),
     ) -> Result<(), LogError> {
         let position = match from > segment.base_offset() && segment.size() > 0 {
             true => segment.walk_to(&self.files, from, segment.size())?.position(),
             false => 0,
         };
-        replay(&self.files, segment, position, (from, until), see)
+        replay(&self.files, segment, position, (from, until), visit)
     }
 }
 
-/// Shows the producers' batches of a segment between two offsets, each with its byte and its marker. They are looked for from a byte on.
+/// Scans from byte `position`, and visits each batch in `from..until` that has a producer id, with its position and
+/// marker.
 fn replay(
     files: &super::LogFiles,
     segment: &Segment,
     position: u64,
     (from, until): (i64, i64),
-    mut see: impl FnMut(&BatchHeader, u64, Option<Marker>),
+    mut visit: impl FnMut(&BatchHeader, u64, Option<Marker>),
 ) -> Result<(), LogError> {
     let path = files.path(segment.base_offset(), LOG);
     let io = |error| LogError::io("read", &path, error);
-    let damaged = |position, reason| LogError::Damaged(Corruption::new(&path, position, segment.base_offset(), reason));
+    let corrupt = |position, reason| LogError::Damaged(Corruption::new(&path, position, segment.base_offset(), reason));
     let mut walk = HeaderWalk::new(segment.file().clone(), position, segment.size());
     let mut next = segment.base_offset();
     while next < until {
         let (position, header) = match walk.step().map_err(io)? {
             Step::Batch { position, header } => (position, header),
             Step::End => break,
-            Step::Bad { position, reason } => return Err(damaged(position, reason)),
+            Step::Bad { position, reason } => return Err(corrupt(position, reason)),
         };
         next = header.next_offset();
         if (from..until).contains(&header.base_offset) && header.has_producer() {
             let marker = read_marker(segment, &header, position).map_err(io)?;
-            see(&header, position, marker.map_err(|reason| damaged(position, reason))?);
+            visit(&header, position, marker.map_err(|reason| corrupt(position, reason))?);
         }
     }
     Ok(())
 }
 
-/// The marker in the batch at this byte, if it is a control batch; verified, for one bit tells commit from abort. The inner error
-/// says what is wrong with the batch.
+/// Reads the marker of a control batch. The CRC is verified, because one bit distinguishes commit from abort. The inner
+/// error describes a corrupt batch.
 pub(super) fn read_marker(
     segment: &Segment,
     header: &BatchHeader,

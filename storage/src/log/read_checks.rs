@@ -1,8 +1,10 @@
-//! Verifies what a read has found. A mismatch fails the read and becomes [suspected](LogReader::suspected), which starts the repair.
+//! Verifies fetched batches. A mismatch fails the read and is recorded as [suspected](LogReader::suspected) corruption,
+//! which starts the repair.
 //!
-//! A batch's CRC does not cover its *stamp*: base offset, length and leader epoch. In an uncompacted segment offsets are contiguous, so
-//! each batch vouches for the next. A compacted segment has gaps, and the journal has one checksum of all its stamps. The first read
-//! verifies that, and keeps intermediate values so that later reads need only the headers near them.
+//! A batch's CRC does not cover its *stamp*: base offset, length and leader epoch. In an uncompacted segment offsets
+//! are contiguous, so each batch determines the next one's offset. A compacted segment has gaps, so the journal stores
+//! one checksum of all its stamps. The first read verifies that, and caches intermediate values so that later reads
+//! need only nearby headers.
 
 use std::ops::Range;
 
@@ -27,7 +29,7 @@ pub(super) struct StampMark {
 }
 
 impl StampMark {
-    fn pass(&mut self, header: &BatchHeader) {
+    fn advance(&mut self, header: &BatchHeader) {
         let stamp = prefix(header.base_offset, header.batch_length, header.leader_epoch);
         self.checksum = crc32c::crc32c_append(self.checksum, &stamp);
         self.position += header.size() as u64;
@@ -38,7 +40,7 @@ impl StampMark {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Checks {
     Nothing,
-    /// That the first batch is the right one. The caller verifies the rest.
+    /// Only that the first batch is the requested one. The caller verifies the rest.
     Start,
     /// Everything but the CRCs.
     Stamps,
@@ -48,7 +50,7 @@ impl LogReader {
     /// As [`Self::fetch`], but verifies what the receiver cannot: the offsets and epochs, and that no batch was skipped.
     #[doc(hidden)]
     pub fn fetch_checked(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
-        self.fetch_among(&self.segments.load(), from, limit, max_bytes, Checks::Stamps)
+        self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, Checks::Stamps)
     }
 
     /// As [`Self::fetch`], with a verified copy of the batches. `with_aborted` requires a stable `limit`.
@@ -61,10 +63,10 @@ impl LogReader {
         with_aborted: bool,
     ) -> Result<Option<(Fetched, Bytes)>, LogError> {
         let segments = self.segments();
-        let Some(mut fetched) = self.fetch_among(&segments, from, limit, max_bytes, Checks::Start)? else {
+        let Some(mut fetched) = self.fetch_in_range(&segments, from, limit, max_bytes, Checks::Start)? else {
             return Ok(None);
         };
-        let segment = &segments[super::read_committed::place_of(&segments, fetched.start.segment_base)];
+        let segment = &segments[super::read_committed::segment_index(&segments, fetched.start.segment_base)];
         let bytes = fetched.slice.read().map_err(|error| self.read_error(segment, error))?;
         let next = self.verify_batches(segment, fetched.start.position, fetched.start.offset, &bytes)?;
         if with_aborted {
@@ -79,10 +81,10 @@ impl LogReader {
     pub fn verify_batches(&self, segment: &Segment, position: u64, offset: i64, bytes: &[u8]) -> Result<i64, LogError> {
         let (mut cursor, mut at) = (BatchCursor::at(offset), 0);
         while at < bytes.len() {
-            let corrupt = |reason| self.met_damage(segment, position + at as u64, cursor.offset, reason);
+            let corrupt = |reason| self.report_corruption(segment, position + at as u64, cursor.offset, reason);
             let header = BatchHeader::parse(&bytes[at..]).map_err(|error| corrupt(error.to_string()))?;
             verify_crc(&bytes[at..], &header).map_err(|error| corrupt(error.to_string()))?;
-            cursor.fits(segment, self, &header, i64::MAX).map_err(corrupt)?;
+            cursor.check(segment, self, &header, i64::MAX).map_err(corrupt)?;
             (cursor.offset, at) = (header.next_offset(), at + header.size());
         }
         Ok(cursor.offset)
@@ -94,8 +96,9 @@ impl LogReader {
         self.visit_stamps(segment, bytes, |_, _| Ok(()))
     }
 
-    /// Verifies the stamps of an uncompacted segment from the batch `first` on, as far as whole batches lie below byte `reach`.
-    /// Returns the byte and the offset after them. It reads in order: a lookup of that byte would defeat read-ahead.
+    /// Verifies the offsets and epochs of an uncompacted segment, from `first` to the last batch that ends by byte
+    /// `reach`, and returns the position and offset after it. Reads sequentially, because an index lookup of `reach`
+    /// would defeat read-ahead.
     pub(super) fn verify_sequence(
         &self,
         segment: &Segment,
@@ -105,7 +108,7 @@ impl LogReader {
     ) -> Result<(u64, i64), LogError> {
         self.verify_header(segment, bytes.start, first.base_offset, first)?;
         let rest = bytes.start + first.size() as u64..reach.min(bytes.end);
-        let mut walk = HeaderWalk::whole(segment.file().clone(), rest).within(bytes.end);
+        let mut walk = HeaderWalk::full_scan(segment.file().clone(), rest).with_data_end(bytes.end);
         let mut next = first.next_offset();
         loop {
             match walk.step().map_err(|error| self.read_error(segment, error))? {
@@ -114,7 +117,7 @@ impl LogReader {
                     next = header.next_offset();
                 }
                 Step::End => return Ok((walk.position(), next)),
-                Step::Bad { position, reason } => return Err(self.met_damage(segment, position, next, reason)),
+                Step::Bad { position, reason } => return Err(self.report_corruption(segment, position, next, reason)),
             }
         }
     }
@@ -138,8 +141,8 @@ impl LogReader {
         offset: i64,
         header: &BatchHeader,
     ) -> Result<(), LogError> {
-        let fits = BatchCursor::at(offset).fits(segment, self, header, i64::MAX);
-        fits.map_err(|reason| self.met_damage(segment, position, offset, reason))
+        let checked = BatchCursor::at(offset).check(segment, self, header, i64::MAX);
+        checked.map_err(|reason| self.report_corruption(segment, position, offset, reason))
     }
 
     /// Verifies that a segment lacks `offsets`, which would be at byte `position`. A corrupt header can make a batch look like a gap.
@@ -158,7 +161,7 @@ impl LogReader {
             if header.base_offset < offsets.end && header.next_offset() > first {
                 return Err(missing());
             }
-            // Only its CRC vouches for the last offset of the batch before the gap.
+            // Check the CRC of the batch before the gap, since nothing else protects its last offset.
             if at + len == position {
                 let file = segment.file().clone();
                 let batch = Slice {
@@ -174,7 +177,7 @@ impl LogReader {
         })
     }
 
-    /// As [`Self::verify_stamps`]. Visits those batches and some around them.
+    /// Like [`Self::verify_stamps`], and visits each header that is read, including some outside the range.
     fn visit_stamps(
         &self,
         segment: &Segment,
@@ -182,7 +185,7 @@ impl LogReader {
         mut visit: impl FnMut(u64, &BatchHeader) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
         // After a quarantine the checksum may not match, and the batches before the corruption stay readable.
-        if segment.cleaned().is_none() || self.damage_in(segment).is_some() {
+        if segment.cleaned().is_none() || self.corruption_in(segment).is_some() {
             return Ok(());
         }
         let marks = self.stamp_marks(segment)?;
@@ -191,18 +194,18 @@ impl LogReader {
             .partition_point(|mark| mark.position < bytes.end)
             .min(marks.len() - 1)];
         self.visit_headers(segment, mark.position..end.position, |position, header| {
-            mark.pass(header);
+            mark.advance(header);
             visit(position, header)
         })?;
         match mark == end {
             true => Ok(()),
-            false => Err(self.wrong_stamps(segment)),
+            false => Err(self.stamp_mismatch(segment)),
         }
     }
 
     /// The marks of a compacted segment, including its start and end. The first call reads all its headers.
     fn stamp_marks<'s>(&self, segment: &'s Segment) -> Result<&'s [StampMark], LogError> {
-        let _one_at_a_time = segment.stamp_marks.get().is_none().then(|| segment.verifying.lock());
+        let _guard = segment.stamp_marks.get().is_none().then(|| segment.verifying.lock());
         if let Some(marks) = segment.stamp_marks.get() {
             return Ok(marks);
         }
@@ -213,12 +216,12 @@ impl LogReader {
                 marks.push(mark);
                 batches = 0;
             }
-            mark.pass(header);
+            mark.advance(header);
             batches += 1;
             Ok(())
         })?;
-        if !segment.cleaned().is_some_and(|it| it.accepts_stamps(mark.checksum)) {
-            return Err(self.wrong_stamps(segment));
+        if !segment.cleaned().is_some_and(|c| c.accepts_stamps(mark.checksum)) {
+            return Err(self.stamp_mismatch(segment));
         }
         marks.push(mark);
         Ok(segment.stamp_marks.get_or_init(|| marks.into()))
@@ -230,7 +233,10 @@ impl LogReader {
         bytes: Range<u64>,
         mut visit: impl FnMut(u64, &BatchHeader) -> Result<(), LogError>,
     ) -> Result<(), LogError> {
-        let (mut walk, mut offset) = (HeaderWalk::whole(segment.file().clone(), bytes), segment.base_offset());
+        let (mut walk, mut offset) = (
+            HeaderWalk::full_scan(segment.file().clone(), bytes),
+            segment.base_offset(),
+        );
         loop {
             match walk.step().map_err(|error| self.read_error(segment, error))? {
                 Step::Batch { position, header } => {
@@ -238,18 +244,18 @@ impl LogReader {
                     offset = header.next_offset();
                 }
                 Step::End => return Ok(()),
-                Step::Bad { position, reason } => return Err(self.met_damage(segment, position, offset, reason)),
+                Step::Bad { position, reason } => return Err(self.report_corruption(segment, position, offset, reason)),
             }
         }
     }
 
-    fn wrong_stamps(&self, segment: &Segment) -> LogError {
+    fn stamp_mismatch(&self, segment: &Segment) -> LogError {
         let reason = "its offsets or epochs differ from those that the cleaner wrote";
         self.corrupt_segment(segment, segment.base_offset(), reason.to_owned())
     }
 
     /// Reports corruption at an unknown position, so that the whole segment is verified.
     pub(super) fn corrupt_segment(&self, segment: &Segment, offset: i64, reason: String) -> LogError {
-        self.met_damage(segment, segment.size().saturating_sub(1), offset, reason)
+        self.report_corruption(segment, segment.size().saturating_sub(1), offset, reason)
     }
 }

@@ -1,48 +1,47 @@
 //! Caches where readers of a segment stopped, so that a consumer's next fetch needs no search.
 //!
-//! Invariant: a bookmark is a boundary between batches at or below the high watermark, which no cut passes; so it stays one
-//! for as long as the segment lives.
+//! Invariant: a cached position is a batch boundary at or below the high watermark. Truncation never goes below that,
+//! so it stays valid for the life of the segment.
 
 use parking_lot::Mutex;
 
-/// Readers that are remembered: those of one segment that are at different places of it.
-const PLACES: usize = 8;
+/// Number of distinct read positions cached per segment.
+const CAPACITY: usize = 8;
 
-/// The places of one segment.
 #[derive(Debug, Default)]
-pub(super) struct Bookmarks {
-    places: Mutex<Positions>,
+pub(super) struct ReadPositions {
+    cache: Mutex<Positions>,
 }
 
 #[derive(Debug, Default)]
 struct Positions {
-    /// Offsets that are asked for next, each with the byte where the first batch begins that reaches it.
-    places: [Option<(i64, u64)>; PLACES],
-    /// The one that is forgotten next.
+    /// Expected fetch offsets, each with the byte position of its batch.
+    entries: [Option<(i64, u64)>; CAPACITY],
+    /// The slot to overwrite next.
     oldest: usize,
 }
 
-impl Bookmarks {
+impl ReadPositions {
     /// Where a read of `offset` begins, if a reader stopped there.
     pub(super) fn position_of(&self, offset: i64) -> Option<u64> {
-        let places = self.places.lock();
-        let mut known = places.places.iter().flatten();
-        known.find(|place| place.0 == offset).map(|place| place.1)
+        let cache = self.cache.lock();
+        let mut known = cache.entries.iter().flatten();
+        known.find(|entry| entry.0 == offset).map(|entry| entry.1)
     }
 
-    /// Forgets all: the segment was cut.
+    /// Clears the cache after a truncation.
     pub(super) fn clear(&self) {
-        *self.places.lock() = Positions::default();
+        *self.cache.lock() = Positions::default();
     }
 
-    /// A reader stops at `position`, and will ask for `offset`.
-    pub(super) fn note(&self, offset: i64, position: u64) {
-        let mut places = self.places.lock();
-        if places.places.iter().flatten().any(|place| place.0 == offset) {
+    /// Records that a fetch of `offset` starts at byte `position`.
+    pub(super) fn insert(&self, offset: i64, position: u64) {
+        let mut cache = self.cache.lock();
+        if cache.entries.iter().flatten().any(|entry| entry.0 == offset) {
             return;
         }
-        let oldest = places.oldest;
-        places.places[oldest] = Some((offset, position));
-        places.oldest = (oldest + 1) % PLACES;
+        let oldest = cache.oldest;
+        cache.entries[oldest] = Some((offset, position));
+        cache.oldest = (oldest + 1) % CAPACITY;
     }
 }

@@ -1,7 +1,7 @@
-//! The reading half of a log: shared, lock-free but for moments, never in the way of the writer.
+//! The shared read side of a log. It holds locks only briefly, so reads do not stall the writer.
 //!
-//! Invariant: a read never returns bytes at or above the position it is given as its limit (the high watermark for
-//! consumers), at or above a known damage, or of a batch that is not whole.
+//! Invariant: a read returns only whole batches, below its limit (the high watermark for consumers) and below any known
+//! corruption.
 
 mod by_time;
 
@@ -26,14 +26,14 @@ use crate::leader_epochs::LeaderEpochs;
 use crate::record_batch::{BatchHeader, HEADER_LEN};
 use crate::txn_index::Aborted;
 
-/// A place between two batches.
+/// A batch boundary, as both an offset and a file position.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct LogPosition {
     /// The offset of the batch that begins here.
     pub offset: i64,
-    /// The segment.
+    /// Base offset of the segment.
     pub segment_base: i64,
-    /// The byte in the segment.
+    /// Byte position in the segment.
     pub position: u64,
 }
 
@@ -68,54 +68,52 @@ impl LogPosition {
     }
 }
 
-/// The byte of a place that is known by its offset alone: who reads up to there looks it up.
-const UNPLACED: u64 = u64::MAX;
+/// Byte position of a [`LogPosition`] of which only the offset is known. Readers resolve it on demand.
+const UNKNOWN_POSITION: u64 = u64::MAX;
 
-/// How far consumers see, as of one moment.
+/// A consistent snapshot of the high watermark and the last stable offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Watermarks {
-    /// The high watermark: what lies below is committed.
+    /// The high watermark.
     pub committed: LogPosition,
-    /// The last stable offset: each transaction below has a marker that is committed. As a limit for reads only.
+    /// The last stable offset. Use it only as a read limit: its byte position may be unresolved.
     pub stable: LogPosition,
 }
 
-/// Bytes of whole batches, to be sent as they are.
+/// A file range of whole batches, which can be sent unmodified.
 #[derive(Debug, Clone)]
 pub struct Slice {
     /// The segment's file.
     pub file: Arc<dyn DiskFile>,
-    /// The first byte.
     pub position: u64,
-    /// How many.
     pub len: u64,
 }
 
-/// Bytes behind an index entry in which the end of a fetch is looked for. More than an index leaves between two entries by
-/// default, and the largest batches by default.
-const WALKED_AHEAD: usize = 2 << 20;
+/// Maximum bytes scanned after an index entry to find the end of a fetch. Exceeds the default index interval and
+/// maximum batch size.
+const MAX_BOUNDARY_SCAN: usize = 2 << 20;
 
-/// Bytes that are walked through without a look into the index: some two reads.
-const WALKED_AT_ONCE: u64 = 8 << 10;
+/// Ranges up to this size, about two reads, are scanned without an index lookup.
+const MAX_UNINDEXED_SCAN: u64 = 8 << 10;
 
-/// Bytes that are read at once to be verified.
-const VERIFIED_AT_ONCE: u64 = 256 << 10;
+/// Read size for verifying batches.
+const VERIFY_CHUNK_BYTES: u64 = 256 << 10;
 
 /// Bytes after a cached one that are assumed to be cached too.
 const READ_AHEAD: u64 = 64 << 10;
 
-/// What a fetch finds.
+/// The result of a fetch.
 #[derive(Debug, Clone)]
 pub struct Fetched {
     /// The batches.
     pub slice: Slice,
-    /// How many bytes there are in the segment from the first batch on, below the limit.
+    /// Bytes in the segment from the first batch up to the limit.
     pub available: u64,
     /// Whether the limit lies in a later segment.
     pub is_older: bool,
-    /// The aborted transactions that the batches may be part of, where they were asked for ([`LogReader::fetch_stable`]).
+    /// Aborted transactions that overlap the batches, if requested ([`LogReader::fetch_stable`]).
     pub aborted: Vec<Aborted>,
-    /// The offset behind the batches, where that was seen on the way.
+    /// The offset after the last batch, if known.
     pub(super) next_offset: Option<i64>,
     /// Where the first batch begins.
     pub(super) start: LogPosition,
@@ -130,12 +128,10 @@ impl Slice {
     }
 }
 
-/// What a reader took for damage, and nobody has verified yet.
+/// Possible corruption that a reader reported and that is not yet confirmed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspected {
-    /// What it met.
     pub damage: Corruption,
-    /// Where.
     pub at: LogPosition,
 }
 
@@ -150,15 +146,15 @@ pub struct LogReader {
     pub(super) has_aborts: AtomicBool,
     pub(super) is_in_transaction: AtomicBool,
     pub(super) has_unstable: AtomicBool,
-    /// The high watermark's offset, for who asks at each read. Changes with it.
+    /// A lock-free copy of the high watermark's offset, for hot read paths.
     pub(super) committed: AtomicI64,
     pub(super) epochs: RwLock<LeaderEpochs>,
-    pub(super) damage: ArcSwapOption<Corruption>,
+    pub(super) corruption: ArcSwapOption<Corruption>,
     pub(super) suspected: ArcSwapOption<Suspected>,
-    /// Why the log could not be opened: nothing of it can be read then.
+    /// If set, why the log could not be opened. All reads then fail.
     pub(super) unavailable: OnceLock<String>,
-    pub(super) refused: IoFailures,
-    /// The content of the file `verified-offset`, once it was read.
+    pub(super) io_failures: IoFailures,
+    /// Cached content of the `verified-offset` file.
     pub(super) verified_below: Mutex<Option<i64>>,
 }
 
@@ -173,12 +169,12 @@ impl LogReader {
         self.end.read().offset
     }
 
-    /// The end of what is written.
+    /// The log end offset and its file position.
     pub fn end(&self) -> LogPosition {
         *self.end.read()
     }
 
-    /// The end of what is committed: consumers see what is below.
+    /// The end of the committed records, up to which consumers may read.
     pub fn high_watermark(&self) -> LogPosition {
         self.watermarks.read().committed
     }
@@ -188,12 +184,12 @@ impl LogReader {
         *self.watermarks.read()
     }
 
-    /// Whether the last stable offset lies below the high watermark, for who asks at each read.
+    /// Whether the last stable offset is below the high watermark. Lock-free.
     pub fn has_unstable(&self) -> bool {
         self.has_unstable.load(Ordering::Acquire)
     }
 
-    /// Whether a transaction is open at the log's end: what is appended now is not stable before that has ended.
+    /// Whether a transaction is open at the log end. If so, new records are not stable until it ends.
     pub fn is_in_transaction(&self) -> bool {
         self.is_in_transaction.load(Ordering::Acquire)
     }
@@ -206,10 +202,10 @@ impl LogReader {
         self.committed.store(new.committed.offset, Ordering::Release);
     }
 
-    /// A limit for reads at an offset between two batches.
+    /// A read limit at the batch boundary `offset`. Its byte position is resolved on use.
     pub fn unplaced(&self, offset: i64) -> LogPosition {
         let segments = self.segments.load();
-        segments[super::read_committed::place_of(&segments, offset)].place(offset, UNPLACED)
+        segments[super::read_committed::segment_index(&segments, offset)].position_at(offset, UNKNOWN_POSITION)
     }
 
     /// The offset of [`Self::high_watermark`].
@@ -217,39 +213,39 @@ impl LogReader {
         self.committed.load(Ordering::Acquire)
     }
 
-    /// The damage that was found, if any.
+    /// The confirmed corruption, if any.
     pub fn damage(&self) -> Option<Arc<Corruption>> {
-        self.damage.load_full()
+        self.corruption.load_full()
     }
 
-    pub(super) fn damage_in(&self, segment: &Segment) -> Option<Arc<Corruption>> {
-        self.damage().filter(|it| it.file == file_name(&self.files, segment))
+    pub(super) fn corruption_in(&self, segment: &Segment) -> Option<Arc<Corruption>> {
+        self.damage().filter(|c| c.file == file_name(&self.files, segment))
     }
 
-    /// What a reader took for damage. Others read on until it is verified ([`super::Scrub::of_segment`]): it may have raced with
-    /// a cut, and what is cached may differ from what is on the disk.
+    /// Unconfirmed corruption reported by a reader. Reads continue until [`super::Scrub::of_segment`] confirms it: the
+    /// reader may have raced with a truncation, or the page cache may differ from the disk.
     pub fn suspected(&self) -> Option<Arc<Suspected>> {
         self.suspected.load_full()
     }
 
-    /// That was verified, whatever came of it.
+    /// Clears the suspected corruption after it has been confirmed or refuted.
     pub fn settle_suspicion(&self) {
         self.suspected.store(None);
     }
 
-    /// Notes damage found by whoever read there; the lowest stays.
+    /// Records confirmed corruption, unless some is already known at a lower offset.
     pub fn set_damage(&self, damage: Corruption) {
         let worse = self
-            .damage
+            .corruption
             .load()
             .as_ref()
             .is_none_or(|known| damage.offset < known.offset);
         if worse {
-            self.damage.store(Some(Arc::new(damage)));
+            self.corruption.store(Some(Arc::new(damage)));
         }
     }
 
-    /// An error if this stands for a log that could not be opened.
+    /// Fails if this reader is a placeholder for a log that could not be opened.
     pub fn check_available(&self) -> Result<(), LogError> {
         match self.unavailable.get() {
             Some(reason) => Err(LogError::Unavailable {
@@ -260,10 +256,10 @@ impl LogReader {
         }
     }
 
-    /// An error if what is at `offset` lies at or behind a known damage, or the log could not be opened.
+    /// Fails if `offset` is at or after known corruption, or if the log could not be opened.
     pub fn check_damage(&self, offset: i64) -> Result<(), LogError> {
         self.check_available()?;
-        match self.damage.load().as_deref() {
+        match self.corruption.load().as_deref() {
             Some(damage) if offset >= damage.offset => Err(LogError::Damaged(damage.clone())),
             _ => Ok(()),
         }
@@ -279,12 +275,11 @@ impl LogReader {
         self.segments.load_full()
     }
 
-    /// The base offset of the first segment that the cleaner has not written. Below it offsets may have gaps, from it on
-    /// they have none.
+    /// Base offset of the first uncompacted segment. Offsets are contiguous from there on.
     pub fn first_uncleaned(&self) -> i64 {
         let segments = self.segments.load();
-        let place = segments.partition_point(|segment| segment.cleaned().is_some());
-        segments[place.min(segments.len() - 1)].base_offset()
+        let index = segments.partition_point(|segment| segment.cleaned().is_some());
+        segments[index.min(segments.len() - 1)].base_offset()
     }
 
     /// The partition's directory and its disk.
@@ -292,58 +287,58 @@ impl LogReader {
         &self.files
     }
 
-    /// Whether [`Self::read`] may have to wait for the disk: then it is not for a thread that serves others.
+    /// Whether [`Self::read`] may block on the disk, and so should not run on a thread that serves other requests.
     pub fn may_wait(&self, from: i64) -> bool {
         self.may_wait_for(from, 0)
     }
 
-    /// The same for [`Self::fetch_checked`], which reads the headers of `max_bytes`.
+    /// Like [`Self::may_wait`], for [`Self::fetch_checked`], which reads the headers in `max_bytes`.
     #[doc(hidden)]
     pub fn may_wait_for(&self, from: i64, max_bytes: u64) -> bool {
         if from >= self.high_watermark().offset {
             return false;
         }
         let segments = self.segments.load();
-        let place = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
-        let segment = &segments[place];
+        let index = segments.partition_point(|segment| segment.base_offset() <= from).max(1) - 1;
+        let segment = &segments[index];
         let Some(position) = segment.position_in_memory(from).filter(|_| !segment.is_unverified()) else {
             return true;
         };
-        let there = segment.size().saturating_sub(position);
+        let remaining = segment.size().saturating_sub(position);
         let is_cold = |at: u64, len: u64| len > 0 && !segment.file().is_resident(at, len as usize).unwrap_or(false);
-        // The last pages may be being written, and then seem not to be cached.
-        let ahead = there.min(max_bytes).saturating_sub(READ_AHEAD);
+        // Skip the last pages: while being written, they can appear uncached.
+        let ahead = remaining.min(max_bytes).saturating_sub(READ_AHEAD);
         // A read at the end of a compacted segment continues in the next.
-        let is_unchecked = |it: &Arc<Segment>| it.cleaned().is_some() && it.stamp_marks.get().is_none();
-        segments[place..].iter().take(2).any(is_unchecked)
-            || is_cold(position, there.min(HEADER_LEN as u64))
+        let is_unchecked = |s: &Arc<Segment>| s.cleaned().is_some() && s.stamp_marks.get().is_none();
+        segments[index..].iter().take(2).any(is_unchecked)
+            || is_cold(position, remaining.min(HEADER_LEN as u64))
             || is_cold(position + ahead, ahead.min(1))
     }
 
-    /// Whole batches from the one that holds `from` on: at most `max_bytes`, but always the first batch whole, and
-    /// nothing at or above `limit`. `None` when `from` is at the limit, or between it and the log's end.
+    /// Reads whole batches, from the one containing `from` up to `limit` and `max_bytes`, but always at least one.
+    /// Returns `None` if `from` is between the limit and the log end.
     pub fn read(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Slice>, LogError> {
         let fetched = self.fetch(from, limit, max_bytes)?;
         Ok(fetched.map(|fetched| fetched.slice))
     }
 
-    /// The batch that holds `offset`, for another replica: one that lags gets what was deleted, too, as long as it lies there, for
-    /// the rest comes behind it.
+    /// Reads the batch containing `offset` for a follower. This works below the log start offset while the segment
+    /// exists, because a lagging follower needs a contiguous log.
     pub fn read_for_replica(&self, offset: i64) -> Result<Option<Slice>, LogError> {
         self.check_available()?;
         let fetched = self.fetch_in(&self.segments.load(), offset, self.end(), 1, Checks::Nothing)?;
         Ok(fetched.map(|fetched| fetched.slice))
     }
 
-    /// As [`Self::read`], with what more there is.
+    /// Like [`Self::read`], but also reports how much more data is available.
     pub fn fetch(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
-        self.fetch_among(&self.segments.load(), from, limit, max_bytes, Checks::Nothing)
+        self.fetch_in_range(&self.segments.load(), from, limit, max_bytes, Checks::Nothing)
     }
 
     /// As [`Self::fetch`], but each batch is read and verified first: see [`Self::suspected`].
     pub fn fetch_verified(&self, from: i64, limit: LogPosition, max_bytes: u64) -> Result<Option<Fetched>, LogError> {
         let segments = self.segments();
-        let fetched = self.fetch_among(&segments, from, limit, max_bytes, Checks::Start)?;
+        let fetched = self.fetch_in_range(&segments, from, limit, max_bytes, Checks::Start)?;
         if let Some(fetched) = &fetched {
             self.verify_slice(&segments, &fetched.slice, from)?;
         }
@@ -353,26 +348,27 @@ impl LogReader {
     /// Returns the offset after the batches.
     pub(super) fn verify_slice(&self, segments: &[Arc<Segment>], slice: &Slice, from: i64) -> Result<i64, LogError> {
         let Slice { file, position, len } = slice;
-        let place = segments.iter().rposition(|it| Arc::ptr_eq(it.file(), file));
-        let place = place.expect("it was found in one of them");
-        let end_offset = segments.get(place + 1).map_or(i64::MAX, |next| next.base_offset());
-        let (segment, chunk) = (&segments[place], VERIFIED_AT_ONCE.min(*len) as usize);
-        let mut batches = BatchReader::at(segment.clone(), *position, end_offset, chunk);
+        let index = segments.iter().rposition(|s| Arc::ptr_eq(s.file(), file));
+        let index = index.expect("it was found in one of them");
+        let end_offset = segments.get(index + 1).map_or(i64::MAX, |next| next.base_offset());
+        let (segment, chunk) = (&segments[index], VERIFY_CHUNK_BYTES.min(*len) as usize);
+        let mut batches = BatchReader::from_position(segment.clone(), *position, end_offset, chunk);
         let mut next = end_offset;
         while batches.position() < position + len {
             match batches.next(self)? {
                 NextBatch::Batch { header, .. } => next = header.next_offset(),
                 NextBatch::End => break,
-                NextBatch::Damaged(Corruption { reason, .. }, at) => {
-                    return Err(self.met_damage(segment, at.position, at.offset.max(from), reason));
+                NextBatch::Corrupt(Corruption { reason, .. }, at) => {
+                    return Err(self.report_corruption(segment, at.position, at.offset.max(from), reason));
                 }
             }
         }
         Ok(next)
     }
 
-    /// The segments are taken first: those of before a removal can still be read, and the start moves before they go.
-    pub(super) fn fetch_among(
+    /// Load `segments` before calling: removed segments stay readable, and the log start offset advances before their
+    /// removal.
+    pub(super) fn fetch_in_range(
         &self,
         segments: &[Arc<Segment>],
         from: i64,
@@ -415,15 +411,15 @@ impl LogReader {
                 self.verify_adopted(segment)?;
             }
             let mut end = self.segment_end(segment, limit)?;
-            let mut is_damaged = false;
-            if let Some(damage) = self.damage_in(segment) {
+            let mut is_corrupt = false;
+            if let Some(damage) = self.corruption_in(segment) {
                 end = end.min(damage.position);
-                is_damaged = true;
+                is_corrupt = true;
             }
             let mut walk = self.walk_to(segment, from, end)?;
             let (position, header) = match self.find(segment, from, &mut walk)? {
                 Some(found) => found,
-                None if is_damaged => break,
+                None if is_corrupt => break,
                 None if checks == Checks::Nothing => continue,
                 None => {
                     self.verify_gap(segment, end, from..limit.offset)?;
@@ -448,11 +444,11 @@ impl LogReader {
                 self.verify_gap(segment, position, from..header.base_offset)?;
                 self.verify_stamps(segment, position..to)?;
             }
-            // A header that the disk has changed may say anything.
+            // A corrupt header can claim any offset.
             if let Some(next) = next
                 && next <= self.high_watermark().offset
             {
-                segment.bookmarks.note(next, to);
+                segment.read_positions.insert(next, to);
             }
             let slice = Slice {
                 file: segment.file().clone(),
@@ -465,14 +461,14 @@ impl LogReader {
                 is_older: segment.base_offset() < limit.segment_base,
                 aborted: Vec::new(),
                 next_offset: next,
-                start: segment.place(header.base_offset, position),
+                start: segment.position_at(header.base_offset, position),
             }));
         }
         Ok(None)
     }
 
-    /// The last end of a batch of `segment` at or before byte `reach`, and the offset behind it, where that is known. The walk
-    /// is at such an end, and `next` is the offset behind that.
+    /// Finds the last batch boundary at or before byte `reach`, and its offset if known. `walk` is at a boundary with
+    /// offset `next`.
     fn last_boundary(
         &self,
         segment: &Segment,
@@ -482,8 +478,8 @@ impl LogReader {
     ) -> Result<(u64, Option<i64>), LogError> {
         let known = walk.position();
         let mut next = Some(next);
-        if reach - known > WALKED_AT_ONCE {
-            let indexed = self.noting(segment, segment.boundary_at_or_before(&self.files, reach))?;
+        if reach - known > MAX_UNINDEXED_SCAN {
+            let indexed = self.track_io_error(segment, segment.boundary_at_or_before(&self.files, reach))?;
             if indexed > known {
                 walk = HeaderWalk::new(segment.file().clone(), indexed, segment.size());
                 next = None;
@@ -491,10 +487,10 @@ impl LogReader {
         }
         let mut walk = walk.until(segment.size());
         let from = walk.position();
-        // Who reads here must not wait for the disk: then it is a little less.
-        let ahead = (reach.saturating_sub(from) as usize).min(WALKED_AHEAD);
+        // Return a little less data rather than block on the disk.
+        let ahead = (reach.saturating_sub(from) as usize).min(MAX_BOUNDARY_SCAN);
         let is_resident = || segment.file().is_resident(from, ahead).unwrap_or(false);
-        // A page that is just being written to seems not to be there.
+        // Retry, because a page that is being written can appear uncached.
         if ahead < HEADER_LEN || !(is_resident() || is_resident() || is_resident()) {
             return Ok((from, next));
         }
@@ -516,14 +512,14 @@ impl LogReader {
 
     /// A walk to byte `end` that begins at or before the batch that holds `offset`.
     fn walk_to(&self, segment: &Segment, offset: i64, end: u64) -> Result<HeaderWalk, LogError> {
-        match segment.bookmarks.position_of(offset) {
+        match segment.read_positions.position_of(offset) {
             Some(position) if position < end => Ok(HeaderWalk::new(segment.file().clone(), position, end)),
-            _ => self.noting(segment, segment.walk_to(&self.files, offset, end)),
+            _ => self.track_io_error(segment, segment.walk_to(&self.files, offset, end)),
         }
     }
 
-    /// The next batch of a walk whose last offset is at least `offset`. Where offsets have no gaps it has `offset`, and those
-    /// passed on the way follow each other: an offset lies outside the batch's CRC, and nothing else tells that one is wrong.
+    /// Advances `walk` to the first batch whose last offset is at least `offset`. In uncompacted segments, also checks
+    /// that offsets are contiguous, since the CRC does not cover the base offset.
     fn find(
         &self,
         segment: &Segment,
@@ -532,8 +528,8 @@ impl LogReader {
     ) -> Result<Option<(u64, BatchHeader)>, LogError> {
         let has_gaps = segment.cleaned().is_some();
         let offset = offset.max(segment.base_offset());
-        // A reader that stopped there was told that this is the next offset.
-        let is_next = segment.bookmarks.position_of(offset) == Some(walk.position());
+        // A cached read position implies the offset of the batch there.
+        let is_next = segment.read_positions.position_of(offset) == Some(walk.position());
         let mut expected = is_next.then_some(offset);
         if walk.position() == 0 && !has_gaps {
             expected = Some(segment.base_offset());
@@ -544,9 +540,9 @@ impl LogReader {
                     let is_found = header.last_offset() >= offset;
                     let is_misplaced = expected.is_some_and(|expected| expected != header.base_offset);
                     if !has_gaps && (is_misplaced || is_found && header.base_offset > offset) {
-                        let belongs = expected.unwrap_or(offset);
-                        let reason = format!("found offset {}, expected {belongs}", header.base_offset);
-                        return Err(self.met_damage(segment, position, belongs, reason));
+                        let wanted = expected.unwrap_or(offset);
+                        let reason = format!("found offset {}, expected {wanted}", header.base_offset);
+                        return Err(self.report_corruption(segment, position, wanted, reason));
                     }
                     if is_found {
                         return Ok(Some((position, header)));
@@ -555,7 +551,7 @@ impl LogReader {
                 }
                 Step::End => return Ok(None),
                 Step::Bad { position, reason } => {
-                    return Err(self.met_damage(segment, position, expected.unwrap_or(offset), reason));
+                    return Err(self.report_corruption(segment, position, expected.unwrap_or(offset), reason));
                 }
             }
         }
@@ -566,12 +562,12 @@ impl LogReader {
         self.epochs.read().end_offset_for(epoch, self.end_offset())
     }
 
-    /// The epoch in which the record at `offset` was written, as far as the epochs' starts tell.
+    /// The leader epoch of `offset`, according to the epoch cache.
     pub fn epoch_of(&self, offset: i64) -> Option<i32> {
         self.epochs.read().epoch_for_offset(offset)
     }
 
-    /// Where the epochs began that have batches below an offset.
+    /// The epochs that start below `below`, with their start offsets.
     pub fn epoch_starts(&self, below: i64) -> Vec<EpochStart> {
         let epochs = self.epochs.read();
         let begun = epochs.entries().iter().filter(|entry| entry.start_offset < below);
@@ -587,25 +583,25 @@ impl LogReader {
         self.epochs.read().latest().map(|latest| latest.epoch)
     }
 
-    /// Forgets indexes that nobody used since the last call.
+    /// Unloads indexes that have not been used since the last call.
     pub fn release_idle_indexes(&self) {
         for segment in self.segments.load().iter() {
             segment.release_idle_indexes();
         }
     }
 
-    /// Where a segment ends for who reads below `limit`. A limit that was taken before the cleaner replaced the segment that
-    /// it lies in, or right behind, still says by its offset what lies below it.
+    /// The byte position at which a read up to `limit` ends in `segment`. Compacted segments use only the limit's
+    /// offset, because its position may predate the compaction.
     fn segment_end(&self, segment: &Segment, limit: LogPosition) -> Result<u64, LogError> {
-        let is_unplaced = limit.position == UNPLACED && segment.base_offset() == limit.segment_base;
-        if is_unplaced || segment.cleaned().is_some() {
+        let is_unresolved = limit.position == UNKNOWN_POSITION && segment.base_offset() == limit.segment_base;
+        if is_unresolved || segment.cleaned().is_some() {
             if segment
                 .cleaned()
                 .is_some_and(|cleaned| limit.offset >= cleaned.end_offset)
             {
                 return Ok(segment.size());
             }
-            let mut walk = self.noting(segment, segment.walk_to(&self.files, limit.offset, segment.size()))?;
+            let mut walk = self.track_io_error(segment, segment.walk_to(&self.files, limit.offset, segment.size()))?;
             loop {
                 match walk.peek().map_err(|error| self.read_error(segment, error))? {
                     Step::Batch { header, .. } if header.last_offset() < limit.offset => {
@@ -621,46 +617,46 @@ impl LogReader {
         })
     }
 
-    /// Passes a result on, and notes it where headers of a segment could not be read.
-    fn noting<T>(&self, segment: &Segment, result: Result<T, LogError>) -> Result<T, LogError> {
+    /// Returns `result`, recording any I/O error as a failed header read.
+    fn track_io_error<T>(&self, segment: &Segment, result: Result<T, LogError>) -> Result<T, LogError> {
         result.inspect_err(|error| {
             if let LogError::Io { .. } = error {
-                self.note_headers(segment.file(), segment.size(), error);
+                self.record_header_error(segment.file(), segment.size(), error);
             }
         })
     }
 
     pub(super) fn read_error(&self, segment: &Segment, error: std::io::Error) -> LogError {
         let error = LogError::io("read", self.files.path(segment.base_offset(), LOG), error);
-        self.note_headers(segment.file(), segment.size(), &error);
+        self.record_header_error(segment.file(), segment.size(), &error);
         error
     }
 
-    /// Who has read the batch at this offset finds it damaged: see [`Self::suspected`].
+    /// Reports that the batch at `offset` looks corrupt: see [`Self::suspected`].
     pub fn doubt(&self, offset: i64, reason: &str) {
         let segments = self.segments();
         let after = segments.partition_point(|segment| segment.base_offset() <= offset);
-        if let Some(segment) = after.checked_sub(1).map(|place| &segments[place]) {
+        if let Some(segment) = after.checked_sub(1).map(|index| &segments[index]) {
             self.corrupt_segment(segment, offset, reason.to_owned());
         }
     }
 
-    /// An error to the caller alone, for now: see [`Self::suspected`].
-    pub(super) fn met_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
-        let error = self.found_damage(segment, position, offset, reason);
+    /// Records suspected corruption and returns an error for this read only: see [`Self::suspected`].
+    pub(super) fn report_corruption(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
+        let error = self.corruption_error(segment, position, offset, reason);
         if let LogError::Damaged(damage) = &error
             && self.suspected.load().is_none()
         {
             tracing::warn!(%damage, "a read found possible corruption; rereading from disk to verify");
             self.suspected.store(Some(Arc::new(Suspected {
                 damage: damage.clone(),
-                at: segment.place(offset, position),
+                at: segment.position_at(offset, position),
             })));
         }
         error
     }
 
-    fn found_damage(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
+    fn corruption_error(&self, segment: &Segment, position: u64, offset: i64, reason: String) -> LogError {
         let path = self.files.path(segment.base_offset(), LOG);
         LogError::Damaged(Corruption::new(&path, position, offset, reason))
     }

@@ -1,12 +1,13 @@
-//! Gives up what lies above a damage, so that the partition opens again (`weir log repair --accept-loss`).
+//! Discards everything from the first corruption on, so that the partition opens again
+//! (`weir log repair --accept-loss`).
 //!
-//! Invariant: nothing below the first damage is touched, and the files are cut, and that synced, before the journal says
-//! so: a repair that was broken off is done again from the start, and comes to the same. For that, where the log is to end is
-//! noted, and the note synced, before anything goes that tells it.
+//! Invariant: data below the first corruption is untouched, and the files are truncated and synced before the journal
+//! is updated. Rerunning an interrupted repair gives the same result, because the new log end is durably saved before
+//! anything is removed.
 //!
-//! No offset is given twice, for groups may have committed any of the lost ones: a batch without records, as the cleaner
-//! leaves them, stands for those, and consumers pass it. Where nothing is left below them the log begins behind them, as
-//! after retention.
+//! Offsets are never reused, since consumer groups may have committed lost ones. An empty batch, like those that
+//! compaction leaves, covers the lost offsets. If no earlier data remains, the log starts after them instead, as after
+//! retention.
 //!
 //! [`plan`] only reads. [`RepairPlan::apply`] changes the files; then the caller appends [`RepairPlan::records`] to the
 //! journal in one write, and syncs it.
@@ -24,7 +25,7 @@ use super::files::{
 };
 use super::header_walk::{HeaderWalk, Step};
 use super::reader::LogPosition;
-use super::recovery::{has_dropped, has_synced, log_start, start, synced_mark, term_at};
+use super::recovery::{has_synced, is_trimmed, log_start, raft_start, synced_mark, term_at};
 use super::segment::create_or_empty;
 use super::verify::{Expected, check, check_mark, offsets_of};
 use crate::disk::{read_exact_at, read_file, write_all_at};
@@ -32,74 +33,73 @@ use crate::journal::{Anchor, CleanedSegment, GroupState, Record};
 use crate::leader_epochs::LeaderEpochs;
 use crate::planted::Defect;
 use crate::ring::RingBatches;
-use records::{LastEntry, records, records_anew};
+use records::{LastEntry, records, reset_records};
 
-/// What a repair does.
+/// The changes that a repair will make.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RepairPlan {
     /// Everything below this stays. The offsets from here up to `end` are lost.
     pub from: LogPosition,
-    /// What is wrong there.
+    /// Description of the corruption at `from`.
     pub reason: String,
-    /// Where the log ends after it: at the first offset that was never given, as far as anything still tells.
+    /// The log end after the repair: the first offset not known to have been assigned.
     pub end: LogPosition,
-    /// Whether what lies above the damage tells it. If not, offsets from `end` on may have been given after the last sync that
-    /// the journal knows of, unless the broker stopped in order.
+    /// Whether the data after the corruption confirms `end`. If not, and the shutdown was unclean, later offsets may
+    /// have been assigned after the last synced mark.
     pub is_end_certain: bool,
-    /// The log's beginning is gone: the offsets below this are lost, and the log begins here. Nothing else is wrong then,
-    /// and nothing is cut.
+    /// Set if only the first segments are missing. The log then starts at this offset, and nothing is truncated.
     pub lost_before: Option<i64>,
-    /// Bytes of segments that go.
+    /// Segment bytes that are discarded.
     pub lost_bytes: u64,
-    /// For the journal, in one write: the group's state as of the new end.
+    /// The group's new state, to be appended to the journal atomically.
     pub records: Vec<Record>,
-    /// The segments below the one that is cut: the mark will vouch for all of them.
+    /// Base offsets of the retained earlier segments. They must be synced, since the new mark covers them.
     keep: Vec<i64>,
-    /// The segments that go, oldest first.
+    /// Base offsets of the segments to delete, oldest first.
     remove: Vec<i64>,
-    /// The segment of the cleaner's that loses its end, which is damaged.
+    /// A compacted segment with a corrupt tail, as it will be after truncation.
     cut: Option<CleanedSegment>,
-    /// The last batches, which have the lost offsets.
+    /// Batches appended to cover the lost offsets.
     pub(super) filler: Vec<Bytes>,
     /// The producers whose transactions are aborted, because they are open at `from`.
     #[doc(hidden)]
     pub aborted: Vec<i64>,
 }
 
-/// Reads the whole log and says what a repair does; `None` where nothing is damaged. `found` is damage that a start
-/// reported: it can know better, from the journal, than the files alone show.
+/// Reads the whole log and plans a repair, or returns `None` if it is intact. `found` is corruption reported by
+/// recovery, which can detect more than the files alone show.
 pub fn plan(files: &LogFiles, group: &GroupState, found: Option<&Corruption>) -> Result<Option<RepairPlan>, LogError> {
     plan_with(files, group, found, &RingBatches::default())
 }
 
-/// The same for a log of which the write-ahead ring has batches: their offsets are not given again.
+/// Like [`plan`], but also avoids reusing the offsets of batches in the write-ahead ring.
 pub fn plan_with(
     files: &LogFiles,
     group: &GroupState,
     found: Option<&Corruption>,
     ring: &RingBatches,
 ) -> Result<Option<RepairPlan>, LogError> {
-    refuse_while_replacing(files, group)?;
+    check_no_pending_swap(files, group)?;
     let mut segments = segments(files)?;
-    // What retention was removing goes at the next start.
+    // Ignore expired segments, which the next startup removes.
     let begin = log_start(group);
-    if has_dropped(group) && segments.iter().any(|&(base, _)| base == begin) {
+    if is_trimmed(group) && segments.iter().any(|&(base, _)| base == begin) {
         segments.retain(|&(base, _)| base >= begin);
     }
     let limit = found.map_or(i64::MAX, |damage| damage.offset);
-    let (end, reason) = first_damage(files, &segments, group, limit)?;
-    // What is left of an interrupted repair can look intact, and still lack its markers.
-    let is_interrupted = unused_offset::noted(files)?.is_some_and(|it| it.next_offset > end.offset);
+    let (end, reason) = first_corruption(files, &segments, group, limit)?;
+    // After an interrupted repair, the log can look intact but lack its abort markers.
+    let is_interrupted = unused_offset::load_saved(files)?.is_some_and(|x| x.next_offset > end.offset);
     let reason = reason.or_else(|| is_interrupted.then(|| "an earlier repair was interrupted".to_owned()));
     let Some(mut reason) = reason else {
-        return Ok(lost_beginning(&segments, group, end));
+        return Ok(plan_missing_start(&segments, group, end));
     };
-    let mut given = unused_offset::read(files, &segments, group, end)?;
+    let mut unused = unused_offset::read(files, &segments, group, end)?;
     if !Defect::RingOffsetsReusedByRepair.is_planted() {
-        given.next_offset = given.next_offset.max(ring.end_offset().unwrap_or(0));
+        unused.next_offset = unused.next_offset.max(ring.end_offset().unwrap_or(0));
     }
     let open = filler::open_transactions(files, &segments, end)?;
-    let (from, cut) = cut_cleaned(files, group, end)?;
+    let (from, cut) = truncate_cleaned(files, group, end)?;
     if let Some(damage) = found.filter(|damage| damage.offset <= from.offset) {
         reason.clone_from(&damage.reason);
     }
@@ -118,25 +118,25 @@ pub fn plan_with(
             lost_bytes += size - from.position;
         }
     }
-    let goes_on = !is_all_lost && cut.is_none() && from.segment_base >= start(group);
-    let last = match goes_on {
+    let keeps_raft_log = !is_all_lost && cut.is_none() && from.segment_base >= raft_start(group);
+    let last = match keeps_raft_log {
         true => records::last_before(files, &segments, group, from)?,
-        false => LastEntry::ever_known(group),
+        false => LastEntry::highest_known(group),
     };
     let (end, filler) = match is_all_lost {
-        true => (LogPosition::segment_start(given.next_offset), Vec::new()),
-        false => filler::fill(from, given.next_offset, last.term, &open),
+        true => (LogPosition::segment_start(unused.next_offset), Vec::new()),
+        false => filler::fill(from, unused.next_offset, last.term, &open),
     };
     let end_index = last.index + filler.len() as u64;
-    let records = match goes_on {
+    let records = match keeps_raft_log {
         true => records(group, last, end, end_index),
-        false => records_anew(group, from, cut, last, end, end_index),
+        false => reset_records(group, from, cut, last, end, end_index),
     };
     Ok(Some(RepairPlan {
         from,
         reason,
         end,
-        is_end_certain: given.is_certain && end.offset >= given.next_offset,
+        is_end_certain: unused.is_certain && end.offset >= unused.next_offset,
         lost_before: None,
         lost_bytes,
         records,
@@ -144,12 +144,12 @@ pub fn plan_with(
         remove,
         cut,
         filler,
-        aborted: open.iter().map(|it| it.producer_id).collect(),
+        aborted: open.iter().map(|x| x.producer_id).collect(),
     }))
 }
 
 impl RepairPlan {
-    /// Cuts the files. Everything is synced when it returns.
+    /// Truncates the files and writes the filler batches. Everything is synced on return.
     pub fn apply(&self, files: &LogFiles) -> Result<(), LogError> {
         let (offset, segment_base) = (self.from.offset, self.from.segment_base);
         let io = |operation: &'static str, path: &std::path::Path| {
@@ -160,19 +160,19 @@ impl RepairPlan {
             .disk
             .create_dir_all(&files.dir)
             .map_err(io("create the directory", &files.dir))?;
-        unused_offset::note(files, self.end.offset, self.is_end_certain)?;
-        files.sync_names()?;
+        unused_offset::save(files, self.end.offset, self.is_end_certain)?;
+        files.sync_dirs()?;
         let entries = files.disk.list(&files.dir).map_err(io("list", &files.dir))?;
         for entry in entries {
-            // The indexes of the segment that is cut go as well: they are made anew.
-            let goes = match parse_name(&entry.name) {
+            // Also remove the truncated segment's indexes, which are rebuilt later.
+            let is_obsolete = match parse_name(&entry.name) {
                 Some((end, SNAPSHOT)) => end > offset,
                 Some((base, INDEX | TIME_INDEX | TXN_INDEX)) => {
                     base >= segment_base || self.cut.is_some_and(|cut| cut.base_offset == base)
                 }
                 _ => false,
             };
-            if goes {
+            if is_obsolete {
                 files.remove(&files.dir.join(&entry.name))?;
             }
         }
@@ -188,8 +188,8 @@ impl RepairPlan {
         for &base in self.remove.iter().rev() {
             files.remove(&files.path(base, LOG))?;
         }
-        self.cut_epochs(files)?;
-        files.sync_names()?;
+        self.truncate_epochs(files)?;
+        files.sync_dirs()?;
         let path = files.path(self.end.segment_base, LOG);
         let filler = self.filler.concat();
         let position = self.end.position - filler.len() as u64;
@@ -200,14 +200,14 @@ impl RepairPlan {
         file.set_len(position).map_err(io("truncate", &path))?;
         write_all_at(&*file, &[&filler], position).map_err(io("write", &path))?;
         file.sync_data().map_err(io("sync", &path))?;
-        files.sync_names()?;
-        for note in [DAMAGE, REPAIR] {
-            files.remove(&files.dir.join(note))?;
+        files.sync_dirs()?;
+        for marker in [DAMAGE, REPAIR] {
+            files.remove(&files.dir.join(marker))?;
         }
-        files.sync_names()
+        files.sync_dirs()
     }
 
-    fn cut_epochs(&self, files: &LogFiles) -> Result<(), LogError> {
+    fn truncate_epochs(&self, files: &LogFiles) -> Result<(), LogError> {
         let path = files.dir.join(LEADER_EPOCH_CHECKPOINT);
         let Ok(bytes) = read_file(&*files.disk, &path) else {
             return Ok(());
@@ -223,8 +223,8 @@ impl RepairPlan {
     }
 }
 
-/// A segment that the cleaner wrote and that waits to be put in its place is put there by a start, before anything else.
-fn refuse_while_replacing(files: &LogFiles, group: &GroupState) -> Result<(), LogError> {
+/// Fails if a cleaned segment is waiting to be swapped in. Startup recovery must finish that first.
+fn check_no_pending_swap(files: &LogFiles, group: &GroupState) -> Result<(), LogError> {
     let Some(base) = group.replacing else { return Ok(()) };
     let path = files.path(base, &format!("{LOG}.{CLEANED}"));
     match files.disk.open(&path) {
@@ -252,8 +252,8 @@ fn segments(files: &LogFiles) -> Result<Vec<(i64, u64)>, LogError> {
     Ok(segments)
 }
 
-/// The log goes on from where it begins now, as after retention: from an anchor that says what Raft's index is there.
-fn lost_beginning(segments: &[(i64, u64)], group: &GroupState, end: LogPosition) -> Option<RepairPlan> {
+/// If the first segments are missing, plans to start the log at the first remaining one, as after retention.
+fn plan_missing_start(segments: &[(i64, u64)], group: &GroupState, end: LogPosition) -> Option<RepairPlan> {
     let &(first, _) = segments.first()?;
     if !has_synced(group) || first <= log_start(group) {
         return None;
@@ -277,7 +277,7 @@ fn lost_beginning(segments: &[(i64, u64)], group: &GroupState, end: LogPosition)
         return Some(plan(vec![Record::AnchorsDropped { below: first }]));
     }
     let anchor = group.anchors.get(&first)?;
-    // It lies below the mark, and what is synced is committed where there is one voter.
+    // The anchor is below the synced mark, and with a single voter synced entries are committed.
     let anchor = Anchor {
         commit: anchor.commit.max(anchor.index),
         applied: anchor.applied.max(anchor.index),
@@ -289,9 +289,8 @@ fn lost_beginning(segments: &[(i64, u64)], group: &GroupState, end: LogPosition)
     ]))
 }
 
-/// Where the log is good up to, below offset `limit`, and why not further, where it is not all good, or something is
-/// missing.
-fn first_damage(
+/// Returns the end of the valid data below offset `limit`, and a reason if later data is corrupt or missing.
+fn first_corruption(
     files: &LogFiles,
     segments: &[(i64, u64)],
     group: &GroupState,
@@ -303,8 +302,8 @@ fn first_damage(
         return Ok((LogPosition::segment_start(log_start(group)), reason));
     };
     let mut end = LogPosition::segment_start(first);
-    let is_gone = mark.is_some_and(|mark| !segments.iter().any(|&(base, _)| base == mark.segment_base));
-    if let Some(mark) = mark.filter(|mark| is_gone && mark.segment_base < first) {
+    let is_missing = mark.is_some_and(|mark| !segments.iter().any(|&(base, _)| base == mark.segment_base));
+    if let Some(mark) = mark.filter(|mark| is_missing && mark.segment_base < first) {
         let reason = format!("the segment at offset {} is missing", mark.segment_base);
         return Ok((LogPosition::segment_start(log_start(group).min(first)), Some(reason)));
     }
@@ -337,15 +336,15 @@ fn first_damage(
                 gap_until: cleaned.map(|cleaned| cleaned.end_offset),
             };
             if let Err(reason) = check(&bytes, &header, expected, epoch) {
-                return Ok((stamps.good_end(&header, end), Some(reason)));
+                return Ok((stamps.valid_end(&header, end), Some(reason)));
             }
             let term = term_at(group, header.base_offset).filter(|&term| i64::from(header.leader_epoch) != term as i64);
             if let Some(term) = term {
                 let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
                 return Ok((end, Some(reason)));
             }
-            let behind = position + header.size() as u64;
-            if let Some(Err(reason)) = mark.map(|mark| check_mark(&mark, &header, base, position, behind)) {
+            let batch_end = position + header.size() as u64;
+            if let Some(Err(reason)) = mark.map(|mark| check_mark(&mark, &header, base, position, batch_end)) {
                 return Ok((end, Some(reason)));
             }
             if header.next_offset() > limit {
@@ -353,12 +352,12 @@ fn first_damage(
             }
             epoch = header.leader_epoch;
             end.offset = header.next_offset();
-            end.position = behind;
-            stamps.pass_header(&header);
+            end.position = batch_end;
+            stamps.advance_header(&header);
         }
         if let Some(cleaned) = cleaned {
             if size != cleaned.size || !cleaned.accepts_stamps(stamps.stamps()) {
-                // Any of its batches may be the wrong one.
+                // The checksum does not show which batch is corrupt.
                 let reason = "it differs from what the cleaner wrote";
                 return Ok((LogPosition::segment_start(base), Some(reason.to_string())));
             }
@@ -370,14 +369,14 @@ fn first_damage(
             end.offset < mark.next_offset || end.segment_base == mark.segment_base && end.position < mark.position
         })
     };
-    let missing = has_synced(group) && (is_gone || is_short(end));
+    let missing = has_synced(group) && (is_missing || is_short(end));
     let is_bad = missing || end.offset > limit;
     Ok((end, is_bad.then(|| "synced data after it is missing".to_string())))
 }
 
-/// In a segment that the cleaner wrote Raft has no entries: what is good of it stays, and Raft begins anew in a segment
-/// behind it.
-fn cut_cleaned(
+/// If `end` is inside a compacted segment, keeps its valid prefix. The Raft log has no entries there, so it restarts in
+/// a new segment.
+fn truncate_cleaned(
     files: &LogFiles,
     group: &GroupState,
     end: LogPosition,
@@ -390,7 +389,7 @@ fn cut_cleaned(
     let mut walk = HeaderWalk::new(files.disk.open(&path).map_err(io)?, 0, end.position);
     let mut stamps = BatchCursor::at(end.segment_base);
     while let Step::Batch { header, .. } = walk.step().map_err(io)? {
-        stamps.pass_header(&header);
+        stamps.advance_header(&header);
     }
     let cut = CleanedSegment {
         end_offset: end.offset,

@@ -1,13 +1,12 @@
 //! Writes cleaned segments, and swaps them in for the old ones.
 //!
-//! Invariant: at every moment a crash leaves either the old segments or the new one. In order:
-//! 1. the new files are written under names of their own (`.cleaned`) and synced, then their names;
-//! 2. the journal says that they replace the old ones ([`Record::Cleaned`]), and that is synced: from here on a start puts
-//!    them in their place, before it, it removes them;
-//! 3. the old files are renamed, for readers that are at them, and the new ones get their names, the batches last
-//!    ([`Log::replace`]); the directory is synced;
-//! 4. the journal says that they are in place ([`Record::CleanedInPlace`]): synced before the next file is made under such a
-//!    name.
+//! Invariant: a crash at any point leaves either the old segments or the new one. In order:
+//! 1. The new files are written as `.cleaned`, and synced with their directory.
+//! 2. [`Record::Cleaned`] is synced to the journal. This is the commit point: recovery removes the new files before it,
+//!    and swaps them in after it.
+//! 3. The old files are renamed for delayed deletion, and the new ones renamed into place, `.log` last
+//!    ([`Log::replace`]). The directory is synced.
+//! 4. [`Record::CleanedInPlace`] is synced before another `.cleaned` file is created.
 //!
 //! [`Record::Cleaned`]: crate::journal::Record::Cleaned
 //! [`Record::CleanedInPlace`]: crate::journal::Record::CleanedInPlace
@@ -32,13 +31,13 @@ use crate::{offset_index, time_index};
 
 const LOG_TARGET: &str = "storage::log::replace";
 
-/// The files of a segment in the order in which they take their place: once its batches have, it is done. Most have no
-/// aborted transactions.
-pub(super) const IN_ORDER: [&str; 4] = [TXN_INDEX, INDEX, TIME_INDEX, LOG];
+/// The order in which a cleaned segment's files are renamed. The `.log` completes the swap. Most segments have no
+/// `.txnindex`.
+pub(super) const SWAP_ORDER: [&str; 4] = [TXN_INDEX, INDEX, TIME_INDEX, LOG];
 
-/// Those of them that a segment has.
-fn in_order(segment: &Segment) -> &'static [&'static str] {
-    &IN_ORDER[usize::from(!segment.aborts.has_file())..]
+/// The suffixes in [`SWAP_ORDER`] for which the segment has a file.
+fn swap_suffixes(segment: &Segment) -> &'static [&'static str] {
+    &SWAP_ORDER[usize::from(!segment.aborts.has_file())..]
 }
 
 /// A segment that is being written by the cleaner.
@@ -49,21 +48,21 @@ pub(crate) struct CleanedWriter {
     file: Arc<dyn DiskFile>,
     /// Bytes in the file.
     written: u64,
-    /// Bytes of those that are synced.
+    /// Bytes that are synced.
     synced: u64,
-    /// They are synced whenever there are so many more: an orderly stop waits for a sync that is under way.
+    /// Bytes between syncs. Bounds how long a shutdown waits for a sync in progress.
     sync_bytes: u64,
-    /// Bytes noted.
-    noted: u64,
+    /// Bytes passed to `add_batch`, including those not yet written.
+    added: u64,
     index: LiveIndex,
     index_interval: u64,
-    place: BatchCursor,
+    cursor: BatchCursor,
     aborted: Vec<Aborted>,
 }
 
 impl CleanedWriter {
-    /// Begins the files of a segment; `None` where the partition's directory is another's. The journal has synced that the
-    /// last one is in its place.
+    /// Creates the `.cleaned` segment file, or returns `None` if the directory was released. The journal must have
+    /// durably recorded the previous swap as complete.
     pub(crate) fn create(
         files: &LogFiles,
         base_offset: i64,
@@ -71,7 +70,7 @@ impl CleanedWriter {
         sync_bytes: u64,
     ) -> Result<Option<Self>, LogError> {
         let path = files.path(base_offset, &format!("{LOG}.{CLEANED}"));
-        let Some(_present) = files.hold() else { return Ok(None) };
+        let Some(_guard) = files.hold() else { return Ok(None) };
         let file = create_or_empty(&*files.disk, &path).map_err(|error| LogError::io("create", &path, error))?;
         Ok(Some(CleanedWriter {
             files: files.clone(),
@@ -80,27 +79,27 @@ impl CleanedWriter {
             written: 0,
             synced: 0,
             sync_bytes,
-            noted: 0,
+            added: 0,
             index: LiveIndex::new(base_offset),
             index_interval,
-            place: BatchCursor::default(),
+            cursor: BatchCursor::default(),
             aborted: Vec::new(),
         }))
     }
 
-    /// Notes a batch that is to be written behind those before.
-    pub(crate) fn note(&mut self, header: &BatchHeader, bytes: &[u8]) {
-        self.index.note(header, self.noted, self.index_interval);
-        self.noted += bytes.len() as u64;
-        self.place.pass(header, bytes);
+    /// Indexes the next batch, which the caller writes later.
+    pub(crate) fn add_batch(&mut self, header: &BatchHeader, bytes: &[u8]) {
+        self.index.add_batch(header, self.added, self.index_interval);
+        self.added += bytes.len() as u64;
+        self.cursor.advance(header, bytes);
     }
 
-    /// Notes an aborted transaction whose marker is the next batch.
-    pub(crate) fn note_aborted(&mut self, aborted: Aborted) {
+    /// Adds an aborted transaction whose marker is the next batch.
+    pub(crate) fn add_aborted(&mut self, aborted: Aborted) {
         self.aborted.push(aborted);
     }
 
-    /// Writes batches that were noted, and empties `out`.
+    /// Writes the buffered batches and clears `out`.
     pub(crate) fn write(&mut self, out: &mut Vec<u8>) -> Result<(), LogError> {
         let path = || self.files.path(self.base_offset, &format!("{LOG}.{CLEANED}"));
         write_all_at(&*self.file, &[out], self.written).map_err(|error| LogError::io("write", path(), error))?;
@@ -130,9 +129,9 @@ impl CleanedWriter {
         Ok(())
     }
 
-    /// Ends the segment, which replaces `old` and reaches to `end_offset`: writes its indexes, and syncs files and names.
+    /// Writes the indexes and syncs the files and directory. The segment replaces `old` and ends at `end_offset`.
     pub(crate) fn finish(mut self, old: Vec<Arc<Segment>>, end_offset: i64) -> Result<Replacement, CleanError> {
-        self.index.note_time();
+        self.index.push_time_entry();
         if let Err(error) = self.write_indexes().and_then(|()| self.sync()) {
             self.discard();
             return Err(error.into());
@@ -141,17 +140,17 @@ impl CleanedWriter {
             base_offset: self.base_offset,
             end_offset,
             size: self.written,
-            stamps: self.place.stamps(),
+            stamps: self.cursor.stamps(),
         };
         let mut segment = Segment::sealed(self.base_offset, self.file.clone(), self.written, Some(cleaned));
-        segment.aborts = Aborts::of_cleaned(std::mem::take(&mut self.aborted));
+        segment.aborts = Aborts::for_cleaned(std::mem::take(&mut self.aborted));
         let replacement = Replacement {
             files: self.files.clone(),
             segment: Arc::new(segment),
             cleaned,
             old,
         };
-        let held = self.files.hold().map(|_present| self.files.sync_names());
+        let held = self.files.hold().map(|_guard| self.files.sync_dirs());
         match held {
             Some(Ok(())) => Ok(replacement),
             Some(Err(error)) => Err(CleanError::NamesInDoubt(error)),
@@ -161,7 +160,7 @@ impl CleanedWriter {
 
     fn write_indexes(&self) -> Result<(), LogError> {
         let (offsets, times) = self.index.encode();
-        let Some(_present) = self.files.hold() else {
+        let Some(_guard) = self.files.hold() else {
             return Ok(());
         };
         let aborted = txn_index::encode(&self.aborted);
@@ -177,16 +176,16 @@ impl CleanedWriter {
         Ok(())
     }
 
-    /// Removes what was written.
+    /// Removes the `.cleaned` files.
     pub(crate) fn discard(&self) {
         discard(&self.files, self.base_offset);
     }
 }
 
-/// Removes files that the cleaner began. What stays is removed at the next start.
+/// Removes a segment's `.cleaned` files. The next startup removes any that remain.
 fn discard(files: &LogFiles, base_offset: i64) {
-    let Some(_present) = files.hold() else { return };
-    for suffix in IN_ORDER {
+    let Some(_guard) = files.hold() else { return };
+    for suffix in SWAP_ORDER {
         let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
         if let Err(error) = files.remove(&path) {
             tracing::debug!(target: LOG_TARGET, %error, "cannot remove the cleaner's unfinished files");
@@ -194,7 +193,7 @@ fn discard(files: &LogFiles, base_offset: i64) {
     }
 }
 
-/// A segment that is to take the place of neighbouring old ones. It is durable, under a name of its own.
+/// A cleaned segment, durable under its `.cleaned` name, that is ready to replace a run of old segments.
 #[derive(Debug)]
 pub struct Replacement {
     files: LogFiles,
@@ -209,40 +208,41 @@ impl Replacement {
         &self.segment
     }
 
-    /// Those whose place it takes.
+    /// The segments to be replaced.
     pub fn old(&self) -> &[Arc<Segment>] {
         &self.old
     }
 
-    /// What the journal is to be told.
+    /// The description of the new segment for the journal.
     pub fn cleaned(&self) -> CleanedSegment {
         self.cleaned
     }
 
-    /// It is not wanted any more, and the journal was not told of it: removes its files.
+    /// Removes the new files. Allowed only before the replacement is journaled.
     pub fn discard(&self) {
         discard(&self.files, self.cleaned.base_offset);
     }
 
-    /// Bytes that it has less than the old ones.
+    /// Bytes freed by the replacement.
     pub fn saved_bytes(&self) -> i64 {
         self.old.iter().map(|segment| segment.size() as i64).sum::<i64>() - self.cleaned.size as i64
     }
 }
 
 impl Log {
-    /// The base offset of the first segment that the cleaner has not written: Raft begins here, or later.
+    /// Base offset of the first uncompacted segment. The Raft log starts here or later.
     pub fn first_uncleaned(&self) -> i64 {
         self.reader.first_uncleaned()
     }
 
-    /// Whether the log still has what is to be replaced, and all of that is committed.
+    /// Whether the old segments are still in the log and fully committed.
     pub fn can_replace(&self, replacement: &Replacement) -> bool {
         let segments = self.reader.segments.load();
         let (base_offset, end_offset) = (replacement.cleaned.base_offset, replacement.cleaned.end_offset);
         let first = segments.partition_point(|segment| segment.base_offset() < base_offset);
-        let there = segments.get(first..first + replacement.old.len());
-        let is_same = there.is_some_and(|there| there.iter().zip(&replacement.old).all(|(a, b)| Arc::ptr_eq(a, b)));
+        let current = segments.get(first..first + replacement.old.len());
+        let is_same =
+            current.is_some_and(|current| current.iter().zip(&replacement.old).all(|(a, b)| Arc::ptr_eq(a, b)));
         let next = segments.get(first + replacement.old.len());
         is_same
             && !self.is_poisoned()
@@ -250,12 +250,11 @@ impl Log {
             && self.reader.high_watermark().offset >= end_offset
     }
 
-    /// The journal has synced that the new segment replaces the old ones: it takes their place. The caller then syncs the
-    /// directory, and removes what is returned after `file.delete.delay.ms`. After an error the log is to be opened anew,
-    /// which goes on with it.
+    /// Swaps in the new segment, whose journal record must be durable. The caller then syncs the directory, and removes
+    /// the returned files after `file.delete.delay.ms`. After an error, reopening the log completes the swap.
     pub fn replace(&mut self, replacement: &Replacement) -> Result<Vec<PathBuf>, LogError> {
         let files = self.files.clone();
-        let Some(_present) = files.hold() else {
+        let Some(_guard) = files.hold() else {
             return Ok(Vec::new());
         };
         let (base_offset, end_offset) = (replacement.cleaned.base_offset, replacement.cleaned.end_offset);
@@ -264,14 +263,14 @@ impl Log {
             end_offset <= mark,
             "what was cleaned ends at offset {end_offset}, above the high watermark {mark}"
         );
-        let mut aside = Vec::new();
+        let mut to_delete = Vec::new();
         for old in &replacement.old {
             old.retire();
-            for suffix in in_order(old) {
-                aside.extend(files.put_aside(old.base_offset(), suffix)?);
+            for suffix in swap_suffixes(old) {
+                to_delete.extend(files.rename_deleted(old.base_offset(), suffix)?);
             }
         }
-        for suffix in in_order(&replacement.segment) {
+        for suffix in swap_suffixes(&replacement.segment) {
             let path = files.path(base_offset, &format!("{suffix}.{CLEANED}"));
             let to = files.path(base_offset, suffix);
             files
@@ -291,15 +290,15 @@ impl Log {
             );
             mark = LogPosition::segment_start(end_offset);
         }
-        self.publish(mark);
+        self.publish_watermarks(mark);
         self.swap_segments(segments);
-        // The snapshots say what the old segments had aborted: a start would have to read the new one.
+        // Existing snapshots describe the old transaction indexes, so recovery would have to rescan the new segment.
         self.dirty.checkpoint_due |= self.reader.has_aborts();
-        // Those from before do not know of batches that are gone now.
+        // Replay from an older snapshot would miss the batches that compaction removed.
         let begin = self.first_uncleaned();
         while self.snapshots.first().is_some_and(|&oldest| oldest < begin) {
-            aside.push(self.files.path(self.snapshots.remove(0), SNAPSHOT));
+            to_delete.push(self.files.path(self.snapshots.remove(0), SNAPSHOT));
         }
-        Ok(aside)
+        Ok(to_delete)
     }
 }

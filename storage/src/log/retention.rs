@@ -1,8 +1,7 @@
 //! Removes old segments: by age, by size, and those that lie wholly below the log start offset.
 //!
-//! In two steps, because a segment's name may go only when its successor's name and the journal's anchor for it are
-//! durable: [`Log::expired_before`] decides (and rolls the active segment once all of it has expired), the owner makes
-//! both durable, then [`Log::remove_before`] removes.
+//! A segment may be removed only after its successor's directory entry and journal anchor are durable. So
+//! [`Log::expired_before`] first selects the segments, the owner then syncs, and [`Log::remove_before`] removes them.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
@@ -13,7 +12,7 @@ use super::{Log, Segment};
 use crate::planted::{Bug, Defect, is_planted};
 use crate::producer_state::ProducerStates;
 
-/// The limits of a tiered log on the local disk, which take the place of `retention.ms` and `retention.bytes`.
+/// Local retention limits of a tiered log, which replace `retention.ms` and `retention.bytes`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LocalRetention {
     /// `local.retention.ms`; -1 is no limit.
@@ -24,22 +23,22 @@ pub struct LocalRetention {
     pub uploaded_end: i64,
 }
 
-/// How long work on a record with this timestamp has waited, for deadlines that lose nothing by being early. A timestamp in the future
-/// counts like one as far in the past, so it postpones the work by at most twice the deadline.
+/// The age of `timestamp`, for deadlines that may safely fire early. A future timestamp counts as equally far in the
+/// past, so it delays the work by at most twice the deadline.
 #[doc(hidden)]
 pub fn waited_ms(timestamp: i64, now_ms: i64) -> i64 {
     now_ms.saturating_sub(timestamp).saturating_abs()
 }
 
 impl Log {
-    /// The base offset of the first segment that stays, if any segment before it has to go by `retention.ms` or
-    /// `retention.bytes`, or lies wholly below the log start offset. Only what is below the high watermark goes. Where all of the active segment has expired it is
-    /// rolled, so that its records go too.
+    /// Returns the base offset of the first segment to keep, if earlier ones exceed `retention.ms` or `retention.bytes`
+    /// or lie below the log start offset. Only committed segments expire. A fully expired active segment is rolled so
+    /// that it can be removed.
     pub fn expired_before(&mut self, now_ms: i64) -> Result<Option<i64>, LogError> {
         self.expired_locally_before(now_ms, None)
     }
 
-    /// The same by other limits, if there are any.
+    /// Like [`Self::expired_before`], but uses the `local` limits if given.
     pub fn expired_locally_before(
         &mut self,
         now_ms: i64,
@@ -57,7 +56,8 @@ impl Log {
         let segments = self.reader.segments.load_full();
         if expired == segments.len() {
             self.roll(now_ms)?;
-            // The owner sees it, and notes an anchor now: the log begins there, so it must be one that is committed.
+            // The owner journals the anchor now, not at the next append: the log will start there, so it must be a
+            // committed entry.
             self.active.is_new = false;
         }
         let segments = self.reader.segments.load_full();
@@ -81,7 +81,7 @@ impl Log {
             if (end > mark && !goes_along) || (segment.size() == 0 && is_active) {
                 break;
             }
-            // One that the cleaner has left empty holds nothing back.
+            // A segment emptied by compaction always qualifies.
             let by_size = excess >= segment.size() || goes_along;
             if !by_size && !self.is_too_old(segment, now_ms)? {
                 break;
@@ -101,8 +101,8 @@ impl Log {
             }
         }
         let mut bytes_after = self.reader.size();
-        for (place, segment) in segments.iter().enumerate() {
-            let next = segments.get(place + 1);
+        for (index, segment) in segments.iter().enumerate() {
+            let next = segments.get(index + 1);
             let end = next.map_or(self.reader.end().offset, |next| next.base_offset());
             bytes_after = bytes_after.saturating_sub(segment.size());
             let is_uploaded = end <= local.uploaded_end
@@ -117,7 +117,7 @@ impl Log {
                 && (next.is_some() || segment.size() > 0)
                 && (end <= start || (is_uploaded && (is_too_large || (local.ms >= 0 && is_too_old()?))));
             if !is_expired {
-                return Ok(place);
+                return Ok(index);
             }
         }
         Ok(segments.len())
@@ -129,7 +129,7 @@ impl Log {
         let (active, segment) = (&self.active, &self.active.segment);
         let first_ms = active
             .first_timestamp
-            .filter(|it| *it >= 0)
+            .filter(|ms| *ms >= 0)
             .unwrap_or(active.created_ms);
         Ok(segment.size() > 0
             && (waited_ms(first_ms, now_ms) > self.config.segment_ms
@@ -148,14 +148,14 @@ impl Log {
         Ok(now_ms - self.newest_ms(segment)? > self.config.retention_ms)
     }
 
-    /// Whether the producers would still be known after a crash if everything below `base` were gone: a whole, durable
-    /// snapshot lies between `base` and `synced`. If not, the next flush writes one.
+    /// Whether producer state would survive a crash without the segments below `base`, which requires a valid, durable
+    /// snapshot in `base..=synced`. If there is none, the next flush writes one.
     pub fn remembers_producers(&mut self, base: i64, synced: i64) -> bool {
         self.has_snapshot(base, synced, i64::MIN)
     }
 
-    /// The same for the cleaner, with each transaction that begins below `base` having ended below that snapshot: a marker that
-    /// is committed may still be only cached, and the cleaner must not go by one that a power cut can take.
+    /// Like [`Self::remembers_producers`], but every transaction that starts below `base` must also end before the
+    /// snapshot. A committed marker may be unsynced, and the cleaner must not rely on one that a power loss could drop.
     pub fn remembers_outcomes(&mut self, base: i64, synced: i64) -> bool {
         self.has_snapshot(base, synced, base)
     }
@@ -163,28 +163,25 @@ impl Log {
     fn has_snapshot(&mut self, base: i64, synced: i64, none_open_below: i64) -> bool {
         let mut synced = synced.min(self.shared.durable_snapshot());
         if !self.unstable.is_empty() {
-            // A cut takes the snapshots above it along, and may open a transaction again whose batches are gone.
+            // An uncommitted snapshot can be removed by truncation, which may reopen a transaction whose batches are
+            // deleted.
             synced = synced.min(self.reader.high_watermark().offset);
         }
-        let is_settled =
+        let txns_ended =
             |(producers, _): (ProducerStates, _)| producers.open_transactions().all(|first| first >= none_open_below);
-        let is_whole = |&&offset: &&i64| {
-            (base..=synced).contains(&offset)
-                && self
-                    .look_at_snapshot(offset)
-                    .is_ok_and(|read| read.is_ok_and(is_settled))
+        let is_usable = |&&offset: &&i64| {
+            (base..=synced).contains(&offset) && self.read_snapshot(offset).is_ok_and(|read| read.is_ok_and(txns_ended))
         };
-        let remembers = self.producers.is_empty() || self.snapshots.iter().rev().any(|offset| is_whole(&offset));
-        self.dirty.checkpoint_due |= !remembers;
-        remembers
+        let is_covered = self.producers.is_empty() || self.snapshots.iter().rev().any(|offset| is_usable(&offset));
+        self.dirty.checkpoint_due |= !is_covered;
+        is_covered
     }
 
-    /// Removes the segments below `base`, which is a segment's base offset, and moves the log start offset to it. Files
-    /// are renamed, so that readers that are at them can finish; the caller removes what is returned after
-    /// `file.delete.delay.ms`.
+    /// Removes the segments below the base offset `base`, and advances the log start offset to it. Files are only
+    /// renamed, so that current reads can finish; the caller deletes the returned paths after `file.delete.delay.ms`.
     pub fn remove_before(&mut self, base: i64) -> Result<Vec<PathBuf>, LogError> {
         let files = self.files.clone();
-        let Some(_present) = files.hold() else {
+        let Some(_guard) = files.hold() else {
             return Ok(Vec::new());
         };
         let segments = self.reader.segments.load_full();
@@ -198,28 +195,28 @@ impl Log {
         );
         self.set_start(base.max(self.reader.start_offset()));
         if kept.len() == 1 {
-            // The log begins here, and its owner has noted where: a later entry is not to take that place.
+            // The log now starts at this segment's journaled anchor, which the next append must not replace.
             self.active.is_new = false;
         }
         self.epochs_changed = true;
         self.swap_segments(kept);
-        let mut aside = Vec::new();
+        let mut to_delete = Vec::new();
         for segment in old {
             segment.retire();
             for suffix in segment.suffixes() {
-                match files.put_aside(segment.base_offset(), suffix) {
-                    Ok(path) => aside.extend(path),
+                match files.rename_deleted(segment.base_offset(), suffix) {
+                    Ok(path) => to_delete.extend(path),
                     Err(error) => {
-                        // The log begins behind it already. It goes later, or at the next start.
+                        // The log start has already advanced. The file is deleted later, or at the next startup.
                         tracing::warn!(%error, "cannot rename an expired file; it will be removed under its current name");
-                        aside.push(files.path(segment.base_offset(), suffix));
+                        to_delete.push(files.path(segment.base_offset(), suffix));
                     }
                 }
             }
         }
         while self.snapshots.first().is_some_and(|&oldest| oldest < base) {
-            aside.push(self.files.path(self.snapshots.remove(0), SNAPSHOT));
+            to_delete.push(self.files.path(self.snapshots.remove(0), SNAPSHOT));
         }
-        Ok(aside)
+        Ok(to_delete)
     }
 }

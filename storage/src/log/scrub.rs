@@ -1,61 +1,61 @@
-//! Reads a log through, past the page cache and at its owner's pace, so that damage shows before a consumer meets it.
+//! Scrubbing: verifies a log in steps, bypassing the page cache, to find corruption before a consumer does.
 //!
-//! Invariant: only what is synced and committed is judged. But for the cleaner's replacements it never changes, so what does
-//! not read right is damage, as is a gap between offsets where the cleaner has not been: nothing else leaves any.
+//! Invariant: only synced, committed data is checked. Only compaction changes such data, so any invalid batch, and any
+//! offset gap in an uncompacted segment, is corruption.
 
 use std::sync::Arc;
 
 use super::batch_reader::BatchCursor;
 use super::error::{Corruption, LogError};
 use super::files::LOG;
-use super::read_committed::place_of;
+use super::read_committed::segment_index;
 use super::reader::{LogPosition, LogReader};
-use super::recovery::{Fault, read_batch};
+use super::recovery::{BatchFault, read_batch};
 use super::segment::Segment;
 
-/// How far a log is read through.
+/// The progress of a scrub.
 #[derive(Debug, Clone, Default)]
 pub struct Scrub {
     /// Where the next batch begins.
     next: LogPosition,
-    /// The segment that is being read, and what may come next in it.
-    at: Option<(Arc<Segment>, BatchCursor)>,
+    /// The segment being read, and its validation state.
+    current: Option<(Arc<Segment>, BatchCursor)>,
 }
 
-/// What a step saw.
+/// The result of a scrub step.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Scrubbed {
-    /// This many good bytes, and there are more.
+    /// This many bytes were verified, and more remain.
     More(u64),
-    /// This many good bytes, the last that there are.
+    /// This many bytes were verified, and the scrub is complete.
     End(u64),
-    /// The first bad batch, and where the good ones end.
+    /// The first corruption, and the end of the valid batches.
     Damaged(Corruption, LogPosition),
 }
 
 impl Scrub {
-    /// One that begins at a batch, in the middle of a log.
+    /// Starts at the given batch boundary.
     pub(super) fn from(next: LogPosition) -> Self {
-        Scrub { next, at: None }
+        Scrub { next, current: None }
     }
 
-    /// One that begins with a segment.
+    /// Starts at the beginning of a segment.
     pub fn of_segment(base_offset: i64) -> Self {
         Scrub::from(LogPosition::segment_start(base_offset))
     }
 
-    /// Whether the batch at `place` was read, and those before it, and found to be good.
-    pub fn is_past(&self, place: LogPosition) -> bool {
-        (self.next.segment_base, self.next.position) > (place.segment_base, place.position)
+    /// Whether the scrub has verified the batch at `at`.
+    pub fn is_past(&self, at: LogPosition) -> bool {
+        (self.next.segment_base, self.next.position) > (at.segment_base, at.position)
     }
 
-    /// Reads the next batches, about `budget` bytes of them and at least one, below `limit`: which is both synced and
-    /// committed. An error is the disk's; the step can be tried again.
+    /// Verifies about `budget` bytes, and at least one batch, below `limit`, which must be synced and committed. The
+    /// step can be retried after an I/O error.
     pub fn step(&mut self, reader: &LogReader, limit: LogPosition, budget: u64) -> Result<Scrubbed, LogError> {
         let segments = reader.segments();
         let mut bytes = 0;
         loop {
-            let Some(index) = self.enter(&segments) else {
+            let Some(index) = self.seek_segment(&segments) else {
                 return Ok(Scrubbed::End(bytes));
             };
             let segment = &segments[index];
@@ -72,37 +72,37 @@ impl Scrub {
                 if bytes >= budget {
                     return Ok(Scrubbed::More(bytes));
                 }
-                let Some((_, place)) = &mut self.at else { break };
+                let Some((_, cursor)) = &mut self.current else { break };
                 let read = || read_batch(segment, self.next.position, true);
-                // What is bad is read again: it is the disk that is judged, not one read of it.
+                // Reread an invalid batch, to rule out a transient misread.
                 let header = read().and_then(|header| if header.is_ok() { Ok(header) } else { read() });
                 let header = header.map_err(|error| LogError::io("read", path(), error))?;
-                let good_end = header.as_ref().map_or(self.next, |it| place.good_end(it, self.next));
+                let valid_end = header.as_ref().map_or(self.next, |h| cursor.valid_end(h, self.next));
                 let checked = match header {
-                    Err(Fault::Torn(reason) | Fault::Misplaced(reason)) => Err(reason),
-                    Ok(header) => place.fits(segment, reader, &header, end_offset).map(|()| header),
+                    Err(BatchFault::Torn(reason) | BatchFault::Misplaced(reason)) => Err(reason),
+                    Ok(header) => cursor.check(segment, reader, &header, end_offset).map(|()| header),
                 };
                 match checked {
                     Ok(header) => {
-                        place.pass_header(&header);
+                        cursor.advance_header(&header);
                         self.next.offset = header.next_offset();
                         self.next.position += header.size() as u64;
                         bytes += header.size() as u64;
                     }
-                    Err(reason) => return Ok(Scrubbed::Damaged(damage(&path(), good_end, reason), good_end)),
+                    Err(reason) => return Ok(Scrubbed::Damaged(corruption(&path(), valid_end, reason), valid_end)),
                 }
             }
             if segment.base_offset() == limit.segment_base && segment.cleaned().is_none() {
                 return Ok(Scrubbed::End(bytes));
             }
-            let place = self.at.as_ref().map(|(_, place)| *place);
-            let (Some(following), Some(place)) = (following, place) else {
+            let cursor = self.current.as_ref().map(|(_, cursor)| *cursor);
+            let (Some(following), Some(cursor)) = (following, cursor) else {
                 return Ok(Scrubbed::End(bytes));
             };
-            if let Some(reason) = place.end(segment, following) {
+            if let Some(reason) = cursor.check_end(segment, following) {
                 let (base, is_cleaned) = (segment.base_offset(), segment.cleaned().is_some());
                 let (path, at) = match is_cleaned {
-                    // Any of its batches may be the wrong one.
+                    // The checksum does not show which batch is corrupt.
                     true => (path(), LogPosition::segment_start(base)),
                     false => (
                         reader.files().path(following, LOG),
@@ -113,12 +113,12 @@ impl Scrub {
                         },
                     ),
                 };
-                return Ok(Scrubbed::Damaged(damage(&path, at, reason), at));
+                return Ok(Scrubbed::Damaged(corruption(&path, at, reason), at));
             }
             if segment.is_unverified() {
-                reader.note_verified(segment);
+                reader.mark_verified(segment);
             }
-            self.at = None;
+            self.current = None;
             self.next = LogPosition {
                 offset: following,
                 segment_base: segment.base_offset() + 1,
@@ -127,42 +127,41 @@ impl Scrub {
         }
     }
 
-    /// Whether the segment in which the last step ended is still the log's. Damage in one that was replaced, or removed,
-    /// meanwhile is none of the log's: another step goes on from there.
+    /// Whether the segment of the last step is still in the log. If it was replaced or removed, ignore any corruption
+    /// found in it and continue.
     pub fn is_current(&self, reader: &LogReader) -> bool {
         let segments = reader.segments();
-        let is_there = |current: &Arc<Segment>| segments.iter().any(|segment| Arc::ptr_eq(segment, current));
-        self.at.as_ref().is_none_or(|(current, _)| is_there(current))
+        let exists = |current: &Arc<Segment>| segments.iter().any(|segment| Arc::ptr_eq(segment, current));
+        self.current.as_ref().is_none_or(|(current, _)| exists(current))
     }
 
-    /// The place of the segment in which it goes on. One that was replaced meanwhile is read from its beginning; what was
-    /// removed is passed over.
-    fn enter(&mut self, segments: &[Arc<Segment>]) -> Option<usize> {
+    /// Returns the index of the segment to continue in. Restarts a segment that was replaced, and skips removed ones.
+    fn seek_segment(&mut self, segments: &[Arc<Segment>]) -> Option<usize> {
         let offset = self.next.offset.max(segments.first()?.base_offset());
-        if let Some((current, _)) = &self.at {
-            let place = segments.partition_point(|segment| segment.base_offset() < current.base_offset());
-            if segments.get(place).is_some_and(|segment| Arc::ptr_eq(segment, current)) {
-                return Some(place);
+        if let Some((current, _)) = &self.current {
+            let index = segments.partition_point(|segment| segment.base_offset() < current.base_offset());
+            if segments.get(index).is_some_and(|segment| Arc::ptr_eq(segment, current)) {
+                return Some(index);
             }
         }
-        let place = place_of(segments, offset);
-        let segment = &segments[place];
-        // In the middle only where it was told to begin there.
-        let is_resumed = self.at.is_none()
+        let index = segment_index(segments, offset);
+        let segment = &segments[index];
+        // Start mid-segment only if the scrub was created there.
+        let is_resumed = self.current.is_none()
             && self.next.position > 0
             && self.next.segment_base == segment.base_offset()
             && segment.cleaned().is_none();
         if is_resumed {
-            self.at = Some((segment.clone(), BatchCursor::at(self.next.offset)));
+            self.current = Some((segment.clone(), BatchCursor::at(self.next.offset)));
         } else {
             let base = segment.base_offset();
             self.next = LogPosition::segment_start(base);
-            self.at = Some((segment.clone(), BatchCursor::at_start(segment)));
+            self.current = Some((segment.clone(), BatchCursor::at_start(segment)));
         }
-        Some(place)
+        Some(index)
     }
 }
 
-fn damage(path: &std::path::Path, at: LogPosition, reason: String) -> Corruption {
+fn corruption(path: &std::path::Path, at: LogPosition, reason: String) -> Corruption {
     Corruption::new(path, at.position, at.offset, reason)
 }

@@ -1,7 +1,7 @@
-//! One segment: a file of batches, its two sparse indexes, and how far it is written.
+//! A log segment: a file of batches and its two sparse indexes.
 //!
-//! Invariant: bytes below `size` are whole batches and never change while the segment is listed, save for a cut by the
-//! writer, which lowers `size` first.
+//! Invariant: bytes below `size` are whole batches and are immutable while the segment is in the log. Truncation lowers
+//! `size` first.
 
 use std::io;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::files::{INDEX, LOG, LogFiles, TIME_INDEX, TXN_INDEX};
 use super::header_walk::{HeaderWalk, Step};
 use super::index_file::IndexFile;
 use super::read_checks::StampMark;
-use super::read_positions::Bookmarks;
+use super::read_positions::ReadPositions;
 use super::reader::LogPosition;
 use super::segment_txn_index::Aborts;
 use crate::disk::{Disk, DiskFile, is_lost, read_exact_at};
@@ -33,59 +33,59 @@ pub struct Segment {
     size: AtomicU64,
     /// The indexes while the segment is the active one.
     pub(super) live: RwLock<Option<LiveIndex>>,
-    /// The indexes of a sealed segment, opened at first use. Of the active one, where its own were wrong: what the headers
-    /// say, up to where it ended then.
+    /// A sealed segment's indexes, loaded on first use. For the active segment, a rebuilt copy if `live` was found
+    /// invalid.
     sealed: ArcSwapOption<SealedIndex>,
-    /// What [`Segment::newest`] answers of a sealed segment, once it is known.
-    sealed_newest: Mutex<Option<Newest>>,
-    /// Whether `sealed` was used since [`Segment::release_idle_indexes`] last asked.
+    /// Cached result of [`Segment::newest`] for a sealed segment.
+    sealed_newest: Mutex<Option<MaxTimestamp>>,
+    /// Whether `sealed` was used since the last [`Segment::release_idle_indexes`].
     used: AtomicBool,
-    /// Held while the indexes are made anew.
+    /// Serializes index rebuilds.
     rebuilding: Mutex<()>,
-    /// Whether the index files under its name are its own, and a reader's to replace: not while it is the active one, nor
-    /// once it was retired. Held while they are replaced.
+    /// Whether a reader may replace the index files: false while the segment is active, and after it is retired. Locked
+    /// during replacement.
     owns_files: Mutex<bool>,
-    /// How often the indexes turned out to be wrong.
-    pub(super) remakes: AtomicU64,
-    /// The live index is wrong: the writer makes it anew before it writes it out.
-    is_distrusted: AtomicBool,
-    /// What the journal says of it, if the cleaner wrote it.
+    /// Number of index rebuilds caused by invalid entries.
+    pub(super) rebuilds: AtomicU64,
+    /// The writer must rebuild `live` before writing it to disk.
+    live_is_invalid: AtomicBool,
+    /// The journal's record of this segment, if it is compacted.
     cleaned: Option<CleanedSegment>,
-    /// It was adopted without being read, and is not known to have been verified since.
+    /// The segment was adopted from Kafka unread, and is not known to be verified.
     pub(super) unverified: AtomicBool,
-    /// Held while such a segment is verified, or `stamp_marks` is computed.
+    /// Held while an adopted segment is verified or `stamp_marks` is computed.
     pub(super) verifying: Mutex<()>,
     /// Set by the first read of a compacted segment.
     pub(super) stamp_marks: OnceLock<Box<[StampMark]>>,
-    /// When local retention first saw it closed, on the wall clock.
+    /// Wall-clock time at which local retention first saw the segment sealed.
     pub(super) closed_ms: AtomicI64,
-    pub(super) bookmarks: Bookmarks,
+    pub(super) read_positions: ReadPositions,
     pub(super) aborts: Aborts,
 }
 
 /// The largest timestamp in a segment and the last offset of the batch that has it; `None` without one.
-type Newest = Option<(i64, i64)>;
+type MaxTimestamp = Option<(i64, i64)>;
 
-/// The indexes of the segment that is written to.
+/// The in-memory indexes of the active segment.
 #[derive(Debug)]
 pub(super) struct LiveIndex {
     pub(super) offsets: OffsetIndexBuilder,
     pub(super) times: TimeIndexBuilder,
     /// Largest timestamp so far, with the last offset of the batch that has it; `None` without batches.
-    pub(super) newest: Newest,
+    pub(super) newest: MaxTimestamp,
     /// Bytes since the last entry.
     bytes_since_entry: u64,
 }
 
 #[derive(Debug)]
 pub(super) struct SealedIndex {
-    /// The segment's size that they are of.
+    /// The segment size for which the indexes are valid.
     pub(super) segment_size: u64,
-    /// They cover no batch from here on; only known of those that were made anew.
+    /// Exclusive end offset covered by a rebuilt index; `i64::MAX` if loaded from files.
     pub(super) next_offset: i64,
     pub(super) offsets: IndexFile,
     pub(super) times: IndexFile,
-    newest: Newest,
+    newest: MaxTimestamp,
 }
 
 impl LiveIndex {
@@ -98,8 +98,8 @@ impl LiveIndex {
         }
     }
 
-    /// Notes a batch at `position`; an index entry is made once enough bytes passed since the last one.
-    pub(super) fn note(&mut self, header: &BatchHeader, position: u64, interval: u64) {
+    /// Tracks the batch at `position`, adding an index entry after every `interval` bytes.
+    pub(super) fn add_batch(&mut self, header: &BatchHeader, position: u64, interval: u64) {
         if self
             .newest
             .is_none_or(|(timestamp, _)| header.max_timestamp > timestamp)
@@ -107,9 +107,9 @@ impl LiveIndex {
             self.newest = Some((header.max_timestamp, header.last_offset()));
         }
         if self.bytes_since_entry > interval {
-            // The index rolls the segment before an entry cannot be expressed; one that fails costs only scanning.
+            // The segment rolls before an entry can overflow. A failed push only lengthens scans.
             if self.offsets.push(header.last_offset(), position as u32).is_ok() {
-                self.note_time();
+                self.push_time_entry();
             }
             self.bytes_since_entry = 0;
         }
@@ -117,13 +117,13 @@ impl LiveIndex {
     }
 
     /// Puts the largest timestamp so far into the time index (at an offset entry, and when the segment is sealed).
-    pub(super) fn note_time(&mut self) {
+    pub(super) fn push_time_entry(&mut self) {
         if let Some((timestamp, offset)) = self.newest {
             let _ = self.times.push(timestamp, offset);
         }
     }
 
-    /// Drops what is at and behind `offset`. The caller notes the batches from [`Self::resume_at`] on again.
+    /// Drops entries at or after `offset`. The caller re-adds the batches from [`Self::resume_at`] on.
     pub(super) fn truncate_to(&mut self, offset: i64) {
         self.offsets.truncate_to(offset);
         self.times.truncate_to(offset);
@@ -131,8 +131,8 @@ impl LiveIndex {
         self.bytes_since_entry = 0;
     }
 
-    /// The byte from which on batches may be missing in `newest`: nothing up to the offset of the last time entry is newer
-    /// than that. The offset index may reach further, and be of another build, where only one file could be written.
+    /// The byte position from which batches must be replayed to restore `newest`. It follows the last time entry,
+    /// because the offset index may reach further if only one of the files was written.
     pub(super) fn resume_at(&self) -> u64 {
         let covered = self.times.last().map(|last| self.offsets.lookup(last.offset));
         covered.map_or(0, u64::from)
@@ -155,8 +155,8 @@ impl Segment {
         segment
     }
 
-    /// The place of `offset`, at byte `position` of this segment.
-    pub(super) fn place(&self, offset: i64, position: u64) -> LogPosition {
+    /// The [`LogPosition`] for `offset` at byte `position` of this segment.
+    pub(super) fn position_at(&self, offset: i64, position: u64) -> LogPosition {
         LogPosition {
             offset,
             segment_base: self.base_offset,
@@ -180,24 +180,25 @@ impl Segment {
             used: AtomicBool::new(false),
             rebuilding: Mutex::new(()),
             owns_files: Mutex::new(true),
-            remakes: AtomicU64::new(0),
-            is_distrusted: AtomicBool::new(false),
+            rebuilds: AtomicU64::new(0),
+            live_is_invalid: AtomicBool::new(false),
             cleaned,
-            unverified: AtomicBool::new(cleaned.is_some_and(|it| it.stamps == CleanedSegment::UNKNOWN_STAMPS)),
+            unverified: AtomicBool::new(cleaned.is_some_and(|c| c.stamps == CleanedSegment::UNKNOWN_STAMPS)),
             verifying: Mutex::new(()),
             stamp_marks: OnceLock::new(),
             closed_ms: AtomicI64::new(i64::MAX),
-            bookmarks: Bookmarks::default(),
+            read_positions: ReadPositions::default(),
             aborts: Aborts::default(),
         }
     }
 
-    /// What the journal says of it, if the cleaner wrote it: then its offsets have gaps, and Raft begins behind it.
+    /// The journal's record of this segment if it is compacted. Such a segment has offset gaps and precedes the Raft
+    /// log.
     pub fn cleaned(&self) -> Option<CleanedSegment> {
         self.cleaned
     }
 
-    /// The offset in its name: no batch in it begins before.
+    /// The offset in the file name, a lower bound on the segment's offsets.
     pub fn base_offset(&self) -> i64 {
         self.base_offset
     }
@@ -214,52 +215,51 @@ impl Segment {
 
     pub(super) fn set_size(&self, size: u64) {
         if size < self.size.swap(size, Ordering::AcqRel) {
-            self.bookmarks.clear();
+            self.read_positions.clear();
         }
     }
 
-    pub(super) fn with_live<T>(&self, act: impl FnOnce(&mut LiveIndex) -> T) -> Option<T> {
-        self.live.write().as_mut().map(act)
+    pub(super) fn with_live<T>(&self, f: impl FnOnce(&mut LiveIndex) -> T) -> Option<T> {
+        self.live.write().as_mut().map(f)
     }
 
     /// Where a look-up of `offset` begins to read, if the index is in memory.
     pub(super) fn position_in_memory(&self, offset: i64) -> Option<u64> {
-        let bookmark = self.bookmarks.position_of(offset);
+        let cached = self.read_positions.position_of(offset);
         if let Some(live) = &*self.live.read() {
-            return Some(bookmark.unwrap_or_else(|| live.offsets.lookup(offset).into()));
+            return Some(cached.unwrap_or_else(|| live.offsets.lookup(offset).into()));
         }
-        // Also with a bookmark: the end of what is read is looked up, too.
+        // The index is needed even with a cached position, to find the end of the read.
         let size = self.size();
         let index = self.sealed.load();
         let index = index.as_ref().filter(|index| index.segment_size == size)?;
-        bookmark.or_else(|| index.position_in_memory(self.base_offset, offset))
+        cached.or_else(|| index.position_in_memory(self.base_offset, offset))
     }
 
-    /// Ends the segment's time as the active one: from now on its indexes are read from their files, which the caller
-    /// has written.
+    /// Seals the segment. Its indexes are now read from their files, which the caller must have written.
     pub(super) fn seal(&self) {
         self.aborts.pin(false);
         let live = self.live.write().take();
-        let is_trusted = !self.is_distrusted.load(Ordering::Acquire);
-        *self.sealed_newest.lock() = live.filter(|_| is_trusted).map(|live| with_time(live.newest));
+        let is_trusted = !self.live_is_invalid.load(Ordering::Acquire);
+        *self.sealed_newest.lock() = live.filter(|_| is_trusted).map(|live| if_timestamped(live.newest));
         *self.owns_files.lock() = true;
-        self.is_distrusted.store(false, Ordering::Release);
+        self.live_is_invalid.store(false, Ordering::Release);
         self.sealed.store(None);
     }
 
-    /// The segment is written to again, after a cut.
+    /// Makes the segment active again, as after a truncation.
     pub(super) fn unseal(&self, index: LiveIndex) {
-        // The index files are the writer's from now on.
+        // Only the writer may modify the index files now.
         self.retire();
         self.aborts.pin(true);
         *self.sealed_newest.lock() = None;
         *self.live.write() = Some(index);
-        self.is_distrusted.store(false, Ordering::Release);
+        self.live_is_invalid.store(false, Ordering::Release);
         self.sealed.store(None);
     }
 
-    /// The index files under its name are about to be another's, or the writer's: from now on no reader that is still at the
-    /// segment puts one there. What such a reader is writing is whole before.
+    /// Stops readers from writing this segment's index files, whose names pass to the writer or another segment. Waits
+    /// for a write in progress.
     pub(super) fn retire(&self) {
         *self.owns_files.lock() = false;
     }
@@ -279,7 +279,7 @@ impl Segment {
         let newest = self.sealed_index(files)?.newest;
         *self.sealed_newest.lock() = Some(newest);
         if !is_in_use {
-            // Who asks this asks it of all segments, of which there may be very many.
+            // Callers iterate over all segments, so do not keep the index loaded.
             self.sealed.store(None);
         }
         Ok(newest)
@@ -290,7 +290,7 @@ impl Segment {
         self.sealed.load().is_some()
     }
 
-    /// Forgets the indexes unless they were used since the last call.
+    /// Unloads the indexes unless they were used since the last call.
     pub(super) fn release_idle_indexes(&self) {
         self.aborts.release_idle();
         if !self.used.swap(false, Ordering::Relaxed) {
@@ -298,42 +298,42 @@ impl Segment {
         }
     }
 
-    /// What the headers say beside a live index that is wrong.
-    pub(super) fn remade(&self) -> Option<Arc<SealedIndex>> {
-        if !self.is_distrusted.load(Ordering::Acquire) {
+    /// The rebuilt index to use while the live index is invalid.
+    pub(super) fn rebuilt_index(&self) -> Option<Arc<SealedIndex>> {
+        if !self.live_is_invalid.load(Ordering::Acquire) {
             return None;
         }
         self.used.store(true, Ordering::Relaxed);
         self.sealed.load_full()
     }
 
-    /// An entry of the indexes does not name its batch: they are made anew, unless that was done since `remakes` was read.
-    /// Those of the active segment in memory, beside the live ones, which are the writer's.
-    pub(super) fn remake_index(&self, files: &LogFiles, remakes: u64) -> Result<(), LogError> {
-        let _one_at_a_time = self.rebuilding.lock();
-        if self.remakes.load(Ordering::Acquire) != remakes {
+    /// Rebuilds the indexes after an invalid entry, unless another thread has done so since `rebuilds` was read. The
+    /// active segment gets an in-memory copy, because only the writer modifies `live`.
+    pub(super) fn rebuild_invalid_index(&self, files: &LogFiles, rebuilds: u64) -> Result<(), LogError> {
+        let _guard = self.rebuilding.lock();
+        if self.rebuilds.load(Ordering::Acquire) != rebuilds {
             return Ok(());
         }
         let is_live = self.live.read().is_some();
         let index = self.rebuild_index(files, self.size())?;
         *self.sealed_newest.lock() = (!is_live).then_some(index.newest);
         self.sealed.store(Some(Arc::new(index)));
-        self.is_distrusted.store(is_live, Ordering::Release);
-        self.remakes.fetch_add(1, Ordering::AcqRel);
+        self.live_is_invalid.store(is_live, Ordering::Release);
+        self.rebuilds.fetch_add(1, Ordering::AcqRel);
         Ok(())
     }
 
-    /// For the writer: replaces a live index that was found to be wrong. Whether it was.
-    pub(super) fn replace_distrusted(&self, interval: u64) -> io::Result<bool> {
-        if !self.is_distrusted.load(Ordering::Acquire) {
+    /// Rebuilds the live index if it was found invalid, and returns whether it did. Writer only.
+    pub(super) fn repair_live_index(&self, interval: u64) -> io::Result<bool> {
+        if !self.live_is_invalid.load(Ordering::Acquire) {
             return Ok(false);
         }
-        let (index, (end, _)) = self.index_of_headers(self.size(), interval)?;
-        let is_whole = end == self.size();
-        if is_whole {
+        let (index, (end, _)) = self.index_from_headers(self.size(), interval)?;
+        let is_complete = end == self.size();
+        if is_complete {
             self.unseal(index);
         }
-        Ok(is_whole)
+        Ok(is_complete)
     }
 
     pub(super) fn sealed_index(&self, files: &LogFiles) -> Result<Arc<SealedIndex>, LogError> {
@@ -345,7 +345,7 @@ impl Segment {
         let index = match self.read_index(files, size)? {
             Some(index) => index,
             None => {
-                let _one_at_a_time = self.rebuilding.lock();
+                let _guard = self.rebuilding.lock();
                 match self.read_index(files, size)? {
                     Some(index) => index,
                     None => self.rebuild_index(files, size)?,
@@ -357,25 +357,25 @@ impl Segment {
         Ok(index)
     }
 
-    /// Looks again at the index files: what was opened of them cannot be read any more.
+    /// Drops the loaded indexes after a read error, so that the files are reopened.
     pub(super) fn reopen_sealed(&self) {
         self.sealed.store(None);
     }
 
-    /// The index files; `None` where one is missing, makes no sense, or lies where the disk has lost it. Another error says
-    /// nothing of them: they are as good as before.
+    /// Loads the index files. Returns `None` if one is missing, invalid or lost by the device. Other errors may be
+    /// transient and are returned.
     fn read_index(&self, files: &LogFiles, segment_size: u64) -> Result<Option<SealedIndex>, LogError> {
         if !*self.owns_files.lock() {
             return Ok(None);
         }
-        // There is no batch without a header, and no entry without a batch.
-        let most = segment_size / HEADER_LEN as u64 + 1;
+        // An index has at most one entry per batch, and a batch is at least a header long.
+        let max_entries = segment_size / HEADER_LEN as u64 + 1;
         let read = |suffix, entry_size: usize| {
             let path = files.path(self.base_offset, suffix);
             let read = || {
                 let file = files.disk.open(&path)?;
                 let len = file.len()?;
-                if len > most * entry_size as u64 {
+                if len > max_entries * entry_size as u64 {
                     return Ok(None);
                 }
                 let mut content = vec![0; len as usize];
@@ -406,19 +406,19 @@ impl Segment {
         if offset_view.sanity_check(segment_size).is_err() || time_view.sanity_check(i64::MAX).is_err() {
             return Ok(None);
         }
-        // Retention and look-ups go by the newest time alone.
+        // Verify the largest timestamp, on which retention and lookups rely.
         let newest = time_view.last();
-        let is_right = match newest {
+        let is_valid = match newest {
             Some(newest) => {
                 let from = offset_view.lookup(newest.offset);
                 let mut walk = HeaderWalk::new(self.file.clone(), u64::from(from), segment_size);
                 // A file that was truncated between two entries ends with a valid one, so the last batches are compared too.
                 let tail = offset_view.last().map_or(0, |last| u64::from(last.position));
-                self.has_time(&mut walk, files, newest)? && !has_newer(walk.skip_to(tail), newest.timestamp)
+                self.matches_time_entry(&mut walk, files, newest)? && !has_newer(walk.skip_to(tail), newest.timestamp)
             }
             None => self.begins_without_time(files, segment_size)?,
         };
-        if !is_right {
+        if !is_valid {
             return Ok(None);
         }
         Ok(Some(SealedIndex {
@@ -430,15 +430,15 @@ impl Segment {
         }))
     }
 
-    /// Whether it can be that no batch has a time: an index file is empty from the segment's beginning until it is written.
+    /// Whether the first batch has no timestamp. Otherwise an empty time index is one that was never written.
     fn begins_without_time(&self, files: &LogFiles, segment_size: u64) -> Result<bool, LogError> {
         let step = HeaderWalk::new(self.file.clone(), 0, segment_size).step();
         let step = step.map_err(|error| LogError::io("read", files.path(self.base_offset, LOG), error))?;
         Ok(!matches!(step, Step::Batch { header, .. } if header.max_timestamp >= 0))
     }
 
-    /// The entries of the index files below `offset` and byte `end`, to be written on; `None` where a file is missing or
-    /// makes no sense. Only for files that are known to be whole below `offset`.
+    /// Loads the index entries below `offset` and byte `end` for further appends. Returns `None` if a file is missing
+    /// or invalid. The files must be known to be complete below `offset`.
     pub(super) fn load_index(&self, files: &LogFiles, offset: i64, end: u64) -> Result<Option<LiveIndex>, LogError> {
         let read = |suffix| files.read_derived(&files.path(self.base_offset, suffix));
         let (Some(offsets), Some(times)) = (read(INDEX)?, read(TIME_INDEX)?) else {
@@ -450,25 +450,25 @@ impl Segment {
         if let Some(newest) = index.times.last() {
             let from = index.offsets.lookup(newest.offset);
             let mut walk = HeaderWalk::new(self.file.clone(), u64::from(from), end);
-            if !self.has_time(&mut walk, files, newest)? {
+            if !self.matches_time_entry(&mut walk, files, newest)? {
                 return Ok(None);
             }
         }
         let Some(last) = index.offsets.last() else {
             return Ok(Some(index));
         };
-        // A batch must begin where the last entry says: a wrong index shall not be taken for damage of the log.
+        // Validate the last entry, so that a bad index is not mistaken for log corruption.
         let step = HeaderWalk::new(self.file.clone(), u64::from(last.position), end).step();
         let step = step.map_err(|error| LogError::io("read", files.path(self.base_offset, LOG), error))?;
         let begins_there = matches!(step, Step::Batch { header, .. } if header.last_offset() == last.offset);
         Ok(begins_there.then_some(index))
     }
 
-    /// The entries below `offset` and byte `end` of both files' bytes; `None` where they make no sense.
+    /// Decodes the entries of both indexes below `offset` and byte `end`. Returns `None` if they are invalid.
     fn entries_below(&self, offsets: &[u8], times: &[u8], offset: i64, end: u64) -> Option<LiveIndex> {
         let (offsets, times) = (
-            whole(offsets, offset_index::ENTRY_SIZE),
-            whole(times, time_index::ENTRY_SIZE),
+            whole_entries(offsets, offset_index::ENTRY_SIZE),
+            whole_entries(times, time_index::ENTRY_SIZE),
         );
         let mut index = LiveIndex::new(self.base_offset);
         let below = OffsetIndexView::new(self.base_offset, offsets).ok()?;
@@ -486,36 +486,35 @@ impl Segment {
         Some(index)
     }
 
-    /// Indexes are derived: where a file is missing or makes no sense, it is made anew from the headers. The files are
-    /// replaced as a whole and synced, since nothing would show that one has lost its end; and only by ones that reach to
-    /// the segment's. A disk that refuses them only costs another walk later.
+    /// Rebuilds the indexes from the batch headers. The files are replaced atomically, and only if the scan reached the
+    /// segment's end, because a truncated index could go undetected. A failed write only costs another rebuild.
     fn rebuild_index(&self, files: &LogFiles, segment_size: u64) -> Result<SealedIndex, LogError> {
         let path = files.path(self.base_offset, LOG);
         let (mut index, end) = self
-            .index_of_headers(segment_size, REBUILD_INTERVAL)
+            .index_from_headers(segment_size, REBUILD_INTERVAL)
             .map_err(|error| LogError::io("read", &path, error))?;
-        index.note_time();
+        index.push_time_entry();
         let (offsets, times) = index.encode();
         if end.0 == segment_size {
-            self.put_index_in_place(files, &offsets, &times);
+            self.write_index_files(files, &offsets, &times);
         }
         Ok(SealedIndex {
             segment_size,
             next_offset: end.1,
-            newest: with_time(index.newest),
-            offsets: IndexFile::Whole(offsets),
-            times: IndexFile::Whole(times),
+            newest: if_timestamped(index.newest),
+            offsets: IndexFile::InMemory(offsets),
+            times: IndexFile::InMemory(times),
         })
     }
 
-    /// Replaces the index files, while they are the segment's own.
-    fn put_index_in_place(&self, files: &LogFiles, offsets: &[u8], times: &[u8]) {
+    /// Replaces the index files, unless the segment is active or retired.
+    fn write_index_files(&self, files: &LogFiles, offsets: &[u8], times: &[u8]) {
         let owns_files = self.owns_files.lock();
         if !*owns_files {
             return;
         }
         let path = files.path(self.base_offset, LOG);
-        // One that came from elsewhere has none at first.
+        // An installed or adopted segment starts without indexes, so do not warn.
         if self.cleaned().is_none() || files.disk.open(&files.path(self.base_offset, INDEX)).is_ok() {
             tracing::warn!(segment = %path.display(), "rebuilt the indexes of a segment");
         }
@@ -527,29 +526,29 @@ impl Segment {
         }
     }
 
-    /// Replaces a file beside it, while those are its own; whether it did.
-    pub(super) fn put_own_file(&self, files: &LogFiles, path: &Path, content: &[u8]) -> bool {
+    /// Replaces one of the segment's files, unless it is active or retired. Returns whether it did.
+    pub(super) fn replace_if_owned(&self, files: &LogFiles, path: &Path, content: &[u8]) -> bool {
         let owns_files = self.owns_files.lock();
         *owns_files && files.put_in_place(path, content).is_ok()
     }
 
-    /// The suffixes of its files, that of the batches first.
+    /// Suffixes of the segment's files, `.log` first.
     pub(super) fn suffixes(&self) -> impl Iterator<Item = &'static str> + use<> {
         [LOG, INDEX, TIME_INDEX]
             .into_iter()
             .chain(self.aborts.has_file().then_some(TXN_INDEX))
     }
 
-    /// The index that the headers below byte `size` give, and the byte and the offset where they end. What the walk cannot
-    /// pass is found again, with its place, by whoever reads there.
-    fn index_of_headers(&self, size: u64, interval: u64) -> io::Result<(LiveIndex, (u64, i64))> {
+    /// Builds an index from the headers below byte `size`, and returns the position and offset where the scan ended.
+    /// Corruption ends the scan silently; a read there will report it.
+    fn index_from_headers(&self, size: u64, interval: u64) -> io::Result<(LiveIndex, (u64, i64))> {
         let mut index = LiveIndex::new(self.base_offset);
         let mut end = (0, self.base_offset);
         let mut walk = HeaderWalk::new(self.file.clone(), 0, size);
         while let Step::Batch { position, header } = walk.step()? {
             // Readers trust the offset of an indexed batch, so one that is out of sequence gets no entry.
             let is_misplaced = self.cleaned.is_none() && header.base_offset != end.1;
-            index.note(&header, position, if is_misplaced { u64::MAX } else { interval });
+            index.add_batch(&header, position, if is_misplaced { u64::MAX } else { interval });
             end = (position + header.size() as u64, header.next_offset());
         }
         Ok((index, end))
@@ -566,13 +565,13 @@ fn has_newer(mut walk: HeaderWalk, timestamp: i64) -> bool {
     false
 }
 
-/// Batches without a time count as none.
-fn with_time(newest: Newest) -> Newest {
+/// Treats a negative timestamp as none.
+fn if_timestamped(newest: MaxTimestamp) -> MaxTimestamp {
     newest.filter(|&(timestamp, _)| timestamp >= 0)
 }
 
-/// The bytes of whole entries: a crash can leave part of one.
-fn whole(bytes: &[u8], entry: usize) -> &[u8] {
+/// Trims a partial last entry, which a crash can leave.
+fn whole_entries(bytes: &[u8], entry: usize) -> &[u8] {
     &bytes[..bytes.len() - bytes.len() % entry]
 }
 

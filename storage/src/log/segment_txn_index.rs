@@ -1,8 +1,8 @@
 //! The transaction index of one segment: the aborted transactions whose markers it contains, in memory and in its `.txnindex`.
 //!
-//! Invariant: entries are in memory, or there is a witness of them. They leave memory only once the file has them, and what is read
-//! from the file counts only if it fits the witness. So the file needs no order of syncs: where it is missing, old or damaged the
-//! batches are read again.
+//! Invariant: the entries are either in memory or summarized by a [`Witness`] (count and checksum). They are unloaded
+//! only after being saved, and the file is trusted only if it matches the summary. So the file needs no sync ordering:
+//! if it is missing, stale or corrupt, it is rebuilt from the batches.
 
 use std::io;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use super::segment::create_or_empty;
 use crate::disk::{DiskFile, write_all_at};
 use crate::txn_index::{self, Aborted, ENTRY_SIZE, Tally, Witness};
 
-/// The lowest first offset of no transactions.
-const NONE: i64 = i64::MAX;
+/// The value of `lowest_first` if there are no entries.
+const NO_ABORTS: i64 = i64::MAX;
 
-/// Those of one segment.
+/// The aborted transactions of one segment.
 #[derive(Debug)]
 pub(super) struct Aborts {
-    /// None of them begins below. Readers that end there need no lock.
+    /// Lowest first offset of any entry. Reads that end at or below it skip the lock.
     lowest_first: AtomicI64,
     state: Mutex<State>,
-    /// Held while they are brought into memory.
+    /// Serializes loading of the entries.
     pub(super) loading: Mutex<()>,
 }
 
@@ -32,34 +32,34 @@ pub(super) struct Aborts {
 struct State {
     /// `None`: not in memory.
     entries: Option<Vec<Aborted>>,
-    /// Of all entries; `None` where only the batches can tell.
+    /// Count and checksum of the entries. `None` if they must be rebuilt from the batches.
     tally: Option<Tally>,
-    /// No entry in memory has its marker further behind its first offset.
-    longest: i64,
-    /// The file is right only for so many entries; `None`: it is right as a whole.
+    /// Maximum distance from first offset to marker among the loaded entries.
+    max_span: i64,
+    /// If set, only this many entries of the file are up to date.
     stale_from: Option<usize>,
-    /// There may be a file.
+    /// A `.txnindex` may exist.
     has_file: bool,
-    /// The writer may add to them.
+    /// The segment is active, so the entries must stay loaded.
     is_pinned: bool,
-    /// They were used since [`Aborts::release_idle`] last asked.
+    /// The entries were read since the last [`Aborts::release_idle`].
     is_used: bool,
-    /// How often the writer has changed them.
-    changes: u64,
+    /// Incremented by each change, to detect a race with loading.
+    version: u64,
 }
 
-/// What is known of entries that are not in memory.
+/// The summary needed to load the entries.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct UnloadedAborts {
     pub(super) lowest_first: i64,
     pub(super) tally: Option<Tally>,
-    changes: u64,
+    version: u64,
 }
 
 impl Default for Aborts {
     fn default() -> Self {
         Aborts {
-            lowest_first: NONE.into(),
+            lowest_first: NO_ABORTS.into(),
             state: Mutex::new(State {
                 entries: Some(Vec::new()),
                 tally: Some(Tally::default()),
@@ -71,81 +71,83 @@ impl Default for Aborts {
 }
 
 impl Aborts {
-    /// Whether one of them may begin below this offset.
-    pub(super) fn reach_below(&self, offset: i64) -> bool {
+    /// Whether any aborted transaction may start below `offset`.
+    pub(super) fn any_start_below(&self, offset: i64) -> bool {
         self.lowest_first.load(Ordering::Acquire) < offset
     }
 
-    /// Adds to `found` those that begin below `until` and have their marker at or behind `from`, if they are in memory.
+    /// Adds to `found` the entries that start below `until` and end at or after `from`. Fails if they are not loaded.
     pub(super) fn collect(&self, from: i64, until: i64, found: &mut Vec<Aborted>) -> Result<(), UnloadedAborts> {
         let state = &mut *self.state.lock();
         state.is_used = true;
         let Some(entries) = &state.entries else {
-            return Err(self.lacking_of(state));
+            return Err(self.to_unloaded(state));
         };
-        let behind = &entries[entries.partition_point(|entry| entry.last_offset < from)..];
-        let near = behind
+        let later = &entries[entries.partition_point(|entry| entry.last_offset < from)..];
+        let near = later
             .iter()
-            .take_while(|entry| entry.last_offset.saturating_sub(state.longest) < until);
+            .take_while(|entry| entry.last_offset.saturating_sub(state.max_span) < until);
         found.extend(near.filter(|entry| entry.first_offset < until));
         Ok(())
     }
 
-    /// What is known of them, unless they are in memory.
-    pub(super) fn lacking(&self) -> Option<UnloadedAborts> {
+    /// Returns the summary if the entries need loading.
+    pub(super) fn unloaded(&self) -> Option<UnloadedAborts> {
         let state = self.state.lock();
-        state.entries.is_none().then(|| self.lacking_of(&state))
+        state.entries.is_none().then(|| self.to_unloaded(&state))
     }
 
-    /// These are the ones that were lacking, unless the writer has been at them since. `is_saved`: the file has them.
-    pub(super) fn supply(&self, lacking: UnloadedAborts, entries: Vec<Aborted>, is_saved: bool) {
+    /// Installs loaded entries, unless the writer has made changes since. `is_saved` means that the file matches them.
+    pub(super) fn finish_load(&self, unloaded: UnloadedAborts, entries: Vec<Aborted>, is_saved: bool) {
         let state = &mut *self.state.lock();
-        if state.entries.is_none() && state.changes == lacking.changes {
-            self.put(state, entries);
+        if state.entries.is_none() && state.version == unloaded.version {
+            self.set_entries(state, entries);
             state.stale_from = (!is_saved).then_some(0);
             state.is_used = true;
         }
     }
 
-    /// Those of a segment that the cleaner has written, with its file.
-    pub(super) fn of_cleaned(entries: Vec<Aborted>) -> Self {
+    /// For a cleaned segment, whose `.txnindex` is already written.
+    pub(super) fn for_cleaned(entries: Vec<Aborted>) -> Self {
         let aborts = Aborts::default();
         let mut state = aborts.state.lock();
         state.has_file = !entries.is_empty();
-        aborts.put(&mut state, entries);
+        aborts.set_entries(&mut state, entries);
         drop(state);
         aborts
     }
 
-    /// For the writer: they are what these witnesses say, of the segment or of those that the cleaner has made it of.
-    pub(super) fn witnessed(&self, witnesses: &[Witness]) {
+    /// Resets to a snapshot's summaries of this segment, or of the segments that compaction merged into it. Writer
+    /// only.
+    pub(super) fn restore(&self, summaries: &[Witness]) {
         let state = &mut *self.state.lock();
-        state.changes += 1;
-        let Some(lowest_first) = witnesses.iter().map(|witness| witness.lowest_first).min() else {
-            self.put(state, Vec::new());
+        state.version += 1;
+        let Some(lowest_first) = summaries.iter().map(|summary| summary.lowest_first).min() else {
+            self.set_entries(state, Vec::new());
             state.stale_from = state.has_file.then_some(0);
             return;
         };
         state.entries = None;
-        state.tally = witnesses[0].tally.filter(|_| witnesses.len() == 1);
+        state.tally = summaries[0].tally.filter(|_| summaries.len() == 1);
         state.stale_from = None;
         state.has_file = true;
         self.lowest_first.store(lowest_first, Ordering::Release);
     }
 
-    /// For the writer: it is about to add to those that are in memory, and has cut the log at `end`. The file may have more.
-    pub(super) fn continue_at(&self, end: i64) {
+    /// Drops the entries with a marker at or after `end`, and marks the file as stale. The entries must be loaded.
+    /// Writer only.
+    pub(super) fn truncate_to(&self, end: i64) {
         let state = &mut *self.state.lock();
         let mut entries = state.entries.take().expect("the writer has brought them into memory");
         entries.retain(|entry| entry.last_offset < end);
         if state.has_file || state.stale_from.is_some() {
             state.stale_from = Some(entries.len().min(state.stale_from.unwrap_or(usize::MAX)));
         }
-        state.changes += 1;
-        self.put(state, entries);
+        state.version += 1;
+        self.set_entries(state, entries);
     }
 
-    /// For the writer: one more.
+    /// Appends an entry. Writer only.
     pub(super) fn push(&self, entry: Aborted) {
         let state = &mut *self.state.lock();
         let entries = state
@@ -155,12 +157,12 @@ impl Aborts {
         state.stale_from.get_or_insert(entries.len());
         entries.push(entry);
         state.tally = state.tally.map(|tally| tally.and(&entry));
-        state.longest = state.longest.max(entry.last_offset.saturating_sub(entry.first_offset));
-        state.changes += 1;
+        state.max_span = state.max_span.max(entry.last_offset.saturating_sub(entry.first_offset));
+        state.version += 1;
         self.lowest_first.fetch_min(entry.first_offset, Ordering::AcqRel);
     }
 
-    /// For the writer: makes the file say what memory does, without a sync. Answers the file if it wrote to one.
+    /// Brings the file up to date, unsynced, and returns it if it was written. Writer only.
     pub(super) fn save(&self, files: &LogFiles, base: i64) -> io::Result<Option<Arc<dyn DiskFile>>> {
         let (kept, bytes) = {
             let state = &mut *self.state.lock();
@@ -189,39 +191,39 @@ impl Aborts {
         written
     }
 
-    /// What a snapshot is to say of the segment.
-    pub(super) fn witness(&self, segment_base: i64) -> Option<Witness> {
+    /// The summary to store in a producer snapshot.
+    pub(super) fn summary(&self, segment_base: i64) -> Option<Witness> {
         let state = self.state.lock();
-        self.reach_below(NONE).then(|| Witness {
+        self.any_start_below(NO_ABORTS).then(|| Witness {
             segment_base,
             lowest_first: self.lowest_first.load(Ordering::Acquire),
             tally: state.tally,
         })
     }
 
-    /// A start has seen the file.
-    pub(super) fn note_file(&self) {
+    /// Records that recovery found a `.txnindex`.
+    pub(super) fn mark_file_present(&self) {
         self.state.lock().has_file = true;
     }
 
-    /// Whether there may be a file.
+    /// Whether a `.txnindex` may exist.
     pub(super) fn has_file(&self) -> bool {
         self.state.lock().has_file
     }
 
-    /// Whether the writer has to see to the file.
+    /// Whether the file needs to be saved.
     pub(super) fn is_stale(&self) -> bool {
         self.state.lock().stale_from.is_some()
     }
 
-    /// Whether the writer may add to them: then they stay in memory once they are there.
+    /// While pinned, loaded entries stay in memory so that the writer can append to them.
     pub(super) fn pin(&self, is_pinned: bool) {
         self.state.lock().is_pinned = is_pinned;
     }
 
-    /// Lets those leave memory that the file has, unless they were used since the last call.
+    /// Unloads the entries if they are saved and have not been used since the last call.
     pub(super) fn release_idle(&self) {
-        if !self.reach_below(NONE) {
+        if !self.any_start_below(NO_ABORTS) {
             return;
         }
         let state = &mut *self.state.lock();
@@ -230,23 +232,23 @@ impl Aborts {
         }
     }
 
-    fn lacking_of(&self, state: &State) -> UnloadedAborts {
+    fn to_unloaded(&self, state: &State) -> UnloadedAborts {
         UnloadedAborts {
             lowest_first: self.lowest_first.load(Ordering::Acquire),
             tally: state.tally,
-            changes: state.changes,
+            version: state.version,
         }
     }
 
-    fn put(&self, state: &mut State, entries: Vec<Aborted>) {
-        let witness = Witness::of(0, &entries);
+    fn set_entries(&self, state: &mut State, entries: Vec<Aborted>) {
+        let summary = Witness::of(0, &entries);
         let spans = entries
             .iter()
             .map(|entry| entry.last_offset.saturating_sub(entry.first_offset));
-        state.longest = spans.max().unwrap_or(0);
-        state.tally = witness.map_or(Some(Tally::default()), |witness| witness.tally);
+        state.max_span = spans.max().unwrap_or(0);
+        state.tally = summary.map_or(Some(Tally::default()), |summary| summary.tally);
         state.entries = Some(entries);
-        let lowest_first = witness.map_or(NONE, |witness| witness.lowest_first);
+        let lowest_first = summary.map_or(NO_ABORTS, |summary| summary.lowest_first);
         self.lowest_first.store(lowest_first, Ordering::Release);
     }
 }

@@ -4,19 +4,19 @@ use std::path::{Path, PathBuf};
 
 use twox_hash::XxHash3_128;
 
-/// The longest name that filesystems take.
+/// `NAME_MAX` of common filesystems.
 const MAX_NAME_BYTES: usize = 255;
-/// What is kept of a topic's name that is too long.
-const KEPT_OF_A_TOPIC: usize = 120;
+/// Characters kept when a topic name must be shortened.
+const TOPIC_PREFIX_LEN: usize = 120;
 
-/// `<topic>-<number>` with an ending.
+/// The path `<topic>-<partition>` with `ending` appended.
 ///
-/// Where that would be too long, the topic is named by its beginning, `~`, which no topic has, and a hash of all of it.
+/// If that is too long, the topic is shortened to a prefix, `~` (illegal in topic names), and a hash of its full name.
 pub fn name_beside(dir: &Path, ending: &str) -> PathBuf {
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
     match name.rsplit_once('-') {
         Some((topic, number)) if name.len() + ending.len() > MAX_NAME_BYTES => {
-            let beginning: String = topic.chars().take(KEPT_OF_A_TOPIC).collect();
+            let beginning: String = topic.chars().take(TOPIC_PREFIX_LEN).collect();
             let hash = XxHash3_128::oneshot(topic.as_bytes());
             dir.with_file_name(format!("{beginning}~{hash:032x}-{number}{ending}"))
         }
@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_fits_is_kept_whole() {
+    fn short_name_is_not_shortened() {
         let dir = format!("data/{}-0", "x".repeat(245));
         assert_eq!(
             name_beside(Path::new(&dir), ".install"),
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_topics_get_names_that_fit_and_differ() {
+    fn long_topic_names_are_shortened_uniquely() {
         let data = tempfile::tempdir().unwrap();
         let mut names = BTreeSet::new();
         for (last, number) in [('a', 0), ('b', 0), ('a', 99_999)] {

@@ -1,9 +1,10 @@
-//! Receives a log from another replica, into a directory beside the one that it will replace.
+//! Receives a log from another replica into a staging directory next to the partition's.
 //!
-//! Nothing of it counts before the journal says so. Each batch is checked as it comes, with what lies outside of its checksum, and the
-//! segments are noted as those that a cleaner writes are: Raft has no entries of them here.
+//! The staged log takes effect only once the journal records it. Each batch is verified on arrival, including the
+//! fields outside its CRC. The segments are journaled like compacted ones, because this replica has no Raft entries for
+//! them.
 //!
-//! A transfer that broke off can go on with the files that it has left: they are read and checked as if they came again.
+//! An interrupted transfer can resume: the staged files are reread and verified like newly received data.
 
 use std::io;
 use std::ops::Range;
@@ -23,30 +24,27 @@ use crate::producer_state::{Appendix, ProducerStates};
 use crate::record_batch::{BatchHeader, HEADER_LEN, Marker, verify_crc};
 use crate::txn_index::{self, Aborted, Finder, Witness};
 
-/// What the name of such a directory ends in.
+/// Suffix of the staging directory.
 pub const INSTALL: &str = "install";
-/// Bytes that are read at once.
-const READ_AT_ONCE: u64 = 256 << 10;
-/// Bytes that are synced at once.
-const SYNCED_AT_ONCE: u64 = 16 << 20;
-/// Bytes that go to the device at once, ahead of their sync. The syncs of other logs on the disk wait for such a burst.
+const READ_CHUNK_BYTES: u64 = 256 << 10;
+/// Bytes written between syncs.
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
+/// Writeback starts after this many bytes. Larger bursts would delay the syncs of other logs on the disk.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 
-/// A segment as the replica that has it announces it.
+/// The sender's description of a segment, sent before its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outline {
-    /// The offset in its name.
     pub base_offset: i64,
-    /// Where the next one begins.
+    /// Base offset of the next segment.
     pub end_offset: i64,
-    /// Its bytes.
     pub size: u64,
-    /// Of one whose offsets may have gaps: see [`CleanedSegment::stamps`].
+    /// Set if the segment may have offset gaps: see [`CleanedSegment::stamps`].
     pub stamps: Option<u32>,
 }
 
 impl Outline {
-    fn unannounced(base_offset: i64) -> Self {
+    fn of_unknown_size(base_offset: i64) -> Self {
         Outline {
             base_offset,
             end_offset: i64::MAX,
@@ -56,80 +54,79 @@ impl Outline {
     }
 }
 
-/// The first bytes of a file, known by their checksum.
+/// A file prefix, identified by its length and checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Beginning {
-    /// How many.
     pub len: u64,
-    /// Their CRC32C.
+    /// CRC32C of the prefix.
     pub crc: u32,
 }
 
 impl Beginning {
-    /// Reads so many bytes of a file.
+    /// Checksums the first `len` bytes of a file.
     pub fn of(file: &dyn DiskFile, len: u64) -> io::Result<Self> {
         let mut crc = 0;
-        for piece in pieces(file, len) {
-            crc = crc32c::crc32c_append(crc, &piece?);
+        for chunk in read_chunks(file, len) {
+            crc = crc32c::crc32c_append(crc, &chunk?);
         }
         Ok(Beginning { len, crc })
     }
 }
 
-/// Why a log is not taken over.
+/// Why a snapshot install failed.
 #[derive(Debug, thiserror::Error)]
 pub enum IncomingError {
-    /// What the other replica has sent cannot be: its log may be damaged.
+    /// The sender's data is invalid. Its log may be corrupt.
     #[error("another replica sent {0}")]
     Wrong(String),
-    /// The disk here.
+    /// A local I/O error.
     #[error(transparent)]
     Disk(#[from] LogError),
 }
 
-/// A log on its way.
+/// A log that is being received.
 pub struct IncomingLog {
     files: LogFiles,
-    /// Whole segments, which are synced.
+    /// Completed, synced segments.
     segments: Vec<CleanedSegment>,
-    current: Option<Current>,
+    current: Option<IncomingSegment>,
     epochs: LeaderEpochs,
-    /// What is remembered of producers, from `producers_from` on by the batches that come.
+    /// Producer state: the sender's snapshot, plus the received batches from `producers_from` on.
     producers: ProducerStates,
     producers_from: i64,
-    /// When it came: by that producers are remembered, as by who got their batches one by one.
-    came_ms: i64,
-    /// Aborted transactions are found in the batches that come.
+    /// Used as the producers' last activity time, as in normal replication.
+    received_ms: i64,
+    /// Finds the aborted transactions in the received batches.
     finder: Finder,
     appendix: Appendix,
 }
 
 /// The segment that is being written.
-struct Current {
+struct IncomingSegment {
     outline: Outline,
     file: Arc<dyn DiskFile>,
     path: PathBuf,
-    place: BatchCursor,
+    cursor: BatchCursor,
     /// Bytes of the batches that were checked.
     checked: u64,
-    /// Bytes that the file has, and those of them that are synced.
+    /// Bytes written to the file.
     written: u64,
     synced: u64,
-    /// The file was there whole. It may be another program's, too, so it is neither written nor synced.
-    is_given: bool,
-    /// The beginning of the next batch.
-    rest: Vec<u8>,
+    /// The file already exists and may be shared with another program, so it is neither written nor synced.
+    preexisting: bool,
+    /// The received part of an incomplete batch.
+    partial: Vec<u8>,
     aborted: Vec<Aborted>,
 }
 
-/// Where a partition's log is written that comes from another replica.
+/// The staging directory for a log received from another replica.
 pub fn install_dir(dir: &Path) -> PathBuf {
     name_beside(dir, &format!(".{INSTALL}"))
 }
 
 impl IncomingLog {
-    /// Begins one for the partition of this directory. Of what an earlier try has left, the files of the segments `kept` stay, which
-    /// are sorted: name some only if that try was [paused](Self::pause). `producers` is what was remembered of them at an offset.
+    /// Starts receiving a log. Staged files of the sorted `kept` segments are reused, which is safe only if the
+    /// previous attempt was [paused](Self::pause). `producers` is a producer snapshot as of `producers_from`.
     pub fn begin(
         files: &LogFiles,
         kept: &[Outline],
@@ -155,13 +152,13 @@ impl IncomingLog {
             epochs: starts,
             producers,
             producers_from,
-            came_ms: now_ms,
+            received_ms: now_ms,
             finder: Finder::default(),
             appendix: Appendix::default(),
         })
     }
 
-    /// What an earlier try has left of a segment, if that can be its beginning.
+    /// Describes the file that an earlier attempt staged for this segment, if it could be a prefix of it.
     pub fn left_of(&self, outline: &Outline) -> Result<Option<Beginning>, LogError> {
         let path = self.files.path(outline.base_offset, LOG);
         let left = self.files.disk.open(&path).and_then(|file| {
@@ -174,67 +171,72 @@ impl IncomingLog {
         }
     }
 
-    /// The next segment comes, but for so many bytes at its beginning that its file has already.
+    /// Starts the next segment, reusing the first `kept` bytes of its staged file.
     pub fn begin_segment(&mut self, outline: Outline, kept: u64) -> Result<(), IncomingError> {
         let current = self.open_segment(outline, kept, false)?;
         let (file, path) = (current.file.clone(), current.path.clone());
-        for piece in pieces(&*file, kept) {
-            self.write(&piece.map_err(|error| LogError::io("read", &path, error))?)?;
+        for chunk in read_chunks(&*file, kept) {
+            self.write(&chunk.map_err(|error| LogError::io("read", &path, error))?)?;
         }
         Ok(())
     }
 
-    fn open_segment(&mut self, outline: Outline, kept: u64, is_given: bool) -> Result<&Current, IncomingError> {
-        let follows = self
-            .segments
-            .last()
-            .is_none_or(|it| it.end_offset == outline.base_offset);
+    fn open_segment(
+        &mut self,
+        outline: Outline,
+        kept: u64,
+        preexisting: bool,
+    ) -> Result<&IncomingSegment, IncomingError> {
+        let follows = self.segments.last().is_none_or(|s| s.end_offset == outline.base_offset);
         if self.current.is_some() || !follows || !(0..outline.end_offset).contains(&outline.base_offset) {
-            return Err(wrong("a segment that does not follow the previous one"));
+            return Err(invalid("a segment that does not follow the previous one"));
         }
         let path = self.files.path(outline.base_offset, LOG);
         let file = match kept {
-            0 if !is_given => create_or_empty(&*self.files.disk, &path),
+            0 if !preexisting => create_or_empty(&*self.files.disk, &path),
             _ => self.files.disk.open(&path),
         };
         let file = file.map_err(|error| LogError::io("create", &path, error))?;
-        Ok(self.current.insert(Current {
+        Ok(self.current.insert(IncomingSegment {
             outline,
             file,
             path,
-            place: BatchCursor::at(outline.base_offset),
+            cursor: BatchCursor::at(outline.base_offset),
             checked: 0,
             written: kept,
             synced: kept,
-            is_given,
-            rest: Vec::new(),
+            preexisting,
+            partial: Vec::new(),
             aborted: Vec::new(),
         }))
     }
 
-    /// The next segment comes, and nobody knows yet how long it will be. Its offsets may have gaps.
+    /// Starts a segment of unknown size, whose offsets may have gaps.
     pub fn begin_unannounced(&mut self, base_offset: i64) -> Result<(), IncomingError> {
-        self.begin_segment(Outline::unannounced(base_offset), 0)
+        self.begin_segment(Outline::of_unknown_size(base_offset), 0)
     }
 
-    /// The same where its file is in the directory already. Its bytes still come, to be checked; the caller sees to its sync.
+    /// Like [`Self::begin_unannounced`], for a file already in the directory. The caller still passes its bytes for
+    /// verification, and syncs it.
     pub fn begin_given(&mut self, base_offset: i64) -> Result<(), IncomingError> {
-        self.open_segment(Outline::unannounced(base_offset), 0, true).map(drop)
+        self.open_segment(Outline::of_unknown_size(base_offset), 0, true)
+            .map(drop)
     }
 
-    /// Adds a segment whose file is in the directory already, without reading it; the caller sees to its sync. It is verified before its
-    /// first fetch. Such segments come first, and the last one ends at the offset of the producer snapshot.
+    /// Adds a segment whose file is already in the directory, without reading it; the caller syncs it. It is verified
+    /// before its first fetch. Such segments come first, and the last one ends at the offset of the producer snapshot.
     ///
-    /// `aborted_from` is the lowest first offset of the aborted transactions whose markers it has. They are found on first use.
+    /// `aborted_from` is the lowest first offset of the transactions aborted in this segment. Its transaction index is
+    /// built on first use.
     pub fn add_unread(
         &mut self,
         offsets: Range<i64>,
         size: u64,
         aborted_from: Option<i64>,
     ) -> Result<(), IncomingError> {
-        let follows = self.segments.last().is_none_or(|it| it.end_offset == offsets.start);
+        let follows = self.segments.last().is_none_or(|s| s.end_offset == offsets.start);
         if self.current.is_some() || !follows || offsets.is_empty() || offsets.end > self.producers_from {
-            return Err(wrong("a segment that does not follow the previous one"));
+            return Err(invalid("a segment that does not follow the previous one"));
         }
         self.appendix.aborted.extend(aborted_from.map(|lowest_first| Witness {
             segment_base: offsets.start,
@@ -255,68 +257,69 @@ impl IncomingLog {
         Ok(())
     }
 
-    /// An unannounced segment ends with the batches that have come, and the next one begins at this offset. On return they are synced.
+    /// Ends and syncs a segment of unknown size. The next segment starts at `end_offset`.
     pub fn end_unannounced(&mut self, end_offset: i64) -> Result<(), IncomingError> {
-        let is_whole = |current: &&mut Current| current.rest.is_empty() && current.place.offset <= end_offset;
-        let current = self.current.as_mut().filter(is_whole);
-        let current = current.ok_or_else(|| wrong("a segment with an unexpected end"))?;
+        let is_complete =
+            |current: &&mut IncomingSegment| current.partial.is_empty() && current.cursor.offset <= end_offset;
+        let current = self.current.as_mut().filter(is_complete);
+        let current = current.ok_or_else(|| invalid("a segment with an unexpected end"))?;
         current.outline.end_offset = end_offset;
         current.outline.size = current.checked;
-        current.outline.stamps = Some(current.place.stamps());
+        current.outline.stamps = Some(current.cursor.stamps());
         self.end_segment()
     }
 
-    /// An epoch that was not announced begins with a batch that has not come yet.
+    /// Adds an epoch that was not passed to [`Self::begin`]. Call before writing its first batch.
     pub fn begin_epoch(&mut self, epoch: i32, start: i64) {
         self.epochs.assign(epoch, start);
     }
 
-    /// Takes the next bytes of the segment.
+    /// Verifies and writes the next bytes of the current segment.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), IncomingError> {
-        let current = self.current.as_mut().ok_or_else(|| wrong("data outside a segment"))?;
-        let mut bytes_here = std::mem::take(&mut current.rest);
-        bytes_here.extend_from_slice(bytes);
-        if current.checked + bytes_here.len() as u64 > current.outline.size {
-            return Err(wrong("more bytes than announced"));
+        let current = self.current.as_mut().ok_or_else(|| invalid("data outside a segment"))?;
+        let mut buffer = std::mem::take(&mut current.partial);
+        buffer.extend_from_slice(bytes);
+        if current.checked + buffer.len() as u64 > current.outline.size {
+            return Err(invalid("more bytes than announced"));
         }
-        let mut whole = 0;
-        while let Some(header) = current.check(&bytes_here[whole..], &self.epochs)? {
-            let marker = Marker::read(&header, &bytes_here[whole..]);
+        let mut verified = 0;
+        while let Some(header) = current.check(&buffer[verified..], &self.epochs)? {
+            let marker = Marker::read(&header, &buffer[verified..]);
             current.aborted.extend(self.finder.see(&header, marker));
             if header.base_offset >= self.producers_from {
-                self.producers.record_with(&header, marker, self.came_ms);
+                self.producers.record_with(&header, marker, self.received_ms);
             }
-            whole += header.size();
+            verified += header.size();
         }
-        if !current.is_given {
-            current.write(&bytes_here[..whole])?;
+        if !current.preexisting {
+            current.write(&buffer[..verified])?;
         }
-        bytes_here.drain(..whole);
-        current.rest = bytes_here;
+        buffer.drain(..verified);
+        current.partial = buffer;
         Ok(())
     }
 
-    /// All bytes of the segment have come. On return they are synced.
+    /// Checks that the current segment is complete, and syncs it.
     pub fn end_segment(&mut self) -> Result<(), IncomingError> {
         let mut current = self
             .current
             .take()
-            .ok_or_else(|| wrong("an end marker outside a segment"))?;
-        let (outline, stamps) = (current.outline, current.place.stamps());
-        let is_whole = match outline.stamps {
+            .ok_or_else(|| invalid("an end marker outside a segment"))?;
+        let (outline, stamps) = (current.outline, current.cursor.stamps());
+        let is_complete = match outline.stamps {
             Some(announced) => announced == stamps || announced == CleanedSegment::UNKNOWN_STAMPS,
-            None => current.place.offset == outline.end_offset,
+            None => current.cursor.offset == outline.end_offset,
         };
-        if !is_whole || current.checked != outline.size {
-            return Err(wrong("batches that differ from those announced"));
+        if !is_complete || current.checked != outline.size {
+            return Err(invalid("batches that differ from those announced"));
         }
-        match current.is_given {
+        match current.preexisting {
             true => current.check_length()?,
             false => current.sync()?,
         }
         if let Some(witness) = Witness::of(outline.base_offset, &current.aborted) {
             let path = self.files.path(outline.base_offset, TXN_INDEX);
-            self.write_whole(&path, &txn_index::encode(&current.aborted))?;
+            self.write_synced(&path, &txn_index::encode(&current.aborted))?;
             self.appendix.aborted.push(witness);
         }
         self.segments.push(CleanedSegment {
@@ -328,18 +331,18 @@ impl IncomingLog {
         Ok(())
     }
 
-    /// Nothing more comes for now. On return all that is written is synced, and another try may go on with it: a file whose sync has
-    /// failed can read right and still be lost.
+    /// Syncs the received data so that a later attempt can resume. Never resume after an error: a file whose sync
+    /// failed can read correctly without being durable.
     pub fn pause(self) -> Result<(), LogError> {
         self.current.map_or(Ok(()), |mut current| current.sync())
     }
 
-    /// All segments are here: adds an empty one behind them, at `end`, and what belongs to the log there. On return all of it is
-    /// durable.
+    /// Completes the log with an empty active segment at `end`, a producer snapshot and the leader epochs. Everything
+    /// is durable on return.
     pub fn finish(self, end: i64) -> Result<Vec<CleanedSegment>, IncomingError> {
-        let is_whole = self.current.is_none() && self.segments.last().is_none_or(|last| last.end_offset == end);
-        if !is_whole && !is_planted(Bug::PartialInstall) {
-            return Err(wrong("too few segments"));
+        let is_complete = self.current.is_none() && self.segments.last().is_none_or(|last| last.end_offset == end);
+        if !is_complete && !is_planted(Bug::PartialInstall) {
+            return Err(invalid("too few segments"));
         }
         let others = [
             (self.files.path(end, LOG), Vec::new()),
@@ -350,14 +353,14 @@ impl IncomingLog {
             (self.files.dir.join(LEADER_EPOCH_CHECKPOINT), self.epochs.encode()),
         ];
         for (path, content) in others {
-            self.write_whole(&path, &content)?;
+            self.write_synced(&path, &content)?;
         }
-        self.files.sync_names()?;
+        self.files.sync_dirs()?;
         Ok(self.segments)
     }
 
     /// Writes a small file, and syncs it.
-    fn write_whole(&self, path: &Path, content: &[u8]) -> Result<(), LogError> {
+    fn write_synced(&self, path: &Path, content: &[u8]) -> Result<(), LogError> {
         let written = create_or_empty(&*self.files.disk, path).and_then(|file| {
             write_all_at(&*file, &[content], 0)?;
             sync(&*file)
@@ -366,15 +369,15 @@ impl IncomingLog {
     }
 }
 
-impl Current {
-    /// Checks and passes the batch that these bytes begin with; `None` while it is not whole.
+impl IncomingSegment {
+    /// Verifies and consumes the batch at the start of `bytes`. Returns `None` if it is incomplete.
     fn check(&mut self, bytes: &[u8], epochs: &LeaderEpochs) -> Result<Option<BatchHeader>, IncomingError> {
         if bytes.len() < HEADER_LEN {
             return Ok(None);
         }
-        let next = self.place.offset;
-        let misfit = || IncomingError::Wrong(format!("an invalid batch at offset {next}"));
-        let header = BatchHeader::parse(bytes).map_err(|_| misfit())?;
+        let next = self.cursor.offset;
+        let bad_batch = || IncomingError::Wrong(format!("an invalid batch at offset {next}"));
+        let header = BatchHeader::parse(bytes).map_err(|_| bad_batch())?;
         let has_gaps = self.outline.stamps.is_some();
         let fits = (header.base_offset == next || (has_gaps && header.base_offset > next))
             && (0..self.outline.end_offset.saturating_sub(header.base_offset))
@@ -384,28 +387,28 @@ impl Current {
                 .epoch_for_offset(header.base_offset)
                 .is_none_or(|epoch| epoch == header.leader_epoch);
         if !fits {
-            return Err(misfit());
+            return Err(bad_batch());
         }
         let Some(batch) = bytes.get(..header.size()) else {
             return Ok(None);
         };
-        verify_crc(batch, &header).map_err(|_| misfit())?;
-        self.place.pass(&header, batch);
+        verify_crc(batch, &header).map_err(|_| bad_batch())?;
+        self.cursor.advance(&header, batch);
         self.checked += batch.len() as u64;
         Ok(Some(header))
     }
 
-    /// Writes the batches that were checked last, as far as the file lacks them.
+    /// Writes verified batches, skipping any bytes that an earlier attempt already wrote.
     fn write(&mut self, batches: &[u8]) -> Result<(), LogError> {
-        let lacking = self.checked.saturating_sub(self.written) as usize;
-        let written = write_all_at(&*self.file, &[&batches[batches.len() - lacking..]], self.written);
+        let missing = self.checked.saturating_sub(self.written) as usize;
+        let written = write_all_at(&*self.file, &[&batches[batches.len() - missing..]], self.written);
         written.map_err(|error| LogError::io("write", &self.path, error))?;
         let bursts = self.written / WRITEBACK_BYTES;
-        self.written += lacking as u64;
+        self.written += missing as u64;
         if self.written / WRITEBACK_BYTES > bursts {
             self.file.start_writeback(self.written - self.written % WRITEBACK_BYTES);
         }
-        match self.written - self.synced >= SYNCED_AT_ONCE {
+        match self.written - self.synced >= SYNC_INTERVAL_BYTES {
             true => self.sync(),
             false => Ok(()),
         }
@@ -415,7 +418,7 @@ impl Current {
         let len = self.file.len();
         match len.map_err(|error| LogError::io("measure", &self.path, error))? == self.checked {
             true => Ok(()),
-            false => Err(wrong("batches that differ from those in the file")),
+            false => Err(invalid("batches that differ from those in the file")),
         }
     }
 
@@ -433,14 +436,14 @@ fn sync(file: &dyn DiskFile) -> io::Result<()> {
     }
 }
 
-/// Sees to it that the directory is there, with nothing in it but files of these segments.
+/// Creates the staging directory, and removes all files but those of the `kept` segments.
 fn clear(disk: &dyn Disk, dir: &Path, kept: &[Outline]) -> io::Result<()> {
     if kept.is_empty() {
         disk.remove_dir_all(dir)?;
     }
     disk.create_dir_all(dir)?;
     for entry in disk.list(dir)? {
-        let is_kept = |(base, suffix)| suffix == LOG && kept.binary_search_by_key(&base, |it| it.base_offset).is_ok();
+        let is_kept = |(base, suffix)| suffix == LOG && kept.binary_search_by_key(&base, |s| s.base_offset).is_ok();
         if !parse_name(&entry.name).is_some_and(is_kept) {
             disk.remove_file(&dir.join(entry.name))?;
         }
@@ -448,14 +451,14 @@ fn clear(disk: &dyn Disk, dir: &Path, kept: &[Outline]) -> io::Result<()> {
     Ok(())
 }
 
-/// The first `len` bytes of a file.
-fn pieces(file: &dyn DiskFile, len: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
-    (0..len).step_by(READ_AT_ONCE as usize).map(move |at| {
-        let mut piece = vec![0; (len - at).min(READ_AT_ONCE) as usize];
-        read_exact_at(file, &mut piece, at).map(|()| piece)
+/// Reads the first `len` bytes of a file in chunks.
+fn read_chunks(file: &dyn DiskFile, len: u64) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    (0..len).step_by(READ_CHUNK_BYTES as usize).map(move |at| {
+        let mut chunk = vec![0; (len - at).min(READ_CHUNK_BYTES) as usize];
+        read_exact_at(file, &mut chunk, at).map(|()| chunk)
     })
 }
 
-fn wrong(what: &str) -> IncomingError {
+fn invalid(what: &str) -> IncomingError {
     IncomingError::Wrong(what.to_owned())
 }

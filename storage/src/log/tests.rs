@@ -1,4 +1,4 @@
-//! Tests of the log on the simulated disk. `model` runs it against a plain vector.
+//! Tests of the log on the simulated disk. `model` compares it with an in-memory reference.
 
 mod compaction;
 mod damage;

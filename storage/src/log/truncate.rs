@@ -1,4 +1,4 @@
-//! Cuts a suffix of the log that was never committed: a failed proposal's batch, or what another leader overruled.
+//! Truncates an uncommitted suffix of the log: a failed proposal, or entries that conflict with a new leader's.
 
 use std::sync::Arc;
 
@@ -10,63 +10,64 @@ use super::segment::LiveIndex;
 use super::{Log, Segment};
 
 impl Log {
-    /// Cuts everything at and after `to`, which must be a place between two batches at or above the high watermark, and
-    /// syncs the cut: nothing may be written after it while the old bytes could come back. Where `to` is the end of a
-    /// sealed segment, the next one stays, empty.
+    /// Truncates the log at `to`, a batch boundary at or above the high watermark. The truncation is synced before any
+    /// further write, so that a crash cannot bring old bytes back. If `to` is the end of a sealed segment, the next
+    /// segment is kept, empty.
     ///
-    /// A synced mark above `to` must be lowered in the journal, and that synced, before: a start between this cut and a
-    /// later record would take what is gone for damage.
+    /// The caller must first durably lower any synced mark above `to`. Otherwise recovery would report the missing data
+    /// as corruption.
     pub fn truncate_to(&mut self, to: LogPosition) -> Result<(), LogError> {
         if to == self.reader.end() {
-            // Only entries of the journal were overruled: a flush under way speaks of those.
-            *self.shared.cuts() += 1;
+            // Only journal entries are truncated, but a flush in progress covers them and must be invalidated.
+            *self.shared.truncations() += 1;
             return Ok(());
         }
-        self.check_sound()?;
+        self.check_poison()?;
         assert!(
             to.offset >= self.reader.high_watermark().offset,
             "a cut below the high watermark"
         );
-        self.cut(to).inspect_err(|error| self.poison(error.to_string()))
+        self.truncate_suffix(to)
+            .inspect_err(|error| self.poison(error.to_string()))
     }
 
-    fn cut(&mut self, to: LogPosition) -> Result<(), LogError> {
+    fn truncate_suffix(&mut self, to: LogPosition) -> Result<(), LogError> {
         let shared = self.shared.clone();
-        let mut cuts = shared.cuts();
-        *cuts += 1;
+        let mut truncations = shared.truncations();
+        *truncations += 1;
         let segments = self.reader.segments.load_full();
         let mut keep = segments.partition_point(|segment| segment.base_offset() <= to.segment_base);
         let mut to = to;
         if let Some(next) = segments.get(keep).filter(|next| next.base_offset() == to.offset) {
             keep += 1;
-            to = next.place(to.offset, 0);
+            to = next.position_at(to.offset, 0);
         }
         let segment = segments[keep - 1].clone();
         let was_active = keep == segments.len();
-        self.continue_aborts(to.offset)?;
-        // Readers first: nobody may walk into what is about to go.
+        self.truncate_aborts(to.offset)?;
+        // Lower the log end first, so that no reader enters the truncated range.
         *self.reader.end.write() = to;
         let resume = self.reopen_index(&segment, was_active, to)?;
         segment.set_size(to.position);
         self.walk(&segment, resume, to.position, |header, position| {
-            segment.with_live(|index| index.note(header, position, self.config.index_interval_bytes));
+            segment.with_live(|index| index.add_batch(header, position, self.config.index_interval_bytes));
         })?;
         self.swap_segments(segments[..keep].to_vec());
         if self.reader.high_watermark().segment_base > to.segment_base {
-            self.publish(to);
+            self.publish_watermarks(to);
         }
-        // The newest segment first and the rest of the last one last: a kill in between leaves no gap.
+        // Remove data from newest to oldest, so that a crash leaves no gap.
         self.drop_segments(&segments[keep..])?;
         self.drop_snapshots_above(to.offset)?;
-        self.files.sync_names()?;
-        self.cut_file(&segment, to.position)?;
+        self.files.sync_dirs()?;
+        self.truncate_file(&segment, to.position)?;
         self.active.is_new = to.position == 0 && keep > 1;
         self.active.segment = segment;
         self.active.first_timestamp = self.first_timestamp()?;
         self.dirty.active = false;
         self.write_rebuilt_index()?;
-        self.uncut = None;
-        // An epoch that begins here has an entry of its own in the journal; a later one drives it out.
+        self.failed_write = None;
+        // Keep an epoch that starts at `to`: it has its own journal entry, and a later epoch replaces it.
         self.reader.epochs.write().truncate_from_end(to.offset + 1);
         self.epochs_changed = true;
         if self.reader.has_aborts() {
@@ -75,8 +76,8 @@ impl Log {
         self.rebuild_producers(to.offset)
     }
 
-    /// Brings the index of the segment that becomes the active one back into memory, as far as `to`. Answers from which
-    /// byte on batches are still to be noted in it.
+    /// Loads the index of the new active segment up to `to`. Returns the byte position from which batches must be
+    /// reindexed.
     fn reopen_index(&mut self, segment: &Segment, was_active: bool, to: LogPosition) -> Result<u64, LogError> {
         if was_active {
             let indexed = self.active.indexed;
@@ -114,8 +115,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the snapshots above `offset`, also those that a flush was about to remove. The caller syncs the directory:
-    /// one that came back would be taken for a state of another history.
+    /// Removes all producer snapshots above `offset`, including those that a flush was about to remove. The caller must
+    /// sync the directory: a snapshot that reappeared would describe a divergent log.
     pub(super) fn drop_snapshots_above(&mut self, offset: i64) -> Result<(), LogError> {
         let dir = &self.files.dir;
         let entries = self.files.disk.list(dir);
@@ -130,8 +131,8 @@ impl Log {
         Ok(())
     }
 
-    /// Cuts a segment's file, and syncs the cut.
-    pub(super) fn cut_file(&self, segment: &Segment, len: u64) -> Result<(), LogError> {
+    /// Truncates and syncs a segment's file.
+    pub(super) fn truncate_file(&self, segment: &Segment, len: u64) -> Result<(), LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
         segment
             .file()
@@ -143,7 +144,7 @@ impl Log {
             .map_err(|error| LogError::io("sync", &path, error))
     }
 
-    /// The active segment's first batch's largest timestamp.
+    /// The maximum timestamp of the active segment's first batch.
     pub(super) fn first_timestamp(&self) -> Result<Option<i64>, LogError> {
         let segment = &self.active.segment;
         let path = self.files.path(segment.base_offset(), LOG);
@@ -159,13 +160,13 @@ impl Log {
         segment: &Segment,
         from: u64,
         to: u64,
-        mut see: impl FnMut(&crate::record_batch::BatchHeader, u64),
+        mut visit: impl FnMut(&crate::record_batch::BatchHeader, u64),
     ) -> Result<(), LogError> {
         let mut walk = HeaderWalk::new(segment.file().clone(), from, to);
         loop {
             let path = || self.files.path(segment.base_offset(), LOG);
             match walk.step().map_err(|error| LogError::io("read", path(), error))? {
-                Step::Batch { position, header } => see(&header, position),
+                Step::Batch { position, header } => visit(&header, position),
                 Step::End => return Ok(()),
                 Step::Bad { position, reason } => {
                     let damage = super::Corruption::new(&path(), position, segment.base_offset(), reason);

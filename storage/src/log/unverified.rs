@@ -1,10 +1,10 @@
 //! Segments that were adopted from Kafka without being read.
 //!
-//! Invariant: no fetch returns a byte of such a segment before all of it has been verified, by the scrubber or by that fetch. The whole
-//! segment counts, because a wrong offset shows only in the batches around it.
+//! Invariant: such a segment is fully verified, by the scrubber or by the first fetch, before any of it is returned.
+//! Partial checks are not enough, because a wrong offset shows only against neighbouring batches.
 //!
-//! The file `verified-offset` has one decimal number: every such segment below that offset has been verified. It needs no ordering. If
-//! it is lost or old, segments are verified again.
+//! The file `verified-offset` holds the decimal offset below which all adopted segments are verified. It needs no sync
+//! ordering: if it is lost or stale, segments are verified again.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,8 +16,7 @@ use super::reader::LogReader;
 use super::segment::Segment;
 use crate::journal::CleanedSegment;
 
-/// Bytes that are read at once.
-const READ_AT_ONCE: u64 = 1 << 20;
+const READ_CHUNK_BYTES: u64 = 1 << 20;
 
 impl Segment {
     pub(super) fn is_unverified(&self) -> bool {
@@ -26,7 +25,7 @@ impl Segment {
 
     pub(super) fn was_adopted_unread(&self) -> bool {
         self.cleaned()
-            .is_some_and(|it| it.stamps == CleanedSegment::UNKNOWN_STAMPS)
+            .is_some_and(|s| s.stamps == CleanedSegment::UNKNOWN_STAMPS)
     }
 }
 
@@ -34,15 +33,15 @@ impl LogReader {
     /// The base offset of the first segment that was adopted without being read and has not been verified yet. May read a small file.
     pub fn first_unverified(&self) -> Option<i64> {
         let segments = self.segments();
-        let first = || segments.iter().find(|it| it.is_unverified()).map(|it| it.base_offset());
+        let first = || segments.iter().find(|s| s.is_unverified()).map(|s| s.base_offset());
         first()?;
         self.load_verified(&mut self.verified_below.lock());
         first()
     }
 
-    /// Verifies all of such a segment, unless that was done. Corruption becomes [suspected](Self::suspected).
+    /// Verifies an adopted segment, unless it already is. Corruption is reported as [suspected](Self::suspected).
     pub(super) fn verify_adopted(&self, segment: &Arc<Segment>) -> Result<(), LogError> {
-        let _one_at_a_time = segment.verifying.lock();
+        let _guard = segment.verifying.lock();
         self.load_verified(&mut self.verified_below.lock());
         let Some(cleaned) = segment.cleaned().filter(|_| segment.is_unverified()) else {
             return Ok(());
@@ -51,29 +50,29 @@ impl LogReader {
         if let Some(damage) = self.damage().filter(|damage| damage.file == name) {
             return Err(LogError::Damaged(Corruption::clone(&damage)));
         }
-        let chunk = READ_AT_ONCE.min(segment.size()) as usize;
-        let mut batches = BatchReader::whole(segment.clone(), cleaned.end_offset, chunk);
+        let chunk = READ_CHUNK_BYTES.min(segment.size()) as usize;
+        let mut batches = BatchReader::from_start(segment.clone(), cleaned.end_offset, chunk);
         loop {
             match batches.next(self)? {
                 NextBatch::Batch { .. } => {}
                 NextBatch::End => break,
-                NextBatch::Damaged(Corruption { reason, .. }, at) => {
-                    return Err(self.met_damage(segment, at.position, at.offset, reason));
+                NextBatch::Corrupt(Corruption { reason, .. }, at) => {
+                    return Err(self.report_corruption(segment, at.position, at.offset, reason));
                 }
             }
         }
-        self.note_verified(segment);
+        self.mark_verified(segment);
         Ok(())
     }
 
-    /// Records that all batches of such a segment are good.
-    pub(super) fn note_verified(&self, segment: &Segment) {
+    /// Marks an adopted segment as verified, and advances `verified-offset` if possible.
+    pub(super) fn mark_verified(&self, segment: &Segment) {
         segment.unverified.store(false, Ordering::Release);
         let mut stored = self.verified_below.lock();
         let before = self.load_verified(&mut stored);
         let segments = self.segments();
-        let first = segments.iter().find(|it| it.is_unverified() || it.cleaned().is_none());
-        let Some(below) = first.map(|it| it.base_offset()).filter(|below| *below > before) else {
+        let first = segments.iter().find(|s| s.is_unverified() || s.cleaned().is_none());
+        let Some(below) = first.map(|s| s.base_offset()).filter(|below| *below > before) else {
             return;
         };
         let path = self.files.dir.join(VERIFIED);
@@ -83,13 +82,14 @@ impl LogReader {
         }
     }
 
-    /// Reads the file at the first call, and applies it to the segments. Returns its offset.
+    /// Returns the value of `verified-offset`. The first call reads the file and marks the segments below it as
+    /// verified.
     fn load_verified(&self, stored: &mut Option<i64>) -> i64 {
         *stored.get_or_insert_with(|| {
             let content = self.files.read_derived(&self.files.dir.join(VERIFIED)).ok().flatten();
             let parse = |content: Vec<u8>| String::from_utf8(content).ok()?.strip_suffix('\n')?.parse().ok();
             let below: i64 = content.and_then(parse).unwrap_or(0);
-            for segment in self.segments().iter().filter(|it| it.base_offset() < below) {
+            for segment in self.segments().iter().filter(|s| s.base_offset() < below) {
                 segment.unverified.store(false, Ordering::Release);
             }
             below

@@ -8,7 +8,7 @@ use rustix::process::{Resource, getrlimit};
 use crate::host;
 
 /// Assumed if the system reports nothing.
-const UNKNOWN: usize = u32::MAX as usize;
+const FALLBACK_LIMIT: usize = u32::MAX as usize;
 
 /// The lowest of the machine's memory, the cgroup limit and the resource limits, in bytes.
 pub fn process_limit() -> usize {
@@ -17,10 +17,10 @@ pub fn process_limit() -> usize {
     let machine = read("/proc/meminfo")
         .and_then(|text| total(&text))
         .or_else(host::memory_bytes);
-    let group = read("/proc/self/cgroup").and_then(|groups| limit_of_group(&groups, Path::new("/sys/fs/cgroup")));
+    let group = read("/proc/self/cgroup").and_then(|groups| cgroup_limit(&groups, Path::new("/sys/fs/cgroup")));
     let [data, address_space] = [Resource::Data, Resource::As].map(|resource| getrlimit(resource).current);
     let lowest = [machine, group, data, address_space].into_iter().flatten().min();
-    lowest.map_or(UNKNOWN, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
+    lowest.map_or(FALLBACK_LIMIT, |bytes| usize::try_from(bytes).unwrap_or(usize::MAX))
 }
 
 /// The machine's memory in bytes, from `/proc/meminfo`.
@@ -32,7 +32,7 @@ fn total(meminfo: &str) -> Option<u64> {
 
 /// The lowest limit of the cgroups in `/proc/self/cgroup` and their ancestors, in version 1 or 2. In a container the paths may be
 /// the host's, so that only the root exists.
-fn limit_of_group(groups: &str, root: &Path) -> Option<u64> {
+fn cgroup_limit(groups: &str, root: &Path) -> Option<u64> {
     let mut limits = Vec::new();
     for group in groups.lines() {
         let mut fields = group.splitn(3, ':').skip(1);
@@ -41,12 +41,12 @@ fn limit_of_group(groups: &str, root: &Path) -> Option<u64> {
         };
         let (tree, file) = match controllers {
             "" => (root.to_owned(), "memory.max"),
-            _ if controllers.split(',').any(|it| it == "memory") => (root.join("memory"), "memory.limit_in_bytes"),
+            _ if controllers.split(',').any(|c| c == "memory") => (root.join("memory"), "memory.limit_in_bytes"),
             _ => continue,
         };
         let own = tree.join(path.trim_start_matches('/'));
         for folder in own.ancestors().take_while(|folder| folder.starts_with(&tree)) {
-            // "max" is none.
+            // "max" means unlimited, and fails to parse.
             let limit = fs::read_to_string(folder.join(file)).ok();
             limits.extend(limit.and_then(|text| text.trim().parse::<u64>().ok()));
         }
@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_limit_counts() {
+    fn uses_lowest_limit_of_cgroup_and_ancestors() {
         assert_eq!(total("MemFree: 1 kB\nMemTotal:       16 kB\n"), Some(16 << 10));
         let root = tempfile::tempdir().unwrap();
         let write = |file: &str, text: &str| {
@@ -71,7 +71,7 @@ mod tests {
         write("a/memory.max", "5000\n");
         write("memory/x/memory.limit_in_bytes", "9000\n");
         write("memory/memory.limit_in_bytes", "9223372036854771712\n");
-        let limit = |groups: &str| limit_of_group(groups, root.path());
+        let limit = |groups: &str| cgroup_limit(groups, root.path());
         assert_eq!(limit("0::/a/b\n"), Some(5000));
         assert_eq!(limit("0::/\n"), None);
         assert_eq!(limit("7:cpu:/\n5:hugetlb,memory:/x\n"), Some(9000));

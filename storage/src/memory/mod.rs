@@ -16,7 +16,7 @@ const SMALL_MIB: usize = 512;
 /// From this total in MiB on, every budget has its maximum.
 const LARGE_MIB: usize = 15 << 10;
 
-/// 0 until it is set.
+/// The process's total memory budget in bytes, or 0 if unset.
 static TOTAL: AtomicUsize = AtomicUsize::new(0);
 
 /// Sets the total of this process. To be called before anything that has a budget is created.
@@ -31,7 +31,7 @@ pub fn total() -> Option<usize> {
 
 macro_rules! budgets {
     ($(#[$doc:meta] $name:ident: $share:literal, $max:expr, $setting:expr;)*) => {
-        /// A part of the total.
+        /// One subsystem's share of the total memory.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[non_exhaustive]
         pub enum Budget {
@@ -102,12 +102,12 @@ budgets! {
 }
 
 impl Budget {
-    /// Its bytes in this process, regardless of its [setting](Budget::setting).
+    /// The default size of this budget in this process, ignoring its [setting](Budget::setting).
     pub fn bytes(self) -> usize {
         self.of(total())
     }
 
-    /// Its bytes, given the total.
+    /// The size of this budget in bytes for a given total.
     pub fn of(self, total: Option<usize>) -> usize {
         let (share, max, _) = self.definition();
         match total.map(|bytes| bytes / MIB) {
@@ -117,7 +117,7 @@ impl Budget {
         }
     }
 
-    /// The setting that replaces it, in bytes.
+    /// The setting that overrides this budget, in bytes.
     pub fn setting(self) -> Option<&'static str> {
         self.definition().2
     }

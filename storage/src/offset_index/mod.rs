@@ -1,7 +1,7 @@
 //! The sparse index from offset to file position.
 //!
-//! Invariant: entries increase strictly in offset, and a look-up never answers a position behind the batch that holds the
-//! offset: a scan from the answered position always meets it.
+//! Invariant: entries increase strictly in offset, and a lookup never returns a position after the batch that contains
+//! the offset.
 //!
 //! The file `<base offset>.index` is Kafka's (`OffsetIndex`), big-endian, entries of 8 bytes until its end:
 //!
@@ -33,37 +33,26 @@ pub struct OffsetEntry {
     pub position: u32,
 }
 
-/// Why an index or an entry is refused.
+/// Why an offset index or entry is invalid.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum OffsetIndexError {
     /// The file's length is no multiple of the entry size.
     #[error("offset index of segment {base_offset}: its size of {len} bytes is not a multiple of {ENTRY_SIZE}")]
-    Length {
-        /// The segment's base offset.
-        base_offset: i64,
-        /// Bytes found.
-        len: usize,
-    },
-    /// An entry does not lie behind the one before it, or lies outside the segment.
+    Length { base_offset: i64, len: usize },
+    /// An entry is out of order or outside the segment.
     #[error("offset index of segment {base_offset}: invalid entry {slot} (offset {offset}, position {position})")]
     Entry {
-        /// The segment's base offset.
         base_offset: i64,
         /// The number of the entry, from 0.
         slot: usize,
-        /// The offset it names.
         offset: i64,
-        /// The position it names.
         position: u32,
     },
-    /// The offset does not fit the file's 31 bits, or the position does not: the segment had to be rolled before.
+    /// The relative offset or the position exceeds 31 bits. The segment should have been rolled.
     #[error("offset index of segment {base_offset}: offset {offset} at position {position} is out of range")]
     TooFar {
-        /// The segment's base offset.
         base_offset: i64,
-        /// The offset given.
         offset: i64,
-        /// The position given.
         position: u32,
     },
 }
@@ -84,8 +73,8 @@ impl OffsetIndexBuilder {
         }
     }
 
-    /// Adds the batch that begins at `position` and ends with `last_offset`. Both increase from call to call, the
-    /// position from 0 on; an error leaves the index as it was.
+    /// Adds an entry for the batch at `position` that ends with `last_offset`. Both must increase strictly. An error
+    /// leaves the index unchanged.
     pub fn push(&mut self, last_offset: i64, position: u32) -> Result<(), OffsetIndexError> {
         let base_offset = self.base_offset;
         let too_far = OffsetIndexError::TooFar {
@@ -114,7 +103,7 @@ impl OffsetIndexBuilder {
         Ok(())
     }
 
-    /// Drops the entries at and behind `offset`.
+    /// Drops the entries at or after `offset`.
     pub fn truncate_to(&mut self, offset: i64) {
         let keep = self.view().entries_below(offset);
         self.bytes.truncate(keep * ENTRY_SIZE);
@@ -125,22 +114,19 @@ impl OffsetIndexBuilder {
         self.view().lookup(offset)
     }
 
-    /// The last entry.
     pub fn last(&self) -> Option<OffsetEntry> {
         self.view().last()
     }
 
-    /// Entries.
     pub fn len(&self) -> usize {
         self.bytes.len() / ENTRY_SIZE
     }
 
-    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// Bytes that the file will have; `segment.index.bytes` bounds it (the log rolls before).
+    /// File size in bytes. The log rolls before it exceeds `segment.index.bytes`.
     pub fn size(&self) -> usize {
         self.bytes.len()
     }
@@ -167,8 +153,7 @@ pub struct OffsetIndexView<'a> {
 }
 
 impl<'a> OffsetIndexView<'a> {
-    /// A view of a file's content. Looks at the length only; call [`Self::sanity_check`] once where the file is opened
-    /// after a stop that was not clean.
+    /// Wraps a file's content, checking only its length. Call [`Self::sanity_check`] after an unclean shutdown.
     pub fn new(base_offset: i64, bytes: &'a [u8]) -> Result<Self, OffsetIndexError> {
         if !bytes.len().is_multiple_of(ENTRY_SIZE) {
             return Err(OffsetIndexError::Length {
@@ -179,13 +164,13 @@ impl<'a> OffsetIndexView<'a> {
         Ok(Self { base_offset, bytes })
     }
 
-    /// Whether every entry lies behind the one before it and inside a segment of `segment_size` bytes.
+    /// Checks that entries increase strictly and lie inside a segment of `segment_size` bytes.
     pub fn sanity_check(&self, segment_size: u64) -> Result<(), OffsetIndexError> {
-        let mut before: Option<OffsetEntry> = None;
+        let mut prev: Option<OffsetEntry> = None;
         for (slot, entry) in self.iter().enumerate() {
             let OffsetEntry { offset, position } = entry;
-            let behind = before.is_none_or(|before| offset > before.offset && position > before.position);
-            if !behind || offset < self.base_offset || u64::from(position) >= segment_size {
+            let is_ordered = prev.is_none_or(|prev| offset > prev.offset && position > prev.position);
+            if !is_ordered || offset < self.base_offset || u64::from(position) >= segment_size {
                 return Err(OffsetIndexError::Entry {
                     base_offset: self.base_offset,
                     slot,
@@ -193,7 +178,7 @@ impl<'a> OffsetIndexView<'a> {
                     position,
                 });
             }
-            before = Some(entry);
+            prev = Some(entry);
         }
         Ok(())
     }
@@ -212,7 +197,7 @@ impl<'a> OffsetIndexView<'a> {
         slot.checked_sub(1).map(|slot| self.entry(slot))
     }
 
-    /// The number of an entry that is there.
+    /// The slot number of an existing entry.
     pub fn slot_of(&self, entry: OffsetEntry) -> usize {
         self.entries_below(entry.offset)
     }
@@ -223,7 +208,6 @@ impl<'a> OffsetIndexView<'a> {
         after.checked_sub(1).map(|slot| self.entry(slot))
     }
 
-    /// The last entry.
     pub fn last(&self) -> Option<OffsetEntry> {
         self.len().checked_sub(1).map(|slot| self.entry(slot))
     }
@@ -233,12 +217,10 @@ impl<'a> OffsetIndexView<'a> {
         (0..self.len()).map(move |slot| self.entry(slot))
     }
 
-    /// Entries.
     pub fn len(&self) -> usize {
         self.bytes.len() / ENTRY_SIZE
     }
 
-    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
@@ -247,8 +229,8 @@ impl<'a> OffsetIndexView<'a> {
         self.first_slot(|entry| entry.offset >= offset)
     }
 
-    fn first_slot(&self, is_behind: impl Fn(OffsetEntry) -> bool) -> usize {
-        partition_point(self.len(), |slot| is_behind(self.entry(slot)))
+    fn first_slot(&self, is_past: impl Fn(OffsetEntry) -> bool) -> usize {
+        partition_point(self.len(), |slot| is_past(self.entry(slot)))
     }
 
     fn entry(&self, slot: usize) -> OffsetEntry {
@@ -261,14 +243,14 @@ impl<'a> OffsetIndexView<'a> {
     }
 }
 
-/// The offset as the file holds it; `None` where it does not fit.
+/// The offset relative to `base_offset`, or `None` if it is negative or exceeds 31 bits.
 pub(crate) fn relative(base_offset: i64, offset: i64) -> Option<i32> {
     i32::try_from(offset.checked_sub(base_offset)?)
         .ok()
         .filter(|relative| *relative >= 0)
 }
 
-/// The first of `len` slots that is past the point, by binary search; `len` if none is.
+/// Binary search for the first slot in `0..len` that satisfies `is_past`; `len` if there is none.
 pub(crate) fn partition_point(len: usize, is_past: impl Fn(usize) -> bool) -> usize {
     let (mut low, mut high) = (0, len);
     while low < high {

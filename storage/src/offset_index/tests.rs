@@ -10,14 +10,14 @@ fn sample() -> OffsetIndexBuilder {
 }
 
 #[test]
-fn the_file_is_kafkas() {
+fn encoding_matches_kafka_format() {
     let mut index = OffsetIndexBuilder::new(1000);
     index.push(1009, 4200).unwrap();
     assert_eq!(index.encode(), [0, 0, 0, 9, 0, 0, 0x10, 0x68]);
 }
 
 #[test]
-fn looks_up_the_last_entry_at_or_before() {
+fn lookup_returns_last_entry_at_or_before_offset() {
     let index = sample();
     let bytes = index.encode();
     let view = OffsetIndexView::new(1000, &bytes).unwrap();
@@ -39,7 +39,7 @@ fn looks_up_the_last_entry_at_or_before() {
 }
 
 #[test]
-fn truncates_at_and_behind() {
+fn truncate_drops_entries_at_and_after_offset() {
     for (cut, left) in [(2000, 3), (1050, 3), (1049, 2), (1020, 2), (1019, 1), (1009, 0), (0, 0)] {
         let mut index = sample();
         index.truncate_to(cut);
@@ -48,7 +48,7 @@ fn truncates_at_and_behind() {
 }
 
 #[test]
-fn refuses_what_does_not_fit_or_goes_back() {
+fn rejects_out_of_range_and_out_of_order_entries() {
     let mut index = sample();
     assert!(matches!(
         index.push(1049, 9100),
@@ -69,7 +69,7 @@ fn refuses_what_does_not_fit_or_goes_back() {
 }
 
 #[test]
-fn sanity_check_finds_damage() {
+fn sanity_check_detects_corruption() {
     let good = sample().encode();
     assert!(OffsetIndexView::new(1000, &good[..9]).is_err());
     let check = |bytes: &[u8], size| OffsetIndexView::new(1000, bytes).unwrap().sanity_check(size);
@@ -85,7 +85,7 @@ fn sanity_check_finds_damage() {
 
 proptest! {
     #[test]
-    fn answers_as_a_scan_would(steps in prop::collection::vec((1i64..50, 1u32..5000), 0..60), target in 0i64..3000) {
+    fn lookup_matches_linear_scan(steps in prop::collection::vec((1i64..50, 1u32..5000), 0..60), target in 0i64..3000) {
         let mut index = OffsetIndexBuilder::new(100);
         let mut entries = Vec::new();
         let (mut offset, mut position) = (99, 0);
@@ -108,7 +108,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_answered_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), target: i64) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), target: i64) {
         if let Ok(view) = OffsetIndexView::new(i64::MAX - 5, &bytes) {
             let _ = (view.sanity_check(100), view.lookup(target), view.last());
         }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// The limit, and how many there are; clones are of the same room.
+/// A producer limit and the current count. Clones share the count.
 #[derive(Debug, Clone)]
 pub struct ProducerBudget {
     max: usize,
@@ -14,7 +14,6 @@ pub struct ProducerBudget {
 }
 
 impl ProducerBudget {
-    /// For so many producers.
     pub fn new(max: usize) -> Self {
         ProducerBudget {
             max,
@@ -22,17 +21,16 @@ impl ProducerBudget {
         }
     }
 
-    /// The limit.
     pub fn max(&self) -> usize {
         self.max
     }
 
-    /// Producers that are remembered.
+    /// Number of producers currently tracked.
     pub fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Whether there is no room for another.
+    /// Whether the limit is reached.
     pub fn is_full(&self) -> bool {
         self.used() >= self.max
     }
@@ -46,48 +44,48 @@ impl Default for ProducerBudget {
 }
 
 impl PartialEq for ProducerBudget {
-    /// Whether it is the same room.
+    /// Whether both share the same counter and limit.
     fn eq(&self, other: &Self) -> bool {
         self.max == other.max && Arc::ptr_eq(&self.used, &other.used)
     }
 }
 
-/// What one log takes of the room.
+/// One log's part of the count, released on drop.
 #[derive(Debug)]
-pub(super) struct Share {
-    room: ProducerBudget,
+pub(super) struct BudgetUsage {
+    budget: ProducerBudget,
     count: usize,
 }
 
-impl Share {
-    pub(super) fn of(room: ProducerBudget) -> Self {
-        Share { room, count: 0 }
+impl BudgetUsage {
+    pub(super) fn new(budget: ProducerBudget) -> Self {
+        BudgetUsage { budget, count: 0 }
     }
 
-    pub(super) fn room(&self) -> &ProducerBudget {
-        &self.room
+    pub(super) fn budget(&self) -> &ProducerBudget {
+        &self.budget
     }
 
     pub(super) fn set(&mut self, count: usize) {
-        // Never more than there are, not even for a moment: somebody would be refused.
+        // Apply only the difference: even a momentary overcount could reject a producer.
         if count > self.count {
-            self.room.used.fetch_add(count - self.count, Ordering::Relaxed);
+            self.budget.used.fetch_add(count - self.count, Ordering::Relaxed);
         } else {
-            self.room.used.fetch_sub(self.count - count, Ordering::Relaxed);
+            self.budget.used.fetch_sub(self.count - count, Ordering::Relaxed);
         }
         self.count = count;
     }
 }
 
-impl Clone for Share {
+impl Clone for BudgetUsage {
     fn clone(&self) -> Self {
-        let mut share = Share::of(self.room.clone());
-        share.set(self.count);
-        share
+        let mut usage = BudgetUsage::new(self.budget.clone());
+        usage.set(self.count);
+        usage
     }
 }
 
-impl Drop for Share {
+impl Drop for BudgetUsage {
     fn drop(&mut self) {
         self.set(0);
     }

@@ -13,14 +13,13 @@
 //!         coordinator epoch i32 · first offset of the open transaction i64 (−1: none)
 //! ```
 //!
-//! A producer without batch of its epoch has last sequence −1, last offset −1 and delta 0.
+//! A producer with no batch in its epoch has last sequence −1, last offset −1 and delta 0.
 //!
-//! A producer has one entry for each of its batches that are remembered, oldest first, one behind the other. Kafka writes
-//! the last one alone, and so refuses after a restart to repeat the answer to any batch before it, which a producer that
-//! had several on their way cannot tell from loss. When Kafka reads such a file, the last entry of a producer counts.
+//! Weir writes one entry per cached batch of a producer, oldest first. Kafka writes only the last, so after a restart
+//! it rejects retries of earlier in-flight batches, which the producer cannot distinguish from data loss. When Kafka
+//! reads Weir's file, it uses each producer's last entry.
 //!
-//! Behind the entries, and under their checksum, stands an [`Appendix`] if there is anything to say in it. Kafka reads no further
-//! than the entries.
+//! A non-empty [`Appendix`] follows the entries and is covered by their checksum. Kafka ignores it.
 //!
 //! ```text
 //!  "WTX1" · count u32 · count × (marker's offset i64 · first offset i64)
@@ -34,23 +33,22 @@ use crate::record_batch::Fields;
 
 const VERSION: i16 = 1;
 const CRC_START: usize = 6;
-const HEAD: usize = 10;
+const HEADER_LEN: usize = 10;
 const ENTRY_SIZE: usize = 46;
-const APPENDIX: &[u8; 4] = b"WTX1";
+const APPENDIX_MAGIC: &[u8; 4] = b"WTX1";
 const ENDED_SIZE: usize = 16;
-const WITNESS_SIZE: usize = 24;
+const SUMMARY_SIZE: usize = 24;
 
-/// What a snapshot says of the transactions that have ended below it.
+/// Weir's extension to a snapshot, describing the transactions that ended before it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Appendix {
-    /// Marker's offset and first offset of those whose marker was not known to be committed, in order.
+    /// The (marker offset, first offset) of transactions whose marker may be uncommitted, in order.
     pub ended: Vec<(i64, i64)>,
-    /// Each segment with the marker of an aborted one, in order.
+    /// A summary of each segment that has aborted transactions, in order.
     pub aborted: Vec<Witness>,
 }
 
 impl Appendix {
-    /// Whether it says nothing.
     pub fn is_empty(&self) -> bool {
         self.ended.is_empty() && self.aborted.is_empty()
     }
@@ -59,16 +57,16 @@ impl Appendix {
         if self.is_empty() {
             return;
         }
-        bytes.extend_from_slice(APPENDIX);
+        bytes.extend_from_slice(APPENDIX_MAGIC);
         bytes.extend_from_slice(&(self.ended.len() as u32).to_be_bytes());
         for (marker, first) in &self.ended {
             bytes.extend_from_slice(&marker.to_be_bytes());
             bytes.extend_from_slice(&first.to_be_bytes());
         }
-        for witness in &self.aborted {
-            let tally = witness.tally.unwrap_or_default();
-            bytes.extend_from_slice(&witness.segment_base.to_be_bytes());
-            bytes.extend_from_slice(&witness.lowest_first.to_be_bytes());
+        for summary in &self.aborted {
+            let tally = summary.tally.unwrap_or_default();
+            bytes.extend_from_slice(&summary.segment_base.to_be_bytes());
+            bytes.extend_from_slice(&summary.lowest_first.to_be_bytes());
             bytes.extend_from_slice(&tally.count.to_be_bytes());
             bytes.extend_from_slice(&tally.crc.to_be_bytes());
         }
@@ -78,10 +76,10 @@ impl Appendix {
         if bytes.is_empty() {
             return Some(Appendix::default());
         }
-        let (count, rest) = bytes.strip_prefix(APPENDIX)?.split_first_chunk()?;
+        let (count, rest) = bytes.strip_prefix(APPENDIX_MAGIC)?.split_first_chunk()?;
         let (ended, aborted) = rest.split_at_checked(u32::from_be_bytes(*count) as usize * ENDED_SIZE)?;
         let pair = |fields: &mut Fields<'_>| (i64::from_be_bytes(fields.take()), i64::from_be_bytes(fields.take()));
-        let witness = |bytes| {
+        let summary = |bytes| {
             let mut fields = Fields(bytes);
             let (segment_base, lowest_first) = pair(&mut fields);
             let (count, crc) = (u32::from_be_bytes(fields.take()), u32::from_be_bytes(fields.take()));
@@ -91,44 +89,37 @@ impl Appendix {
                 tally: (count > 0).then_some(Tally { count, crc }),
             }
         };
-        aborted.len().is_multiple_of(WITNESS_SIZE).then(|| Appendix {
-            ended: ended.chunks_exact(ENDED_SIZE).map(|it| pair(&mut Fields(it))).collect(),
-            aborted: aborted.chunks_exact(WITNESS_SIZE).map(witness).collect(),
+        aborted.len().is_multiple_of(SUMMARY_SIZE).then(|| Appendix {
+            ended: ended.chunks_exact(ENDED_SIZE).map(|b| pair(&mut Fields(b))).collect(),
+            aborted: aborted.chunks_exact(SUMMARY_SIZE).map(summary).collect(),
         })
     }
 }
 
-/// Why a snapshot is refused. The log then takes the one before it, or replays from its start.
+/// Why a snapshot is invalid. The log then uses an older one, or replays from its start.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum SnapshotError {
-    /// A version that is not known.
     #[error("producer snapshot has version {found}, expected {VERSION}")]
-    Version {
-        /// What the file says.
-        found: i16,
-    },
-    /// The length does not fit the count.
+    Version { found: i16 },
+    /// The file length does not match the entry count.
     #[error("producer snapshot of {len} bytes does not hold the {count} entries it claims")]
     Length {
-        /// Bytes of the file.
         len: usize,
-        /// The entries it claims, −1 where it ends before saying so.
+        /// The declared count, or −1 if the header is truncated.
         count: i32,
     },
-    /// The checksum does not fit.
     #[error("producer snapshot's checksum is {found:#010x}, expected {expected:#010x}")]
     Crc {
-        /// What the file says.
+        /// The stored checksum.
         found: u32,
-        /// What its bytes give.
+        /// The computed checksum.
         expected: u32,
     },
-    /// An entry that no broker writes, or one that does not follow the producer's one before.
+    /// An entry has invalid values, or does not follow its producer's previous entry.
     #[error("producer snapshot: bad entry {slot} of producer {producer_id}")]
     Entry {
-        /// Its number, from 0.
+        /// Index of the entry.
         slot: usize,
-        /// Its producer.
         producer_id: i64,
     },
 }
@@ -139,10 +130,10 @@ impl ProducerStates {
         self.encode_snapshot_with(&Appendix::default())
     }
 
-    /// The same with an appendix.
+    /// Like [`Self::encode_snapshot`], with an appendix.
     pub fn encode_snapshot_with(&self, appendix: &Appendix) -> Vec<u8> {
         let count: usize = self.iter().map(|(_, entry)| entry.batches().len().max(1)).sum();
-        let mut bytes = Vec::with_capacity(HEAD + ENTRY_SIZE * count);
+        let mut bytes = Vec::with_capacity(HEADER_LEN + ENTRY_SIZE * count);
         let count = i32::try_from(count).expect("fewer than 2^31 batches fit in memory");
         bytes.extend_from_slice(&VERSION.to_be_bytes());
         bytes.extend_from_slice(&[0; 4]);
@@ -171,9 +162,9 @@ impl ProducerStates {
         Self::decode_snapshot_with(bytes, max_producers).map(|(states, _)| states)
     }
 
-    /// The same with its appendix.
+    /// Like [`Self::decode_snapshot`], and also returns the appendix.
     pub fn decode_snapshot_with(bytes: &[u8], max_producers: usize) -> Result<(Self, Appendix), SnapshotError> {
-        let Some((head, entries)) = bytes.split_at_checked(HEAD) else {
+        let Some((head, entries)) = bytes.split_at_checked(HEADER_LEN) else {
             return Err(SnapshotError::Length {
                 len: bytes.len(),
                 count: -1,
@@ -202,18 +193,18 @@ impl ProducerStates {
         }
         let mut states = Self::new(max_producers);
         for (slot, bytes) in entries.chunks_exact(ENTRY_SIZE).enumerate() {
-            let (producer_id, entry, sound) = decode_entry(bytes);
-            // Of the producer of the entry before, this is the next batch; any other must be new.
+            let (producer_id, entry, is_valid) = decode_entry(bytes);
+            // The entries of one producer must be adjacent.
             let is_next = states
                 .producers
                 .last_key_value()
                 .is_some_and(|(last, _)| *last == producer_id);
-            let sound = sound
+            let is_valid = is_valid
                 && match states.producers.get_mut(&producer_id) {
-                    Some(known) => is_next && known.continue_with(entry),
+                    Some(known) => is_next && known.merge_next(entry),
                     None => states.producers.insert(producer_id, entry).is_none(),
                 };
-            if !sound {
+            if !is_valid {
                 return Err(SnapshotError::Entry { slot, producer_id });
             }
         }
@@ -224,12 +215,12 @@ impl ProducerStates {
 }
 
 impl ProducerEntry {
-    /// Takes over the entry of the producer's next batch; whether it is one.
-    fn continue_with(&mut self, next: ProducerEntry) -> bool {
+    /// Merges the producer's next snapshot entry. Returns whether it validly follows the previous one.
+    fn merge_next(&mut self, next: ProducerEntry) -> bool {
         let (Some(last), [batch]) = (self.batches().last(), next.batches()) else {
             return false;
         };
-        let follows = self.epoch == next.epoch && last.last_offset < batch.base_offset() && self.kept < BATCHES_KEPT;
+        let follows = self.epoch == next.epoch && last.last_offset < batch.base_offset() && self.cached < BATCHES_KEPT;
         self.push(*batch);
         self.last_timestamp = next.last_timestamp;
         follows
@@ -247,7 +238,7 @@ fn encode_entry(bytes: &mut Vec<u8>, producer_id: i64, entry: &ProducerEntry, ba
     bytes.extend_from_slice(&entry.transaction_first_offset.unwrap_or(-1).to_be_bytes());
 }
 
-/// The entry, and whether its numbers can be.
+/// Returns the producer id, the entry, and whether its values are valid.
 fn decode_entry(bytes: &[u8]) -> (i64, ProducerEntry, bool) {
     let mut fields = Fields(bytes);
     let producer_id = i64::from_be_bytes(fields.take());
@@ -258,9 +249,9 @@ fn decode_entry(bytes: &[u8]) -> (i64, ProducerEntry, bool) {
     entry.last_timestamp = i64::from_be_bytes(fields.take());
     entry.coordinator_epoch = i32::from_be_bytes(fields.take());
     entry.transaction_first_offset = Some(i64::from_be_bytes(fields.take())).filter(|offset| *offset >= 0);
-    let mut sound = producer_id >= 0;
+    let mut is_valid = producer_id >= 0;
     if last_offset >= 0 {
-        sound &= last_sequence >= 0 && offset_delta >= 0 && i64::from(offset_delta) <= last_offset;
+        is_valid &= last_sequence >= 0 && offset_delta >= 0 && i64::from(offset_delta) <= last_offset;
         entry.push(BatchMetadata {
             last_sequence,
             last_offset,
@@ -268,5 +259,5 @@ fn decode_entry(bytes: &[u8]) -> (i64, ProducerEntry, bool) {
             timestamp: entry.last_timestamp,
         });
     }
-    (producer_id, entry, sound)
+    (producer_id, entry, is_valid)
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 const LIMIT: usize = 100;
 
-/// The header of a batch as it stands in a log.
+/// The header of a batch at `base_offset`, with `count` sequences starting at `first`.
 fn header(producer_id: i64, epoch: i16, first: i32, count: i32, base_offset: i64) -> BatchHeader {
     with_attributes(producer_id, epoch, first, count, base_offset, 0)
 }
@@ -28,7 +28,7 @@ fn with_attributes(id: i64, epoch: i16, first: i32, count: i32, base_offset: i64
     }
 }
 
-fn with(batches: &[(i64, i16, i32, i32, i64)]) -> ProducerStates {
+fn states_with(batches: &[(i64, i16, i32, i32, i64)]) -> ProducerStates {
     let mut states = ProducerStates::new(LIMIT);
     for (id, epoch, first, count, offset) in batches {
         states.record(&header(*id, *epoch, *first, *count, *offset), 1000 + offset);
@@ -37,7 +37,7 @@ fn with(batches: &[(i64, i16, i32, i32, i64)]) -> ProducerStates {
 }
 
 #[test]
-fn a_batch_is_remembered_with_the_time_that_its_leader_has_stamped() {
+fn cached_batch_keeps_leaders_log_append_time() {
     let log_append_time = 8;
     let stamped = BatchHeader {
         max_timestamp: 943,
@@ -50,8 +50,8 @@ fn a_batch_is_remembered_with_the_time_that_its_leader_has_stamped() {
 }
 
 #[test]
-fn sequences_follow_one_another() {
-    let states = with(&[(7, 0, 0, 10, 0), (7, 0, 10, 1, 10)]);
+fn rejects_out_of_order_sequence() {
+    let states = states_with(&[(7, 0, 0, 10, 0), (7, 0, 10, 1, 10)]);
     assert_eq!(states.check(&header(7, 0, 11, 5, 0)), Ok(SequenceCheck::New));
     for wrong in [12, 9, 0] {
         assert_eq!(
@@ -69,7 +69,7 @@ fn sequences_follow_one_another() {
 
 #[test]
 fn a_producer_without_epoch_may_send_any_sequence_once() {
-    let states = with(&[(7, -1, 0, 10, 0)]);
+    let states = states_with(&[(7, -1, 0, 10, 0)]);
     for epoch in [-1, 0, 3] {
         assert_eq!(states.check(&header(7, epoch, 55, 5, 0)), Ok(SequenceCheck::New));
     }
@@ -84,8 +84,8 @@ fn a_producer_without_epoch_may_send_any_sequence_once() {
 }
 
 #[test]
-fn a_repeat_answers_the_original_offsets() {
-    let mut states = with(&[(7, 0, 0, 10, 100), (7, 0, 10, 5, 200)]);
+fn duplicate_returns_original_offsets() {
+    let mut states = states_with(&[(7, 0, 0, 10, 100), (7, 0, 10, 5, 200)]);
     assert_eq!(
         states.check(&header(7, 0, 0, 10, 0)),
         Ok(SequenceCheck::Duplicate {
@@ -112,9 +112,9 @@ fn a_repeat_answers_the_original_offsets() {
 #[test]
 fn sequences_wrap_to_zero() {
     let max = i32::MAX;
-    let mut states = with(&[(7, 0, max - 4, 5, 0)]);
+    let mut states = states_with(&[(7, 0, max - 4, 5, 0)]);
     assert_eq!(states.check(&header(7, 0, 0, 1, 0)), Ok(SequenceCheck::New));
-    states = with(&[(7, 0, max - 4, 10, 0)]);
+    states = states_with(&[(7, 0, max - 4, 10, 0)]);
     assert_eq!(states.get(7).unwrap().last_sequence(), 4);
     assert_eq!(states.check(&header(7, 0, 5, 1, 0)), Ok(SequenceCheck::New));
     assert!(matches!(
@@ -128,8 +128,8 @@ fn sequences_wrap_to_zero() {
 }
 
 #[test]
-fn epochs_begin_at_zero_and_never_go_back() {
-    let mut states = with(&[(7, 3, 40, 10, 0)]);
+fn new_epoch_starts_at_sequence_zero_and_fences_old_epoch() {
+    let mut states = states_with(&[(7, 3, 40, 10, 0)]);
     assert_eq!(
         states.check(&header(8, 3, 77, 1, 0)),
         Ok(SequenceCheck::New),
@@ -171,7 +171,7 @@ fn batches_without_producer_are_always_new() {
 
 #[test]
 fn idle_producers_expire() {
-    let mut states = with(&[(1, 0, 0, 1, 0), (2, 0, 0, 1, 50)]);
+    let mut states = states_with(&[(1, 0, 0, 1, 0), (2, 0, 0, 1, 50)]);
     assert_eq!(states.expire(1099, 100), 0);
     assert_eq!(states.expire(1100, 100), 1);
     assert_eq!(states.iter().map(|(id, _)| id).collect::<Vec<_>>(), [2]);
@@ -188,17 +188,17 @@ fn idle_producers_expire() {
 }
 
 #[test]
-fn a_clock_that_was_set_back_does_not_keep_producers() {
-    let mut states = with(&[(1, 0, 0, 1, 0)]);
-    // Its time begins now, not once the clock is where it was.
+fn producers_still_expire_after_clock_moves_backwards() {
+    let mut states = states_with(&[(1, 0, 0, 1, 0)]);
+    // The idle time restarts from the new clock value.
     assert_eq!(states.expire(500, 100), 0);
     assert_eq!(states.expire(599, 100), 0);
     assert_eq!(states.expire(600, 100), 1);
 }
 
 #[test]
-fn a_clock_that_jumps_makes_no_producer_old() {
-    let mut states = with(&[(1, 0, 0, 1, 0)]);
+fn forward_clock_jump_does_not_expire_producers() {
+    let mut states = states_with(&[(1, 0, 0, 1, 0)]);
     states.expire(1_000, 100);
     states.follow_clock(50_000, 51_010);
     assert_eq!(states.expire(51_010, 100), 0);
@@ -206,7 +206,7 @@ fn a_clock_that_jumps_makes_no_producer_old() {
 }
 
 #[test]
-fn a_full_table_refuses_new_producers_only() {
+fn partition_limit_rejects_only_new_producers() {
     let mut states = ProducerStates::new(2);
     states.record(&header(1, 0, 0, 1, 0), 1000);
     states.record(&header(2, 0, 0, 1, 1), 2000);
@@ -223,37 +223,37 @@ fn a_full_table_refuses_new_producers_only() {
 }
 
 #[test]
-fn logs_share_a_room_and_a_full_one_refuses_new_producers_only() {
-    let room = ProducerBudget::new(3);
-    let mut one = ProducerStates::new(10).in_room(&room);
-    let mut other = ProducerStates::new(10).in_room(&room);
+fn shared_node_budget_rejects_only_new_producers() {
+    let budget = ProducerBudget::new(3);
+    let mut one = ProducerStates::new(10).in_room(&budget);
+    let mut other = ProducerStates::new(10).in_room(&budget);
     one.record(&header(1, 0, 0, 1, 0), 1000);
     one.record(&header(2, 0, 0, 1, 1), 1000);
     other.record(&header(1, 0, 0, 1, 0), 5000);
     one.record(&header(1, 0, 1, 1, 2), 5000);
-    assert!(room.is_full());
+    assert!(budget.is_full());
     let refused = Err(SequenceError::TooManyProducersOnNode {
         producer_id: 3,
         limit: 3,
     });
     assert_eq!(other.check(&header(3, 0, 0, 1, 0)), refused);
     assert_eq!(other.check(&header(1, 0, 1, 1, 0)), Ok(SequenceCheck::New));
-    // What is in the log is noted all the same.
+    // Batches already in the log are tracked even over the limit.
     other.record(&header(4, 0, 0, 1, 0), 5000);
     let copy = other.clone();
-    assert_eq!(room.used(), 6);
+    assert_eq!(budget.used(), 6);
     drop(copy);
     assert_eq!(one.expire(6000, 3000), 1);
-    assert_eq!(room.used(), 3);
+    assert_eq!(budget.used(), 3);
     other.clear();
     assert_eq!(other.check(&header(3, 0, 0, 1, 0)), Ok(SequenceCheck::New));
     let moved = one.in_room(&ProducerBudget::default());
-    assert_eq!((moved.len(), room.used()), (1, 0));
+    assert_eq!((moved.len(), budget.used()), (1, 0));
 }
 
 #[test]
-fn the_snapshot_is_kafkas() {
-    let mut states = with(&[(0x0102, 3, 40, 10, 500)]);
+fn snapshot_matches_kafka_format() {
+    let mut states = states_with(&[(0x0102, 3, 40, 10, 500)]);
     states.record_coordinator_epoch(0x0102, 9);
     let bytes = states.encode_snapshot();
     let mut expected = vec![0, 0, 0, 1];
@@ -270,8 +270,8 @@ fn the_snapshot_is_kafkas() {
 }
 
 #[test]
-fn a_snapshot_keeps_what_a_retry_needs() {
-    let mut states = with(&[(7, 0, 0, 10, 100), (7, 0, 10, 5, 200)]);
+fn duplicates_are_detected_after_snapshot_reload() {
+    let mut states = states_with(&[(7, 0, 0, 10, 100), (7, 0, 10, 5, 200)]);
     states.record(&with_attributes(9, 2, 0, 1, 205, 0x10), 1300);
     states.record(&with_attributes(5, 1, -1, 1, 206, 0x30), 1301); // a marker is all that is left of producer 5
     let again = ProducerStates::decode_snapshot(&states.encode_snapshot(), LIMIT).unwrap();
@@ -291,8 +291,8 @@ fn a_snapshot_keeps_what_a_retry_needs() {
 }
 
 #[test]
-fn damaged_snapshots_are_refused() {
-    let good = with(&[(7, 0, 0, 10, 100), (8, 0, 0, 10, 110)]).encode_snapshot();
+fn rejects_corrupt_snapshots() {
+    let good = states_with(&[(7, 0, 0, 10, 100), (8, 0, 0, 10, 110)]).encode_snapshot();
     for at in 0..good.len() {
         let mut bad = good.clone();
         bad[at] ^= 0x10;
@@ -322,7 +322,7 @@ fn damaged_snapshots_are_refused() {
 }
 
 proptest! {
-    /// A producer that retries at random, against a log that appends what it is told to.
+    /// A producer retries random earlier batches, with snapshot reloads in between.
     #[test]
     fn every_batch_is_appended_once(
         start in prop_oneof![Just(0i32), Just(i32::MAX - 20)],
@@ -355,18 +355,18 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_answered_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..120)) {
+    fn decoding_arbitrary_snapshot_does_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..120)) {
         let _ = ProducerStates::decode_snapshot(&bytes, LIMIT);
     }
 }
 
 #[test]
-fn what_was_before_an_unknown_producer_s_first_batch_is_no_repeat() {
+fn sequences_before_producers_first_batch_are_not_duplicates() {
     let batches: Vec<_> = (1..9).map(|n| (7, 0, n * 10, 10, i64::from(n) * 10)).collect();
-    let states = with(&batches);
+    let states = states_with(&batches);
     let repeat = |epoch, first, count| states.forgotten_repeat(&header(7, epoch, first, count, 0));
     assert_eq!([repeat(0, 10, 10), repeat(0, 30, 10)], [Some(49); 2]);
-    // Never written, partly written, kept, yet to come, of another epoch.
+    // In order: never written, partly written, partly cached, cached, a future sequence, another epoch.
     let others = [
         (0, 0, 10),
         (0, 9, 2),
@@ -382,15 +382,15 @@ fn what_was_before_an_unknown_producer_s_first_batch_is_no_repeat() {
 }
 
 proptest! {
-    /// With gaps, as the cleaner leaves them, new epochs, and sequences that go round.
+    /// Includes compaction gaps, epoch bumps and sequence wraparound.
     #[test]
-    fn a_forgotten_repeat_is_in_the_log_and_nothing_is_missing_since(
+    fn evicted_batch_is_duplicate_only_if_sequences_are_contiguous(
         start in prop_oneof![0..5, i32::MAX - 40..=i32::MAX],
         steps in proptest::collection::vec((1..4i32, 0..20u8), 1..40),
     ) {
         let mut states = ProducerStates::new(LIMIT);
         let (mut epoch, mut next, mut offset) = (0, start, 0);
-        // Each batch, whether it was written or left out.
+        // Each batch, and whether it was written.
         let mut all = Vec::new();
         for (count, fate) in steps {
             if fate == 0 {

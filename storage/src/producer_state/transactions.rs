@@ -1,16 +1,17 @@
-//! What a leader checks of transactions before it appends (KIP-98, KIP-890), and what a marker ends.
+//! The leader's checks of transactional batches and markers before an append (KIP-98, KIP-890).
 //!
-//! Invariant: a transaction begins only on a word of its coordinator that is younger than any marker here that could have ended it.
+//! Invariant: a transaction starts only with a coordinator verification that is newer than any marker that could have
+//! ended it.
 
 #[cfg(test)]
 mod tests;
 
-use super::{NO_EPOCH, NO_SEQUENCE, ProducerStates, SequenceCheck, SequenceError, is_coordinators};
+use super::{NO_EPOCH, NO_SEQUENCE, ProducerStates, SequenceCheck, SequenceError, is_coordinator_batch};
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::{Admission, Admitted, BatchHeader, Guard, Marker};
 
 impl ProducerStates {
-    /// Whether the coordinator has to be asked before this producer's transactional batch is appended to a log that ends at `log_end`.
+    /// Whether this producer's transactional batch must be verified with the coordinator before it is appended.
     pub fn admission(
         &self,
         producer_id: i64,
@@ -33,7 +34,7 @@ impl ProducerStates {
         }
     }
 
-    /// As [`Self::check`], with all that transactions add, for the leader of `leader_epoch`. `batch` is the whole batch.
+    /// Like [`Self::check`], plus the transaction checks, on the leader of `leader_epoch`. `batch` includes the header.
     pub fn admit(
         &self,
         (header, batch): (&BatchHeader, &[u8]),
@@ -47,7 +48,7 @@ impl ProducerStates {
         if let Some(marker) = Marker::read(header, batch) {
             self.check_marker(&marker, admitted == Admitted::InLaterEpoch)?;
         } else if header.is_of_transaction() {
-            self.check_beginning(header, admitted, leader_epoch)?;
+            self.check_txn_start(header, admitted, leader_epoch)?;
         } else if checked.is_ok() && self.open_since(header.producer_id).is_some() {
             return Err(SequenceError::TransactionState {
                 producer_id: header.producer_id,
@@ -57,18 +58,18 @@ impl ProducerStates {
         checked
     }
 
-    /// Where a producer's open transaction begins.
+    /// First offset of a producer's open transaction.
     pub fn open_since(&self, producer_id: i64) -> Option<i64> {
         self.get(producer_id)?.transaction_first_offset
     }
 
-    /// Where the open transactions begin, in no order.
+    /// First offsets of all open transactions, unordered.
     pub fn open_transactions(&self) -> impl Iterator<Item = i64> {
         self.iter().filter_map(|(_, entry)| entry.transaction_first_offset)
     }
 
-    /// As [`Self::record`], with the marker that is in the batch, if any. Answers where the producer's transaction began that was open
-    /// before.
+    /// Like [`Self::record`], given the batch's marker, if any. Returns the first offset of the transaction that was
+    /// open before this batch.
     pub fn record_with(&mut self, header: &BatchHeader, marker: Option<Marker>, append_timestamp: i64) -> Option<i64> {
         let was_open = header.is_of_transaction().then(|| self.open_since(header.producer_id));
         self.record(header, append_timestamp);
@@ -83,7 +84,7 @@ impl ProducerStates {
         known.is_some_and(|known| known.epoch == epoch && known.transaction_first_offset.is_some())
     }
 
-    fn check_beginning(
+    fn check_txn_start(
         &self,
         header: &BatchHeader,
         admitted: Admitted,
@@ -99,7 +100,8 @@ impl ProducerStates {
         };
         let known = self.get(producer_id);
         let may_have_ended = match known {
-            // Its marker would have a later epoch, and the batch be refused for that. One of the same epoch has ended the one before.
+            // This transaction's marker would have bumped the epoch and fenced the batch. A marker with the same epoch
+            // ended the previous transaction.
             Some(known) if guard.bumps_epochs && known.epoch == header.producer_epoch => false,
             Some(known) => guard.log_end < known.markers_below,
             None => guard.log_end < self.markers_below,
@@ -113,7 +115,7 @@ impl ProducerStates {
             let reason = "a transaction of an earlier epoch has no marker in this partition";
             return Err(SequenceError::TransactionState { producer_id, reason });
         }
-        if guard.bumps_epochs && known.is_none() && header.base_sequence != 0 && !is_coordinators(header) {
+        if guard.bumps_epochs && known.is_none() && header.base_sequence != 0 && !is_coordinator_batch(header) {
             return Err(SequenceError::OutOfOrderSequence {
                 producer_id,
                 epoch: header.producer_epoch,
@@ -125,13 +127,14 @@ impl ProducerStates {
         Ok(())
     }
 
-    /// Of a marker whose epoch is not older than its producer's.
+    /// Checks a marker whose producer epoch has already been validated.
     fn check_marker(&self, marker: &Marker, bumps_epoch: bool) -> Result<(), SequenceError> {
         let producer_id = marker.producer_id;
         let Some(known) = self.get(producer_id) else {
             return Ok(());
         };
-        // It ended the transaction before this one, and comes once more. The last epoch has no later one to be ended by.
+        // Reject a late duplicate of the previous transaction's marker. The maximum epoch is exempt, since it cannot be
+        // bumped.
         let is_late = bumps_epoch && self.is_open(producer_id, marker.producer_epoch) && known.epoch < i16::MAX;
         if is_late {
             return Err(SequenceError::InvalidProducerEpoch {

@@ -1,4 +1,4 @@
-//! The attributes of a batch: what the bits say.
+//! The attribute bits of a batch.
 
 use std::fmt;
 
@@ -10,15 +10,15 @@ const LOG_APPEND_TIME: i16 = 0x08;
 const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
-/// Every bit that has a meaning; the others are dropped when the attributes are written anew, as Kafka does.
-const KNOWN: i16 = 0x7f;
+/// All defined bits. As in Kafka, the others are cleared when the attributes are rewritten.
+const KNOWN_BITS: i16 = 0x7f;
 
-/// What the timestamps of a batch's records are (`message.timestamp.type`).
+/// The meaning of a batch's timestamps (`message.timestamp.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TimestampType {
-    /// Each record has its own, given by the producer.
+    /// The producer sets each record's timestamp.
     CreateTime,
-    /// All have that of the append, which stands as the batch's max timestamp.
+    /// All records have the broker's append time, stored as the batch's max timestamp.
     LogAppendTime,
 }
 
@@ -33,7 +33,6 @@ impl Attributes {
         Codec::from_id(id).ok_or(BatchError::UnknownCodec { id })
     }
 
-    /// What the records' timestamps are.
     pub fn timestamp_type(self) -> TimestampType {
         if self.0 & LOG_APPEND_TIME == 0 {
             TimestampType::CreateTime
@@ -47,7 +46,7 @@ impl Attributes {
         self.0 & TRANSACTIONAL != 0
     }
 
-    /// Whether the records are for brokers and clients alone, such as the markers that end a transaction.
+    /// Whether this is a control batch, such as a transaction marker.
     pub fn is_control(self) -> bool {
         self.0 & CONTROL != 0
     }
@@ -57,38 +56,35 @@ impl Attributes {
         self.0 & DELETE_HORIZON != 0
     }
 
-    /// The same with another codec.
     pub fn with_codec(self, codec: Codec) -> Self {
-        Self((self.0 & KNOWN & !CODEC_MASK) | i16::from(codec.id()))
+        Self((self.0 & KNOWN_BITS & !CODEC_MASK) | i16::from(codec.id()))
     }
 
-    /// The same with another timestamp type.
     pub fn with_timestamp_type(self, timestamp_type: TimestampType) -> Self {
-        self.with(LOG_APPEND_TIME, timestamp_type == TimestampType::LogAppendTime)
+        self.with_bit(LOG_APPEND_TIME, timestamp_type == TimestampType::LogAppendTime)
     }
 
-    /// The same, transactional.
+    /// Sets the transactional bit.
     pub fn transactional(self) -> Self {
-        self.with(TRANSACTIONAL, true)
+        self.with_bit(TRANSACTIONAL, true)
     }
 
-    /// The same, for control records.
+    /// Sets the control bit.
     pub fn control(self) -> Self {
-        self.with(CONTROL, true)
+        self.with_bit(CONTROL, true)
     }
 
-    /// The same, with the base timestamp as the delete horizon.
+    /// Marks the base timestamp as the delete horizon.
     pub fn with_delete_horizon(self) -> Self {
-        self.with(DELETE_HORIZON, true)
+        self.with_bit(DELETE_HORIZON, true)
     }
 
-    /// The same without a delete horizon.
     pub fn without_delete_horizon(self) -> Self {
-        self.with(DELETE_HORIZON, false)
+        self.with_bit(DELETE_HORIZON, false)
     }
 
-    fn with(self, bit: i16, set: bool) -> Self {
-        Self((self.0 & KNOWN & !bit) | if set { bit } else { 0 })
+    fn with_bit(self, bit: i16, set: bool) -> Self {
+        Self((self.0 & KNOWN_BITS & !bit) | if set { bit } else { 0 })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Builds batches of our own: records of internal topics, of tests and tools.
+//! Builds batches for internal topics, tests and tools.
 
 use bytes::Bytes;
 
@@ -6,7 +6,7 @@ use super::record::write_record;
 use super::{Attributes, BatchError, BatchHeader, MAGIC, TimestampType};
 use crate::compression::{Codec, compress};
 
-/// Collects records and makes a batch of them, of base offset 0 and leader epoch −1 unless told otherwise.
+/// Builds a batch from records. The base offset defaults to 0 and the leader epoch to −1.
 ///
 /// ```
 /// use storage::compression::Codec;
@@ -66,7 +66,6 @@ impl BatchBuilder {
         self
     }
 
-    /// The leader's epoch.
     pub fn leader_epoch(mut self, epoch: i32) -> Self {
         self.header.leader_epoch = epoch;
         self
@@ -139,7 +138,6 @@ impl BatchBuilder {
         self.count
     }
 
-    /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
@@ -149,22 +147,22 @@ impl BatchBuilder {
         self.records.len()
     }
 
-    /// The batch. Panics without records, or with 2 GiB of them: use [`BatchBuilder::try_build`] where either can be.
+    /// Builds the batch. Panics if it is empty or reaches 2 GiB; see [`BatchBuilder::try_build`].
     pub fn build(&self) -> Bytes {
         self.try_build()
             .expect("there are records, and less than 2 GiB of them")
     }
 
-    /// The batch, or [`BatchError::NotABatch`] without records or with 2 GiB of them.
+    /// Builds the batch, or fails with [`BatchError::NotABatch`] if it is empty or reaches 2 GiB.
     pub fn try_build(&self) -> Result<Bytes, BatchError> {
         let mut header = self.header;
-        let refused = BatchError::NotABatch {
+        let error = BatchError::NotABatch {
             record_count: self.count,
             size: self.records.len(),
         };
         match i32::try_from(self.count) {
             Ok(count) if count > 0 && i32::try_from(self.records.len()).is_ok() => header.record_count = count,
-            _ => return Err(refused),
+            _ => return Err(error),
         }
         header.last_offset_delta = header.record_count - 1;
         if let Some(now_ms) = self.log_append_time {
@@ -178,8 +176,8 @@ impl BatchBuilder {
     }
 }
 
-/// The batch that has the offsets from `base_offset` up to `next_offset`, at most 2³¹ − 1 of them, and no records, as
-/// compaction leaves some: who reads it goes on behind it.
+/// An empty batch that covers `base_offset..next_offset`, at most 2³¹ − 1 offsets. Consumers skip it, like the empty
+/// batches that compaction leaves.
 pub fn without_records(base_offset: i64, next_offset: i64, leader_epoch: i32) -> Bytes {
     let last_offset_delta =
         i32::try_from(next_offset - base_offset - 1).expect("no more offsets than a batch can have");
@@ -210,7 +208,7 @@ pub fn skipping(count: i32, now_ms: i64) -> (BatchHeader, Bytes) {
 }
 
 impl BatchHeader {
-    /// Whether this is a batch of [`skipping`]: no record was removed from it.
+    /// Whether [`skipping`] created this batch, as opposed to compaction or repair emptying it.
     pub fn is_skipping(&self) -> bool {
         self.record_count == 0 && self.producer_id < 0 && self.base_sequence == SKIP_MARK
     }

@@ -1,13 +1,13 @@
-//! Why a batch is refused, and which of Kafka's errors its producer is told.
+//! Batch validation errors and the Kafka errors they map to.
 
 use thiserror::Error;
 
 use crate::compression::CompressionError;
 
-/// Kafka's error for a refused batch. The protocol's numbers are given at the edge.
+/// The Kafka error for a rejected batch. The protocol layer maps it to a numeric code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ErrorClass {
-    /// `CORRUPT_MESSAGE` (2): the bytes are not those that the producer meant; clients try again.
+    /// `CORRUPT_MESSAGE` (2): the batch is corrupt. Clients retry.
     CorruptMessage,
     /// `MESSAGE_TOO_LARGE` (10): clients split the batch if it has several records.
     MessageTooLarge,
@@ -17,37 +17,32 @@ pub enum ErrorClass {
     InvalidTimestamp,
     /// `UNSUPPORTED_COMPRESSION_TYPE` (76).
     UnsupportedCompressionType,
-    /// `INVALID_RECORD` (87): whole, but not allowed here; clients give up.
+    /// `INVALID_RECORD` (87): the batch is intact but invalid. Clients do not retry.
     InvalidRecord,
 }
 
-/// A record for which its batch is refused (KIP-467; `record_errors` in a ProduceResponse from v8 on).
+/// A record that caused its batch to be rejected (KIP-467; `record_errors` in Produce v8 and later).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRejection {
-    /// The record's place in the batch, from 0.
+    /// Index of the record in the batch.
     pub index: i32,
-    /// What is wrong with it, for people.
+    /// A human-readable reason.
     pub message: String,
 }
 
-/// Why bytes are not a batch, or not one that may be appended.
+/// Why a batch is malformed or cannot be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum BatchError {
-    /// No batch is there as a whole.
     #[error("expected exactly one record batch, but the {found} bytes contain no complete batch")]
-    NoBatch {
-        /// Bytes given.
-        found: usize,
-    },
-    /// More than one.
+    NoBatch { found: usize },
     #[error("expected exactly one record batch, but found several")]
     SeveralBatches,
-    /// A declared length that no batch can have.
+    /// The declared length is smaller than a header.
     #[error("the batch length is {found}, but the minimum is {least}")]
     InvalidLength {
         /// The declared length, in bytes after the length field.
         found: i32,
-        /// The least possible.
+        /// The minimum valid length.
         least: i32,
     },
     /// The bytes end before the batch does.
@@ -55,35 +50,21 @@ pub enum BatchError {
     Truncated {
         /// The batch's size by its header.
         expected: usize,
-        /// Bytes given.
         found: usize,
     },
-    /// A message format before v2. Kafka no longer takes those.
+    /// A message format before v2, which Kafka no longer accepts.
     #[error("message format v{magic} is not supported, only v2 is")]
     OldMagic {
         /// 0 or 1.
         magic: i8,
     },
-    /// A magic that no format has.
     #[error("unknown magic byte {magic}, expected 2")]
-    UnknownMagic {
-        /// As found.
-        magic: i8,
-    },
-    /// The bytes are damaged.
+    UnknownMagic { magic: i8 },
     #[error("the batch is corrupt: its CRC32C is {computed:08x}, but its header has {stored:08x}")]
-    CrcMismatch {
-        /// In the header.
-        stored: u32,
-        /// Of the bytes.
-        computed: u32,
-    },
+    CrcMismatch { stored: u32, computed: u32 },
     /// A producer numbers its records from 0; the log gives them their offsets.
     #[error("the base offset of a produced batch must be 0, but is {found}")]
-    BaseOffset {
-        /// As found.
-        found: i64,
-    },
+    BaseOffset { found: i64 },
     /// Larger than `max.message.bytes`.
     #[error("the batch has {size} bytes, which exceeds max.message.bytes ({limit})")]
     TooLarge {
@@ -100,77 +81,59 @@ pub enum BatchError {
         /// The topic's limit.
         limit: usize,
     },
-    /// A codec that there is not. (Kafka answers with an unknown server error; the nearest true one is given.)
+    /// An undefined codec id. Kafka returns `UNKNOWN_SERVER_ERROR`; Weir returns the more specific error.
     #[error("unknown compression codec {id}")]
-    UnknownCodec {
-        /// As found.
-        id: u8,
-    },
+    UnknownCodec { id: u8 },
     /// zstd needs Produce v7 (KIP-110).
     #[error("zstd requires a newer version of the Produce request")]
     ZstdNotAllowed,
-    /// The record count is not positive, or does not fit the last offset.
+    /// The record count is not positive, or does not match the last offset delta.
     #[error("the batch declares {record_count} records and a last offset delta of {last_offset_delta}")]
-    InvalidCount {
-        /// As declared.
-        record_count: i32,
-        /// As declared.
-        last_offset_delta: i32,
-    },
+    InvalidCount { record_count: i32, last_offset_delta: i32 },
     /// Only brokers write control records.
     #[error("clients may not write control records")]
     Control,
-    /// An idempotent producer numbers its batches.
+    /// The batch has a producer id but a negative sequence number.
     #[error("the batch of producer {producer_id} has the invalid sequence number {base_sequence}")]
-    InvalidSequence {
-        /// Whose batch.
-        producer_id: i64,
-        /// As found, negative.
-        base_sequence: i32,
-    },
-    /// A record's bytes make no record.
+    InvalidSequence { producer_id: i64, base_sequence: i32 },
+    /// A record cannot be parsed.
     #[error("record {index} is malformed: {reason}")]
     MalformedRecord {
-        /// The record's place in the batch, from 0.
+        /// Index of the record in the batch.
         index: i32,
-        /// What is wrong.
         reason: &'static str,
     },
-    /// More bytes than the declared records take.
+    /// Bytes remain after the declared number of records.
     #[error("the batch has trailing bytes after its {record_count} records")]
-    TrailingBytes {
-        /// As declared.
-        record_count: i32,
-    },
-    /// The records of a compressed batch do not count up by one.
+    TrailingBytes { record_count: i32 },
+    /// The offset deltas of a compressed batch are not consecutive.
     #[error("the record offsets in the compressed batch are not consecutive")]
     OffsetsInCompressed,
-    /// The records cannot be decompressed within the limit, or not be compressed.
+    /// Compression or decompression failed, or exceeded the size limit.
     #[error(transparent)]
     Compression(#[from] CompressionError),
-    /// Records break the topic's rules.
+    /// Some records violate the topic's key or timestamp settings.
     #[error("{total} records failed validation; the first: {}", .rejections.first().map_or("", |r| &r.message))]
     Rejected {
-        /// Whether any of them has a timestamp out of bounds.
+        /// Whether any record was rejected for its timestamp.
         timestamp: bool,
-        /// How many there are.
+        /// Number of rejected records.
         total: u64,
-        /// The first of them ([`super::MAX_REJECTIONS`]).
+        /// The first [`super::MAX_REJECTIONS`] rejected records.
         rejections: Vec<RecordRejection>,
     },
     /// A batch cannot be built: no records, or 2 GiB of them.
     #[error("cannot build a batch of {record_count} records in {size} bytes")]
     NotABatch {
-        /// Records given.
         record_count: usize,
-        /// Their size, in bytes.
+        /// Total size of the records in bytes.
         size: usize,
     },
 }
 
 impl BatchError {
-    /// Whether what was sent is not one batch of a format that the request may hold, which is seen before a log is looked
-    /// at (Kafka: `ProduceRequest.validateRecords`).
+    /// Whether this is a request-level error, detected before the log is accessed: the data is not exactly one batch in
+    /// a format that the request allows (Kafka: `ProduceRequest.validateRecords`).
     pub fn is_of_request(&self) -> bool {
         matches!(
             self,
@@ -178,7 +141,7 @@ impl BatchError {
         )
     }
 
-    /// Which of Kafka's errors this is.
+    /// The corresponding Kafka error.
     pub fn class(&self) -> ErrorClass {
         match self {
             Self::InvalidLength { .. }
@@ -205,7 +168,7 @@ impl BatchError {
         }
     }
 
-    /// The records at fault, where single ones are.
+    /// The individually rejected records, if any.
     pub fn rejections(&self) -> &[RecordRejection] {
         match self {
             Self::Rejected { rejections, .. } => rejections,

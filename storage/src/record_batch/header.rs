@@ -1,44 +1,44 @@
-//! The header of a batch: read, checked, stamped.
+//! Parsing, validation and encoding of batch headers.
 
 use bytes::Bytes;
 
 use super::{Attributes, BatchError, HEADER_LEN, LOG_OVERHEAD, PREFIX_LEN};
 
-/// Magic of the only format there is.
+/// The magic byte of message format v2, the only supported format.
 pub const MAGIC: i8 = 2;
-/// Of the magic byte, in every format there ever was.
+/// Position of the magic byte, which is the same in all message formats.
 pub(super) const MAGIC_AT: usize = 16;
 pub(super) const CRC_AT: usize = 17;
 /// The CRC covers everything from here.
 pub(super) const ATTRIBUTES_AT: usize = 21;
 pub(super) const MAX_TIMESTAMP_AT: usize = 35;
-/// The least batch length: a header without records.
-pub(super) const LEAST_LENGTH: i32 = (HEADER_LEN - LOG_OVERHEAD) as i32;
+/// The batch length of a header without records.
+pub(super) const MIN_BATCH_LENGTH: i32 = (HEADER_LEN - LOG_OVERHEAD) as i32;
 
 /// The 61 bytes before a batch's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
-    /// Offset of the first record; 0 as produced, given by the log.
+    /// Offset of the first record. Producers send 0, and the log assigns it.
     pub base_offset: i64,
     /// Bytes after this field.
     pub batch_length: i32,
     /// The leader's epoch when it was appended.
     pub leader_epoch: i32,
-    /// 2.
+    /// Always [`MAGIC`].
     pub magic: i8,
     /// CRC32C of everything from the attributes on.
     pub crc: u32,
     /// Codec, timestamp type and the other bits.
     pub attributes: Attributes,
-    /// Offset of the last record, from `base_offset`. It stays when compaction drops that record.
+    /// Offset of the last record relative to `base_offset`. Unchanged if compaction drops that record.
     pub last_offset_delta: i32,
-    /// Timestamp from which the records' are counted, ms since the epoch; the delete horizon if the attributes say so.
+    /// Base of the records' timestamp deltas, in ms since the epoch. Also the delete horizon if that attribute is set.
     pub base_timestamp: i64,
     /// Largest timestamp of the records, or the time of the append ([`super::TimestampType`]); −1 if there is none.
     pub max_timestamp: i64,
-    /// The producer, −1 if it has no id.
+    /// −1 if the producer is not idempotent.
     pub producer_id: i64,
-    /// Its epoch, −1 without an id.
+    /// −1 without a producer id.
     pub producer_epoch: i16,
     /// Sequence number of the first record, −1 without an id.
     pub base_sequence: i32,
@@ -73,10 +73,10 @@ impl BatchHeader {
             record_count: i32::from_be_bytes(fields.take()),
         };
         check_magic(header.magic)?;
-        if header.batch_length < LEAST_LENGTH {
+        if header.batch_length < MIN_BATCH_LENGTH {
             return Err(BatchError::InvalidLength {
                 found: header.batch_length,
-                least: LEAST_LENGTH,
+                least: MIN_BATCH_LENGTH,
             });
         }
         Ok(header)
@@ -102,21 +102,21 @@ impl BatchHeader {
         self.producer_id >= 0
     }
 
-    /// Whether it belongs to a producer's transaction: as records of it, or as its marker.
+    /// Whether this is a transactional data batch or a transaction marker.
     pub fn is_of_transaction(&self) -> bool {
         self.has_producer() && (self.attributes.is_transactional() || self.attributes.is_control())
     }
 
-    /// Sequence number of the last record: after `i32::MAX` comes 0. −1 without one.
+    /// Sequence number of the last record, wrapping after `i32::MAX`, or −1 if the batch has none.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
         }
-        // Modulo 2³¹, which is what is left without the sign bit.
+        // Masking the sign bit wraps modulo 2³¹.
         self.base_sequence.wrapping_add(self.last_offset_delta) & i32::MAX
     }
 
-    /// Puts this header before compressed or plain records, with the length and CRC that these give.
+    /// Builds a batch from this header and encoded records, computing the length and CRC.
     pub(super) fn with_records(mut self, records: &[u8]) -> Result<(Self, Bytes), BatchError> {
         let size = HEADER_LEN + records.len();
         self.batch_length = i32::try_from(size - LOG_OVERHEAD).map_err(|_| BatchError::NotABatch {
@@ -130,7 +130,6 @@ impl BatchHeader {
         Ok((self, batch.into()))
     }
 
-    /// Its bytes.
     fn encode(&self) -> [u8; HEADER_LEN] {
         let mut header = [0; HEADER_LEN];
         let mut at = 0;
@@ -152,14 +151,14 @@ impl BatchHeader {
         header
     }
 
-    /// Writes this header, with the length and CRC that the records give, before those: `batch` has room for the header and
-    /// then the records, as they are to stand there. Answers the header as written.
-    pub(crate) fn put_before_records(mut self, batch: &mut [u8]) -> Result<Self, BatchError> {
-        let refused = BatchError::NotABatch {
+    /// Writes this header into the space reserved before the records in `batch`, computing the length and CRC. Returns
+    /// the final header.
+    pub(crate) fn write_into(mut self, batch: &mut [u8]) -> Result<Self, BatchError> {
+        let error = BatchError::NotABatch {
             record_count: self.record_count.unsigned_abs() as usize,
             size: batch.len(),
         };
-        self.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD).map_err(|_| refused)?;
+        self.batch_length = i32::try_from(batch.len() - LOG_OVERHEAD).map_err(|_| error)?;
         batch[..HEADER_LEN].copy_from_slice(&self.encode());
         self.crc = stamp_crc(batch);
         Ok(self)
@@ -177,7 +176,7 @@ impl Fields<'_> {
     }
 }
 
-/// Whether a magic byte is one that is served.
+/// Rejects all message formats but v2.
 pub(super) fn check_magic(magic: i8) -> Result<(), BatchError> {
     match magic {
         MAGIC => Ok(()),
@@ -213,7 +212,7 @@ pub(super) fn stamp_crc(batch: &mut [u8]) -> u32 {
     crc
 }
 
-/// The bytes of a batch that the CRC does not cover, which the log stamps.
+/// Encodes the leading fields of a batch, which the log assigns and the CRC does not cover.
 pub fn prefix(base_offset: i64, batch_length: i32, leader_epoch: i32) -> [u8; PREFIX_LEN] {
     let mut prefix = [0; PREFIX_LEN];
     prefix[..8].copy_from_slice(&base_offset.to_be_bytes());

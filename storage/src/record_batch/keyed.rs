@@ -1,36 +1,35 @@
-//! The keys of a batch's records, without a copy and without a look at values and headers: for who reads all of a log.
+//! Zero-copy iteration over record keys that skips parsing headers, for scans of a whole log.
 
 use super::record::{MALFORMED_LENGTH, nullable};
-use super::records::{at, timestamp};
+use super::records::{record_error, timestamp};
 use super::source::{ReadError, SliceSource, Source};
 use super::{BatchError, BatchHeader};
 
-/// One record, as far as has to be known of all. Ranges are bytes of the records that were given.
+/// A partially parsed record. Positions are relative to the bytes passed to [`KeyedRecords::new`].
 #[derive(Debug, Clone, Copy)]
 pub struct KeyedRecord<'a> {
-    /// Where its length begins.
+    /// Position of the record's length prefix.
     pub start: usize,
-    /// Where its timestamp begins.
+    /// Position of the timestamp delta.
     pub(crate) timestamp_at: usize,
-    /// What follows its timestamp.
+    /// Position after the timestamp delta.
     pub(crate) rest_at: usize,
-    /// Where it ends.
+    /// Position after the record.
     pub end: usize,
     pub(crate) timestamp_delta: i64,
-    /// Its offset, counted from its batch's base offset.
+    /// Offset relative to the batch's base offset.
     pub offset_delta: i32,
-    /// Its key.
     pub key: Option<&'a [u8]>,
-    /// Whether it is no tombstone.
+    /// False for a tombstone.
     pub has_value: bool,
-    /// Its value. Also `None` if the value extends beyond the record.
+    /// `None` for a tombstone, or if the value extends beyond the record.
     pub value: Option<&'a [u8]>,
     /// The header count and the headers.
     headers: &'a [u8],
 }
 
 impl<'a> KeyedRecord<'a> {
-    /// Its timestamp, given the header of its batch.
+    /// The record's timestamp, given its batch's header.
     pub fn timestamp(&self, batch: &BatchHeader) -> i64 {
         timestamp(batch, self.timestamp_delta)
     }
@@ -59,7 +58,7 @@ pub struct KeyedRecords<'a> {
 }
 
 impl<'a> KeyedRecords<'a> {
-    /// The records of the batch with this header: what follows the header, decompressed.
+    /// `bytes` are the batch's decompressed records.
     pub fn new(header: &BatchHeader, bytes: &'a [u8]) -> Self {
         KeyedRecords {
             bytes,
@@ -115,7 +114,7 @@ impl<'a> Iterator for KeyedRecords<'a> {
         if self.next >= self.count {
             return None;
         }
-        let record = self.read().map_err(|error| at(self.next, error));
+        let record = self.read().map_err(|error| record_error(self.next, error));
         self.next = if record.is_ok() { self.next + 1 } else { i32::MAX };
         Some(record)
     }

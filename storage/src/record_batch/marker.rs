@@ -14,21 +14,20 @@ const VERSION: i16 = 0;
 const ABORT: i16 = 0;
 const COMMIT: i16 = 1;
 
-/// The end of a producer's transaction.
+/// A transaction's commit or abort marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Marker {
-    /// The producer.
     pub producer_id: i64,
-    /// Its epoch from here on.
+    /// The producer's epoch after this marker.
     pub producer_epoch: i16,
-    /// The epoch of the transaction coordinator that has it written.
+    /// Epoch of the transaction coordinator that sent the marker.
     pub coordinator_epoch: i32,
-    /// Whether the transaction's records count; else they are aborted.
+    /// True for a commit, false for an abort.
     pub commits: bool,
 }
 
 impl Marker {
-    /// Its batch; `now_ms` is the wall clock.
+    /// Encodes the marker as a control batch with timestamp `now_ms`.
     pub fn batch(&self, now_ms: i64) -> ProducedBatch {
         let kind = if self.commits { COMMIT } else { ABORT };
         let key = [VERSION.to_be_bytes(), kind.to_be_bytes()].concat();
@@ -41,14 +40,14 @@ impl Marker {
         ProducedBatch::new(BatchHeader::parse(&bytes).expect("it was just built"), bytes)
     }
 
-    /// The marker in a whole batch. `None` for any other batch, and for one whose record the cleaner has taken.
+    /// Decodes a marker. Returns `None` for other batches, and for a control batch emptied by compaction.
     pub fn read(header: &BatchHeader, batch: &[u8]) -> Option<Marker> {
         if !header.attributes.is_control() || header.record_count < 1 || header.attributes.codec() != Ok(Codec::None) {
             return None;
         }
         let mut source = SliceSource::new(batch.get(HEADER_LEN..header.size())?, 0);
         let record = read_record(&mut source, |_, _| {}).ok()?;
-        // Later versions may add fields behind these.
+        // Later versions may append fields.
         let commits = match i16::from_be_bytes(*record.key?.get(2..)?.first_chunk()?) {
             ABORT => false,
             COMMIT => true,

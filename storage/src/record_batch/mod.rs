@@ -21,8 +21,8 @@
 //! varint key length (negative: null) and key, the same for the value, varint header count, and for each header a key
 //! that is not null and a value. Varints are zigzag.
 //!
-//! Invariant: whatever the bytes, nothing here panics, and nothing is allocated because a count or a length in them says
-//! so. A batch that [`validate_produced`] lets through reads back, with offsets that follow each other.
+//! Invariant: no input causes a panic, or an allocation sized by an untrusted count or length. A batch accepted by
+//! [`validate_produced`] can be read back and has consecutive offsets.
 
 mod attributes;
 mod builder;
@@ -56,7 +56,7 @@ pub use validate::{
     ProduceRules, ProducedBatch, TopicCompression, check_front, only_batch, validate_produced, validate_produced_within,
 };
 
-/// Base offset, batch length and leader epoch: what the CRC does not cover.
+/// Size of the base offset, batch length and leader epoch, which the CRC does not cover.
 pub const PREFIX_LEN: usize = 16;
 /// Everything before the records.
 pub const HEADER_LEN: usize = 61;

@@ -1,8 +1,8 @@
-//! One record of a batch: read and written.
+//! Encoding and decoding of a single record.
 
 use super::source::{ReadError, Source};
 
-/// A record as it stands in its batch, without its headers.
+/// A record's encoded fields, without its headers.
 pub(super) struct RawRecord<F> {
     /// Its size in bytes, without the length prefix.
     pub(super) length: usize,
@@ -12,10 +12,9 @@ pub(super) struct RawRecord<F> {
     pub(super) value: Option<F>,
 }
 
-/// Why a record cannot be read whose length is below 0.
 pub(super) const MALFORMED_LENGTH: ReadError = ReadError::Malformed("its length is negative");
 
-/// Reads the next record. Its headers go to `on_header` as they come. The record must be exactly as long as it says.
+/// Reads the next record, passing each header to `on_header`. The record must match its declared length.
 pub(super) fn read_record<S: Source>(
     source: &mut S,
     mut on_header: impl FnMut(S::Field, Option<S::Field>),
@@ -23,7 +22,7 @@ pub(super) fn read_record<S: Source>(
     let length = source.varint()?;
     let length = usize::try_from(length).map_err(|_| MALFORMED_LENGTH)?;
     let start = source.position();
-    source.byte()?; // attributes, without a meaning so far
+    source.byte()?; // attributes (unused)
     let timestamp_delta = source.varlong()?;
     let offset_delta = source.varint()?;
     let key = nullable(source)?;
@@ -32,7 +31,7 @@ pub(super) fn read_record<S: Source>(
     if headers < 0 {
         return Err(ReadError::Malformed("its header count is negative"));
     }
-    // Not bounded by the count but by the bytes: each turn takes at least two.
+    // The count is untrusted, but each iteration consumes at least two bytes of input.
     for _ in 0..headers {
         let key = nullable(source)?.ok_or(ReadError::Malformed("a header key is null"))?;
         on_header(key, nullable(source)?);

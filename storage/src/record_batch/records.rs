@@ -1,4 +1,4 @@
-//! The records of a batch, one after the other.
+//! Iteration over the records of a batch.
 
 use bytes::Bytes;
 
@@ -7,27 +7,24 @@ use super::source::{ReadError, SliceSource, Source};
 use super::{BatchError, BatchHeader, HEADER_LEN, TimestampType};
 use crate::compression::{Codec, decompress};
 
-/// A record with what its batch says of it. Keys and values share the memory of the batch, or of its decompressed records.
+/// A record with its absolute offset and timestamp. Key and value share the batch's (decompressed) buffer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Its offset.
     pub offset: i64,
-    /// ms since the epoch; of the append if the batch's type is that. −1 if there is none.
+    /// Create time or log append time, in ms since the epoch; −1 if there is none.
     pub timestamp: i64,
-    /// Its key.
     pub key: Option<Bytes>,
-    /// Its value; null in a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers, in order; keys may repeat.
+    /// In order; keys may repeat.
     pub headers: Vec<RecordHeader>,
 }
 
 /// A header of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordHeader {
-    /// Its key: UTF-8 by convention, which nobody checks.
+    /// UTF-8 by convention, but not validated.
     pub key: Bytes,
-    /// Its value.
     pub value: Option<Bytes>,
 }
 
@@ -41,8 +38,8 @@ pub struct Records {
 }
 
 impl Records {
-    /// Reads the batch at the front of `batch`, which must be there as a whole; what follows it is left alone. Compressed
-    /// records are decompressed at once, to `max_decompressed_bytes` at most. The CRC is not checked.
+    /// Reads the complete batch at the start of `batch`, ignoring later bytes. Decompresses eagerly, up to
+    /// `max_decompressed_bytes`. The CRC is not checked.
     pub fn new(batch: &Bytes, max_decompressed_bytes: usize) -> Result<Self, BatchError> {
         let header = BatchHeader::parse(batch)?;
         let size = header.size();
@@ -82,7 +79,7 @@ impl Records {
                 value,
             });
         })
-        .map_err(|error| at(self.next, error))?;
+        .map_err(|error| record_error(self.next, error))?;
         self.position = source.position();
         if self.next == self.header.record_count - 1 && self.position < self.bytes.len() {
             return Err(BatchError::TrailingBytes {
@@ -114,7 +111,7 @@ impl Iterator for Records {
 
 impl std::iter::FusedIterator for Records {}
 
-/// The timestamp that a record has for its readers.
+/// A record's timestamp as consumers see it.
 pub(super) fn timestamp(header: &BatchHeader, delta: i64) -> i64 {
     match header.attributes.timestamp_type() {
         TimestampType::CreateTime => header.base_timestamp.wrapping_add(delta),
@@ -122,8 +119,8 @@ pub(super) fn timestamp(header: &BatchHeader, delta: i64) -> i64 {
     }
 }
 
-/// The error of a batch for one of its records.
-pub(super) fn at(index: i32, error: ReadError) -> BatchError {
+/// Converts the read error of record `index` into a batch error.
+pub(super) fn record_error(index: i32, error: ReadError) -> BatchError {
     match error {
         ReadError::Malformed(reason) => BatchError::MalformedRecord { index, reason },
         ReadError::Compression(error) => BatchError::Compression(error),

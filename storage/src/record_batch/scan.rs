@@ -1,15 +1,15 @@
-//! One pass over the records of a produced batch: can each be read, and does it obey its topic?
+//! Validates the records of a produced batch in one pass: their encoding, keys and timestamps.
 //!
-//! Invariant: nothing is copied or kept of a record that obeys. Of those that do not, [`MAX_REJECTIONS`] are described.
+//! Invariant: records are never copied, and at most [`MAX_REJECTIONS`] invalid ones are described.
 
 use super::record::{RawRecord, read_record};
-use super::records::{at, timestamp};
+use super::records::{record_error, timestamp};
 use super::source::Source;
 use super::{BatchError, BatchHeader, ProduceRules, RecordRejection, TimestampType};
 
-/// Most records at fault that an error lists; the others are only counted.
+/// Maximum number of rejected records listed in an error. The rest are only counted.
 pub const MAX_REJECTIONS: usize = 1000;
-/// One look at every record of a batch.
+/// The state of a validation pass over one batch.
 pub(super) struct Scan<'a> {
     header: &'a BatchHeader,
     rules: &'a ProduceRules,
@@ -24,7 +24,6 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// A look that has seen no record yet.
     pub(super) fn new(header: &'a BatchHeader, rules: &'a ProduceRules, now_ms: i64) -> Self {
         Self {
             header,
@@ -38,18 +37,18 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Reads all records. A record that cannot be read, or is larger than `max_record_bytes`, ends the scan; one that breaks a rule is noted.
+    /// Reads all records. A malformed or oversized record fails the scan; violations of topic settings are collected.
     pub(super) fn read<S: Source>(&mut self, mut source: S, max_record_bytes: usize) -> Result<(), BatchError> {
         let record_count = self.header.record_count;
         for index in 0..record_count {
-            let record = read_record(&mut source, |_, _| ()).map_err(|error| at(index, error))?;
+            let record = read_record(&mut source, |_, _| ()).map_err(|error| record_error(index, error))?;
             if record.length > max_record_bytes {
                 let reason = "it is larger than max.decompressed.message.bytes";
                 return Err(BatchError::MalformedRecord { index, reason });
             }
             self.check(index, &record);
         }
-        match source.at_end().map_err(|error| at(record_count, error))? {
+        match source.at_end().map_err(|error| record_error(record_count, error))? {
             true => Ok(()),
             false => Err(BatchError::TrailingBytes { record_count }),
         }
@@ -82,7 +81,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// With Java's wrapping arithmetic, so that extreme timestamps fare as in Kafka.
+    /// Uses Java's wrapping arithmetic, so that extreme timestamps behave as in Kafka.
     fn out_of_bounds(&self, timestamp: i64) -> bool {
         let age = self.now_ms.wrapping_sub(timestamp);
         age > self.rules.before_max_ms || age.wrapping_neg() > self.rules.after_max_ms
@@ -99,7 +98,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// The look, if no record broke a rule.
+    /// Fails if any record was rejected.
     pub(super) fn finish(self) -> Result<Self, BatchError> {
         if self.rejected == 0 {
             return Ok(self);

@@ -2,40 +2,39 @@
 
 use super::BatchError;
 use super::record::read_record;
-use super::records::at;
+use super::records::record_error;
 use super::source::{SliceSource, Source};
 
-/// A record as it stands in a segment.
+/// A single record read directly from a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LoneRecord<'a> {
-    /// Its key.
     pub key: Option<&'a [u8]>,
-    /// Its value; null in a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<&'a [u8]>,
-    /// The value of the header that was asked for.
+    /// The value of the requested header.
     pub header: Option<&'a [u8]>,
 }
 
 impl<'a> LoneRecord<'a> {
-    /// The fewest bytes that a record takes.
+    /// Minimum encoded size of a record.
     pub const MIN_LEN: usize = 7;
 
-    /// How many bytes the record at the front takes, its own length included; `None` where `front` is too short to say, or
-    /// holds no record.
+    /// Size of the record at the start of `front`, including its length prefix. `None` if the prefix is truncated or
+    /// invalid.
     pub fn size(front: &[u8]) -> Option<usize> {
         let mut source = SliceSource::new(front, 0);
         let length = usize::try_from(source.varint().ok()?).ok()?;
         source.position().checked_add(length)
     }
 
-    /// The value of a header of the record at the front; of several with that name the last. Nothing where there is none, or no
-    /// record.
+    /// The value of the last header called `name` in the record at the start of `front`. `None` if it is absent or the
+    /// record is malformed.
     pub fn header(front: &'a [u8], name: &str) -> Option<&'a [u8]> {
         Self::read(front, name).ok()?.header
     }
 
-    /// Reads the record at the front, with a header of it if it has that; of several with that name the last. Its CRC is its
-    /// batch's, and so is not checked.
+    /// Reads the record at the start of `front`, and its last header called `name`. No CRC is checked, since only
+    /// batches have one.
     #[inline]
     pub fn read(front: &'a [u8], name: &str) -> Result<LoneRecord<'a>, BatchError> {
         let mut header = None;
@@ -45,7 +44,7 @@ impl<'a> LoneRecord<'a> {
                 header = value;
             }
         });
-        let record = read.map_err(|error| at(0, error))?;
+        let record = read.map_err(|error| record_error(0, error))?;
         Ok(LoneRecord {
             key: record.key,
             value: record.value,
@@ -61,7 +60,7 @@ mod tests {
     use crate::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, KeyedRecords};
 
     #[test]
-    fn each_record_of_a_batch_is_read_where_it_stands() {
+    fn reads_single_record_at_its_position() {
         let mut batch = BatchBuilder::new(Codec::None);
         let long = vec![b'v'; 300];
         batch.push(5, Some(b"a"), Some(&long), &[("h", Some(b"x"))]);

@@ -1,13 +1,11 @@
-//! Where records are read from: a slice, or a stream that is decompressed on the way.
+//! Byte sources for record parsing: a slice, or a streaming decompressor.
 
 use crate::compression::{CompressionError, Decompressor};
 
 /// Why a record cannot be read.
 #[derive(Debug)]
 pub(super) enum ReadError {
-    /// Its bytes make no record.
     Malformed(&'static str),
-    /// The bytes cannot be had.
     Compression(CompressionError),
 }
 
@@ -19,15 +17,13 @@ impl From<CompressionError> for ReadError {
 
 const ENDS_EARLY: ReadError = ReadError::Malformed("the record is truncated");
 
-/// Bytes of records, taken from the front.
+/// A sequential source of encoded records.
 pub(super) trait Source {
-    /// What is given for the bytes of a key or value.
+    /// The representation of a key or value: a slice, or `()` if it is skipped.
     type Field;
-    /// Takes one byte.
     fn byte(&mut self) -> Result<u8, ReadError>;
-    /// Takes `len` bytes.
     fn take(&mut self, len: usize) -> Result<Self::Field, ReadError>;
-    /// Bytes taken so far.
+    /// Bytes consumed so far.
     fn position(&self) -> usize;
     /// Whether nothing is left.
     fn at_end(&mut self) -> Result<bool, ReadError>;
@@ -103,7 +99,7 @@ impl<'a> Source for SliceSource<'a> {
     }
 }
 
-/// Records that are decompressed while they are read; fields are passed over.
+/// Decompresses records while they are read, and skips keys and values.
 pub(super) struct StreamSource<'a>(pub(super) Decompressor<'a>);
 
 impl Source for StreamSource<'_> {

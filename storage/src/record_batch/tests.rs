@@ -14,14 +14,14 @@ const NOW: i64 = 1_700_000_100_000;
 
 /// A record as given to the builder.
 #[derive(Clone, Debug)]
-struct Given {
+struct InputRecord {
     timestamp: i64,
     key: Option<Vec<u8>>,
     value: Option<Vec<u8>>,
     headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
-fn build(mut builder: BatchBuilder, records: &[Given]) -> Bytes {
+fn build(mut builder: BatchBuilder, records: &[InputRecord]) -> Bytes {
     for record in records {
         let headers: Vec<_> = record
             .headers
@@ -42,7 +42,7 @@ fn read(batch: &Bytes) -> Vec<Record> {
     Records::new(batch, LIMIT).unwrap().collect::<Result<_, _>>().unwrap()
 }
 
-fn same(given: &Given, record: &Record) -> bool {
+fn same(given: &InputRecord, record: &Record) -> bool {
     given.timestamp == record.timestamp
         && given.key.as_deref() == record.key.as_deref()
         && given.value.as_deref() == record.value.as_deref()
@@ -52,11 +52,11 @@ fn same(given: &Given, record: &Record) -> bool {
         })
 }
 
-fn given() -> impl Strategy<Value = Given> {
+fn any_record() -> impl Strategy<Value = InputRecord> {
     let bytes = || proptest::option::of(proptest::collection::vec(any::<u8>(), 0..200));
     let headers = proptest::collection::vec(("[a-c]{0,2}", bytes()), 0..4);
     let timestamp = prop_oneof![4 => 1_700_000_000_000..1_700_000_100_000i64, 1 => any::<i64>(), 1 => -10..10i64];
-    (timestamp, bytes(), bytes(), headers).prop_map(|(timestamp, key, value, headers)| Given {
+    (timestamp, bytes(), bytes(), headers).prop_map(|(timestamp, key, value, headers)| InputRecord {
         timestamp,
         key,
         value,
@@ -68,9 +68,9 @@ fn codec() -> impl Strategy<Value = Codec> {
     proptest::sample::select(&Codec::ALL[..])
 }
 
-fn text(timestamp: i64, key: Option<&str>, value: Option<&str>) -> Given {
+fn text(timestamp: i64, key: Option<&str>, value: Option<&str>) -> InputRecord {
     let bytes = |text: &str| text.as_bytes().to_vec();
-    Given {
+    InputRecord {
         timestamp,
         key: key.map(bytes),
         value: value.map(bytes),
@@ -79,7 +79,7 @@ fn text(timestamp: i64, key: Option<&str>, value: Option<&str>) -> Given {
 }
 
 /// The records of the golden batches.
-fn golden_records() -> Vec<Given> {
+fn golden_records() -> Vec<InputRecord> {
     let header = |key: &str, value: Option<&[u8]>| (key.to_owned(), value.map(<[u8]>::to_vec));
     let mut records = vec![
         text(1_700_000_000_000, Some("key"), Some("value")),
@@ -128,12 +128,12 @@ fn validate(batch: &Bytes, rules: &ProduceRules) -> Result<ProducedBatch, BatchE
     validate_produced(batch, rules, NOW)
 }
 
-fn refused(batch: &Bytes, rules: &ProduceRules) -> BatchError {
+fn rejection(batch: &Bytes, rules: &ProduceRules) -> BatchError {
     validate(batch, rules).unwrap_err()
 }
 
-/// Checks that what was produced is a batch that agrees with itself, and gives its records.
-fn appended(produced: &ProducedBatch) -> Vec<Record> {
+/// Asserts that a validated batch is self-consistent, and returns its records.
+fn checked_records(produced: &ProducedBatch) -> Vec<Record> {
     assert_eq!(BatchHeader::parse(&produced.bytes), Ok(produced.header));
     assert_eq!(produced.header.size(), produced.bytes.len());
     verify_crc(&produced.bytes, &produced.header).unwrap();
@@ -147,7 +147,7 @@ fn appended(produced: &ProducedBatch) -> Vec<Record> {
     records
 }
 
-/// Changes bytes of a batch and makes its CRC right again.
+/// Overwrites bytes of a batch and recomputes its CRC.
 fn patched(batch: &Bytes, at: usize, bytes: &[u8]) -> Bytes {
     let mut batch = batch.to_vec();
     batch[at..at + bytes.len()].copy_from_slice(bytes);
@@ -155,7 +155,7 @@ fn patched(batch: &Bytes, at: usize, bytes: &[u8]) -> Bytes {
     batch.into()
 }
 
-fn shared(produced: &ProducedBatch, batch: &Bytes) -> bool {
+fn shares_buffer(produced: &ProducedBatch, batch: &Bytes) -> bool {
     produced.bytes.as_ptr() == batch.as_ptr()
 }
 
@@ -164,7 +164,7 @@ fn simple() -> Bytes {
 }
 
 #[test]
-fn batches_of_java_are_read() {
+fn reads_batches_written_by_java_client() {
     let batches = golden();
     assert_eq!(batches.len(), Codec::ALL.len());
     for (codec, batch) in batches {
@@ -196,20 +196,20 @@ fn batches_of_java_are_read() {
 }
 
 #[test]
-fn the_builder_writes_the_bytes_of_java() {
+fn builder_output_matches_java_client() {
     let (codec, batch) = golden().swap_remove(0);
     assert_eq!(codec, Codec::None);
     assert_eq!(build(golden_builder(Codec::None), &golden_records()), batch);
 }
 
 #[test]
-fn the_prefix_is_the_front_of_the_batch() {
+fn prefix_matches_first_bytes_of_batch() {
     let (_, batch) = golden().swap_remove(0);
     assert_eq!(prefix(0, batch.len() as i32 - 12, 5), batch[..PREFIX_LEN]);
 }
 
 #[test]
-fn headers_say_what_follows() {
+fn header_reports_offsets_sequences_and_flags() {
     let mut builder = BatchBuilder::new(Codec::None)
         .base_offset(100)
         .producer(1, 2, i32::MAX - 1)
@@ -233,7 +233,7 @@ fn headers_say_what_follows() {
 }
 
 #[test]
-fn headers_that_cannot_be_are_refused() {
+fn rejects_invalid_headers() {
     let good = BatchBuilder::new(Codec::None).push(0, None, None, &[]).build();
     assert_eq!(
         BatchHeader::parse(&good[..60]).unwrap_err(),
@@ -269,13 +269,13 @@ fn headers_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn append_time_is_the_time_of_every_record() {
+fn log_append_time_applies_to_every_record() {
     let batch = build(golden_builder(Codec::Zstd).log_append_time(42), &golden_records());
     assert!(read(&batch).iter().all(|record| record.timestamp == 42));
 }
 
 #[test]
-fn a_batch_needs_records() {
+fn building_empty_batch_fails() {
     assert!(matches!(
         BatchBuilder::new(Codec::None).try_build(),
         Err(BatchError::NotABatch { record_count: 0, .. })
@@ -283,7 +283,7 @@ fn a_batch_needs_records() {
 }
 
 #[test]
-fn records_that_are_not_there_are_an_error_and_the_end() {
+fn wrong_record_count_ends_iteration_with_error() {
     let mut batch = BatchBuilder::new(Codec::None)
         .push(0, None, None, &[])
         .push(0, None, None, &[])
@@ -318,9 +318,9 @@ fn keys_and_values_share_the_memory_of_the_batch() {
 
 proptest! {
     #[test]
-    fn every_record_comes_back(
+    fn records_round_trip_with_every_codec(
         codec in codec(),
-        records in proptest::collection::vec(given(), 1..20),
+        records in proptest::collection::vec(any_record(), 1..20),
         base_offset in 0..i64::MAX / 2,
     ) {
         let batch = build(BatchBuilder::new(codec).base_offset(base_offset), &records);
@@ -336,7 +336,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_read_without_a_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..300), length in 49..300i32) {
+    fn arbitrary_bytes_do_not_panic(mut bytes in proptest::collection::vec(any::<u8>(), 0..300), length in 49..300i32) {
         if bytes.len() > 17 {
             bytes[16] = 2;
             bytes[8..12].copy_from_slice(&length.to_be_bytes());

@@ -1,18 +1,19 @@
 //! Partition verification (KIP-890): what allows a batch to begin a transaction in a partition.
 //!
-//! A transaction that its coordinator does not know of never gets a marker, and holds back every reader of committed records. So
-//! the coordinator is asked before the first batch; and its answer counts only if no marker of that producer came in between.
+//! A transaction unknown to its coordinator never gets a marker, and blocks all `read_committed` consumers. So the
+//! first batch is verified with the coordinator, and the result is valid only if no marker of that producer was
+//! appended meanwhile.
 
-/// Whether somebody has to be asked before a producer's transactional batch is appended.
+/// Whether a transactional batch needs verification before it is appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Admission {
-    /// Nobody: its transaction is open here, in that epoch.
+    /// No verification is needed: the transaction is already open in this partition and epoch.
     Open,
-    /// Its coordinator. After a yes the batch is [`Admitted::Verified`] with this.
+    /// Verify with the coordinator, then append with this guard as [`Admitted::Verified`].
     ToVerify(Guard),
 }
 
-/// How a log stood before a coordinator was asked.
+/// The leader epoch and log end offset at the start of a verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Guard {
     pub(crate) leader_epoch: i32,
@@ -21,8 +22,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// The same for a producer whose epoch goes up with each transaction (transaction version 2): if the partition does not know
-    /// it, its first sequence has to be 0.
+    /// Marks the producer as using transaction version 2, which bumps the epoch per transaction. If the partition does
+    /// not know the producer, its first sequence must be 0.
     #[must_use]
     pub fn bumping_epochs(self) -> Self {
         Guard {
@@ -32,25 +33,24 @@ impl Guard {
     }
 }
 
-/// What lets a transactional batch in. It means nothing for others, unless they are copied.
+/// The condition under which a transactional batch is accepted. Only `Copied` applies to other batches.
 ///
-/// A coordinator's own batch (offsets that are committed in a transaction) needs no flag: it is built with the base sequence −1,
-/// which no client's batch has. It is checked like any other, but for its sequence, and is never taken for a repeat.
+/// A coordinator's own batches (transactional offset commits) need no variant: they have base sequence −1, which
+/// clients cannot send. They skip only the sequence check, and never count as duplicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Admitted {
-    /// Only its producer's open transaction.
+    /// Only if the producer's transaction is already open in this partition.
     #[default]
     IfOpen,
-    /// That, or its coordinator's word, which was asked for after this guard was given out.
+    /// If the transaction is open, or the coordinator verified it after this guard was issued.
     Verified(Guard),
-    /// Nothing is asked for (`transaction.partition.verification.enable=false`).
+    /// Without verification (`transaction.partition.verification.enable=false`).
     Unchecked,
-    /// Of a marker of transaction version 2: it ends a transaction only if it has a later epoch than that.
+    /// For a marker of transaction version 2: only if its epoch is newer than the open transaction's.
     InLaterEpoch,
-    /// Of any batch: another cluster has let it in, and a link copies it. It is appended only at the offset that its header has, and
-    /// only by the leader of this epoch.
+    /// For any batch mirrored by a cluster link: only at the offset in its header, and only in this leader epoch.
     Copied {
-        /// The epoch in which the link has looked at the log.
+        /// The leader epoch in which the link inspected the log.
         leader_epoch: i32,
     },
 }

@@ -1,21 +1,21 @@
-//! Checks what producers send before it is appended (Kafka's `ProduceRequest.validateRecords`,
-//! `UnifiedLog.analyzeAndValidateRecords` and `LogValidator`, in their order).
+//! Validates produced batches, in the order of Kafka's `ProduceRequest.validateRecords`,
+//! `UnifiedLog.analyzeAndValidateRecords` and `LogValidator`.
 //!
-//! What passes is one batch that is whole, reads back, and obeys the topic. Bytes are passed on as they came wherever
-//! possible: only another codec, append time, a wrong max timestamp or wrong offsets cost a copy.
+//! The result is one complete, readable batch that satisfies the topic's settings. It is copied only to change its
+//! codec, set the append time, or correct its max timestamp or offsets.
 //!
-//! Deliberately otherwise than in Kafka:
-//! - offset deltas that do not count up by one are corrected in uncompressed batches; Kafka writes them as they are, to a
-//!   log that no longer agrees with itself (both refuse compressed ones);
-//! - the records of compressed batches must be as long as they say, which Kafka leaves to the consumer to find;
-//! - what Kafka answers with an unknown server error (codec ids 5 to 7, records that do not decompress) gets a true name;
-//! - at most [`MAX_REJECTIONS`](super::MAX_REJECTIONS) records at fault are listed.
+//! Deliberate deviations from Kafka:
+//! - non-consecutive offset deltas in uncompressed batches are corrected; Kafka writes them unchanged, leaving an
+//!   inconsistent log (both reject them in compressed batches);
+//! - records in compressed batches must match their declared length, which Kafka leaves to the consumer;
+//! - codec ids 5 to 7 and decompression failures get a specific error instead of `UNKNOWN_SERVER_ERROR`;
+//! - at most [`MAX_REJECTIONS`](super::MAX_REJECTIONS) rejected records are listed.
 
 use bytes::Bytes;
 
-use super::header::{ATTRIBUTES_AT, LEAST_LENGTH, MAGIC_AT, MAX_TIMESTAMP_AT, check_magic, stamp_crc};
+use super::header::{ATTRIBUTES_AT, MAGIC_AT, MAX_TIMESTAMP_AT, MIN_BATCH_LENGTH, check_magic, stamp_crc};
 use super::record::read_record;
-use super::records::{at, timestamp};
+use super::records::{record_error, timestamp};
 use super::scan::Scan;
 use super::source::{SliceSource, StreamSource};
 use super::{
@@ -23,27 +23,27 @@ use super::{
 };
 use crate::compression::{Codec, Decompressor, compress, decompress};
 
-/// The least length that any message format has: below it there is not even an attributes field.
-const LEAST_LENGTH_EVER: i32 = 14;
+/// The minimum length in any message format. It guarantees that the attributes field is present.
+const MIN_LEGACY_LENGTH: i32 = 14;
 
 /// How a topic's records are to be compressed (`compression.type`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TopicCompression {
-    /// As the producer did.
+    /// Keep the producer's codec.
     Producer,
-    /// With this codec; batches that come with it are left as they are, whatever their level.
+    /// Recompress with this codec, unless the batch already uses it, at any level.
     Codec {
         /// The codec; [`Codec::None`] for `uncompressed`.
         kind: Codec,
-        /// Its level (`compression.gzip.level` and so on), as [`compress`] takes it.
+        /// `compression.gzip.level` or its equivalent, as [`compress`] takes it.
         level: Option<i32>,
     },
 }
 
-/// What a topic, its broker and the request allow.
+/// The topic, broker and request settings against which a produced batch is validated.
 #[derive(Clone, Debug)]
 pub struct ProduceRules {
-    /// `max.message.bytes`: the size of a batch, as it comes and as it is written.
+    /// `max.message.bytes`: the maximum batch size, both as received and as written.
     pub max_message_bytes: usize,
     /// `segment.bytes`, into which a batch must fit.
     pub segment_bytes: usize,
@@ -59,12 +59,12 @@ pub struct ProduceRules {
     pub compacted: bool,
     /// Whether the request's version allows zstd (Produce v7 on).
     pub zstd_allowed: bool,
-    /// Most bytes to which the records of a batch may decompress.
+    /// Maximum decompressed size of a batch's records.
     pub max_decompressed_bytes: usize,
 }
 
 impl Default for ProduceRules {
-    /// Kafka's defaults for a topic, and 128 MiB for what it does not limit.
+    /// Kafka's topic defaults, plus a 128 MiB decompression limit, which Kafka does not have.
     fn default() -> Self {
         Self {
             max_message_bytes: 1024 * 1024 + LOG_OVERHEAD,
@@ -80,19 +80,19 @@ impl Default for ProduceRules {
     }
 }
 
-/// A batch that passed every check, to be appended. The log stamps its prefix.
+/// A validated batch, ready to append. The log assigns its base offset and leader epoch.
 #[derive(Clone, Debug)]
 pub struct ProducedBatch {
-    /// Its header, of these bytes.
+    /// The parsed header of `bytes`.
     pub header: BatchHeader,
-    /// The whole batch: a slice of what was given, if nothing in it had to change.
+    /// The whole batch. Shares the input buffer unless it was modified.
     pub bytes: Bytes,
-    /// What lets it in, if it is transactional.
+    /// The condition for accepting the batch, if it is transactional.
     pub admitted: Admitted,
 }
 
 impl ProducedBatch {
-    /// A batch with its header. If it is transactional it needs an open transaction.
+    /// Wraps a batch with [`Admitted::IfOpen`].
     pub fn new(header: BatchHeader, bytes: Bytes) -> Self {
         ProducedBatch {
             header,
@@ -102,7 +102,7 @@ impl ProducedBatch {
     }
 }
 
-/// Checks what a producer sent for one partition, and makes of it what is to be appended. `now_ms` is the wall clock.
+/// Validates one partition's produced data and returns the batch to append. `now_ms` is the wall clock.
 pub fn validate_produced(bytes: &Bytes, rules: &ProduceRules, now_ms: i64) -> Result<ProducedBatch, BatchError> {
     validate_produced_within(bytes, rules, usize::MAX, now_ms)
 }
@@ -151,10 +151,10 @@ pub fn validate_produced_within(
         return Err(BatchError::OffsetsInCompressed);
     }
 
-    // A batch that claims append time on a topic of create time has passed with that one time for all records, so they
-    // are written with it.
+    // A batch that claims `LogAppendTime` on a `CreateTime` topic was validated with that timestamp for all records, so
+    // rewrite them with it.
     let rewrite = !sequential || header.attributes.timestamp_type() == TimestampType::LogAppendTime;
-    let stamp = Stamp {
+    let update = HeaderUpdate {
         attributes: header.attributes.with_timestamp_type(rules.timestamp_type),
         max_timestamp: match rules.timestamp_type {
             TimestampType::CreateTime => max_timestamp,
@@ -162,7 +162,7 @@ pub fn validate_produced_within(
         },
     };
     let produced = if source == target && !rewrite {
-        stamp.in_place(bytes, header)
+        update.apply(bytes, header)
     } else {
         let records = match plain {
             Some(records) => records,
@@ -173,20 +173,20 @@ pub fn validate_produced_within(
         } else {
             (header, records)
         };
-        stamp.recompressed(header, &records, target, level)?
+        update.recompressed(header, &records, target, level)?
     };
     check_size(produced.bytes.len(), rules)?;
     Ok(produced)
 }
 
-/// Whether a batch may stand at the front of what was produced, by its length and its magic byte: Kafka looks at these, of
-/// all partitions of a request, before anything else, and refuses the request as a whole.
+/// Checks the length and magic byte of the first batch. Kafka checks these first, for all partitions, and rejects the
+/// whole request on failure.
 pub fn check_front(bytes: &[u8]) -> Result<(), BatchError> {
     first_batch(bytes).map(|_| ())
 }
 
-/// The one batch that is there. A partial one behind it is left off, as Kafka does. What is wrong here is the request's
-/// fault, whatever the topic ([`BatchError::is_of_request`]).
+/// Returns the single batch in `bytes`, ignoring a trailing partial batch as Kafka does. Errors do not depend on the
+/// topic ([`BatchError::is_of_request`]).
 pub fn only_batch(bytes: &Bytes, zstd_allowed: bool) -> Result<Bytes, BatchError> {
     let size = first_batch(bytes)?.ok_or(BatchError::NoBatch { found: bytes.len() })?;
     let attributes = [bytes[ATTRIBUTES_AT], bytes[ATTRIBUTES_AT + 1]];
@@ -200,16 +200,16 @@ pub fn only_batch(bytes: &Bytes, zstd_allowed: bool) -> Result<Bytes, BatchError
     Ok(bytes.slice(..size))
 }
 
-/// Size of the batch at the front, if it is there as a whole: then it has at least an attributes field.
+/// Size of the first batch, or `None` if it is incomplete. A complete batch always includes the attributes field.
 fn first_batch(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(length) = bytes.get(8..).and_then(|rest| rest.first_chunk()) else {
         return Ok(None);
     };
     let length = i32::from_be_bytes(*length);
-    if length < LEAST_LENGTH_EVER {
+    if length < MIN_LEGACY_LENGTH {
         return Err(BatchError::InvalidLength {
             found: length,
-            least: LEAST_LENGTH,
+            least: MIN_BATCH_LENGTH,
         });
     }
     let Some(magic) = bytes.get(MAGIC_AT) else {
@@ -237,7 +237,7 @@ fn check_header(batch: &[u8], rules: &ProduceRules) -> Result<BatchHeader, Batch
     let header = header.map_err(|error| match error {
         BatchError::Truncated { .. } => BatchError::InvalidLength {
             found: (batch.len() - LOG_OVERHEAD) as i32,
-            least: LEAST_LENGTH,
+            least: MIN_BATCH_LENGTH,
         },
         error => error,
     })?;
@@ -284,15 +284,15 @@ fn check_size(size: usize, rules: &ProduceRules) -> Result<(), BatchError> {
     Ok(())
 }
 
-/// What the broker decides in a batch's header.
-struct Stamp {
+/// The header fields that the broker sets.
+struct HeaderUpdate {
     attributes: Attributes,
     max_timestamp: i64,
 }
 
-impl Stamp {
-    /// Into the batch as it came: untouched if it says so already, else a copy with a new CRC.
-    fn in_place(self, bytes: Bytes, mut header: BatchHeader) -> ProducedBatch {
+impl HeaderUpdate {
+    /// Applies the fields to the original batch. Copies it and recomputes the CRC only if they differ.
+    fn apply(self, bytes: Bytes, mut header: BatchHeader) -> ProducedBatch {
         let same_type = header.attributes.timestamp_type() == self.attributes.timestamp_type();
         if same_type && header.max_timestamp == self.max_timestamp {
             return ProducedBatch::new(header, bytes);
@@ -306,7 +306,7 @@ impl Stamp {
         ProducedBatch::new(header, batch.into())
     }
 
-    /// Before records that are compressed anew.
+    /// Builds a new batch with these fields, compressing `records` with `target`.
     fn recompressed(
         self,
         mut header: BatchHeader,
@@ -324,15 +324,15 @@ impl Stamp {
     }
 }
 
-/// The same records with offsets that count up from 0, and with the timestamps that they have for their readers; and the
-/// header that goes with them.
+/// Re-encodes the records with consecutive offsets and their effective timestamps, and returns them with the updated
+/// header.
 fn renumbered(header: &BatchHeader, records: &Bytes) -> Result<(BatchHeader, Bytes), BatchError> {
     let mut builder = BatchBuilder::new(Codec::None);
     let mut source = SliceSource::new(records, 0);
     for index in 0..header.record_count {
         let mut headers = Vec::new();
-        let record =
-            read_record(&mut source, |key, value| headers.push((key, value))).map_err(|error| at(index, error))?;
+        let record = read_record(&mut source, |key, value| headers.push((key, value)))
+            .map_err(|error| record_error(index, error))?;
         let timestamp = timestamp(header, record.timestamp_delta);
         builder.push_raw(timestamp, record.key, record.value, headers.iter().copied());
     }

@@ -1,13 +1,13 @@
 //! Memory for direct writes.
 //!
-//! It is one huge page if the system grants that. The device then gets one contiguous piece instead of one for every 4 KiB, which made
-//! a write of 80 KB a tenth faster, and one of 500 KB almost twice as fast, on a virtual disk.
+//! A buffer is one huge page if available. The device then gets one contiguous range instead of one per 4 KiB, which
+//! speeds up large writes.
 
 use std::io;
 
 use memmap2::MmapMut;
 
-/// Bytes of a buffer, and so of the largest frame.
+/// Buffer size, which is also the maximum frame size.
 pub(super) const BUFFER_LEN: usize = 2 << 20;
 
 #[derive(Debug)]
@@ -22,7 +22,7 @@ impl Buffer {
         Ok(Buffer(map))
     }
 
-    /// Aligned bytes. They are zeroes at first, and later whatever was written there.
+    /// The first `len` aligned bytes. They start as zeroes and are not cleared between uses.
     pub(super) fn aligned(&mut self, len: usize) -> &mut [u8] {
         let shift = self.0.as_ptr().addr().wrapping_neg() % BUFFER_LEN;
         &mut self.0[shift..shift + len]

@@ -12,43 +12,43 @@ use crate::journal::GroupId;
 use crate::planted::Defect;
 use crate::record_batch::{BatchHeader, verify_crc};
 
-/// Bytes that are searched for frames at once.
+/// Read size when scanning for frames.
 const SCAN_BYTES: usize = 8 << 20;
 
-/// The batches that rings have of one partition, by Raft index and term.
+/// One partition's batches from write-ahead rings, by Raft index and term.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RingBatches(BTreeMap<(u64, u64), StoredBatch>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct StoredBatch {
-    /// Its first byte in the ring's file.
+    /// Position of the batch in the ring file.
     position: u64,
     header: BatchHeader,
     bytes: Vec<u8>,
 }
 
 impl RingBatches {
-    /// The batch that is this Raft entry.
+    /// The batch with this Raft index and term.
     pub fn get(&self, index: u64, term: u64) -> Option<(&BatchHeader, &[u8])> {
         let found = match Defect::RingReplayIgnoresTerm.is_planted() {
             true => self.0.range((index, 0)..(index + 1, 0)).next().map(|(_, batch)| batch),
             false => self.0.get(&(index, term)),
         };
-        found.map(|it| (&it.header, &it.bytes[..]))
+        found.map(|b| (&b.header, &b.bytes[..]))
     }
 
-    /// All of them in Raft's order: the index, the position in the ring's file, and the batch.
+    /// Yields (Raft index, position in the ring file, header, batch) in index order.
     pub fn iter(&self) -> impl Iterator<Item = (u64, u64, &BatchHeader, &[u8])> {
         let batches = self.0.iter();
-        batches.map(|((index, _), it)| (*index, it.position, &it.header, &it.bytes[..]))
+        batches.map(|((index, _), b)| (*index, b.position, &b.header, &b.bytes[..]))
     }
 
-    /// The offset behind the last of their records; `None` if there are none.
+    /// The highest end offset of any batch, or `None` if there are none.
     pub fn end_offset(&self) -> Option<i64> {
-        self.0.values().map(|it| it.header.next_offset()).max()
+        self.0.values().map(|b| b.header.next_offset()).max()
     }
 
-    /// How far they continue a log that ends at `offset`, without a gap.
+    /// The offset to which these batches contiguously extend a log that ends at `offset`.
     pub fn continuation_of(&self, offset: i64) -> i64 {
         let next = |end, header: &BatchHeader| {
             if header.base_offset == end {
@@ -57,15 +57,16 @@ impl RingBatches {
                 end
             }
         };
-        self.0.values().map(|it| &it.header).fold(offset, next)
+        self.0.values().map(|b| &b.header).fold(offset, next)
     }
 
-    /// Adds those of another ring.
+    /// Adds the batches of another ring.
     pub fn merge(&mut self, mut other: RingBatches) {
         self.0.append(&mut other.0);
     }
 
-    /// An entry is copied from the segment without a lock. If the log was truncated meanwhile, the copy may go on with other bytes.
+    /// Adds an entry's batches up to the first invalid one. Entries are copied from the segment without a lock, so a
+    /// concurrent truncation can leave unrelated bytes in them.
     fn add(&mut self, entry: EntryHeader, mut position: u64, mut bytes: &[u8]) {
         for index in entry.first_index..u64::MAX {
             let Ok(header) = BatchHeader::parse(bytes) else { return };
@@ -87,13 +88,13 @@ impl RingBatches {
     }
 }
 
-/// What a ring holds.
+/// The result of reading a write-ahead ring.
 #[derive(Debug, Default)]
 pub struct RingContents {
     /// The batches that were not known to be synced in their segments.
     pub batches: BTreeMap<GroupId, RingBatches>,
-    /// The first byte of the file at which a frame was durable, is still needed, and cannot be read. Its batches may have been
-    /// acknowledged, and nothing says which partitions they belong to.
+    /// File position of the first unreadable frame that was durable and is still needed. Its batches may have been
+    /// acknowledged, and their partitions are unknown.
     pub corrupt_at: Option<u64>,
 }
 
@@ -106,7 +107,7 @@ impl RingContents {
             let is_new_tail = frame.at.tail > tail;
             tail = tail.max(frame.at.tail);
             size.get_or_insert(frame.at.ring_size);
-            let is_needed = |it: &StoredFrame| it.at.previous >= tail || Defect::RingFreedFramesRead.is_planted();
+            let is_needed = |f: &StoredFrame| f.at.previous >= tail || Defect::RingFreedFramesRead.is_planted();
             if is_new_tail {
                 frames.retain(is_needed);
             }
@@ -116,7 +117,7 @@ impl RingContents {
         let mut contents = RingContents {
             batches: BTreeMap::new(),
             corrupt_at: match size {
-                // It was emptied to make room, after its replay.
+                // The file was emptied after its replay to free disk space.
                 None if name.is_salvaged && len == 0 => None,
                 None => Some(0),
                 Some(size) if size != len => Some(size.min(len)),
@@ -124,17 +125,18 @@ impl RingContents {
             },
         };
         for frame in frames {
-            let place = frame.at.start % frame.at.ring_size;
+            let file_pos = frame.at.start % frame.at.ring_size;
             for (entry, position, batches) in frame::entries(&frame.plain_entries(disk, name.id)?) {
                 let of_group = contents.batches.entry(entry.group).or_default();
-                of_group.add(entry, place + position, batches);
+                of_group.add(entry, file_pos + position, batches);
             }
         }
         Ok(contents)
     }
 }
 
-/// The content of a ring with its frames encrypted for `to`, or plain. `from` has their present keys. Other bytes become zeroes.
+/// Returns a ring's content with its frames decrypted with `from`'s keys and encrypted with `to`'s, if any. Bytes
+/// outside frames become zeroes.
 #[cfg(feature = "encryption")]
 pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName) -> io::Result<Vec<u8>> {
     if Defect::RingNotConverted.is_planted() {
@@ -145,8 +147,8 @@ pub(crate) fn recode(from: &dyn Disk, to: &dyn Disk, dir: &Path, name: RingName)
     let cipher = to.stream_cipher(None, name.id.as_bytes())?;
     let mut recoded = vec![0; len as usize];
     for frame in frames {
-        let place = (frame.at.start % frame.at.ring_size) as usize;
-        let Some(blocks) = recoded.get_mut(place..place + frame.at.bytes() as usize) else {
+        let file_pos = (frame.at.start % frame.at.ring_size) as usize;
+        let Some(blocks) = recoded.get_mut(file_pos..file_pos + frame.at.bytes() as usize) else {
             continue;
         };
         let entries = frame.plain_entries(from, name.id)?;
@@ -173,11 +175,11 @@ fn scan(file: &dyn DiskFile, name: RingName, mut visit: impl FnMut(StoredFrame))
 
 /// The first position from `tail` on that has no frame, although a later frame says that it was durable.
 fn first_gap(frames: &[StoredFrame], tail: u64) -> Option<u64> {
-    let vouches_for = |frame: &StoredFrame| match Defect::RingTornWriteTakenForCorruption.is_planted() {
+    let durable_end = |frame: &StoredFrame| match Defect::RingTornWriteTakenForCorruption.is_planted() {
         true => frame.at.previous,
         false => frame.at.durable,
     };
-    let durable = frames.iter().map(vouches_for).max()?;
+    let durable = frames.iter().map(durable_end).max()?;
     let mut end = tail;
     for frame in frames {
         if frame.at.previous == end {

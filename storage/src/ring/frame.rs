@@ -1,4 +1,4 @@
-//! The bytes of a frame and of its entries, as the parent module draws them.
+//! Encoding of ring frames and their entries. The parent module shows the layout.
 
 use std::io;
 
@@ -18,21 +18,21 @@ pub const ENTRY_HEADER_LEN: usize = 40;
 const HEADER_LEN: usize = 72;
 /// Bytes of the id and the checksum.
 const UNCHECKED_LEN: usize = 20;
-const PLAIN: [u8; 8] = [0; 8];
+const NO_KEY_ID: [u8; 8] = [0; 8];
 
 /// Bytes of a frame with this many bytes of entries.
 pub(super) fn padded_len(entry_bytes: usize) -> usize {
     (HEADER_LEN + entry_bytes).next_multiple_of(BLOCK)
 }
 
-/// Which Raft entries the batches of an entry are: consecutive ones of one term.
+/// Identifies a ring entry's batches, which are consecutive Raft entries of one term.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EntryHeader {
     /// The partition.
     pub group: GroupId,
     /// The Raft index of the first batch.
     pub first_index: u64,
-    /// The term of all of them.
+    /// The Raft term of all the batches.
     pub term: u64,
 }
 
@@ -51,7 +51,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Adds an entry whose `len` bytes of batches `read` fills in. After an error the frame is as before.
+    /// Adds an entry, calling `read` to fill in its `len` bytes of batches. An error leaves the frame unchanged.
     ///
     /// # Panics
     /// If the frame was reserved for fewer bytes.
@@ -73,7 +73,7 @@ impl<'a> Frame<'a> {
         Ok(())
     }
 
-    /// A frame with entries that were read from another.
+    /// A frame with already encoded entries.
     #[cfg(feature = "encryption")]
     pub(super) fn with_entries(blocks: &'a mut [u8], entries: &[u8]) -> Self {
         let end = HEADER_LEN + entries.len();
@@ -96,7 +96,7 @@ impl<'a> Frame<'a> {
         for position in [at.start, at.previous, at.tail, at.durable, at.ring_size] {
             out.put_u64(position);
         }
-        out.put_slice(&cipher.map_or(PLAIN, StreamCipher::key_id));
+        out.put_slice(&cipher.map_or(NO_KEY_ID, StreamCipher::key_id));
         let crc = crc32c(&blocks[UNCHECKED_LEN..end]);
         blocks[..16].copy_from_slice(id.as_bytes());
         blocks[16..UNCHECKED_LEN].copy_from_slice(&crc.to_be_bytes());
@@ -113,15 +113,15 @@ pub(super) struct StoredFrame {
 }
 
 impl StoredFrame {
-    /// The frame with which `bytes` begin, if it is intact. They are from byte `place` of the file.
-    pub(super) fn parse(bytes: &[u8], place: u64, id: Uuid) -> Option<Self> {
+    /// Parses the frame at the start of `bytes`, which were read at `file_pos`. Returns `None` unless it is intact.
+    pub(super) fn parse(bytes: &[u8], file_pos: u64, id: Uuid) -> Option<Self> {
         let mut header = bytes.get(..HEADER_LEN)?.strip_prefix(id.as_bytes())?;
         let (crc, len) = (header.get_u32(), header.get_u32() as usize);
         let checked = bytes.get(UNCHECKED_LEN..HEADER_LEN + len)?;
         let [start, previous, tail, durable, ring_size] = [(); 5].map(|()| header.get_u64());
         let is_ordered = tail <= durable && durable <= previous && previous <= start;
         let is_intact = || crc32c(checked) == crc || Defect::RingChecksumIgnored.is_planted();
-        if !is_ordered || start.checked_rem(ring_size) != Some(place) || !is_intact() {
+        if !is_ordered || start.checked_rem(ring_size) != Some(file_pos) || !is_intact() {
             return None;
         }
         Some(StoredFrame {
@@ -138,10 +138,10 @@ impl StoredFrame {
         })
     }
 
-    /// Its entries, decrypted with a key of this disk.
+    /// The frame's entries, decrypted with `disk`'s keys if necessary.
     pub(super) fn plain_entries(&self, disk: &dyn Disk, id: Uuid) -> io::Result<Vec<u8>> {
         let mut entries = self.stored.clone();
-        if self.key_id != PLAIN {
+        if self.key_id != NO_KEY_ID {
             let cipher = disk.stream_cipher(Some(self.key_id), id.as_bytes())?;
             let cipher = cipher.ok_or_else(|| io::Error::other("it is encrypted, but no key is set"))?;
             cipher.apply(self.at.start, &mut entries)?;
@@ -150,7 +150,7 @@ impl StoredFrame {
     }
 }
 
-/// The entries of a frame, each with the byte of the frame at which its batches begin, and the batches.
+/// Yields each entry's header, the position of its batches in the frame, and the batches.
 pub(super) fn entries(mut bytes: &[u8]) -> impl Iterator<Item = (EntryHeader, u64, &[u8])> {
     let frame_len = HEADER_LEN + bytes.len();
     std::iter::from_fn(move || {

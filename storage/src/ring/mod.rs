@@ -5,15 +5,16 @@
 //! writes that with `O_DIRECT` and `O_DSYNC`. The segments are synced later, which frees the frame. Only recovery reads the ring.
 //!
 //! Invariants:
-//! - A frame consists of whole blocks, and a block is overwritten only after a durable frame says that it is free.
-//! - Entries are never invalidated. Each names its group, Raft index and term, which identify a batch in all replicas for ever.
-//!   Recovery takes a batch only if it is the log's next entry and the journal has that term in force there. So a batch that was
-//!   truncated, deleted, compacted or replaced does not come back.
+//! - A frame consists of whole blocks, and a block is overwritten only after a durable frame marks it as free.
+//! - Entries are never invalidated. Each has its group, Raft index and term, which uniquely identify a batch. Recovery
+//!   replays a batch only if it is the log's next entry and its term matches the journal, so truncated, deleted,
+//!   compacted or replaced batches never reappear.
 //!
 //! # Format
 //!
-//! `<id, 32 hex digits>.ring` in a log directory, without a file header. Positions count the bytes written since the file was
-//! made: position ÷ file size is the lap, and the remainder is the place in the file. A frame never wraps. Big-endian:
+//! `<id, 32 hex digits>.ring` in a log directory, without a file header. Positions count the bytes written since the
+//! file was created: position ÷ file size is the lap, and the remainder is the file offset. A frame never wraps.
+//! Big-endian:
 //!
 //! ```text
 //!  0     16     20        24       32          40      48         56      64       72
@@ -34,9 +35,9 @@
 //!  entry     topic id 16, partition i32, first Raft index u64, term u64, length u32, batches as they are in the segment
 //! ```
 //!
-//! A frame that is missing between the highest `tail` and the highest `durable` is corruption. One that is missing above is a torn
-//! write, which nobody was told about. A new ring gets an empty frame and the newest frame is never overwritten, so a file without
-//! frames is corrupt too, as is one of another size.
+//! A frame missing between the highest `tail` and the highest `durable` is corruption. One missing above that is a
+//! torn, unacknowledged write. A new ring gets an empty frame and the newest frame is never overwritten, so a file
+//! without frames is corrupt too, as is one of the wrong size.
 
 mod buffer;
 mod contents;
@@ -64,17 +65,17 @@ use space::Space;
 
 const SUFFIX: &str = ".ring";
 const SALVAGED_SUFFIX: &str = ".salvaged.ring";
-/// Bytes of one write while the file is filled.
+/// Write size for zero-filling a new ring.
 const FILL_BYTES: u64 = 1 << 20;
 /// The smallest ring, in bytes.
 pub const MIN_BYTES: u64 = 8 * BLOCK as u64;
 
-/// What the name of a ring's file says.
+/// The parsed name of a ring file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RingName {
-    /// The id that its frames carry.
+    /// The ring's id, which every frame repeats.
     pub id: Uuid,
-    /// It is corrupt, and an operator has accepted the loss: recovery takes what can be read.
+    /// The ring is corrupt and an operator has accepted the loss, so recovery replays whatever is readable.
     pub is_salvaged: bool,
 }
 
@@ -87,14 +88,14 @@ impl RingName {
         Some(RingName { id, is_salvaged })
     }
 
-    /// Its file in a log directory.
+    /// The ring's path in the log directory `dir`.
     pub fn path(self, dir: &Path) -> PathBuf {
         let suffix = if self.is_salvaged { SALVAGED_SUFFIX } else { SUFFIX };
         dir.join(format!("{}{suffix}", self.id.simple()))
     }
 }
 
-/// A ring that is written to. Several frames can be in flight at once.
+/// The writer of a write-ahead ring. Several frames can be in flight at once.
 #[derive(Debug)]
 pub struct Ring {
     name: RingName,
@@ -106,8 +107,8 @@ pub struct Ring {
 }
 
 impl Ring {
-    /// Creates and fills a ring of about `bytes` in `dir`; on return the file and its name are durable. Gives up as soon as
-    /// `is_cancelled` says so. After an error the file is removed, if the disk allows.
+    /// Durably creates a zero-filled ring of about `bytes` in `dir`. Aborts if `is_cancelled` returns true. After an
+    /// error, tries to remove the file.
     pub fn create(
         disk: &dyn Disk,
         dir: &Path,
@@ -127,19 +128,19 @@ impl Ring {
             space: Mutex::new(Space::new(size)),
             buffers: Mutex::default(),
         };
-        let made = fill(&*ring.file, size, is_cancelled)
+        let created = fill(&*ring.file, size, is_cancelled)
             .and_then(|()| ring.write(ring.reserve(0).expect("a new ring has room"), |_| {}))
             .and_then(|()| disk.sync_dir(dir));
-        made.map(|()| ring)
+        created
+            .map(|()| ring)
             .inspect_err(|_| _ = disk.remove_file(&name.path(dir)))
     }
 
-    /// The name of its file.
     pub fn name(&self) -> RingName {
         self.name
     }
 
-    /// Bytes of its file.
+    /// File size in bytes.
     pub fn size(&self) -> u64 {
         self.size
     }
@@ -149,19 +150,19 @@ impl Ring {
         self.space.lock().used()
     }
 
-    /// The position behind the last reserved frame.
+    /// The position after the last reserved frame.
     pub fn head(&self) -> u64 {
         self.space.lock().head()
     }
 
-    /// Reserves a frame for this many bytes of entries; `None` if the ring is full, a write has failed, or the frame would
-    /// exceed 2 MiB. Every reservation must be written: nothing behind it is freed before.
+    /// Reserves a frame for `entry_bytes` of entries. Returns `None` if the ring is full, a write has failed, or the
+    /// frame would exceed 2 MiB. Every reservation must be written, or later frames can never be freed.
     pub fn reserve(&self, entry_bytes: usize) -> Option<Reservation> {
         let len = Some(frame::padded_len(entry_bytes)).filter(|len| *len <= BUFFER_LEN)?;
         self.space.lock().reserve(len as u64)
     }
 
-    /// Writes the entries that `add` puts into the frame; on success they are durable. After an error no frame is reserved any more.
+    /// Durably writes a frame with the entries that `add` supplies. After an error, all further reservations fail.
     pub fn write(&self, reservation: Reservation, add: impl FnOnce(&mut Frame<'_>)) -> io::Result<()> {
         let idle = self.buffers.lock().pop();
         let written = idle.map_or_else(Buffer::new, Ok).and_then(|mut buffer| {
@@ -176,8 +177,8 @@ impl Ring {
         written
     }
 
-    /// Frees the frames below `position`, whose batches are synced in their segments. An empty frame records that, so that recovery
-    /// does not take their loss for corruption. One caller at a time.
+    /// Frees the frames below `position`, whose batches are synced in their segments. An empty frame records the new
+    /// tail, so that recovery does not report them as missing. Must not be called concurrently.
     pub fn free_below(&self, position: u64) -> io::Result<()> {
         let reservation = self.space.lock().advance_tail(position);
         reservation.map_or(Ok(()), |reservation| self.write(reservation, |_| {}))

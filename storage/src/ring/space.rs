@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::frame::BLOCK;
 use crate::planted::Defect;
 
-/// The place of one frame, and what it says about the others.
+/// The space reserved for one frame, and the ring positions to store in its header.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "the ring is not freed beyond a frame that was never written"]
 pub struct Reservation {
@@ -21,12 +21,12 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// The frame is kept if the ring is freed up to this position and no further.
+    /// The highest position up to which the ring can be freed without freeing this frame.
     pub fn position(&self) -> u64 {
         self.previous
     }
 
-    /// Bytes that are written for it.
+    /// Size of the frame, including padding.
     pub fn bytes(&self) -> u64 {
         self.end - self.start
     }
@@ -36,7 +36,7 @@ impl Reservation {
 pub(super) struct Space {
     size: u64,
     head: u64,
-    /// The frames below are not needed any more.
+    /// Frames below this position are no longer needed.
     tail: u64,
     /// The highest tail that a durable frame carries.
     reusable: u64,
@@ -78,7 +78,7 @@ impl Space {
         (self.tail > self.reusable).then(|| self.reserve_leaving(BLOCK as u64, 0))?
     }
 
-    /// A frame that failed stays in flight, so that no other says that it is durable.
+    /// Completes a write. A failed frame stays in flight, so that later frames never report it as durable.
     pub(super) fn finish(&mut self, reservation: &Reservation, is_durable: bool) {
         if is_durable {
             assert!(self.in_flight.remove(&reservation.previous), "a frame of another ring");

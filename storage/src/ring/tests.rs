@@ -66,7 +66,7 @@ fn append(ring: &Ring, index: u64, value: &[u8]) {
     .unwrap();
 }
 
-/// The indexes that it has, and where it is corrupt.
+/// Returns the Raft indexes in the ring, and the position of any corruption.
 fn read(disk: &dyn Disk, ring: &Ring) -> (Vec<u64>, Option<u64>) {
     let contents = RingContents::read(disk, DIR.as_ref(), ring.name()).unwrap();
     let batches = contents.batches.get(&GROUP).into_iter().flat_map(RingBatches::iter);
@@ -74,7 +74,7 @@ fn read(disk: &dyn Disk, ring: &Ring) -> (Vec<u64>, Option<u64>) {
 }
 
 /// Runs a test, and shows that it fails with each of these defects.
-fn catches(defects: &[Defect], test: fn()) {
+fn assert_catches(defects: &[Defect], test: fn()) {
     test();
     #[cfg(feature = "test-support")]
     for &defect in defects {
@@ -136,19 +136,19 @@ fn a_ring_that_is_read_in_several_windows_yields_exactly_its_unfreed_frames() {
 }
 
 #[test]
-fn a_power_cut_loses_no_durable_frame_and_is_not_taken_for_corruption() {
+fn power_loss_keeps_durable_frames_and_reports_no_corruption() {
     let defects = [
         Defect::RingReusedBeforeTailIsDurable,
         Defect::RingTornWriteTakenForCorruption,
     ];
-    catches(&defects, || {
+    assert_catches(&defects, || {
         assert_eq!((0..2_000).try_for_each(run_until_power_cut), Ok(()))
     });
 }
 
 #[test]
 fn a_corrupt_frame_is_reported_only_if_it_is_needed_and_known_to_be_durable() {
-    catches(
+    assert_catches(
         &[Defect::RingCorruptionTakenForTornWrite, Defect::RingChecksumIgnored],
         || {
             let flipped = |frame: u64, freed: u64| {
@@ -214,7 +214,7 @@ fn a_batch_is_read_with_its_position_in_the_file() {
 
 #[test]
 fn a_full_ring_refuses_frames_until_it_is_freed() {
-    catches(&[Defect::RingFreedFramesRead], || {
+    assert_catches(&[Defect::RingFreedFramesRead], || {
         let disk = new_disk(1);
         let ring = create(&disk, 8);
         (1..=6).for_each(|index| append(&ring, index, b"value"));
@@ -226,7 +226,7 @@ fn a_full_ring_refuses_frames_until_it_is_freed() {
 }
 
 #[test]
-fn after_a_failed_write_nothing_more_is_reserved() {
+fn reservations_fail_after_failed_write() {
     let disk = new_disk(1);
     let ring = create(&disk, 8);
     disk.fail_next(Fault::SyncDataError, DIR.as_ref(), 1);
@@ -237,7 +237,7 @@ fn after_a_failed_write_nothing_more_is_reserved() {
 }
 
 #[test]
-fn an_entry_that_cannot_be_read_leaves_no_gap() {
+fn failed_entry_copy_leaves_no_gap_between_frames() {
     let disk = new_disk(1);
     let ring = create(&disk, 8);
     let header = EntryHeader {
@@ -268,14 +268,14 @@ fn an_entry_ends_at_a_batch_of_another_term() {
 }
 
 #[test]
-fn a_cancelled_ring_leaves_no_file() {
+fn cancelled_creation_leaves_no_file() {
     let disk = new_disk(1);
     Ring::create(&disk, DIR.as_ref(), ID, MIN_BYTES, || true).unwrap_err();
     assert_eq!(disk.list(DIR.as_ref()).unwrap(), []);
 }
 
 #[test]
-fn only_names_of_rings_are_parsed() {
+fn parses_only_ring_file_names() {
     for is_salvaged in [false, true] {
         let name = RingName { id: ID, is_salvaged };
         assert_eq!(RingName::parse(name.path("".as_ref()).to_str().unwrap()), Some(name));
@@ -292,13 +292,13 @@ fn only_names_of_rings_are_parsed() {
 
 #[cfg(feature = "encryption")]
 #[test]
-fn a_ring_is_encrypted_and_follows_its_directory_when_that_is_converted() {
+fn ring_is_encrypted_and_converted_with_its_directory() {
     use crate::disk::encrypted::{Conversion, EncryptedDisk, Entropy, KEY_LEN, MasterKey};
 
-    catches(&[Defect::RingNotEncrypted, Defect::RingNotConverted], || {
+    assert_catches(&[Defect::RingNotEncrypted, Defect::RingNotConverted], || {
         let (disk, masters) = (new_disk(1), [MasterKey::new(&[1; KEY_LEN])]);
-        let below: Arc<dyn Disk> = Arc::new(disk.clone());
-        let open = || EncryptedDisk::open(below.clone(), DIR.as_ref(), &masters, Entropy::of_a_seed(1)).unwrap();
+        let inner: Arc<dyn Disk> = Arc::new(disk.clone());
+        let open = || EncryptedDisk::open(inner.clone(), DIR.as_ref(), &masters, Entropy::of_a_seed(1)).unwrap();
         let ring = create(&open(), 8);
         (1..=2).for_each(|index| append(&ring, index, SECRET));
         let stored = || disk.look_at_device(&ring.name().path(DIR.as_ref())).unwrap();
@@ -313,7 +313,7 @@ fn a_ring_is_encrypted_and_follows_its_directory_when_that_is_converted() {
         RingContents::read(&disk, DIR.as_ref(), ring.name()).unwrap_err();
 
         let conversion = |is_marked| Conversion {
-            disk: below.clone(),
+            disk: inner.clone(),
             dir: DIR.as_ref(),
             further: &[],
             masters: &masters,

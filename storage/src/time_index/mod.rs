@@ -1,7 +1,7 @@
 //! The sparse index from timestamp to offset.
 //!
-//! Invariant: entries increase strictly in timestamp and never go back in offset, and every record before an entry's offset
-//! has a timestamp at or below the entry's: a scan from the answered offset meets the first record at or above the asked
+//! Invariant: timestamps increase strictly, offsets never decrease, and no record before an entry's offset has a larger
+//! timestamp. A scan from the offset that a lookup returns therefore finds the first record at or after the target
 //! timestamp.
 //!
 //! The file `<base offset>.timeindex` is Kafka's (`TimeIndex`), big-endian, entries of 12 bytes until its end:
@@ -10,12 +10,12 @@
 //!  0                 8        12
 //!  +-----------------+--------+
 //!  | timestamp       | rel    |   timestamp: i64, the largest of the segment so far, ms since the epoch
-//!  +-----------------+--------+   rel: i32, offset of the batch that brought it, minus the segment's base offset
+//!  +-----------------+--------+   rel: i32, offset of the batch that has it, minus the segment's base offset
 //! ```
 //!
-//! Entries are added beside those of the offset index, and one last when the segment is sealed, so that its last entry is
-//! the segment's largest timestamp. The active segment keeps the bytes in memory ([`TimeIndexBuilder`]); a sealed file is
-//! read in place ([`TimeIndexView`]). Derived, like the offset index.
+//! Entries are added together with offset index entries, and once more when the segment is sealed, so the last entry
+//! has the segment's largest timestamp. The active segment keeps the bytes in memory ([`TimeIndexBuilder`]); a sealed
+//! file is read in place ([`TimeIndexView`]). The index can be rebuilt from the batches.
 
 #[cfg(test)]
 mod tests;
@@ -34,37 +34,24 @@ pub struct TimeEntry {
     pub offset: i64,
 }
 
-/// Why an index or an entry is refused.
+/// Why a time index or entry is invalid.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum TimeIndexError {
     /// The file's length is no multiple of the entry size.
     #[error("time index of segment {base_offset}: its size of {len} bytes is not a multiple of {ENTRY_SIZE}")]
-    Length {
-        /// The segment's base offset.
-        base_offset: i64,
-        /// Bytes found.
-        len: usize,
-    },
-    /// An entry does not lie behind the one before it, or lies outside the segment.
+    Length { base_offset: i64, len: usize },
+    /// An entry is out of order or outside the segment.
     #[error("time index of segment {base_offset}: invalid entry {slot} (timestamp {timestamp}, offset {offset})")]
     Entry {
-        /// The segment's base offset.
         base_offset: i64,
         /// The number of the entry, from 0.
         slot: usize,
-        /// The timestamp it names.
         timestamp: i64,
-        /// The offset it names.
         offset: i64,
     },
-    /// The offset does not fit the file's 31 bits: the segment had to be rolled before.
+    /// The relative offset exceeds 31 bits. The segment should have been rolled.
     #[error("time index of segment {base_offset}: offset {offset} is out of range")]
-    TooFar {
-        /// The segment's base offset.
-        base_offset: i64,
-        /// The offset given.
-        offset: i64,
-    },
+    TooFar { base_offset: i64, offset: i64 },
 }
 
 /// The index of the active segment, growing at its end.
@@ -83,9 +70,8 @@ impl TimeIndexBuilder {
         }
     }
 
-    /// Adds the largest timestamp so far and the offset of the batch that brought it. Answers whether there is a new
-    /// entry: a timestamp at or below the last one, and a negative one (no timestamp), adds none. An error leaves the
-    /// index as it was.
+    /// Adds the largest timestamp so far, with its batch's offset. Returns `false` without adding an entry if the
+    /// timestamp is negative or not above the last one. An error leaves the index unchanged.
     pub fn push(&mut self, timestamp: i64, offset: i64) -> Result<bool, TimeIndexError> {
         let base_offset = self.base_offset;
         let relative = relative(base_offset, offset).ok_or(TimeIndexError::TooFar { base_offset, offset })?;
@@ -106,7 +92,7 @@ impl TimeIndexBuilder {
         Ok(true)
     }
 
-    /// Drops the entries at and behind `offset`.
+    /// Drops the entries at or after `offset`.
     pub fn truncate_to(&mut self, offset: i64) {
         let keep = self.view().first_slot(|entry| entry.offset >= offset);
         self.bytes.truncate(keep * ENTRY_SIZE);
@@ -123,12 +109,10 @@ impl TimeIndexBuilder {
         self.view().last()
     }
 
-    /// Entries.
     pub fn len(&self) -> usize {
         self.bytes.len() / ENTRY_SIZE
     }
 
-    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
@@ -160,8 +144,7 @@ pub struct TimeIndexView<'a> {
 }
 
 impl<'a> TimeIndexView<'a> {
-    /// A view of a file's content. Looks at the length only; call [`Self::sanity_check`] once where the file is opened
-    /// after a stop that was not clean.
+    /// Wraps a file's content, checking only its length. Call [`Self::sanity_check`] after an unclean shutdown.
     pub fn new(base_offset: i64, bytes: &'a [u8]) -> Result<Self, TimeIndexError> {
         if !bytes.len().is_multiple_of(ENTRY_SIZE) {
             return Err(TimeIndexError::Length {
@@ -172,13 +155,13 @@ impl<'a> TimeIndexView<'a> {
         Ok(Self { base_offset, bytes })
     }
 
-    /// Whether every entry lies behind the one before it and below `next_offset`, the first offset behind the segment.
+    /// Checks that entries are in order and below the segment's end, `next_offset`.
     pub fn sanity_check(&self, next_offset: i64) -> Result<(), TimeIndexError> {
-        let mut before: Option<TimeEntry> = None;
+        let mut prev: Option<TimeEntry> = None;
         for (slot, entry) in self.iter().enumerate() {
             let TimeEntry { timestamp, offset } = entry;
-            let behind = before.is_none_or(|before| timestamp > before.timestamp && offset >= before.offset);
-            if !behind || timestamp < 0 || offset < self.base_offset || offset >= next_offset {
+            let is_ordered = prev.is_none_or(|prev| timestamp > prev.timestamp && offset >= prev.offset);
+            if !is_ordered || timestamp < 0 || offset < self.base_offset || offset >= next_offset {
                 return Err(TimeIndexError::Entry {
                     base_offset: self.base_offset,
                     slot,
@@ -186,7 +169,7 @@ impl<'a> TimeIndexView<'a> {
                     offset,
                 });
             }
-            before = Some(entry);
+            prev = Some(entry);
         }
         Ok(())
     }
@@ -204,7 +187,7 @@ impl<'a> TimeIndexView<'a> {
         slot.checked_sub(1).map(|slot| self.entry(slot))
     }
 
-    /// The number of an entry that is there.
+    /// The slot number of an existing entry.
     pub fn slot_of(&self, entry: TimeEntry) -> usize {
         self.first_slot(|other| other.timestamp >= entry.timestamp)
     }
@@ -219,17 +202,15 @@ impl<'a> TimeIndexView<'a> {
         (0..self.len()).map(move |slot| self.entry(slot))
     }
 
-    /// Entries.
     pub fn len(&self) -> usize {
         self.bytes.len() / ENTRY_SIZE
     }
 
-    /// Whether there is no entry.
     pub fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// The first slot whose entry is past the point, by halving; the number of entries where none is.
+    /// Binary search for the first entry that satisfies `past`; `len()` if there is none.
     fn first_slot(&self, past: impl Fn(TimeEntry) -> bool) -> usize {
         partition_point(self.len(), |slot| past(self.entry(slot)))
     }

@@ -10,14 +10,14 @@ fn sample() -> TimeIndexBuilder {
 }
 
 #[test]
-fn the_file_is_kafkas() {
+fn encoding_matches_kafka_format() {
     let mut index = TimeIndexBuilder::new(1000);
     index.push(0x0102_0304_0506, 1009).unwrap();
     assert_eq!(index.encode(), [0, 0, 1, 2, 3, 4, 5, 6, 0, 0, 0, 9]);
 }
 
 #[test]
-fn looks_up_where_to_scan() {
+fn lookup_returns_offset_to_scan_from() {
     let index = sample();
     for (timestamp, offset) in [
         (-1, 50),
@@ -54,7 +54,7 @@ fn adds_only_larger_timestamps() {
 }
 
 #[test]
-fn truncates_at_and_behind() {
+fn truncate_drops_entries_at_and_after_offset() {
     for (cut, left) in [(100, 3), (99, 2), (70, 2), (69, 1), (59, 0), (0, 0)] {
         let mut index = sample();
         index.truncate_to(cut);
@@ -63,7 +63,7 @@ fn truncates_at_and_behind() {
 }
 
 #[test]
-fn sanity_check_finds_damage() {
+fn sanity_check_detects_corruption() {
     let good = sample().encode();
     assert!(TimeIndexView::new(50, &good[..13]).is_err());
     let check = |bytes: &[u8], next| TimeIndexView::new(50, bytes).unwrap().sanity_check(next);
@@ -76,7 +76,7 @@ fn sanity_check_finds_damage() {
 
 proptest! {
     #[test]
-    fn a_scan_from_the_answer_misses_nothing(
+    fn scan_from_lookup_result_finds_first_matching_batch(
         batches in prop::collection::vec((1i64..10, 0i64..100, any::<bool>()), 1..60), target in 0i64..110,
     ) {
         let mut index = TimeIndexBuilder::new(0);
@@ -101,7 +101,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_answered_without_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), target: i64) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..80), target: i64) {
         if let Ok(view) = TimeIndexView::new(i64::MAX - 5, &bytes) {
             let _ = (view.sanity_check(100), view.lookup(target), view.last());
         }

@@ -6,8 +6,8 @@
 //!  version i16 = 0 · producer id i64 · first offset i64 · marker's offset i64 · last stable offset i64
 //! ```
 //!
-//! It has no checksum, and a segment without aborted transactions has no such file. So the file alone says nothing: it counts where
-//! it fits a [`Witness`], which the snapshot of the producers keeps.
+//! The file has no checksum, and is absent if no transaction was aborted. It is therefore trusted only if it matches
+//! the [`Witness`] in the producer snapshot.
 
 #[cfg(test)]
 mod tests;
@@ -20,23 +20,23 @@ use crate::record_batch::{BatchHeader, Marker};
 pub const ENTRY_SIZE: usize = 34;
 const VERSION: i16 = 0;
 
-/// A transaction whose records are for nobody.
+/// An aborted transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Aborted {
-    /// Its producer.
     pub producer_id: i64,
-    /// No record of it lies below, and none of another transaction of this producer from here to the marker.
+    /// Lower bound on the transaction's offsets. All of this producer's transactional records from here to the marker
+    /// belong to it.
     pub first_offset: i64,
-    /// Its marker's offset.
+    /// Offset of the abort marker.
     pub last_offset: i64,
-    /// No transaction that ends behind it begins below this offset.
+    /// No transaction with a later marker starts below this offset.
     pub last_stable_offset: i64,
 }
 
 impl Aborted {
-    /// What a control batch aborts of a transaction that is open since `first_offset`. Only a commit lets records count. One that the
-    /// cleaner has emptied has no records left to speak of.
-    pub(crate) fn by(
+    /// The index entry for a control batch that ends the transaction started at `first_offset`. Anything but a commit
+    /// counts as an abort, except a batch emptied by compaction, whose transaction has no records left.
+    pub(crate) fn from_marker(
         header: &BatchHeader,
         marker: Option<Marker>,
         first_offset: i64,
@@ -59,19 +59,19 @@ impl Aborted {
             self.last_offset,
             self.last_stable_offset,
         ];
-        for (place, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
-            place.copy_from_slice(&field.to_be_bytes());
+        for (out, field) in entry[2..].chunks_exact_mut(8).zip(fields) {
+            out.copy_from_slice(&field.to_be_bytes());
         }
         entry
     }
 }
 
-/// Aborted transactions, to be asked about batches.
+/// Aborted transactions, indexed by producer for lookups by batch.
 #[derive(Debug, Default)]
 pub struct AbortedSet(HashMap<i64, Vec<Aborted>>);
 
 impl AbortedSet {
-    /// Of entries in the order of their markers.
+    /// `entries` must be in marker order.
     pub fn new(entries: Vec<Aborted>) -> Self {
         let mut by_producer: HashMap<i64, Vec<Aborted>> = HashMap::new();
         for entry in entries {
@@ -80,7 +80,7 @@ impl AbortedSet {
         AbortedSet(by_producer)
     }
 
-    /// The aborted transaction that a batch has records of, or ends.
+    /// The aborted transaction to which a data batch or marker belongs, if any.
     pub fn of(&self, header: &BatchHeader) -> Option<Aborted> {
         if !header.is_of_transaction() {
             return None;
@@ -91,12 +91,12 @@ impl AbortedSet {
     }
 }
 
-/// The bytes of these entries.
+/// Encodes entries in the `.txnindex` format.
 pub fn encode(entries: &[Aborted]) -> Vec<u8> {
     entries.iter().flat_map(Aborted::encode).collect()
 }
 
-/// The whole entries in these bytes.
+/// Decodes a `.txnindex`, ignoring a partial last entry.
 pub fn decode(bytes: &[u8]) -> impl Iterator<Item = Aborted> {
     bytes.chunks_exact(ENTRY_SIZE).map(|entry| {
         let (fields, _) = entry[2..].as_chunks();
@@ -109,17 +109,16 @@ pub fn decode(bytes: &[u8]) -> impl Iterator<Item = Aborted> {
     })
 }
 
-/// The first entries of a file, known by their checksum.
+/// The count and checksum of the first entries of a `.txnindex`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// How many.
     pub count: u32,
-    /// The CRC32C of their bytes.
+    /// CRC32C of the encoded entries.
     pub crc: u32,
 }
 
 impl Tally {
-    /// With one more.
+    /// Extends the count and checksum by one entry.
     #[must_use]
     pub fn and(self, entry: &Aborted) -> Self {
         Tally {
@@ -128,26 +127,25 @@ impl Tally {
         }
     }
 
-    /// The entries that it stands for, if a file's content begins with them.
+    /// Decodes the first `count` entries of a file, if they match the checksum.
     pub fn find_in(self, bytes: &[u8]) -> Option<Vec<Aborted>> {
         let bytes = bytes.get(..self.count as usize * ENTRY_SIZE)?;
         (crc32c::crc32c(bytes) == self.crc).then(|| decode(bytes).collect())
     }
 }
 
-/// That a segment has aborted transactions, and how its file is recognised.
+/// A summary of a segment's aborted transactions, stored in producer snapshots to validate its `.txnindex`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Witness {
-    /// The segment.
     pub segment_base: i64,
-    /// None of them begins below this offset.
+    /// Lower bound on the transactions' first offsets.
     pub lowest_first: i64,
-    /// What the file begins with; `None` where only the batches can tell.
+    /// `None` if the index must be rebuilt from the batches.
     pub tally: Option<Tally>,
 }
 
 impl Witness {
-    /// That of a segment with these entries, if it has any.
+    /// Summarizes a segment's entries. Returns `None` if there are none.
     pub fn of(segment_base: i64, entries: &[Aborted]) -> Option<Self> {
         Some(Witness {
             segment_base,
@@ -157,23 +155,23 @@ impl Witness {
     }
 }
 
-/// Finds the aborted transactions in batches that it is shown in the log's order. One that began before the first batch counts from
-/// the first of its own that is shown.
+/// Finds aborted transactions in batches passed in log order. A transaction that began earlier is treated as starting
+/// at its first batch seen here.
 #[derive(Debug, Default)]
 pub struct Finder {
-    /// Where each producer's open transaction begins.
+    /// First offset of each producer's open transaction.
     open: HashMap<i64, i64>,
     firsts: BTreeSet<i64>,
 }
 
 impl Finder {
-    /// Starts at an offset where these producers have transactions open, each since the given offset.
+    /// Starts with these open transactions, given as first offset by producer id.
     pub(crate) fn with_open(open: HashMap<i64, i64>) -> Self {
         let firsts = open.values().copied().collect();
         Finder { open, firsts }
     }
 
-    /// Takes the next batch, with the marker that is in it, if any; answers what it aborts.
+    /// Processes the next batch and its marker, if any. Returns the transaction that it aborts.
     pub fn see(&mut self, header: &BatchHeader, marker: Option<Marker>) -> Option<Aborted> {
         if !header.is_of_transaction() {
             return None;
@@ -185,6 +183,6 @@ impl Finder {
         }
         let first = self.open.remove(&header.producer_id)?;
         self.firsts.remove(&first);
-        Aborted::by(header, marker, first, self.firsts.first().copied())
+        Aborted::from_marker(header, marker, first, self.firsts.first().copied())
     }
 }

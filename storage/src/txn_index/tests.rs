@@ -8,7 +8,7 @@ const ENTRY: Aborted = Aborted {
 };
 
 #[test]
-fn the_file_is_kafkas() {
+fn encoding_matches_kafka_format() {
     let mut bytes = [0; ENTRY_SIZE];
     (bytes[8], bytes[9], bytes[17], bytes[25], bytes[33]) = (1, 2, 3, 4, 5);
     assert_eq!(encode(&[ENTRY]), bytes);
@@ -16,7 +16,7 @@ fn the_file_is_kafkas() {
 }
 
 #[test]
-fn a_file_counts_only_as_its_witness_says() {
+fn file_is_accepted_only_if_count_and_checksum_match() {
     let tally = Witness::of(0, &[ENTRY, ENTRY]).unwrap().tally.unwrap();
     let bytes = encode(&[ENTRY; 3]);
     assert_eq!(tally.find_in(&bytes), Some(vec![ENTRY; 2]));

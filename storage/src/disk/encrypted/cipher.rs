@@ -1,11 +1,11 @@
-//! AES-256 in the mode CFB128 (NIST SP 800-38A), from any byte of a file on.
+//! AES-256-CFB128 (NIST SP 800-38A), starting at any byte of a file.
 //!
-//! A block is hidden by the encryption of the block before it, as that is stored. So a file grows by any number of bytes without a
-//! change to those that it has, and what is written over other bytes after a cut or a crash is hidden by the same bytes only up to
-//! the end of the first block in which it differs.
+//! A block's keystream is the encryption of the previous ciphertext block. Appends of any length therefore leave
+//! existing bytes unchanged, and a rewrite after a truncation or crash reuses keystream only up to the end of the first
+//! block that differs.
 //!
-//! Both directions work on a *chain*: the stored block before the one in which the work begins (the file's IV before the first),
-//! the stored bytes of that block before the work, and then the bytes themselves.
+//! Both directions operate on a *chain*: the previous ciphertext block (or the file's IV), the ciphertext that precedes
+//! the data in its first block, and then the data.
 
 use std::{fmt, io};
 
@@ -19,12 +19,13 @@ use zeroize::Zeroizing;
 
 use super::keyring::KEY_LEN;
 
-/// Bytes of one block of AES.
+/// AES block size in bytes.
 pub(super) const BLOCK: usize = 16;
-/// Bytes that are decrypted at once: they stay in the processor's nearest cache.
-const STEP: usize = 4096;
-/// Up to so many are decrypted block by block, which needs nothing to be set up: batches' headers, and most rows.
-const SHORT: usize = 256;
+/// Decryption proceeds in chunks that fit in the L1 cache.
+const CHUNK_BYTES: usize = 4096;
+/// Inputs up to this size, such as batch headers and most rows, are decrypted serially to avoid the parallel path's
+/// setup cost.
+const MAX_SERIAL_BYTES: usize = 256;
 const FILE_KEY_LABEL: &[u8] = b"weir file key";
 
 /// The key of one file.
@@ -40,64 +41,65 @@ impl Cipher {
         let encrypting = UnboundCipherKey::new(&AES_256, key).and_then(EncryptingKey::cfb128);
         let decrypting = UnboundCipherKey::new(&AES_256, key).and_then(DecryptingKey::cfb128);
         Ok(Cipher {
-            decrypting: decrypting.map_err(failed)?,
+            decrypting: decrypting.map_err(cipher_error)?,
             key: Zeroizing::new(*key),
-            encrypting: encrypting.map_err(failed)?,
+            encrypting: encrypting.map_err(cipher_error)?,
             iv,
         })
     }
 
-    /// Key and IV are the first 48 bytes of HMAC-SHA-512 under the data key, of a label and the salt.
-    pub(super) fn of_file(data_key: &[u8; KEY_LEN], salt: &[u8]) -> io::Result<Cipher> {
+    /// Derives a file's key and IV from the first 48 bytes of HMAC-SHA-512(data key, label and salt).
+    pub(super) fn for_file(data_key: &[u8; KEY_LEN], salt: &[u8]) -> io::Result<Cipher> {
         let data_key = hmac::Key::new(hmac::HMAC_SHA512, data_key);
         let derived = hmac::sign(&data_key, &[FILE_KEY_LABEL, salt].concat());
         let (key, rest) = derived.as_ref().split_first_chunk().expect("SHA-512 gives 64 bytes");
         Cipher::new(key, *rest.first_chunk().expect("SHA-512 gives 64 bytes"))
     }
 
-    /// Encrypts what a chain has from `lead` on, in place.
-    pub(super) fn encrypt(&self, chain: &mut [u8], lead: usize) -> io::Result<()> {
-        let (before, bytes) = chain
+    /// Encrypts `chain[prefix_len..]` in place.
+    pub(super) fn encrypt(&self, chain: &mut [u8], prefix_len: usize) -> io::Result<()> {
+        let (iv, bytes) = chain
             .split_first_chunk_mut::<BLOCK>()
             .expect("a chain begins with a block");
         let apply = |bytes: &mut [u8]| {
-            let context = EncryptionContext::Iv128((*before).into());
+            let context = EncryptionContext::Iv128((*iv).into());
             self.encrypting
                 .less_safe_encrypt(bytes, context)
                 .map(drop)
-                .map_err(failed)
+                .map_err(cipher_error)
         };
-        // Within one block encrypting is decrypting: the stored bytes become plain, and then what they were.
-        if lead > BLOCK {
-            apply(&mut bytes[..lead - BLOCK])?;
+        // Within a block, CFB encryption is its own inverse. This decrypts the existing bytes, so the next call
+        // restores their ciphertext.
+        if prefix_len > BLOCK {
+            apply(&mut bytes[..prefix_len - BLOCK])?;
         }
         apply(bytes)
     }
 
-    /// Decrypts the last bytes of a chain, as many as `out` has.
+    /// Decrypts the last `out.len()` bytes of `chain`.
     ///
-    /// All stored blocks are at hand, so they go through AES side by side (which is what the library calls ECB): its own CFB takes
-    /// one after the other, at a fraction of the speed.
+    /// All ciphertext blocks are known, so the keystream is computed in parallel with ECB. The library's CFB is serial
+    /// and much slower.
     pub(super) fn decrypt(&self, chain: &[u8], out: &mut [u8]) -> io::Result<()> {
         let (first, stored) = chain.split_first_chunk::<BLOCK>().expect("a chain begins with a block");
-        if let Some(bytes) = [0; SHORT].get_mut(..stored.len()) {
+        if let Some(bytes) = [0; MAX_SERIAL_BYTES].get_mut(..stored.len()) {
             bytes.copy_from_slice(stored);
             let context = DecryptionContext::Iv128((*first).into());
-            let plain = self.decrypting.decrypt(bytes, context).map_err(failed)?;
+            let plain = self.decrypting.decrypt(bytes, context).map_err(cipher_error)?;
             out.copy_from_slice(&plain[plain.len() - out.len()..]);
             return Ok(());
         }
         let key = UnboundCipherKey::new(&AES_256, &*self.key);
-        let mut aes = key.and_then(StreamingEncryptingKey::ecb_pkcs7).map_err(failed)?;
+        let mut aes = key.and_then(StreamingEncryptingKey::ecb_pkcs7).map_err(cipher_error)?;
         let mut skipped = stored.len() - out.len();
         let mut done = 0;
-        let mut pad = [0; STEP + BLOCK];
+        let mut keystream = [0; CHUNK_BYTES + BLOCK];
         let before = &chain[..stored.len().next_multiple_of(BLOCK)];
-        for (before, stored) in before.chunks(STEP).zip(stored.chunks(STEP)) {
-            let update = aes.update(before, &mut pad).map_err(failed)?;
-            let (stored, pad) = (&stored[skipped..], &update.written()[skipped..stored.len()]);
-            for ((out, stored), pad) in out[done..].iter_mut().zip(stored).zip(pad) {
-                *out = stored ^ pad;
+        for (before, stored) in before.chunks(CHUNK_BYTES).zip(stored.chunks(CHUNK_BYTES)) {
+            let update = aes.update(before, &mut keystream).map_err(cipher_error)?;
+            let (stored, keystream) = (&stored[skipped..], &update.written()[skipped..stored.len()]);
+            for ((out, stored), keystream) in out[done..].iter_mut().zip(stored).zip(keystream) {
+                *out = stored ^ keystream;
             }
             done += stored.len();
             skipped = 0;
@@ -112,7 +114,7 @@ impl fmt::Debug for Cipher {
     }
 }
 
-/// The library does not say why: its arguments are right here, so it found no memory.
-pub(super) fn failed(_: Unspecified) -> io::Error {
+/// The library's errors have no detail. The arguments are valid, so the cause must be a failed allocation.
+pub(super) fn cipher_error(_: Unspecified) -> io::Error {
     io::Error::new(io::ErrorKind::OutOfMemory, "cannot initialize the cipher")
 }

@@ -1,9 +1,12 @@
-//! Writes the files of a stopped node's data directory anew: encrypted under the newest key, or plain.
+//! Offline conversion of a data directory: encrypts all files with the newest key, or decrypts them.
 //!
-//! Invariant: at every moment each file is whole, in its old form or its new one. The order, each step durable before the next:
-//! the keyring says "half done", which keeps this release out; the directory is marked, which keeps earlier ones out; each file is
-//! copied, synced and renamed, and each directory synced; then the two are taken back as far as they no longer hold. What was broken
-//! off is finished by running it again, or undone by running the opposite.
+//! Invariant: every file is always complete, in its old or its new form. Each step is durable before the next:
+//! 1. Flag the keyring as converting, which stops this release from starting.
+//! 2. Mark the directory as encrypted, which stops older releases.
+//! 3. Copy, sync and rename each file, and sync each directory.
+//! 4. Clear the flag and, after decrypting, the mark.
+//!
+//! Rerunning an interrupted conversion completes it; the opposite conversion reverts it.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,65 +14,63 @@ use std::sync::Arc;
 
 use super::file::EncryptedFile;
 use super::{
-    EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TEMPORARY, is_encrypted_name, is_plain,
+    EncryptedDisk, EncryptionError, Entropy, KEYRING, Keyring, MasterKey, TMP_SUFFIX, is_encrypted_name, is_plain,
 };
 use crate::disk::{Disk, DiskFile, LOCK_FILE, read_exact_at, remove_if_there, replace_file, write_all_at};
 use crate::planted::{Bug, is_planted};
 use crate::ring::{RingName, recode};
 
-/// Bytes that are copied at once.
-const STEP: u64 = 1 << 20;
-/// What the keyring of a decrypted directory is called: a partition on a disk that was not mounted may still need it.
+const COPY_CHUNK_BYTES: u64 = 1 << 20;
+/// The keyring is kept under this name after decryption, because a partition on an unmounted disk may still need it.
 const FORMER_KEYRING: &str = "weir.keyring.old";
-/// What ext4 has in its root.
+/// Created by ext4 in the root of a filesystem.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// A data directory that is to be converted. The caller has locked it.
 pub struct Conversion<'a> {
-    /// The disk as it is.
+    /// The underlying disk, without the encryption layer.
     pub disk: Arc<dyn Disk>,
-    /// The data directory.
     pub dir: &'a Path,
-    /// The node's other directories, all of which are there.
+    /// The node's additional log directories, which must all be available.
     pub further: &'a [PathBuf],
-    /// The keys; the first is the one that is to hold.
+    /// The master keys. The first one will encrypt the keyring.
     pub masters: &'a [MasterKey],
     /// For new keys and salts.
     pub entropy: Entropy,
     /// Whether the directory is marked as encrypted.
     pub is_marked: bool,
-    /// Sets or removes that mark, durably.
+    /// Durably sets or clears the directory's "encrypted" mark.
     pub mark: &'a dyn Fn(bool) -> io::Result<()>,
 }
 
-/// What a conversion has done.
+/// Statistics of a conversion.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Converted {
-    /// Files that were written anew.
+    /// Number of files rewritten.
     pub files: u64,
-    /// Bytes of their content.
+    /// Content bytes rewritten.
     pub bytes: u64,
-    /// Files that stay as they are, since they are not Weir's.
+    /// Files skipped because they do not belong to Weir.
     pub left: Vec<PathBuf>,
 }
 
 impl Conversion<'_> {
-    /// Brings every file under the newest data key: plain ones, and those under an older key.
+    /// Encrypts all plaintext files, and re-encrypts files with an older key, using the newest data key.
     pub fn encrypt(&self) -> Result<Converted, EncryptionError> {
         let found = self.keyring()?;
-        let has_plain = !self.is_marked || found.as_ref().is_some_and(|ring| ring.is_half_done);
-        let ring = self.settle(found, has_plain)?;
+        let has_plain = !self.is_marked || found.as_ref().is_some_and(|ring| ring.is_converting);
+        let ring = self.persist_keyring(found, has_plain)?;
         self.set_mark(true)?;
         let converted = self.walk(&ring, true, has_plain)?;
-        self.settle(Some(ring), false)?;
+        self.persist_keyring(Some(ring), false)?;
         Ok(converted)
     }
 
-    /// Makes every file plain.
+    /// Decrypts all files.
     pub fn decrypt(&self) -> Result<Converted, EncryptionError> {
         let mut converted = Converted::default();
         if let Some(found) = self.keyring()? {
-            converted = self.walk(&self.settle(Some(found), true)?, false, true)?;
+            converted = self.walk(&self.persist_keyring(Some(found), true)?, false, true)?;
             self.set_mark(false)?;
             let path = self.dir.join(KEYRING);
             let renamed = self.disk.rename(&path, &self.dir.join(FORMER_KEYRING));
@@ -87,8 +88,8 @@ impl Conversion<'_> {
         }
     }
 
-    fn settle(&self, found: Option<Keyring>, is_half_done: bool) -> Result<Keyring, EncryptionError> {
-        Keyring::settle(found, &*self.disk, self.dir, self.masters, is_half_done, &self.entropy)
+    fn persist_keyring(&self, found: Option<Keyring>, is_converting: bool) -> Result<Keyring, EncryptionError> {
+        Keyring::persist(found, &*self.disk, self.dir, self.masters, is_converting, &self.entropy)
     }
 
     fn set_mark(&self, is_encrypted: bool) -> Result<(), EncryptionError> {
@@ -102,8 +103,8 @@ impl Conversion<'_> {
             has_plain,
             converted: Converted::default(),
         };
-        walk.directory(self.dir, true)?;
-        self.further.iter().try_for_each(|dir| walk.directory(dir, true))?;
+        walk.convert_dir(self.dir, true)?;
+        self.further.iter().try_for_each(|dir| walk.convert_dir(dir, true))?;
         Ok(walk.converted)
     }
 }
@@ -112,29 +113,31 @@ impl Conversion<'_> {
 struct Walk {
     disk: EncryptedDisk,
     encrypts: bool,
-    /// Whether a file without a header is a plain one, and not a damaged one.
+    /// Whether a file without a header is treated as plaintext rather than as corrupt.
     has_plain: bool,
     converted: Converted,
 }
 
 impl Walk {
-    /// The data directory, or one in it: Weir has none deeper.
-    fn directory(&mut self, dir: &Path, is_top: bool) -> Result<(), EncryptionError> {
+    /// Converts a log directory (`is_top`) or one of its subdirectories. Weir has no deeper levels.
+    fn convert_dir(&mut self, dir: &Path, is_top: bool) -> Result<(), EncryptionError> {
         for entry in self.disk.list(dir).map_err(EncryptionError::io("list", dir))? {
             let (name, path) = (entry.name.as_str(), dir.join(&entry.name));
             if let Some(ring) = RingName::parse(name) {
-                self.ring(dir, ring).map_err(EncryptionError::io("convert", &path))?;
+                self.convert_ring(dir, ring)
+                    .map_err(EncryptionError::io("convert", &path))?;
                 continue;
             }
             if is_plain(name) || [LOCK_FILE, FORMER_KEYRING, LOST_AND_FOUND].contains(&name) {
                 continue;
             }
             if entry.is_dir && is_top {
-                self.directory(&path, false)?;
+                self.convert_dir(&path, false)?;
             } else if !entry.is_dir && is_encrypted_name(name) {
-                self.file(&path).map_err(EncryptionError::io("convert", &path))?;
+                self.convert_file(&path)
+                    .map_err(EncryptionError::io("convert", &path))?;
             } else {
-                // It may be the link to a partition whose disk is not mounted.
+                // The entry may be a symlink to a partition on an unmounted disk.
                 match self.disk.list(&path) {
                     Err(error) if error.kind() != io::ErrorKind::NotADirectory => {
                         return Err(EncryptionError::io("list", &path)(error));
@@ -143,56 +146,58 @@ impl Walk {
                 }
             }
         }
-        // Also where nothing was done: a run before may have been killed behind its renames.
+        // Sync even if nothing changed: an earlier run may have been killed after its renames.
         self.disk.sync_dir(dir).map_err(EncryptionError::io("sync", dir))
     }
 
-    /// The write-ahead ring that a crash has left. Each frame names its key, so this can be repeated.
-    fn ring(&mut self, dir: &Path, name: RingName) -> io::Result<()> {
-        let below = &*self.disk.below;
-        let content = recode(&self.disk, if self.encrypts { &self.disk } else { below }, dir, name)?;
-        replace_file(below, &name.path(dir), &content)?;
+    /// Converts a write-ahead ring left by a crash. Idempotent, because each frame names its key.
+    fn convert_ring(&mut self, dir: &Path, name: RingName) -> io::Result<()> {
+        let inner = &*self.disk.inner;
+        let content = recode(&self.disk, if self.encrypts { &self.disk } else { inner }, dir, name)?;
+        replace_file(inner, &name.path(dir), &content)?;
         self.converted.files += 1;
         self.converted.bytes += content.len() as u64;
         Ok(())
     }
 
-    fn file(&mut self, path: &Path) -> io::Result<()> {
-        let below = self.disk.below.clone();
+    fn convert_file(&mut self, path: &Path) -> io::Result<()> {
+        let inner = self.disk.inner.clone();
         let mut temporary = path.as_os_str().to_owned();
-        if temporary.as_encoded_bytes().ends_with(TEMPORARY.as_bytes()) {
-            return remove_if_there(&*below, path);
+        if temporary.as_encoded_bytes().ends_with(TMP_SUFFIX.as_bytes()) {
+            return remove_if_there(&*inner, path);
         }
-        temporary.push(TEMPORARY);
+        temporary.push(TMP_SUFFIX);
         let temporary = PathBuf::from(temporary);
-        let Some(old) = self.source(path)? else { return Ok(()) };
-        remove_if_there(&*below, &temporary)?;
+        let Some(old) = self.open_source(path)? else {
+            return Ok(());
+        };
+        remove_if_there(&*inner, &temporary)?;
         let new = match self.encrypts {
             true => self.disk.create(&temporary)?,
-            false => below.create(&temporary)?,
+            false => inner.create(&temporary)?,
         };
         let len = old.len()?;
-        let mut buffer = vec![0; len.min(STEP) as usize];
-        for position in (0..len).step_by(STEP as usize) {
-            let piece = &mut buffer[..(len - position).min(STEP) as usize];
-            read_exact_at(&*old, piece, position)?;
-            write_all_at(&*new, &[piece], position)?;
+        let mut buffer = vec![0; len.min(COPY_CHUNK_BYTES) as usize];
+        for position in (0..len).step_by(COPY_CHUNK_BYTES as usize) {
+            let chunk = &mut buffer[..(len - position).min(COPY_CHUNK_BYTES) as usize];
+            read_exact_at(&*old, chunk, position)?;
+            write_all_at(&*new, &[chunk], position)?;
         }
         if !is_planted(Bug::ConvertedWithoutSync) {
             new.sync_data()?;
         }
-        below.rename(&temporary, path)?;
+        inner.rename(&temporary, path)?;
         self.converted.files += 1;
         self.converted.bytes += len;
         Ok(())
     }
 
-    /// The content of a file that has to be written anew.
-    fn source(&self, path: &Path) -> io::Result<Option<Arc<dyn DiskFile>>> {
-        let ring = &self.disk.keys.ring;
-        let stored = self.disk.below.open(path)?;
+    /// Opens a file's plaintext, or returns `None` if the file needs no conversion.
+    fn open_source(&self, path: &Path) -> io::Result<Option<Arc<dyn DiskFile>>> {
+        let ring = &self.disk.keys.keyring;
+        let stored = self.disk.inner.open(path)?;
         let file = EncryptedFile::new(stored.clone(), self.disk.keys.clone());
-        // One that was passed over would be taken for damage by the next start.
+        // Fail on unreadable files: if skipped, they would look corrupt at the next startup.
         match file.header()? {
             Some(header) if self.encrypts && header.key == ring.newest() => Ok(None),
             Some(header) if ring.find(header.key).is_some() => Ok(Some(Arc::new(file))),

@@ -5,7 +5,7 @@ use std::{fmt, io};
 use aws_lc_rs::cipher::{AES_256, EncryptingKey, EncryptionContext, UnboundCipherKey};
 use aws_lc_rs::hmac;
 
-use super::cipher::failed;
+use super::cipher::cipher_error;
 use super::keyring::{KEY_LEN, KeyId};
 use crate::disk::StreamCipher;
 
@@ -24,7 +24,7 @@ impl CounterMode {
         let key = UnboundCipherKey::new(&AES_256, derived.as_ref()).and_then(EncryptingKey::ctr);
         Ok(CounterMode {
             key_id,
-            key: key.map_err(failed)?,
+            key: key.map_err(cipher_error)?,
         })
     }
 }
@@ -37,7 +37,10 @@ impl StreamCipher for CounterMode {
     fn apply(&self, nonce: u64, bytes: &mut [u8]) -> io::Result<()> {
         let counter = (u128::from(nonce) << 64).to_be_bytes();
         let context = EncryptionContext::Iv128(counter.into());
-        self.key.less_safe_encrypt(bytes, context).map(drop).map_err(failed)
+        self.key
+            .less_safe_encrypt(bytes, context)
+            .map(drop)
+            .map_err(cipher_error)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where keys, salts and nonces come from.
+//! The random source for keys, salts and nonces.
 
 use std::io;
 use std::sync::Arc;
@@ -9,17 +9,17 @@ use aws_lc_rs::digest::{SHA256, digest};
 /// Random bytes. Clones draw from the same source.
 #[derive(Debug, Clone)]
 pub struct Entropy {
-    /// The seed, and how often it was drawn from; none for the system's.
+    /// The seed and a draw counter; `None` for the system's generator.
     seeded: Option<(u64, Arc<AtomicU64>)>,
 }
 
 impl Entropy {
-    /// The only one for real data.
+    /// The system's secure random generator. Real data must use this.
     pub fn of_the_system() -> Self {
         Entropy { seeded: None }
     }
 
-    /// For simulations, which replay: who knows the seed knows every key.
+    /// A deterministic source, for simulations only: the seed reveals every key.
     pub fn of_a_seed(seed: u64) -> Self {
         Entropy {
             seeded: Some((seed, Arc::default())),

@@ -1,36 +1,34 @@
-//! Why an encrypted data directory cannot be opened.
+//! Errors of encryption at rest.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::KEYRING;
 
-/// Why an encrypted data directory cannot be opened, or converted. Nothing in it is lost by any of these.
+/// Why an encrypted data directory cannot be opened or converted. None of these errors modifies its data.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionError {
-    /// None of the keys opens the keyring.
+    /// None of the master keys decrypts the keyring.
     #[error(
         "{dir} is encrypted with another key (fingerprint {needed}; given: {given}): provide that key. To rotate keys, put the \
          new key on the first line and the old key on the second"
     )]
     WrongKey {
-        /// The data directory.
         dir: PathBuf,
-        /// The fingerprint of the key that opens it.
+        /// Fingerprint of the required key.
         needed: String,
-        /// Those of the keys that were given.
+        /// Fingerprints of the provided keys.
         given: String,
     },
-    /// No key was given.
     #[error("no encryption key was provided")]
     NoKey,
     /// The directory has data, and no keyring.
     #[error("{0} has data but no {KEYRING}: if it is encrypted, restore that file from a backup")]
     NoKeyring(PathBuf),
-    /// The keyring is not as it was written.
+    /// The keyring is corrupt.
     #[error("{0} is corrupt: restore it from a backup taken after the last key rotation")]
     Damaged(PathBuf),
-    /// The keyring is a newer release's.
+    /// The keyring was written by a newer release.
     #[error("{0} was written by a newer release of Weir: use that release")]
     Future(PathBuf),
     /// Some files are encrypted, and some are not.
@@ -41,14 +39,11 @@ pub enum EncryptionError {
         "{0} has reached the limit of key rotations: run `weir log decrypt`, then `weir log encrypt` with the new key"
     )]
     TooManyKeys(PathBuf),
-    /// The disk refused.
+    /// An I/O operation failed.
     #[error("cannot {operation} {path}: {source}")]
     Io {
-        /// What was tried.
         operation: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The system's answer.
         source: io::Error,
     },
 }

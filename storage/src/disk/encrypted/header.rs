@@ -1,16 +1,16 @@
-//! What stands before the content of an encrypted file: which data key it is under, and its salt.
+//! The header of an encrypted file: its data key id and salt.
 //!
 //! ```text
 //! "WEF" | version u8 = 1 | id of the data key 8 | salt 16 | CRC32C of these u32        twice; big-endian
 //! ```
 //!
-//! It is there twice since a bit that flips in it would take the whole file along.
+//! The header is stored twice, because one flipped bit in it would make the whole file unreadable.
 
 use crc32c::crc32c;
 
 use super::keyring::KeyId;
 
-/// Bytes that an encrypted file is longer than its content. An empty one may have none.
+/// Size of an encrypted file's header. An empty file may have no header.
 pub const HEADER_LEN: u64 = 2 * COPY_LEN as u64;
 
 const MAGIC: &[u8; 4] = b"WEF\x01";
@@ -29,7 +29,7 @@ impl Header {
         copy.repeat(2)
     }
 
-    /// Of the first bytes of a file; `None` where no copy is sound.
+    /// Decodes the start of a file. Returns `None` if neither copy is valid.
     pub(super) fn decode(bytes: &[u8]) -> Option<Header> {
         bytes.as_chunks::<COPY_LEN>().0.iter().take(2).find_map(|copy| {
             let (fields, crc) = copy.split_last_chunk::<4>()?;

@@ -1,4 +1,4 @@
-//! The data keys of a directory, sealed with the operator's key.
+//! The data keys of a directory, encrypted with the operator's master key.
 //!
 //! ```text
 //! weir.keyring:  record | 4,096 zeroes | the same record
@@ -6,10 +6,11 @@
 //!                | sealed: (id 8 | data key 32), oldest first | tag 16 | CRC32C of all before u32
 //! ```
 //!
-//! Sealed by AES-256-GCM-SIV, which also vouches for the 18 bytes before the nonce. The CRC tells damage from a wrong key. All data
-//! depends on the record, so it stands twice, in different blocks of the disk.
+//! Sealed with AES-256-GCM-SIV, which also authenticates the 18 bytes before the nonce. The CRC distinguishes
+//! corruption from a wrong key. All data depends on the record, so it is stored twice, in different disk blocks.
 //!
-//! Invariant: the file is replaced as a whole, no data key ever leaves it, and a data key is durable before a file is under it.
+//! Invariant: the file is replaced atomically, data keys are never removed, and a data key is durable before any file
+//! uses it.
 
 use std::path::Path;
 use std::{fmt, io};
@@ -19,14 +20,14 @@ use aws_lc_rs::hmac;
 use crc32c::crc32c;
 use zeroize::Zeroizing;
 
-use super::cipher::failed;
+use super::cipher::cipher_error;
 use super::{EncryptionError, Entropy};
 use crate::disk::{Disk, read_exact_at, replace_file};
 use crate::planted::{Bug, is_planted};
 
 /// The keyring's file in the data directory.
 pub const KEYRING: &str = "weir.keyring";
-/// Bytes of a key.
+/// Key length in bytes.
 pub const KEY_LEN: usize = 32;
 
 const MAGIC: &[u8; 8] = b"WEIRKEYS";
@@ -34,13 +35,13 @@ const VERSION: u8 = 1;
 const HEAD_LEN: usize = MAGIC.len() + 2 + 8;
 const ENTRY_LEN: usize = size_of::<KeyId>() + KEY_LEN;
 const TAG_LEN: usize = 16;
-/// One for each change of the master key: one a day for 27 years.
+/// Each master key rotation adds a data key. This allows daily rotation for 27 years.
 const MAX_DATA_KEYS: usize = 10_000;
 const MAX_FILE_LEN: u64 = 1 << 20;
-/// Between the two records.
+/// Padding that puts the two copies of the record in different disk blocks.
 pub(super) const GAP: usize = 4096;
 
-/// Names a data key. Random, so that a file of another directory is known as that.
+/// Identifies a data key. Random, so that files from another data directory are detected.
 pub(super) type KeyId = [u8; 8];
 
 /// The operator's key. It seals the keyring or other small secrets, never a log.
@@ -48,55 +49,55 @@ pub(super) type KeyId = [u8; 8];
 pub struct MasterKey(Zeroizing<[u8; KEY_LEN]>);
 
 impl MasterKey {
-    /// Of random bytes: a password is no key.
+    /// `bytes` must be random, not a password.
     pub fn new(bytes: &[u8; KEY_LEN]) -> Self {
         MasterKey(Zeroizing::new(*bytes))
     }
 
-    /// Tells keys apart, and tells nothing of them.
+    /// Identifies the key without revealing it.
     pub fn fingerprint(&self) -> String {
-        hex(&self.print())
+        hex(&self.id())
     }
 
     /// Encrypts and authenticates a secret with AES-256-GCM-SIV, under a key that is derived for `purpose`. The result is this key's
     /// fingerprint, a random nonce, and the ciphertext with its tag.
     pub fn seal(&self, purpose: &str, secret: &[u8], entropy: &Entropy) -> io::Result<Vec<u8>> {
-        let (print, mut nonce) = (self.print(), [0; NONCE_LEN]);
+        let (id, mut nonce) = (self.id(), [0; NONCE_LEN]);
         entropy.fill(&mut nonce)?;
         let mut sealed = Zeroizing::new(Vec::with_capacity(secret.len() + TAG_LEN));
         sealed.extend_from_slice(secret);
         self.key_for(purpose.as_bytes())?
-            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(print), &mut *sealed)
-            .map_err(failed)?;
-        Ok([&print[..], &nonce[..], &sealed[..]].concat())
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(id), &mut *sealed)
+            .map_err(cipher_error)?;
+        Ok([&id[..], &nonce[..], &sealed[..]].concat())
     }
 
     /// Decrypts what [`Self::seal`] returned. `None` if it has another key or purpose, or was changed.
     pub fn unseal(&self, purpose: &str, sealed: &[u8]) -> Option<Zeroizing<Vec<u8>>> {
-        let print = self.print();
-        let (nonce, ciphertext) = sealed.strip_prefix(&print)?.split_first_chunk::<NONCE_LEN>()?;
+        let id = self.id();
+        let (nonce, ciphertext) = sealed.strip_prefix(&id)?.split_first_chunk::<NONCE_LEN>()?;
         let (key, mut secret) = (
             self.key_for(purpose.as_bytes()).ok()?,
             Zeroizing::new(ciphertext.to_vec()),
         );
-        let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(print), &mut secret);
+        let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(id), &mut secret);
         let len = opened.ok()?.len();
         secret.truncate(len);
         Some(secret)
     }
 
-    fn print(&self) -> [u8; 8] {
+    fn id(&self) -> [u8; 8] {
         let derived = self.derive(b"weir key fingerprint");
         *derived.as_ref().first_chunk().expect("SHA-256 gives 32 bytes")
     }
 
-    fn sealing(&self) -> io::Result<LessSafeKey> {
+    fn keyring_key(&self) -> io::Result<LessSafeKey> {
         self.key_for(b"weir keyring")
     }
 
     fn key_for(&self, label: &[u8]) -> io::Result<LessSafeKey> {
         let key = UnboundKey::new(&AES_256_GCM_SIV, self.derive(label).as_ref());
-        key.map(LessSafeKey::new).map_err(failed)
+        key.map(LessSafeKey::new).map_err(cipher_error)
     }
 
     fn derive(&self, label: &[u8]) -> hmac::Tag {
@@ -110,32 +111,32 @@ impl fmt::Debug for MasterKey {
     }
 }
 
-/// The data keys of one directory; at least one. New files are under the newest.
+/// The data keys of one directory; never empty. New files use the newest key.
 #[derive(Clone)]
 pub struct Keyring {
-    /// Id and key of each, as they are sealed.
+    /// Concatenated (id, key) entries, oldest first.
     entries: Zeroizing<Vec<u8>>,
-    /// The fingerprint of the key that it was last sealed with.
+    /// Fingerprint of the master key that last sealed the keyring.
     master: [u8; 8],
-    /// A conversion has begun: a file without a header is a plain one.
-    pub(super) is_half_done: bool,
-    /// One of the two records that it was read from is damaged.
-    is_worn: bool,
+    /// A conversion is in progress, so files without a header are plaintext.
+    pub(super) is_converting: bool,
+    /// One of the two copies on disk is corrupt.
+    needs_repair: bool,
 }
 
 impl Keyring {
-    /// With one new data key.
+    /// Creates a keyring with one new data key.
     pub fn new(entropy: &Entropy) -> io::Result<Keyring> {
         let none = Keyring {
             entries: Zeroizing::default(),
             master: [0; 8],
-            is_half_done: false,
-            is_worn: false,
+            is_converting: false,
+            needs_repair: false,
         };
         none.with_new_key(entropy)
     }
 
-    /// With one more data key, which is the newest.
+    /// Returns a copy with a new data key added.
     pub fn with_new_key(&self, entropy: &Entropy) -> io::Result<Keyring> {
         let mut entries = Zeroizing::new(vec![0; self.entries.len() + ENTRY_LEN]);
         let (old, new) = entries.split_at_mut(self.entries.len());
@@ -157,14 +158,14 @@ impl Keyring {
         self.keys().iter().rfind(|entry| entry.starts_with(&id))?.last_chunk()
     }
 
-    pub(super) fn check_whole(&self, dir: &Path) -> Result<(), EncryptionError> {
-        match self.is_half_done {
+    pub(super) fn check_not_converting(&self, dir: &Path) -> Result<(), EncryptionError> {
+        match self.is_converting {
             true => Err(EncryptionError::HalfDone(dir.to_owned())),
             false => Ok(()),
         }
     }
 
-    /// The keyring of a directory, opened with whichever of the keys has sealed it; `None` where there is none.
+    /// Reads a directory's keyring with the matching master key. Returns `None` if there is no keyring.
     pub(super) fn read(disk: &dyn Disk, dir: &Path, masters: &[MasterKey]) -> Result<Option<Keyring>, EncryptionError> {
         let path = dir.join(KEYRING);
         let (file, len) = match disk.open(&path).and_then(|file| Ok((file.len()?, file))) {
@@ -181,7 +182,10 @@ impl Keyring {
             [Ok(ring), Ok(_)] => Ok(Some(ring)),
             [Ok(ring), Err(error)] | [Err(error), Ok(ring)] => {
                 tracing::warn!(%error, "one of the keyring's two records is lost; startup restores it from the other");
-                Ok(Some(Keyring { is_worn: true, ..ring }))
+                Ok(Some(Keyring {
+                    needs_repair: true,
+                    ..ring
+                }))
             }
             [Err(EncryptionError::Damaged(_)), Err(error)] | [Err(error), Err(_)] => Err(error),
         }
@@ -189,17 +193,17 @@ impl Keyring {
 
     fn decode(bytes: &[u8], dir: &Path, masters: &[MasterKey]) -> Result<Keyring, EncryptionError> {
         let path = dir.join(KEYRING);
-        let damaged = || EncryptionError::Damaged(path.clone());
-        let (bytes, crc) = bytes.split_last_chunk().ok_or_else(damaged)?;
-        let (head, rest) = bytes.split_first_chunk::<HEAD_LEN>().ok_or_else(damaged)?;
+        let corrupt = || EncryptionError::Damaged(path.clone());
+        let (bytes, crc) = bytes.split_last_chunk().ok_or_else(corrupt)?;
+        let (head, rest) = bytes.split_first_chunk::<HEAD_LEN>().ok_or_else(corrupt)?;
         if crc32c(bytes).to_be_bytes() != *crc || !head.starts_with(MAGIC) {
-            return Err(damaged());
+            return Err(corrupt());
         }
         let [_, _, _, _, _, _, _, _, version, half_done, master @ ..] = *head;
         if version != VERSION {
             return Err(EncryptionError::Future(path));
         }
-        let Some(key) = masters.iter().find(|key| key.print() == master) else {
+        let Some(key) = masters.iter().find(|key| key.id() == master) else {
             let given: Vec<String> = masters.iter().map(MasterKey::fingerprint).collect();
             return Err(EncryptionError::WrongKey {
                 dir: dir.to_owned(),
@@ -207,60 +211,61 @@ impl Keyring {
                 given: given.join(", "),
             });
         };
-        let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>().ok_or_else(damaged)?;
+        let (nonce, sealed) = rest.split_first_chunk::<NONCE_LEN>().ok_or_else(corrupt)?;
         let mut entries = Zeroizing::new(sealed.to_vec());
-        let key = key.sealing().map_err(EncryptionError::io("open", &path))?;
+        let key = key.keyring_key().map_err(EncryptionError::io("open", &path))?;
         let opened = key.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(head), &mut entries);
-        let len = opened.map_err(|_| damaged())?.len();
+        let len = opened.map_err(|_| corrupt())?.len();
         if len == 0 || !len.is_multiple_of(ENTRY_LEN) {
-            return Err(damaged());
+            return Err(corrupt());
         }
         entries.truncate(len);
         Ok(Keyring {
             entries,
             master,
-            is_half_done: half_done != 0,
-            is_worn: false,
+            is_converting: half_done != 0,
+            needs_repair: false,
         })
     }
 
     fn encode(&self, master: &MasterKey, entropy: &Entropy) -> io::Result<Vec<u8>> {
-        let head = [&MAGIC[..], &[VERSION, u8::from(self.is_half_done)], &master.print()].concat();
+        let head = [&MAGIC[..], &[VERSION, u8::from(self.is_converting)], &master.id()].concat();
         let mut nonce = [0; NONCE_LEN];
         entropy.fill(&mut nonce)?;
         let mut sealed = Zeroizing::new(Vec::with_capacity(self.entries.len() + TAG_LEN));
         sealed.extend_from_slice(&self.entries);
         master
-            .sealing()?
+            .keyring_key()?
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::from(&head), &mut *sealed)
-            .map_err(failed)?;
+            .map_err(cipher_error)?;
         let mut bytes = [&head[..], &nonce, &sealed].concat();
         bytes.extend(crc32c(&bytes).to_be_bytes());
         Ok([&bytes[..], &[0; GAP], &bytes].concat())
     }
 
-    /// Makes the directory's keyring, of the one that was `found` there, one that the first of the `masters` opens, and durable.
+    /// Durably stores the `found` keyring, or a new one, sealed with `masters[0]`.
     ///
-    /// With another master key comes a new data key: who has the old one, and a copy of the old keyring, reads no file made since.
-    pub(super) fn settle(
+    /// Rotating the master key also adds a data key, so that the old master key and an old keyring cannot decrypt newer
+    /// files.
+    pub(super) fn persist(
         found: Option<Keyring>,
         disk: &dyn Disk,
         dir: &Path,
         masters: &[MasterKey],
-        is_half_done: bool,
+        is_converting: bool,
         entropy: &Entropy,
     ) -> Result<Keyring, EncryptionError> {
         let path = dir.join(KEYRING);
         let master = masters.first().ok_or(EncryptionError::NoKey)?;
         let ring = match found {
-            Some(ring) if ring.master == master.print() && ring.is_half_done == is_half_done && !ring.is_worn => {
-                // The life before may have been killed between the rename and this.
+            Some(ring) if ring.master == master.id() && ring.is_converting == is_converting && !ring.needs_repair => {
+                // The previous process may have been killed between the rename and the directory sync.
                 if !is_planted(Bug::KeyringUsedUnsynced) {
                     disk.sync_dir(dir).map_err(EncryptionError::io("sync", dir))?;
                 }
                 return Ok(ring);
             }
-            Some(ring) if ring.master == master.print() => Ok(ring),
+            Some(ring) if ring.master == master.id() => Ok(ring),
             Some(ring) if ring.keys().len() >= MAX_DATA_KEYS => {
                 return Err(EncryptionError::TooManyKeys(dir.to_owned()));
             }
@@ -272,7 +277,7 @@ impl Keyring {
             None => Keyring::new(entropy),
         };
         let written = ring.and_then(|mut ring| {
-            (ring.master, ring.is_half_done, ring.is_worn) = (master.print(), is_half_done, false);
+            (ring.master, ring.is_converting, ring.needs_repair) = (master.id(), is_converting, false);
             replace_file(disk, &path, &ring.encode(master, entropy)?).map(|()| ring)
         });
         written.map_err(EncryptionError::io("write", &path))

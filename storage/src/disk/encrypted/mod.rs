@@ -1,10 +1,10 @@
-//! A disk over another one, on which files are encrypted. `docs/security/encryption-at-rest.md` has the format, and what it protects from.
+//! A [`Disk`] wrapper that encrypts files. See `docs/security/encryption-at-rest.md` for the format and threat model.
 //!
-//! Invariant: byte `n` of a file is byte `n + 64` of the file below, and is written when that is. So a write, a cut and a sync
-//! mean here what they mean there, and no write touches a byte of the content before its own.
+//! Invariant: byte `n` of a file is written straight through to byte `n + 64` of the underlying file. Writes,
+//! truncations and syncs therefore keep their semantics, and a write never modifies earlier content.
 //!
-//! Three things differ from a plain disk. A write has to reach the file's end. Bytes that a crash has lost read as any bytes, not
-//! only as zeroes. And a byte that is wrong on the device makes up to 31 behind it wrong as well.
+//! Differences from a plain disk: a write must reach the end of the file; bytes lost in a crash read as garbage, not
+//! zeroes; and one corrupt byte on the device also corrupts up to 31 following bytes.
 
 mod cipher;
 mod convert;
@@ -32,70 +32,74 @@ use super::{Disk, DiskFile, Entry, StreamCipher};
 use crate::log::PARTITION_METADATA;
 use crate::ring::RingName;
 
-/// The file that says whose data directory it is, and in which format.
+/// The file that identifies the data directory's owner and format.
 const META: &str = "weir.meta";
-/// Files that stay as they are: they have ids and no more, or are sealed already, and are read before there is a key.
-const PLAIN: [&str; 5] = [META, "weir.dirs", KEYRING, "directory.id", PARTITION_METADATA];
-/// What a data directory has once it was used, by Weir or by Apache Kafka.
-const SIGNS_OF_USE: [&str; 3] = [META, "journal", "meta.properties"];
+/// Files read before a key is available. They contain only ids, or are already encrypted.
+const PLAINTEXT_FILES: [&str; 5] = [META, "weir.dirs", KEYRING, "directory.id", PARTITION_METADATA];
+/// Entries that show that Weir or Apache Kafka has already used a data directory.
+const USED_DIR_MARKERS: [&str; 3] = [META, "journal", "meta.properties"];
 /// Suffix of a file that is being written and not yet in place.
-const TEMPORARY: &str = ".tmp";
+const TMP_SUFFIX: &str = ".tmp";
 
 /// The disk of one encrypted data directory. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct EncryptedDisk {
-    below: Arc<dyn Disk>,
+    inner: Arc<dyn Disk>,
     keys: Arc<Keys>,
 }
 
-/// What all files of a disk share.
+/// Key material shared by all files of a disk.
 #[derive(Debug)]
 struct Keys {
-    ring: Keyring,
+    keyring: Keyring,
     entropy: Entropy,
 }
 
 impl EncryptedDisk {
-    /// With a keyring that the caller keeps.
-    pub fn new(below: Arc<dyn Disk>, ring: Keyring, entropy: Entropy) -> Self {
-        let keys = Arc::new(Keys { ring, entropy });
-        EncryptedDisk { below, keys }
+    /// Uses a keyring that the caller is responsible for persisting.
+    pub fn new(inner: Arc<dyn Disk>, keyring: Keyring, entropy: Entropy) -> Self {
+        let keys = Arc::new(Keys { keyring, entropy });
+        EncryptedDisk { inner, keys }
     }
 
-    /// For a node that starts in `dir`, which the caller has locked. A new directory gets a keyring. One whose keyring a later one
-    /// of the `masters` opens is rotated to the first. On return the keyring is durable, before any file depends on it.
+    /// Opens `dir`, which the caller has locked, at node startup. Creates a keyring if the directory is new, and
+    /// rotates to `masters[0]` if another master key decrypts it. The keyring is durable on return, before any file
+    /// depends on it.
     pub fn open(
-        below: Arc<dyn Disk>,
+        inner: Arc<dyn Disk>,
         dir: &Path,
         masters: &[MasterKey],
         entropy: Entropy,
     ) -> Result<Self, EncryptionError> {
-        below.create_dir_all(dir).map_err(EncryptionError::io("create", dir))?;
-        let found = Keyring::read(&*below, dir, masters)?;
+        inner.create_dir_all(dir).map_err(EncryptionError::io("create", dir))?;
+        let found = Keyring::read(&*inner, dir, masters)?;
         match &found {
-            Some(ring) => ring.check_whole(dir)?,
+            Some(ring) => ring.check_not_converting(dir)?,
             None => {
-                let entries = below.list(dir).map_err(EncryptionError::io("list", dir))?;
-                if entries.iter().any(|entry| SIGNS_OF_USE.contains(&entry.name.as_str())) {
+                let entries = inner.list(dir).map_err(EncryptionError::io("list", dir))?;
+                if entries
+                    .iter()
+                    .any(|entry| USED_DIR_MARKERS.contains(&entry.name.as_str()))
+                {
                     return Err(EncryptionError::NoKeyring(dir.to_owned()));
                 }
             }
         }
-        let ring = Keyring::settle(found, &*below, dir, masters, false, &entropy)?;
-        Ok(Self::new(below, ring, entropy))
+        let ring = Keyring::persist(found, &*inner, dir, masters, false, &entropy)?;
+        Ok(Self::new(inner, ring, entropy))
     }
 
-    /// For a tool: the keyring is read, and stays as it is.
-    pub fn as_it_is(below: Arc<dyn Disk>, dir: &Path, masters: &[MasterKey]) -> Result<Self, EncryptionError> {
-        let ring = Keyring::read(&*below, dir, masters)?.ok_or_else(|| EncryptionError::NoKeyring(dir.to_owned()))?;
-        ring.check_whole(dir)?;
-        Ok(Self::new(below, ring, Entropy::of_the_system()))
+    /// Opens `dir` without creating or rotating its keyring. For offline tools.
+    pub fn as_it_is(inner: Arc<dyn Disk>, dir: &Path, masters: &[MasterKey]) -> Result<Self, EncryptionError> {
+        let ring = Keyring::read(&*inner, dir, masters)?.ok_or_else(|| EncryptionError::NoKeyring(dir.to_owned()))?;
+        ring.check_not_converting(dir)?;
+        Ok(Self::new(inner, ring, Entropy::of_the_system()))
     }
 
-    /// Another disk of the same node, with the same keys.
-    pub fn over(&self, below: Arc<dyn Disk>) -> Self {
+    /// Wraps another disk of the same node with the same keys.
+    pub fn over(&self, inner: Arc<dyn Disk>) -> Self {
         let keys = self.keys.clone();
-        EncryptedDisk { below, keys }
+        EncryptedDisk { inner, keys }
     }
 
     fn wrap(&self, path: &Path, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
@@ -106,11 +110,10 @@ impl EncryptedDisk {
     }
 }
 
-/// Whether a file of this name is one that Weir encrypts in an encrypted data directory. Other files there are not its own, or are
-/// plain.
+/// Whether Weir encrypts files of this name. False for its plaintext files and for foreign files.
 pub fn is_encrypted_name(name: &str) -> bool {
-    let own = name.strip_suffix(TEMPORARY).unwrap_or(name);
-    !is_plain(name) && (crate::log::is_weirs(name) || ["journal.end", "tables.secret"].contains(&own))
+    let own = name.strip_suffix(TMP_SUFFIX).unwrap_or(name);
+    !is_plain(name) && (crate::log::is_weir_file(name) || ["journal.end", "tables.secret"].contains(&own))
 }
 
 /// Whether these are the first bytes of an encrypted file.
@@ -120,61 +123,61 @@ pub fn has_header(bytes: &[u8]) -> bool {
 
 /// A write-ahead ring encrypts its frames itself.
 fn is_plain(name: &str) -> bool {
-    let name = name.strip_suffix(TEMPORARY).unwrap_or(name);
-    PLAIN.contains(&name) || RingName::parse(name).is_some()
+    let name = name.strip_suffix(TMP_SUFFIX).unwrap_or(name);
+    PLAINTEXT_FILES.contains(&name) || RingName::parse(name).is_some()
 }
 
 impl Disk for EncryptedDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.wrap(path, self.below.create(path)?))
+        Ok(self.wrap(path, self.inner.create(path)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.wrap(path, self.below.open(path)?))
+        Ok(self.wrap(path, self.inner.open(path)?))
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
-        self.below.list(dir)
+        self.inner.list(dir)
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.below.create_dir_all(dir)
+        self.inner.create_dir_all(dir)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.below.rename(from, to)
+        self.inner.rename(from, to)
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.below.remove_file(path)
+        self.inner.remove_file(path)
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.below.remove_dir_all(dir)
+        self.inner.remove_dir_all(dir)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.below.sync_dir(dir)
+        self.inner.sync_dir(dir)
     }
 
     fn sync_filesystem(&self, dir: &Path) -> io::Result<()> {
-        self.below.sync_filesystem(dir)
+        self.inner.sync_filesystem(dir)
     }
 
     fn boot_id(&self, dir: &Path) -> io::Result<String> {
-        self.below.boot_id(dir)
+        self.inner.boot_id(dir)
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.below.free_bytes(dir)
+        self.inner.free_bytes(dir)
     }
 
     fn total_bytes(&self, dir: &Path) -> io::Result<u64> {
-        self.below.total_bytes(dir)
+        self.inner.total_bytes(dir)
     }
 
     fn max_dirty_files(&self) -> usize {
-        self.below.max_dirty_files()
+        self.inner.max_dirty_files()
     }
 
     fn is_encrypted(&self) -> bool {
@@ -182,8 +185,8 @@ impl Disk for EncryptedDisk {
     }
 
     fn stream_cipher(&self, key_id: Option<[u8; 8]>, salt: &[u8]) -> io::Result<Option<Box<dyn StreamCipher>>> {
-        let key_id = key_id.unwrap_or_else(|| self.keys.ring.newest());
-        let data_key = self.keys.ring.find(key_id);
+        let key_id = key_id.unwrap_or_else(|| self.keys.keyring.newest());
+        let data_key = self.keys.keyring.find(key_id);
         let data_key =
             data_key.ok_or_else(|| io::Error::other(format!("it is encrypted with a key that is not in {KEYRING}")))?;
         Ok(Some(Box::new(CounterMode::new(key_id, data_key, salt)?)))

@@ -1,6 +1,6 @@
-//! The cipher against its standard, files against a vector, and the header after syncs that fail.
+//! Tests the cipher against NIST vectors, files against an in-memory model, and headers under failed syncs.
 //!
-//! `WEIR_ENCRYPTION_RUNS` says how many seeds run, `WEIR_ENCRYPTION_SEED` the first. A failure prints its seed.
+//! `WEIR_ENCRYPTION_RUNS` sets the number of seeds, and `WEIR_ENCRYPTION_SEED` the first. A failure prints its seed.
 
 mod directory;
 
@@ -20,30 +20,27 @@ const LOSE_ALL: CrashOptions = CrashOptions {
     names: Keep::Nothing,
 };
 
-fn for_seeds(usual: u64, run: impl Fn(u64)) {
+fn for_seeds(default_runs: u64, run: impl Fn(u64)) {
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("WEIR_ENCRYPTION_SEED", 1);
-    for seed in first..first + number("WEIR_ENCRYPTION_RUNS", usual) {
-        let is_sound = catch_unwind(AssertUnwindSafe(|| run(seed))).is_ok();
-        assert!(
-            is_sound,
-            "WEIR_ENCRYPTION_SEED={seed} WEIR_ENCRYPTION_RUNS=1 repeats it"
-        );
+    for seed in first..first + number("WEIR_ENCRYPTION_RUNS", default_runs) {
+        let passed = catch_unwind(AssertUnwindSafe(|| run(seed))).is_ok();
+        assert!(passed, "WEIR_ENCRYPTION_SEED={seed} WEIR_ENCRYPTION_RUNS=1 repeats it");
     }
 }
 
-fn over(below: impl Disk, seed: u64) -> EncryptedDisk {
+fn encrypted(inner: impl Disk, seed: u64) -> EncryptedDisk {
     let entropy = Entropy::of_a_seed(seed);
-    EncryptedDisk::new(Arc::new(below), Keyring::new(&entropy).unwrap(), entropy)
+    EncryptedDisk::new(Arc::new(inner), Keyring::new(&entropy).unwrap(), entropy)
 }
 
-/// With one empty file, whose name is durable.
+/// An encrypted simulated disk with one durably created, empty file.
 fn simulated(seed: u64) -> (SimulatedDisk, EncryptedDisk, Arc<dyn DiskFile>) {
-    let below = SimulatedDisk::new(seed);
-    let disk = over(below.clone(), seed);
+    let inner = SimulatedDisk::new(seed);
+    let disk = encrypted(inner.clone(), seed);
     let file = disk.create(FILE.as_ref()).unwrap();
     disk.sync_dir("/".as_ref()).unwrap();
-    (below, disk, file)
+    (inner, disk, file)
 }
 
 fn unhex(text: &str) -> Vec<u8> {
@@ -51,9 +48,9 @@ fn unhex(text: &str) -> Vec<u8> {
     (0..text.len()).step_by(2).map(byte).collect()
 }
 
-/// NIST SP 800-38A, F.3.17 and F.3.18: from every byte on, and up to every byte.
+/// NIST SP 800-38A, F.3.17 and F.3.18, for every byte range.
 #[test]
-fn the_cipher_is_the_standards() {
+fn cipher_matches_nist_test_vectors() {
     let key = unhex("603deb1015ca71be2b73aef0857d77811f352c073b6108d72d9810a30914dff4");
     let iv = unhex("000102030405060708090a0b0c0d0e0f");
     let plain = unhex(
@@ -69,9 +66,9 @@ fn the_cipher_is_the_standards() {
     for from in 0..plain.len() {
         for to in from + 1..=plain.len() {
             let expected = &all[from - from % BLOCK..BLOCK + to];
-            let lead = BLOCK + from % BLOCK;
-            let mut chain = [&expected[..lead], &plain[from..to]].concat();
-            cipher.encrypt(&mut chain, lead).unwrap();
+            let prefix_len = BLOCK + from % BLOCK;
+            let mut chain = [&expected[..prefix_len], &plain[from..to]].concat();
+            cipher.encrypt(&mut chain, prefix_len).unwrap();
             assert_eq!(chain, expected);
             let mut out = vec![0; to - from];
             cipher.decrypt(expected, &mut out).unwrap();
@@ -80,30 +77,31 @@ fn the_cipher_is_the_standards() {
     }
 }
 
-/// Appends, cuts, gaps and reads by two handles, under short reads and writes; what was synced is there after each crash.
+/// Random appends, truncations, gaps and reads through two handles, with short I/O. Synced data must survive each
+/// crash.
 #[test]
-fn a_file_agrees_with_a_vector() {
+fn random_file_operations_match_model() {
     for_seeds(150, |seed| {
         let mut random = StdRng::seed_from_u64(seed);
-        let (below, disk, _) = simulated(seed);
-        below.set_chance(Fault::ShortRead, 200_000);
-        below.set_chance(Fault::ShortWrite, 200_000);
+        let (inner, disk, _) = simulated(seed);
+        inner.set_chance(Fault::ShortRead, 200_000);
+        inner.set_chance(Fault::ShortWrite, 200_000);
         let open = || [(); 2].map(|()| disk.open(FILE.as_ref()).unwrap());
         let (mut files, mut model, mut synced) = (open(), Vec::new(), 0);
         for _ in 0..80 {
             let file = &*files[random.random_range(0..2usize)];
-            let most: usize = [3, 40, 600, 9_000][random.random_range(0..4usize)];
+            let max_len: usize = [3, 40, 600, 9_000][random.random_range(0..4usize)];
             match random.random_range(0..12) {
                 kind @ 0..5 => {
                     let gap = if kind == 0 { random.random_range(0..40) } else { 0 };
-                    let bytes: Vec<u8> = (0..random.random_range(1..most)).map(|_| random.random()).collect();
+                    let bytes: Vec<u8> = (0..random.random_range(1..max_len)).map(|_| random.random()).collect();
                     let (front, back) = bytes.split_at(bytes.len() / 3);
                     model.resize(model.len() + gap, 0);
                     write_all_at(file, &[front, back], model.len() as u64).unwrap();
                     model.extend(bytes);
                 }
                 5 => {
-                    model.resize((model.len() + 20).saturating_sub(random.random_range(0..most)), 0);
+                    model.resize((model.len() + 20).saturating_sub(random.random_range(0..max_len)), 0);
                     file.set_len(model.len() as u64).unwrap();
                     synced = synced.min(model.len());
                 }
@@ -112,13 +110,13 @@ fn a_file_agrees_with_a_vector() {
                     synced = model.len();
                 }
                 7 => {
-                    below.crash(CrashOptions::default());
+                    inner.crash(CrashOptions::default());
                     files = open();
                     model.truncate(synced);
                     assert!(read_file(&disk, FILE.as_ref()).unwrap().starts_with(&model));
                     files[0].set_len(synced as u64).unwrap();
                 }
-                _ => check_reads(file, &model, random.random_range(0..=model.len()), most),
+                _ => check_reads(file, &model, random.random_range(0..=model.len()), max_len),
             }
             assert_eq!(files[1].len().unwrap(), model.len() as u64);
         }
@@ -126,9 +124,9 @@ fn a_file_agrees_with_a_vector() {
     });
 }
 
-fn check_reads(file: &dyn DiskFile, model: &[u8], from: usize, most: usize) {
-    let expected = &model[from..model.len().min(from + most)];
-    let mut buf = vec![0xee; most];
+fn check_reads(file: &dyn DiskFile, model: &[u8], from: usize, max_len: usize) {
+    let expected = &model[from..model.len().min(from + max_len)];
+    let mut buf = vec![0xee; max_len];
     let n = file.read_uncached_at(&mut buf, from as u64).unwrap();
     assert!(expected.starts_with(&buf[..n]) && (n == 0) == expected.is_empty());
     assert_eq!(file.read_at(&mut buf, model.len() as u64 + 17).unwrap(), 0);
@@ -141,9 +139,9 @@ fn check_reads(file: &dyn DiskFile, model: &[u8], from: usize, most: usize) {
 }
 
 #[test]
-fn a_large_file_on_the_real_disk_reads_back_and_is_not_sent_as_it_is() {
+fn large_real_file_round_trips_and_disables_sendfile() {
     let dir = tempfile::tempdir().unwrap();
-    let (disk, path) = (over(RealDisk::new(1), 1), dir.path().join("file"));
+    let (disk, path) = (encrypted(RealDisk::new(1), 1), dir.path().join("file"));
     let content = b"a user's secret. ".repeat(80_000);
     let file = disk.create(&path).unwrap();
     write_all_at(&*file, &[&content[..5]], 0).unwrap();
@@ -159,12 +157,12 @@ fn a_large_file_on_the_real_disk_reads_back_and_is_not_sent_as_it_is() {
     assert!(!stored.windows(6).any(|window| window == b"secret"));
 }
 
-/// What two copies of a disk show of bytes that were cut and written over: no more than the first block in which they differ.
+/// Comparing disk images from before and after an overwrite reveals nothing past the first block that differs.
 #[test]
-fn other_bytes_at_the_same_place_are_hidden_by_other_bytes() {
-    let (below, disk, file) = simulated(1);
+fn overwrites_and_other_files_do_not_reuse_keystream() {
+    let (inner, disk, file) = simulated(1);
     let stored = |path: &str| {
-        below
+        inner
             .look_at_cached(path.as_ref())
             .unwrap()
             .split_off(HEADER_LEN as usize)
@@ -183,12 +181,12 @@ fn other_bytes_at_the_same_place_are_hidden_by_other_bytes() {
 }
 
 #[test]
-fn a_write_has_to_reach_the_end() {
+fn rejects_write_that_ends_mid_file() {
     let (_, disk, file) = simulated(1);
     write_all_at(&*file, &[&[1; 40]], 0).unwrap();
     for position in [0, 20] {
-        let refused = write_all_at(&*file, &[&[2; 19]], position).unwrap_err();
-        assert_eq!(refused.kind(), io::ErrorKind::Unsupported);
+        let error = write_all_at(&*file, &[&[2; 19]], position).unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::Unsupported);
     }
     assert_eq!(read_file(&disk, FILE.as_ref()).unwrap(), [1; 40]);
     write_all_at(&*file, &[&[3; 40]], 0).unwrap();
@@ -197,15 +195,15 @@ fn a_write_has_to_reach_the_end() {
 }
 
 #[test]
-fn one_copy_of_the_header_is_enough_and_a_foreign_key_is_no_damage() {
-    let (below, disk, file) = simulated(1);
+fn survives_one_corrupt_header_copy_and_reports_unknown_key() {
+    let (inner, disk, file) = simulated(1);
     write_all_at(&*file, &[b"content"], 0).unwrap();
     file.sync_data().unwrap();
-    let foreign = read_file(&over(below.clone(), 2), FILE.as_ref()).unwrap_err();
+    let foreign = read_file(&encrypted(inner.clone(), 2), FILE.as_ref()).unwrap_err();
     assert!(!is_lost(&foreign) && foreign.to_string().contains(KEYRING), "{foreign}");
     let flip = |position| {
-        below.flip_bit(FILE.as_ref(), position, 3).unwrap();
-        below.drop_cache();
+        inner.flip_bit(FILE.as_ref(), position, 3).unwrap();
+        inner.drop_cache();
         read_file(&disk, FILE.as_ref()).unwrap()
     };
     for position in 0..HEADER_LEN {
@@ -213,23 +211,23 @@ fn one_copy_of_the_header_is_enough_and_a_foreign_key_is_no_damage() {
     }
     flip(20);
     assert_eq!(flip(50), [0; 7]);
-    let refused = write_all_at(&*disk.open(FILE.as_ref()).unwrap(), &[b"more"], 7).unwrap_err();
-    assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+    let error = write_all_at(&*disk.open(FILE.as_ref()).unwrap(), &[b"more"], 7).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::InvalidData);
 }
 
-/// The page cache has a header that the device may lack. As recovery does: what the device has is kept, the rest is cut and
-/// written again.
-fn go_on_after_a_failed_sync(seed: u64) {
-    let (below, disk, file) = simulated(seed);
-    // A write of its own for the header, which can be lost alone.
+/// After a failed sync, the header may exist only in the page cache. Like recovery, keeps what is on the device and
+/// rewrites the rest.
+fn recover_from_failed_sync(seed: u64) {
+    let (inner, disk, file) = simulated(seed);
+    // Write the header separately, so that it can be lost on its own.
     write_all_at(&*file, &[b"x"], 0).unwrap();
     file.set_len(0).unwrap();
-    below.fail_next(Fault::ShortWrite, "/".as_ref(), 3);
+    inner.fail_next(Fault::ShortWrite, "/".as_ref(), 3);
     write_all_at(&*file, &[&[7; 8]], 0).unwrap();
-    below.clear_faults();
-    below.fail_next(Fault::SyncDataError, "/".as_ref(), 1);
+    inner.clear_faults();
+    inner.fail_next(Fault::SyncDataError, "/".as_ref(), 1);
     file.sync_data().unwrap_err();
-    below.kill(false);
+    inner.kill(false);
     let file = disk.open(FILE.as_ref()).unwrap();
     let mut found = [0; 8];
     file.read_uncached_at(&mut found, 0).unwrap();
@@ -238,13 +236,13 @@ fn go_on_after_a_failed_sync(seed: u64) {
         write_all_at(&*file, &[&[7; 8]], 0).unwrap();
     }
     file.sync_data().unwrap();
-    below.crash(LOSE_ALL);
+    inner.crash(LOSE_ALL);
     assert!(read_file(&disk, FILE.as_ref()).unwrap().starts_with(&[7; 8]));
 }
 
 #[test]
-fn a_header_that_a_failed_sync_has_lost_is_not_relied_on() {
-    for_seeds(2_000, go_on_after_a_failed_sync);
+fn header_lost_in_failed_sync_is_rewritten() {
+    for_seeds(2_000, recover_from_failed_sync);
 }
 
 #[cfg(feature = "test-support")]
@@ -254,10 +252,10 @@ fn planted_bugs_are_caught() {
     use crate::planted::{Bug, plant};
 
     for (bug, run) in [
-        (Bug::HeaderWrittenOnce, go_on_after_a_failed_sync as fn(u64)),
-        (Bug::HeaderOfTheCacheTrusted, go_on_after_a_failed_sync),
-        (Bug::KeyringUsedUnsynced, directory::rotate_under_stops),
-        (Bug::ConvertedWithoutSync, directory::convert_under_stops),
+        (Bug::HeaderWrittenOnce, recover_from_failed_sync as fn(u64)),
+        (Bug::HeaderOfTheCacheTrusted, recover_from_failed_sync),
+        (Bug::KeyringUsedUnsynced, directory::rotate_with_crashes),
+        (Bug::ConvertedWithoutSync, directory::convert_with_crashes),
     ] {
         plant(Some(bug));
         let caught = (1..=2_000).find(|&seed| catch_unwind(|| run(seed)).is_err());

@@ -79,7 +79,7 @@ fn a_dirty_file_stays_open_until_it_is_synced() {
 
 #[test]
 #[cfg_attr(any(weir_portable, not(target_os = "linux")), ignore = "needs Linux")]
-fn without_syncs_a_synced_file_is_clean_all_the_same() {
+fn no_op_sync_still_makes_descriptor_evictable() {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let disk = RealDisk::without_syncs(2);
     let files: Vec<_> = (0..5u8)
@@ -97,7 +97,7 @@ fn without_syncs_a_synced_file_is_clean_all_the_same() {
 }
 
 #[test]
-fn a_sync_does_not_cover_a_write_that_began_before_it_and_ended_after() {
+fn sync_does_not_cover_concurrent_write() {
     let slot = Slot::new(1, 0);
     let descriptors = Descriptors::new(1);
     let slot = Arc::new(slot);
@@ -106,7 +106,7 @@ fn a_sync_does_not_cover_a_write_that_began_before_it_and_ended_after() {
     descriptors.open(&slot, open).unwrap();
     let covered = slot.begin_sync();
     slot.end_write();
-    slot.synced(covered);
+    slot.mark_synced(covered);
     assert_eq!(descriptors.dirty_on(0).len(), 1);
     slot.filesystem_sync_failed();
     slot.synced_with_filesystem(slot.begin_sync());
@@ -115,15 +115,15 @@ fn a_sync_does_not_cover_a_write_that_began_before_it_and_ended_after() {
         1,
         "after a failed sync of the filesystem the file's own sync decides"
     );
-    slot.synced(slot.begin_sync());
+    slot.mark_synced(slot.begin_sync());
     assert_eq!(descriptors.dirty_on(0).len(), 0);
     slot.sync_failed();
-    slot.synced(slot.begin_sync());
+    slot.mark_synced(slot.begin_sync());
     assert_eq!(descriptors.dirty_on(0).len(), 1, "a failed sync is never forgotten");
 }
 
 #[test]
-fn a_descriptor_outlives_its_eviction() {
+fn borrowed_descriptor_stays_valid_after_eviction() {
     let dir = tempfile::tempdir().unwrap();
     let disk = RealDisk::new(1);
     let first = create_synced(&disk, &dir.path().join("first"), b"1");
@@ -140,7 +140,7 @@ fn a_descriptor_outlives_its_eviction() {
 }
 
 #[test]
-fn a_closed_handle_follows_renames_but_never_takes_another_file() {
+fn evicted_handle_follows_renames_and_never_reopens_another_file() {
     let dir = tempfile::tempdir().unwrap();
     let at = |name: &str| dir.path().join(name);
     let disk = RealDisk::new(1);
@@ -173,7 +173,7 @@ fn a_closed_handle_follows_renames_but_never_takes_another_file() {
 }
 
 #[test]
-fn handles_stand_threads_that_evict_each_other_and_rename() {
+fn handles_survive_concurrent_eviction_and_renames() {
     let dir = tempfile::tempdir().unwrap();
     let disk = RealDisk::new(2);
     let files: Vec<_> = (0..6u8)
@@ -218,14 +218,14 @@ fn handles_stand_threads_that_evict_each_other_and_rename() {
 
 #[test]
 #[cfg(target_os = "linux")]
-fn what_was_just_written_is_resident_and_what_was_dropped_is_not() {
+fn is_resident_reflects_page_cache() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let disk = RealDisk::new(4);
     let file = create_synced(&disk, &dir.path().join("a"), &vec![7; 1 << 20]);
     assert!(file.is_resident(0, 1 << 20).unwrap());
     assert!(file.is_resident(1 << 20, 10).unwrap());
     let descriptor = file.descriptor().unwrap().unwrap();
-    // The system keeps pages that it is busy with: it is asked until they are gone.
+    // The kernel keeps busy pages, so retry until they are dropped.
     let is_dropped = (0..1_000).any(|_| {
         rustix::fs::fadvise(&descriptor, 0, None, rustix::fs::Advice::DontNeed).unwrap();
         std::thread::sleep(Duration::from_millis(10));
@@ -236,7 +236,7 @@ fn what_was_just_written_is_resident_and_what_was_dropped_is_not() {
 
 #[test]
 #[cfg_attr(any(weir_portable, not(target_os = "linux")), ignore = "needs Linux")]
-fn what_is_on_a_filesystem_in_memory_is_resident() {
+fn tmpfs_file_is_always_resident() {
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();
     let file = create_synced(&RealDisk::new(4), &dir.path().join("a"), &[7; 100_000]);
     assert!(file.is_resident(0, 100_000).unwrap());
@@ -244,40 +244,40 @@ fn what_is_on_a_filesystem_in_memory_is_resident() {
 
 #[test]
 #[cfg_attr(any(weir_portable, not(target_os = "linux")), ignore = "needs Linux")]
-fn a_filesystem_is_synced_whole_only_where_that_is_all() {
+fn syncfs_is_unsupported_on_multiple_or_unknown_filesystems() {
     let (dir, memory) = (
         tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap(),
         tempfile::tempdir_in("/dev/shm").unwrap(),
     );
-    let whole = |disk: &RealDisk, dir: &Path| disk.sync_filesystem(dir).map_err(|error| error.kind());
+    let syncfs = |disk: &RealDisk, dir: &Path| disk.sync_filesystem(dir).map_err(|error| error.kind());
     let disk = RealDisk::new(4);
-    assert_eq!(whole(&disk, memory.path()), Ok(()));
+    assert_eq!(syncfs(&disk, memory.path()), Ok(()));
     // A partition's directory that is a link to another filesystem.
     std::os::unix::fs::symlink(dir.path(), memory.path().join("t-0")).unwrap();
     create_synced(&disk, &memory.path().join("t-0/a"), b"1");
-    assert_eq!(whole(&disk, memory.path()), Err(io::ErrorKind::Unsupported));
-    // Its answer to `syncfs` means nothing.
+    assert_eq!(syncfs(&disk, memory.path()), Err(io::ErrorKind::Unsupported));
+    // procfs is not among the filesystems with a reliable `syncfs`.
     assert_eq!(
-        whole(&RealDisk::new(4), Path::new("/proc")),
+        syncfs(&RealDisk::new(4), Path::new("/proc")),
         Err(io::ErrorKind::Unsupported)
     );
 }
 
 #[test]
 #[cfg_attr(any(weir_portable, not(target_os = "linux")), ignore = "needs Linux")]
-fn a_direct_read_sees_the_device() {
+fn direct_read_handles_unaligned_range() {
     let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
     let shared = RealDisk::new(4);
     let path = dir.path().join("a");
     create_synced(&shared, &path, b"0123456789");
     let file = RealFile {
-        is_memory: OnceLock::new(),
+        is_tmpfs: OnceLock::new(),
         direct: OnceLock::new(),
         maps: OnceLock::new(),
         slot: Arc::new(Slot::new(99, 0)),
         shared: shared.shared.clone(),
     };
-    shared.shared.names.write().insert(path, file.slot.clone());
+    shared.shared.paths.write().insert(path, file.slot.clone());
     let mut buf = [0; 4];
     assert_eq!(
         file.read_direct(&mut buf, 3).unwrap(),
@@ -289,13 +289,13 @@ fn a_direct_read_sees_the_device() {
 
 #[test]
 #[cfg_attr(any(weir_portable, not(target_os = "linux")), ignore = "needs Linux")]
-fn the_boot_id_is_that_of_the_file_named_and_of_the_mount() {
+fn boot_id_combines_boot_file_and_mount_id() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("boot"), "abc\n").unwrap();
     let disk = RealDisk::with_boot_id_path(1, dir.path().join("boot"));
     let here = disk.boot_id(dir.path()).unwrap();
     assert!(here.starts_with("abc"), "{here}");
-    // An older kernel has no ids of mounts that tell them apart.
+    // Older kernels have no unique mount ids.
     if here != "abc" {
         assert_ne!(disk.boot_id(Path::new("/proc")).unwrap(), here);
     }
@@ -303,7 +303,7 @@ fn the_boot_id_is_that_of_the_file_named_and_of_the_mount() {
 }
 
 #[test]
-fn a_data_directory_has_one_holder() {
+fn data_directory_lock_is_exclusive() {
     let dir = tempfile::tempdir().unwrap();
     let lock = DirLock::acquire(dir.path()).unwrap();
     let refused = DirLock::acquire(dir.path()).unwrap_err();
@@ -322,7 +322,7 @@ fn a_data_directory_has_one_holder() {
 }
 
 #[test]
-fn a_disk_to_read_changes_nothing() {
+fn read_only_disk_rejects_writes() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("file");
     std::fs::write(&path, b"as it is").unwrap();
@@ -335,7 +335,7 @@ fn a_disk_to_read_changes_nothing() {
 
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 #[test]
-fn a_ring_on_a_real_disk_is_read_back() {
+fn write_ahead_ring_uses_dsync_and_reads_back() {
     use crate::ring::{MIN_BYTES, Ring, RingContents};
 
     // The temporary directory may be on a filesystem without direct writes.
@@ -367,7 +367,7 @@ fn a_range_is_read_into_the_cache_unless_the_file_is_shorter() {
     const LEN: u64 = 3 << 20;
     let dir = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
     let file = create_synced(&RealDisk::new(4), &dir.path().join("file"), &vec![7; LEN as usize]);
-    system::forget(file.descriptor().unwrap().unwrap().as_fd(), 0, LEN).unwrap();
+    system::drop_cached(file.descriptor().unwrap().unwrap().as_fd(), 0, LEN).unwrap();
     crate::disk::read_into_cache(&*file, 5..LEN).unwrap();
     assert!(file.is_resident(0, LEN as usize).unwrap());
     let error = crate::disk::read_into_cache(&*file, 5..LEN + 1).unwrap_err();

@@ -1,35 +1,34 @@
-//! The bytes of one simulated file: as the page cache has them, and as the device has them.
+//! The content of a simulated file, in the page cache and on the device.
 //!
-//! Invariant: `cached` is what reads see. `durable` is what a crash leaves for certain; `pending` are the changes since
-//! then, in order, of which a crash leaves a part. After a failed sync the two may differ with nothing pending.
+//! Invariant: reads see `cached`. A crash preserves `durable` and a subset of the later, `pending` changes. After a
+//! failed sync, `cached` and `durable` may differ with nothing pending.
 
 use super::Keep;
 use super::faults::{Fault, Faults};
 use super::random::Random;
 
-/// The unit that a device writes whole or not at all.
+/// The device's atomic write unit.
 pub(super) const SECTOR: u64 = 512;
 
-/// A change that the device need not have yet.
+/// An unsynced change.
 #[derive(Debug, Clone)]
 enum Change {
     Write { position: u64, bytes: Vec<u8> },
     SetLen(u64),
 }
 
-/// One file.
 #[derive(Debug, Default)]
 pub(super) struct Content {
     cached: Vec<u8>,
     durable: Vec<u8>,
     pending: Vec<Change>,
-    /// Failed write-backs so far; each open handle is told of each once (Linux's errseq).
+    /// Number of writeback errors. Each is reported once per open handle, like Linux's errseq.
     errors: u64,
-    /// Whether some handle was told of the last one. If not, the next handle that opens is told too.
-    error_told: bool,
+    /// Whether any handle has seen the last error. If not, newly opened handles see it too.
+    error_reported: bool,
 }
 
-/// Enough to shorten the last write.
+/// Undo information for shortening the last write.
 #[derive(Debug)]
 pub(super) struct LastWrite {
     position: u64,
@@ -59,7 +58,7 @@ impl Content {
         &self.cached[start..]
     }
 
-    /// What the device has, with pending changes written back first as a direct read would; `len` bytes at most.
+    /// Reads up to `len` bytes from the device with pending changes applied, as a direct read would.
     pub(super) fn read_device(&self, position: u64, len: usize) -> Vec<u8> {
         let start = position.min(self.len());
         let end = position.saturating_add(len as u64).min(self.len()).max(start);
@@ -91,8 +90,8 @@ impl Content {
         last
     }
 
-    /// Undoes the last write but for its first bytes. Nothing else may have happened to the file since.
-    pub(super) fn cut_last_write(&mut self, last: &LastWrite, kept: usize) {
+    /// Undoes all but the first `kept` bytes of the last write, which must be the file's latest change.
+    pub(super) fn truncate_last_write(&mut self, last: &LastWrite, kept: usize) {
         let kept = kept.min(last.len);
         let start = last.position as usize;
         if kept < last.overwritten.len() {
@@ -125,39 +124,39 @@ impl Content {
         }
     }
 
-    /// A write-back fails: some of what is pending may be on the device, the rest never will be, and all of it counts as
+    /// Simulates a failed writeback: some pending changes may reach the device, the rest never will, and all count as
     /// clean.
     pub(super) fn fail_sync(&mut self, keep: Keep, random: &mut Random) {
         let mut uncounted = Faults::default();
-        self.settle(keep, random, &mut uncounted);
+        self.persist_partially(keep, random, &mut uncounted);
         self.errors += 1;
-        self.error_told = false;
+        self.error_reported = false;
     }
 
-    /// What a handle that opens now counts as known.
-    pub(super) fn errors_known_at_open(&self) -> u64 {
-        if self.error_told {
+    /// The error count with which a new handle starts.
+    pub(super) fn errors_seen_at_open(&self) -> u64 {
+        if self.error_reported {
             self.errors
         } else {
             self.errors.saturating_sub(1)
         }
     }
 
-    /// Whether a handle that knows of `known` errors is to be told of another; returns what it knows then.
-    pub(super) fn tell_errors(&mut self, known: u64) -> Option<u64> {
-        if known == self.errors {
+    /// Returns the current error count if there is an error to report to a handle that has seen `seen` of them.
+    pub(super) fn report_error(&mut self, seen: u64) -> Option<u64> {
+        if seen == self.errors {
             return None;
         }
-        self.error_told = true;
+        self.error_reported = true;
         Some(self.errors)
     }
 
-    /// The power goes.
+    /// Simulates a power loss.
     pub(super) fn crash(&mut self, keep: Keep, random: &mut Random, faults: &mut Faults) {
-        self.settle(keep, random, faults);
+        self.persist_partially(keep, random, faults);
         self.cached.clone_from(&self.durable);
         self.errors = 0;
-        self.error_told = false;
+        self.error_reported = false;
     }
 
     /// The page cache is emptied of what is clean, and dirty pages are written back without becoming durable.
@@ -165,7 +164,7 @@ impl Content {
         self.cached = self.read_device(0, self.cached.len());
     }
 
-    /// Flips one bit on the device; false where the device has no such byte.
+    /// Flips one bit on the device. Returns `false` if `position` is beyond the durable length.
     pub(super) fn flip(&mut self, position: u64, bit: u8) -> bool {
         match usize::try_from(position)
             .ok()
@@ -179,7 +178,6 @@ impl Content {
         }
     }
 
-    /// What the device has.
     pub(super) fn durable(&self) -> &[u8] {
         &self.durable
     }
@@ -188,19 +186,19 @@ impl Content {
         self.durable.len() as u64
     }
 
-    /// Decides what of the pending changes is on the device.
-    fn settle(&mut self, keep: Keep, random: &mut Random, faults: &mut Faults) {
+    /// Applies the pending changes that survive a failure to the device, and drops the rest.
+    fn persist_partially(&mut self, keep: Keep, random: &mut Random, faults: &mut Faults) {
         let pending = std::mem::take(&mut self.pending);
         if pending.is_empty() {
             return;
         }
         let survival = match keep {
             Keep::Nothing => 0,
-            Keep::Random => random.survival(),
+            Keep::Random => random.survival_rate(),
             Keep::Everything => super::random::MILLION,
         };
-        // What the length is without any of the writes: it can fall back to that, never below.
-        let mut least_len = self.durable.len();
+        // The length without any of the writes is the lower bound for a lost length update.
+        let mut min_len = self.durable.len();
         for change in &pending {
             if !random.chance(survival) {
                 faults.count(Fault::LostWrite);
@@ -215,20 +213,20 @@ impl Content {
                 _ => change.apply(&mut self.durable),
             }
             if let Change::SetLen(len) = change {
-                least_len = *len as usize;
+                min_len = *len as usize;
             }
         }
         if keep == Keep::Random {
-            self.settle_len(least_len, random, faults);
+            self.randomize_len(min_len, random, faults);
         }
     }
 
-    /// A length is written apart from the bytes: it may be behind them, or ahead.
-    fn settle_len(&mut self, least_len: usize, random: &mut Random, faults: &mut Faults) {
+    /// File length is persisted separately from data, so it may end up too short or too long.
+    fn randomize_len(&mut self, min_len: usize, random: &mut Random, faults: &mut Faults) {
         let len = self.durable.len();
-        if len > least_len && random.chance(250_000) {
+        if len > min_len && random.chance(250_000) {
             self.durable
-                .truncate(least_len + random.below((len - least_len) as u64) as usize);
+                .truncate(min_len + random.below((len - min_len) as u64) as usize);
             faults.count(Fault::LostLength);
         } else if self.cached.len() > len && random.chance(250_000) {
             let more = 1 + random.below((self.cached.len() - len) as u64) as usize;
@@ -258,7 +256,7 @@ fn put(into: &mut Vec<u8>, position: u64, bytes: &[u8]) {
     into[start..start + bytes.len()].copy_from_slice(bytes);
 }
 
-/// Writes some of the sectors; whether any was left out.
+/// Writes a random subset of the sectors. Returns whether any was skipped.
 fn tear(into: &mut Vec<u8>, position: u64, bytes: &[u8], random: &mut Random) -> bool {
     let mut torn = false;
     let mut done = 0;
@@ -275,7 +273,7 @@ fn tear(into: &mut Vec<u8>, position: u64, bytes: &[u8], random: &mut Random) ->
     torn
 }
 
-/// Copies what `from` (which begins at `from_start`) and `view` (which begins at `start`) have in common.
+/// Copies the overlap of `from`, at file position `from_start`, into `view`, at file position `start`.
 fn copy_overlap(view: &mut [u8], start: u64, from: &[u8], from_start: u64) {
     let first = start.max(from_start);
     let last = (start + view.len() as u64).min(from_start + from.len() as u64);

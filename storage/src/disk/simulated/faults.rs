@@ -1,40 +1,40 @@
-//! Which faults the simulated disk injects, and how often it did.
+//! Fault injection and fault counters of the simulated disk.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::random::Random;
 
-/// What can go wrong. The first group is injected by chance or by plan, the second is what crashes and tests do.
+/// A kind of disk fault. Those up to `CacheMiss` can be injected; the rest only count the effects of crashes and test
+/// actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Fault {
-    /// A read answers `EIO`.
+    /// A read fails with `EIO`.
     ReadError,
-    /// A read gives fewer bytes than there are, at least one.
+    /// A read is short, but returns at least one byte.
     ShortRead,
-    /// A write answers `EIO`, after any part of it.
+    /// A write fails with `EIO` after writing a random prefix.
     WriteError,
-    /// A write takes fewer bytes than given, at least one.
+    /// A write is short, but writes at least one byte.
     ShortWrite,
-    /// A `set_len` answers `EIO` and changes nothing.
+    /// `set_len` fails with `EIO` and changes nothing.
     CutError,
-    /// A write or a create answers `ENOSPC`, whatever the capacity.
+    /// A write or create fails with `ENOSPC`, regardless of the capacity.
     NoSpace,
-    /// A `sync_data` answers `EIO`; what was not synced stays readable, and never becomes durable by a later sync.
+    /// `sync_data` fails with `EIO`. Unsynced data stays readable, but no later sync makes it durable.
     SyncDataError,
-    /// A `sync_dir` answers `EIO`; the names that were not synced are in doubt from then on.
+    /// `sync_dir` fails with `EIO`. Later syncs do not make the affected entries durable.
     SyncDirError,
-    /// A `sync_filesystem` answers `EIO`; as the two above, for some of the files and all names.
+    /// `sync_filesystem` fails with `EIO`, like a failed sync of some files and of all directories.
     SyncFilesystemError,
-    /// The process has no descriptor left: an open, a create or a list answers `EMFILE`, and so does what is done to a file whose
-    /// descriptor was closed meanwhile.
+    /// An open, create or list fails with `EMFILE`, as does I/O on a file whose descriptor was evicted.
     NoDescriptor,
     /// Bytes are not in the page cache: `is_resident` is false.
     CacheMiss,
 
-    /// A crash lost a write (or a cut) that was not synced.
+    /// A crash lost an unsynced write or truncation.
     LostWrite,
-    /// A crash left some 512-byte sectors of a write.
+    /// A crash preserved only some 512-byte sectors of a write.
     TornWrite,
     /// A crash left a file shorter than the bytes that had reached the device.
     LostLength,
@@ -50,16 +50,16 @@ pub enum Fault {
     Halt,
 }
 
-/// The switches and the counters.
+/// Fault probabilities, scheduled faults, and injection counts.
 #[derive(Debug, Default)]
 pub(super) struct Faults {
     chances: BTreeMap<Fault, u32>,
-    planned: Vec<Planned>,
+    planned: Vec<ScheduledFault>,
     counts: BTreeMap<Fault, u64>,
 }
 
 #[derive(Debug)]
-struct Planned {
+struct ScheduledFault {
     fault: Fault,
     under: PathBuf,
     left: u32,
@@ -71,7 +71,7 @@ impl Faults {
     }
 
     pub(super) fn plan(&mut self, fault: Fault, under: &Path, times: u32) {
-        self.planned.push(Planned {
+        self.planned.push(ScheduledFault {
             fault,
             under: under.to_path_buf(),
             left: times,
@@ -91,13 +91,13 @@ impl Faults {
         &self.counts
     }
 
-    /// Whether this fault strikes an operation on `path` now; counts it if so.
-    pub(super) fn strikes(&mut self, fault: Fault, path: &Path, random: &mut Random) -> bool {
+    /// Decides whether to inject `fault` into an operation on `path`, and counts it if so.
+    pub(super) fn should_inject(&mut self, fault: Fault, path: &Path, random: &mut Random) -> bool {
         let planned = self
             .planned
             .iter_mut()
             .find(|planned| planned.fault == fault && path.starts_with(&planned.under));
-        let strikes = match planned {
+        let should_inject = match planned {
             Some(planned) => {
                 planned.left -= u32::from(planned.left != u32::MAX);
                 true
@@ -105,9 +105,9 @@ impl Faults {
             None => random.chance(self.chances.get(&fault).copied().unwrap_or(0)),
         };
         self.planned.retain(|planned| planned.left > 0);
-        if strikes {
+        if should_inject {
             self.count(fault);
         }
-        strikes
+        should_inject
     }
 }

@@ -1,6 +1,6 @@
 //! Open files of the simulated disk.
 //!
-//! Invariant: a handle works only in the process that opened it: a crash or a kill makes it dead for good.
+//! Invariant: a simulated crash or kill permanently invalidates all open handles.
 
 use std::io::{self, IoSlice};
 use std::os::fd::OwnedFd;
@@ -22,16 +22,16 @@ use crate::disk::{DiskFile, write_all_at};
 pub(super) struct SimulatedFile {
     pub(super) disk: SimulatedDisk,
     pub(super) node: NodeId,
-    /// The path that it was opened by.
+    /// The path at the time of opening.
     pub(super) path: PathBuf,
     pub(super) generation: u64,
-    /// The failed write-backs that this handle was told of.
-    pub(super) errors_known: Mutex<u64>,
+    /// Number of writeback errors already reported to this handle.
+    pub(super) errors_seen: Mutex<u64>,
 }
 
 impl SimulatedFile {
-    fn operate<T>(&self, operation: Operation, run: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
-        self.disk.operate(operation, &self.path, |state| {
+    fn run_operation<T>(&self, operation: Operation, run: impl FnOnce(&mut State) -> io::Result<T>) -> io::Result<T> {
+        self.disk.run_operation(operation, &self.path, |state| {
             if state.generation != self.generation {
                 return Err(io::Error::other("the process that opened this file is gone"));
             }
@@ -39,13 +39,13 @@ impl SimulatedFile {
         })
     }
 
-    /// How many bytes a read gives, of `wanted` that are there.
+    /// Injects read faults, and returns how many of the `wanted` bytes the read gets.
     fn read_len(&self, state: &mut State, wanted: usize) -> io::Result<usize> {
         state.check_descriptors(&self.path)?;
-        if state.strikes(Fault::ReadError, &self.path) {
+        if state.should_inject(Fault::ReadError, &self.path) {
             return Err(Errno::IO.into());
         }
-        if wanted > 1 && state.strikes(Fault::ShortRead, &self.path) {
+        if wanted > 1 && state.should_inject(Fault::ShortRead, &self.path) {
             return Ok(1 + state.random.below(wanted as u64 - 1) as usize);
         }
         Ok(wanted)
@@ -54,12 +54,12 @@ impl SimulatedFile {
 
 impl DiskFile for SimulatedFile {
     fn len(&self) -> io::Result<u64> {
-        self.operate(Operation::Len, |state| Ok(state.names.content(self.node)?.len()))
+        self.run_operation(Operation::Len, |state| Ok(state.names.content(self.node)?.len()))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let len = buf.len();
-        self.operate(Operation::Read { position, len }, |state| {
+        self.run_operation(Operation::Read { position, len }, |state| {
             let present = state.names.content(self.node)?.read(position).len().min(buf.len());
             let n = self.read_len(state, present)?;
             buf[..n].copy_from_slice(&state.names.content(self.node)?.read(position)[..n]);
@@ -69,8 +69,8 @@ impl DiskFile for SimulatedFile {
 
     fn copy_resident(&self, buf: &mut [u8], position: u64) -> bool {
         let len = buf.len();
-        let copied = self.operate(Operation::Read { position, len }, |state| {
-            if state.strikes(Fault::CacheMiss, &self.path) {
+        let copied = self.run_operation(Operation::Read { position, len }, |state| {
+            if state.should_inject(Fault::CacheMiss, &self.path) {
                 return Ok(false);
             }
             let present = state.names.content(self.node)?.read(position);
@@ -86,7 +86,7 @@ impl DiskFile for SimulatedFile {
 
     fn read_uncached_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         let len = buf.len();
-        self.operate(Operation::ReadUncached { position, len }, |state| {
+        self.run_operation(Operation::ReadUncached { position, len }, |state| {
             let bytes = state.names.content(self.node)?.read_device(position, buf.len());
             let n = self.read_len(state, bytes.len())?;
             buf[..n].copy_from_slice(&bytes[..n]);
@@ -102,7 +102,7 @@ impl DiskFile for SimulatedFile {
             hash: trace::hash_of(&bytes),
         };
         {
-            // A machine that stops in the middle of a write has begun it.
+            // A halt during this write leaves a partial write.
             let mut state = self.disk.state.lock();
             if state.halt_at == Some(state.operations + 1) && state.generation == self.generation {
                 state.write_part(
@@ -112,7 +112,7 @@ impl DiskFile for SimulatedFile {
                 )?;
             }
         }
-        self.operate(operation, |state| state.write(self.node, &self.path, bytes, position))
+        self.run_operation(operation, |state| state.write(self.node, &self.path, bytes, position))
     }
 
     fn overwrite_durably(&self, blocks: &[u8], position: u64) -> io::Result<()> {
@@ -121,9 +121,9 @@ impl DiskFile for SimulatedFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.operate(Operation::SetLen(len), |state| {
+        self.run_operation(Operation::SetLen(len), |state| {
             state.check_descriptors(&self.path)?;
-            if state.strikes(Fault::CutError, &self.path) {
+            if state.should_inject(Fault::CutError, &self.path) {
                 return Err(Errno::IO.into());
             }
             if len > MAX_FILE_LEN {
@@ -139,18 +139,18 @@ impl DiskFile for SimulatedFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.operate(Operation::SyncData, |state| {
-            let fails = state.strikes(Fault::SyncDataError, &self.path);
+        self.run_operation(Operation::SyncData, |state| {
+            let fails = state.should_inject(Fault::SyncDataError, &self.path);
             let content = state.names.content(self.node)?;
             if fails {
                 content.fail_sync(state.failed_sync_keeps, &mut state.random);
             } else {
                 content.sync();
             }
-            let mut known = self.errors_known.lock();
-            match content.tell_errors(*known) {
+            let mut seen = self.errors_seen.lock();
+            match content.report_error(*seen) {
                 Some(now) => {
-                    *known = now;
+                    *seen = now;
                     Err(Errno::IO.into())
                 }
                 None => Ok(()),
@@ -159,8 +159,8 @@ impl DiskFile for SimulatedFile {
     }
 
     fn is_resident(&self, position: u64, len: usize) -> io::Result<bool> {
-        self.operate(Operation::IsResident { position, len }, |state| {
-            Ok(!state.strikes(Fault::CacheMiss, &self.path))
+        self.run_operation(Operation::IsResident { position, len }, |state| {
+            Ok(!state.should_inject(Fault::CacheMiss, &self.path))
         })
     }
 

@@ -1,15 +1,14 @@
-//! A disk in memory that loses what a real one may lose, and fails when told to.
+//! An in-memory disk that models data loss in crashes and injects faults.
 //!
-//! Invariant: everything that happens follows from the seed and the order of the calls; nothing from time, addresses or
-//! threads. What was synced as [`Disk`] says survives every [`SimulatedDisk::crash`]; of the rest any part may go:
+//! Invariant: behaviour depends only on the seed and the order of calls, never on time, addresses or threads. Synced
+//! data survives every [`SimulatedDisk::crash`]. The failure model:
 //!
-//! - writes that were not synced, each whole, torn at 512-byte sectors, or lost, in any combination; the length of the
-//!   file apart from its bytes;
-//! - names that were not synced: a prefix of the changes, as a journal leaves, or any part of them in which no change
-//!   survives without the earlier changes of the same names. A rename is never half done. A new directory that was not
-//!   synced in the one above vanishes with all that is in it;
-//! - after a failed sync: the bytes stay readable, count as clean, and no later sync makes them durable.
-//!   [`DiskFile::read_uncached_at`] shows what the device has. Each handle that was open is told of the failure once.
+//! - Each unsynced write independently survives, is torn at 512-byte sectors, or is lost. File length is persisted
+//!   separately from data.
+//! - Of the unsynced directory changes, either a prefix survives, or any subset that respects the order of changes to
+//!   each name. Renames are atomic. A new directory can vanish with its contents unless its parent was synced.
+//! - After a failed sync, the data stays readable and counts as clean, so no later sync makes it durable.
+//!   [`DiskFile::read_uncached_at`] returns the device's content. The error is reported once to each open handle.
 //!
 //! One mutex guards all of it: this disk is for simulations, not for speed.
 
@@ -40,27 +39,25 @@ use self::state::State;
 use self::trace::{Operation, Trace};
 use super::{Disk, DiskFile, Entry};
 
-/// The longest file, in bytes (`EFBIG` beyond): a wrong position shall not take all memory.
+/// Larger files fail with `EFBIG`, so that a bad write position cannot exhaust memory.
 pub const MAX_FILE_LEN: u64 = 4 << 30;
 
-/// What a crash leaves of changes that were not synced.
+/// Which unsynced changes survive a crash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Keep {
-    /// Nothing.
     Nothing,
-    /// Any part.
+    /// A random subset.
     #[default]
     Random,
-    /// All.
     Everything,
 }
 
-/// What a power cut leaves.
+/// What survives a power loss.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct CrashOptions {
-    /// Of bytes and lengths.
+    /// File contents and lengths.
     pub data: Keep,
-    /// Of names.
+    /// Directory entries.
     pub names: Keep,
 }
 
@@ -71,14 +68,14 @@ pub struct SimulatedDisk {
 }
 
 impl SimulatedDisk {
-    /// An empty disk without a limit of space, that injects nothing yet.
+    /// Creates an empty disk with unlimited space and no faults.
     pub fn new(seed: u64) -> Self {
         SimulatedDisk {
             state: Arc::new(Mutex::new(State::new(seed))),
         }
     }
 
-    /// From now on keeps a hash of every operation with its arguments, bytes and outcome: [`SimulatedDisk::trace_hash`].
+    /// Starts hashing every operation's arguments, data and result into [`SimulatedDisk::trace_hash`].
     pub fn record_trace(&self) {
         self.state.lock().trace.get_or_insert_default();
     }
@@ -93,52 +90,52 @@ impl SimulatedDisk {
         self.state.lock().operations
     }
 
-    /// How often each fault struck.
+    /// How often each fault was injected.
     pub fn fault_counts(&self) -> BTreeMap<Fault, u64> {
         self.state.lock().faults.counts().clone()
     }
 
-    /// Injects a fault by chance: in so many of a million operations that it can strike.
+    /// Sets the probability of a fault, per million applicable operations.
     pub fn set_chance(&self, fault: Fault, per_million: u32) {
         self.state.lock().faults.set_chance(fault, per_million);
     }
 
-    /// Injects a fault into the next `times` operations that it can strike at `under` or below (`u32::MAX`: until
-    /// [`SimulatedDisk::clear_faults`]). An open file counts under the path that it was opened by.
+    /// Injects a fault into the next `times` applicable operations on paths at or below `under` (`u32::MAX`: until
+    /// [`SimulatedDisk::clear_faults`]). An open file matches by the path it was opened with.
     pub fn fail_next(&self, fault: Fault, under: &Path, times: u32) {
         if times > 0 {
             self.state.lock().faults.plan(fault, under, times);
         }
     }
 
-    /// Takes back every chance and plan; what failed stays failed.
+    /// Stops all fault injection. The effects of earlier faults remain.
     pub fn clear_faults(&self) {
         self.state.lock().faults.clear();
     }
 
-    /// Limits the bytes in files; writes that would pass the limit are short, or answer `ENOSPC`.
+    /// Limits the total size of all files. Writes beyond it are short or fail with `ENOSPC`.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state.lock().capacity = bytes;
     }
 
-    /// How much of what a failed sync covered is on the device all the same; [`Keep::Random`] at first.
+    /// Sets how much data a failed sync still persists. The default is [`Keep::Random`].
     pub fn set_failed_sync_keeps(&self, keep: Keep) {
         self.state.lock().failed_sync_keeps = keep;
     }
 
-    /// Whether the filesystem can be synced as a whole: at first it can.
+    /// Sets whether [`Disk::sync_filesystem`] is supported. By default it is.
     pub fn set_synced_whole(&self, is_synced_whole: bool) {
-        self.state.lock().is_synced_whole = is_synced_whole;
+        self.state.lock().supports_syncfs = is_synced_whole;
     }
 
-    /// Stops the machine in the middle of the operation that makes [`SimulatedDisk::operations`] equal to `operation`: it
-    /// and all later ones answer an error, until [`SimulatedDisk::crash`] or [`SimulatedDisk::kill`].
+    /// Halts the machine during operation number `operation` (see [`SimulatedDisk::operations`]). It and all later
+    /// operations fail until [`SimulatedDisk::crash`] or [`SimulatedDisk::kill`].
     pub fn halt_at(&self, operation: u64) {
         self.state.lock().halt_at = Some(operation);
     }
 
-    /// Cuts the power and brings it back: another boot id, all handles dead, and of what was not synced whatever the
-    /// options leave.
+    /// Simulates a power loss and reboot: changes the boot id, invalidates all handles, and drops unsynced changes
+    /// according to `options`.
     pub fn crash(&self, options: CrashOptions) {
         let state = &mut *self.state.lock();
         state
@@ -149,27 +146,27 @@ impl SimulatedDisk {
         state.end_process();
     }
 
-    /// Kills the process: its handles are dead, the page cache survives. With `cut_last_write`, the last write was still
-    /// under way if nothing came after it, and any part of its end is missing.
+    /// Simulates a process kill: handles become invalid, but the page cache survives. If `cut_last_write` is set and
+    /// the last operation was a write, it loses a random suffix.
     pub fn kill(&self, cut_last_write: bool) {
         let state = &mut *self.state.lock();
         if let (true, Some((node, last))) = (cut_last_write, &state.last_write)
             && let Ok(content) = state.names.content(*node)
         {
-            content.cut_last_write(last, state.random.below(last.len() as u64 + 1) as usize);
+            content.truncate_last_write(last, state.random.below(last.len() as u64 + 1) as usize);
             state.faults.count(Fault::CutWrite);
         }
         state.names.close_all();
         state.end_process();
     }
 
-    /// Empties the page cache: reads see the device from now on, with what is dirty written back to it (not durably).
+    /// Drops the page cache, so that reads see the device's content. Dirty pages are written back, but not made
+    /// durable.
     pub fn drop_cache(&self) {
         self.state.lock().names.contents().for_each(Content::drop_cache);
     }
 
-    /// Flips a bit of a file on the device; the page cache keeps the good byte. `InvalidInput` where the device has no
-    /// such byte.
+    /// Flips a bit on the device but not in the page cache. Fails with `InvalidInput` beyond the durable length.
     pub fn flip_bit(&self, path: &Path, position: u64, bit: u8) -> io::Result<()> {
         let mut state = self.state.lock();
         let node = state.names.file(path)?;
@@ -180,28 +177,28 @@ impl SimulatedDisk {
         Ok(())
     }
 
-    /// The files in a directory, ordered by name: for a look from outside, which is no operation.
+    /// Lists a directory's files in order, without counting as an operation or injecting faults.
     pub fn look_at_names(&self, dir: &Path) -> io::Result<Vec<String>> {
         let names = self.state.lock().names.list(dir)?;
         let files = names.into_iter().filter(|(_, is_dir)| !is_dir);
         Ok(files.map(|(name, _)| name).collect())
     }
 
-    /// What reads of a file see: for a look from outside, which is no operation.
+    /// Returns a file's page cache content, without counting as an operation or injecting faults.
     pub fn look_at_cached(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
         let node = state.names.file(path)?;
         Ok(state.names.content(node)?.read(0).to_vec())
     }
 
-    /// What the device has of a file: for a look from outside, which is no operation.
+    /// Returns a file's durable content, without counting as an operation or injecting faults.
     pub fn look_at_device(&self, path: &Path) -> io::Result<Vec<u8>> {
         let mut state = self.state.lock();
         let node = state.names.file(path)?;
         Ok(state.names.content(node)?.durable().to_vec())
     }
 
-    /// Flips any bit of a file on the device; its position, or `None` where the device has no bytes of it.
+    /// Flips a random bit on the device and returns its byte position, or `None` if the file has no durable data.
     pub fn flip_any_bit(&self, path: &Path) -> io::Result<Option<u64>> {
         let mut state = self.state.lock();
         let node = state.names.file(path)?;
@@ -214,7 +211,7 @@ impl SimulatedDisk {
         self.flip_bit(path, position, bit).map(|()| Some(position))
     }
 
-    fn operate<T>(
+    fn run_operation<T>(
         &self,
         operation: Operation,
         path: &Path,
@@ -231,29 +228,29 @@ impl SimulatedDisk {
 
     fn handle(&self, state: &mut State, node: NodeId, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         state.names.opened(node);
-        let errors_known = state.names.content(node)?.errors_known_at_open();
+        let errors_seen = state.names.content(node)?.errors_seen_at_open();
         Ok(Arc::new(SimulatedFile {
             disk: self.clone(),
             node,
             path: path.to_path_buf(),
             generation: state.generation,
-            errors_known: Mutex::new(errors_known),
+            errors_seen: Mutex::new(errors_seen),
         }))
     }
 }
 
 impl Disk for SimulatedDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.operate(Operation::Create, path, |state| {
+        self.run_operation(Operation::Create, path, |state| {
             state.check_descriptors(path)?;
-            state.check_room_for_names(path)?;
+            state.check_space_for_entry(path)?;
             let node = state.names.create_file(path)?;
             self.handle(state, node, path)
         })
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.operate(Operation::Open, path, |state| {
+        self.run_operation(Operation::Open, path, |state| {
             state.check_descriptors(path)?;
             let node = state.names.file(path)?;
             self.handle(state, node, path)
@@ -261,7 +258,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn list(&self, dir: &Path) -> io::Result<Vec<Entry>> {
-        self.operate(Operation::List, dir, |state| {
+        self.run_operation(Operation::List, dir, |state| {
             state.check_descriptors(dir)?;
             let names = state.names.list(dir)?;
             Ok(names.into_iter().map(|(name, is_dir)| Entry { name, is_dir }).collect())
@@ -269,14 +266,14 @@ impl Disk for SimulatedDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.operate(Operation::CreateDirAll, dir, |state| {
-            state.check_room_for_names(dir)?;
+        self.run_operation(Operation::CreateDirAll, dir, |state| {
+            state.check_space_for_entry(dir)?;
             state.names.create_dir_all(dir)
         })
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let result = self.operate(Operation::Rename, from, |state| state.names.rename(from, to));
+        let result = self.run_operation(Operation::Rename, from, |state| state.names.rename(from, to));
         if let Some(trace) = &mut self.state.lock().trace {
             trace.path(to);
         }
@@ -284,16 +281,16 @@ impl Disk for SimulatedDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        self.operate(Operation::RemoveFile, path, |state| state.names.remove_file(path))
+        self.run_operation(Operation::RemoveFile, path, |state| state.names.remove_file(path))
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
-        self.operate(Operation::RemoveDirAll, dir, |state| state.names.remove_dir_all(dir))
+        self.run_operation(Operation::RemoveDirAll, dir, |state| state.names.remove_dir_all(dir))
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        self.operate(Operation::SyncDir, dir, |state| {
-            if state.strikes(Fault::SyncDirError, dir) {
+        self.run_operation(Operation::SyncDir, dir, |state| {
+            if state.should_inject(Fault::SyncDirError, dir) {
                 state.names.fail_sync_dir(dir)?;
                 return Err(Errno::IO.into());
             }
@@ -302,7 +299,7 @@ impl Disk for SimulatedDisk {
     }
 
     fn sync_filesystem(&self, dir: &Path) -> io::Result<()> {
-        self.operate(Operation::SyncFilesystem, dir, |state| state.sync_filesystem(dir))
+        self.run_operation(Operation::SyncFilesystem, dir, |state| state.sync_filesystem(dir))
     }
 
     fn boot_id(&self, _dir: &Path) -> io::Result<String> {

@@ -1,8 +1,8 @@
-//! The names of the simulated disk: as the system shows them, and as the device has them.
+//! The directory tree of the simulated disk, in memory and on the device.
 //!
-//! Invariant: a directory's `durable` names are what a crash leaves for certain; the changes since then wait in one list
-//! for the whole disk, as in a journal. A rename is one change and never half done. A change becomes durable only with
-//! all earlier changes of the same names.
+//! Invariant: a directory's `durable` entries survive a crash. Later changes are queued in one list for the whole disk,
+//! as in a filesystem journal. A rename is one atomic change. A change becomes durable only together with all earlier
+//! changes to the same names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -15,12 +15,12 @@ use super::content::Content;
 use super::faults::{Fault, Faults};
 use super::random::Random;
 
-/// Stands for one file or directory, whatever it is called.
+/// An inode number.
 pub(super) type NodeId = u64;
 
 const ROOT: NodeId = 0;
-/// Removed names after which nodes that nothing refers to are looked for.
-const SWEEP_AFTER: usize = 256;
+/// Unreferenced inodes are garbage-collected after this many unlinks.
+const GC_AFTER_UNLINKS: usize = 256;
 
 /// A file or a directory.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ enum Node {
     File {
         content: Content,
         handles: u32,
-        has_name: bool,
+        is_linked: bool,
     },
 }
 
@@ -39,37 +39,37 @@ struct Dir {
     durable: BTreeMap<String, NodeId>,
 }
 
-/// A name in a directory.
-type Key = (NodeId, String);
+/// A directory entry: the parent's inode and the name.
+type EntryKey = (NodeId, String);
 
-/// A change of names that the device need not have yet.
+/// An unsynced directory change.
 #[derive(Debug)]
 enum Change {
-    Link { key: Key, node: NodeId },
-    Unlink { key: Key },
-    Move { from: Key, to: Key, node: NodeId },
+    Link { key: EntryKey, node: NodeId },
+    Unlink { key: EntryKey },
+    Move { from: EntryKey, to: EntryKey, node: NodeId },
 }
 
 #[derive(Debug)]
 struct Pending {
     change: Change,
-    /// A sync that covered it failed: no later sync makes it durable, unless a later change of the same name is.
-    in_doubt: bool,
+    /// Later syncs skip this change, unless they persist a later change to the same name.
+    sync_failed: bool,
 }
 
-/// All nodes and their names.
+/// All inodes and directory entries.
 #[derive(Debug)]
-pub(super) struct Names {
+pub(super) struct Namespace {
     nodes: BTreeMap<NodeId, Node>,
     pending: Vec<Pending>,
     next: NodeId,
     removed: usize,
 }
 
-impl Names {
+impl Namespace {
     pub(super) fn new() -> Self {
         let nodes = BTreeMap::from([(ROOT, Node::Dir(Dir::default()))]);
-        Names {
+        Namespace {
             nodes,
             pending: Vec::new(),
             next: ROOT + 1,
@@ -85,7 +85,7 @@ impl Names {
         let node = Node::File {
             content: Content::default(),
             handles: 0,
-            has_name: true,
+            is_linked: true,
         };
         self.link(key, node)
     }
@@ -117,9 +117,9 @@ impl Names {
         }
     }
 
-    /// Whether the file has a name in the running system.
-    pub(super) fn has_name(&self, id: NodeId) -> bool {
-        matches!(self.nodes.get(&id), Some(Node::File { has_name: true, .. }))
+    /// Whether the file is still linked in the in-memory tree.
+    pub(super) fn is_linked(&self, id: NodeId) -> bool {
+        matches!(self.nodes.get(&id), Some(Node::File { is_linked: true, .. }))
     }
 
     pub(super) fn contents(&mut self) -> impl Iterator<Item = &mut Content> {
@@ -129,12 +129,12 @@ impl Names {
         })
     }
 
-    /// Bytes of the files that have a name.
+    /// Total size of all linked files.
     pub(super) fn used(&self) -> u64 {
         let len = |node: &Node| match node {
             Node::File {
                 content,
-                has_name: true,
+                is_linked: true,
                 ..
             } => content.len(),
             _ => 0,
@@ -162,7 +162,7 @@ impl Names {
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let is_below = lies_below(to, from)?;
+        let is_below = is_within(to, from)?;
         let from = self.key(from)?;
         let to = self.key(to)?;
         let node = *self.dir(from.0)?.live.get(&from.1).ok_or(Errno::NOENT)?;
@@ -177,7 +177,7 @@ impl Names {
                 (Ok(_), Ok(replaced)) if !replaced.live.is_empty() => return Err(Errno::NOTEMPTY.into()),
                 (Ok(_), Err(_)) => return Err(Errno::NOTDIR.into()),
                 (Err(_), Ok(_)) => return Err(Errno::ISDIR.into()),
-                _ => self.lose_name(replaced),
+                _ => self.mark_unlinked(replaced),
             }
         }
         self.dir_mut(from.0)?.live.remove(&from.1);
@@ -202,35 +202,35 @@ impl Names {
         self.remove_tree(key, node)
     }
 
-    /// Makes the names in a directory durable, but for those that are in doubt.
+    /// Makes a directory's changes durable, except those covered by a failed sync.
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
-        self.commit(|pending| !pending.in_doubt && pending.change.is_in(id))?;
+        self.commit(|pending| !pending.sync_failed && pending.change.is_in(id))?;
         Ok(())
     }
 
-    /// As a sync of the directory that failed.
+    /// Simulates a failed directory sync.
     pub(super) fn fail_sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let id = self.find(path)?;
         self.dir(id)?;
         for pending in self.pending.iter_mut().filter(|pending| pending.change.is_in(id)) {
-            pending.in_doubt = true;
+            pending.sync_failed = true;
         }
         Ok(())
     }
 
     pub(super) fn sync_all(&mut self) -> io::Result<()> {
-        self.commit(|pending| !pending.in_doubt).map(drop)
+        self.commit(|pending| !pending.sync_failed).map(drop)
     }
 
     pub(super) fn fail_sync_all(&mut self) {
         for pending in &mut self.pending {
-            pending.in_doubt = true;
+            pending.sync_failed = true;
         }
     }
 
-    /// The power goes: what is left of names and contents.
+    /// Simulates a power loss for all directories and files.
     pub(super) fn crash(
         &mut self,
         data: Keep,
@@ -238,8 +238,8 @@ impl Names {
         random: &mut Random,
         faults: &mut Faults,
     ) -> io::Result<()> {
-        let survival = random.survival();
-        // A journal leaves a prefix of the changes; other systems may order unrelated changes anew.
+        let survival = random.survival_rate();
+        // A journaling filesystem preserves a prefix of the changes; others may reorder unrelated changes.
         let prefix = random
             .chance(500_000)
             .then(|| random.below(self.pending.len() as u64 + 1));
@@ -263,19 +263,19 @@ impl Names {
                 Node::File {
                     content,
                     handles,
-                    has_name,
+                    is_linked,
                 } => {
                     *handles = 0;
-                    *has_name = true; // the rest goes with the sweep
+                    *is_linked = true; // unlinked files are garbage-collected below
                     content.crash(data, random, faults);
                 }
             }
         }
-        self.sweep();
+        self.collect_garbage();
         Ok(())
     }
 
-    /// The process is gone, and its handles with it.
+    /// Closes all handles after a simulated process kill.
     pub(super) fn close_all(&mut self) {
         for node in self.nodes.values_mut() {
             if let Node::File { handles, .. } = node {
@@ -284,10 +284,10 @@ impl Names {
         }
     }
 
-    /// Makes the chosen changes durable, with the earlier ones of the same names; how many are left.
+    /// Makes the chosen changes, and earlier changes to the same names, durable. Returns how many remain pending.
     fn commit(&mut self, mut chosen: impl FnMut(&Pending) -> bool) -> io::Result<usize> {
         let mut commits: Vec<bool> = self.pending.iter().map(&mut chosen).collect();
-        let mut needed: BTreeSet<&Key> = BTreeSet::new();
+        let mut needed: BTreeSet<&EntryKey> = BTreeSet::new();
         for (commit, pending) in commits.iter_mut().zip(&self.pending).rev() {
             let keys = pending.change.keys();
             *commit = *commit || keys.iter().flatten().any(|key| needed.contains(key));
@@ -303,8 +303,8 @@ impl Names {
                 self.pending.push(pending);
             }
         }
-        if self.removed >= SWEEP_AFTER && self.pending.is_empty() {
-            self.sweep();
+        if self.removed >= GC_AFTER_UNLINKS && self.pending.is_empty() {
+            self.collect_garbage();
         }
         Ok(self.pending.len())
     }
@@ -325,8 +325,8 @@ impl Names {
         Ok(())
     }
 
-    /// Forgets nodes without a name, a durable name or a handle. Nothing may be pending.
-    fn sweep(&mut self) {
+    /// Frees inodes that have no live entry, durable entry or handle. No changes may be pending.
+    fn collect_garbage(&mut self) {
         let mut reached = BTreeSet::new();
         let mut next = vec![ROOT];
         while let Some(id) = next.pop() {
@@ -344,7 +344,7 @@ impl Names {
         self.removed = 0;
     }
 
-    fn remove_tree(&mut self, key: Key, node: NodeId) -> io::Result<()> {
+    fn remove_tree(&mut self, key: EntryKey, node: NodeId) -> io::Result<()> {
         if let Ok(dir) = self.dir(node) {
             for (name, child) in dir.live.clone() {
                 self.remove_tree((node, name), child)?;
@@ -353,7 +353,7 @@ impl Names {
         self.unlink(key, node)
     }
 
-    fn link(&mut self, key: Key, node: Node) -> io::Result<NodeId> {
+    fn link(&mut self, key: EntryKey, node: Node) -> io::Result<NodeId> {
         let id = self.next;
         self.dir_mut(key.0)?.live.insert(key.1.clone(), id);
         self.next += 1;
@@ -362,24 +362,24 @@ impl Names {
         Ok(id)
     }
 
-    fn unlink(&mut self, key: Key, node: NodeId) -> io::Result<()> {
+    fn unlink(&mut self, key: EntryKey, node: NodeId) -> io::Result<()> {
         self.dir_mut(key.0)?.live.remove(&key.1);
-        self.lose_name(node);
+        self.mark_unlinked(node);
         self.push(Change::Unlink { key });
         Ok(())
     }
 
-    fn lose_name(&mut self, id: NodeId) {
+    fn mark_unlinked(&mut self, id: NodeId) {
         self.removed += 1;
-        if let Some(Node::File { has_name, .. }) = self.nodes.get_mut(&id) {
-            *has_name = false;
+        if let Some(Node::File { is_linked, .. }) = self.nodes.get_mut(&id) {
+            *is_linked = false;
         }
     }
 
     fn push(&mut self, change: Change) {
         self.pending.push(Pending {
             change,
-            in_doubt: false,
+            sync_failed: false,
         });
     }
 
@@ -391,8 +391,8 @@ impl Names {
         Ok(id)
     }
 
-    /// The directory, which must exist, and the name in it, which need not.
-    fn key(&self, path: &Path) -> io::Result<Key> {
+    /// Resolves `path` to its parent directory, which must exist, and its last component.
+    fn key(&self, path: &Path) -> io::Result<EntryKey> {
         let name = parts(path).last().ok_or(Errno::INVAL)??.to_owned();
         let dir = self.find(path.parent().unwrap_or(Path::new("")))?;
         self.dir(dir)?;
@@ -417,7 +417,7 @@ impl Names {
 }
 
 impl Change {
-    fn keys(&self) -> [Option<&Key>; 2] {
+    fn keys(&self) -> [Option<&EntryKey>; 2] {
         match self {
             Change::Link { key, .. } | Change::Unlink { key } => [Some(key), None],
             Change::Move { from, to, .. } => [Some(from), Some(to)],
@@ -429,7 +429,7 @@ impl Change {
     }
 }
 
-/// The names along a path; relative paths begin at the root as well.
+/// The components of a path. Relative paths also start at the root.
 fn parts(path: &Path) -> impl Iterator<Item = io::Result<&str>> {
     path.components().filter_map(|component| match component {
         Component::Normal(name) => Some(name.to_str().ok_or(Errno::ILSEQ.into())),
@@ -438,9 +438,9 @@ fn parts(path: &Path) -> impl Iterator<Item = io::Result<&str>> {
     })
 }
 
-/// Whether the names along a path begin with those along another.
-fn lies_below(path: &Path, above: &Path) -> io::Result<bool> {
+/// Whether `path` is `ancestor` or lies inside it.
+fn is_within(path: &Path, ancestor: &Path) -> io::Result<bool> {
     let path: Vec<&str> = parts(path).collect::<io::Result<_>>()?;
-    let above: Vec<&str> = parts(above).collect::<io::Result<_>>()?;
-    Ok(path.starts_with(&above))
+    let ancestor: Vec<&str> = parts(ancestor).collect::<io::Result<_>>()?;
+    Ok(path.starts_with(&ancestor))
 }

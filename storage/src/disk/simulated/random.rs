@@ -1,10 +1,10 @@
-//! The simulated disk's own source of chance: the same numbers from the same seed, on every machine and version.
+//! The simulated disk's random generator, reproducible across machines and versions.
 
 /// SplitMix64 (Steele, Lea and Flood 2014).
 #[derive(Debug, Clone)]
 pub(super) struct Random(u64);
 
-/// Parts in a whole, for [`Random::chance`].
+/// The denominator of probabilities in [`Random::chance`].
 pub(super) const MILLION: u32 = 1_000_000;
 
 impl Random {
@@ -20,13 +20,13 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// A number in `0..bound`; 0 where that is empty. The bias of the remainder does not matter here.
+    /// A number in `0..bound`, or 0 if `bound` is 0. Modulo bias does not matter here.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.next() % bound }
     }
 
-    /// Whether something happens that happens `per_million` times in a million. Certain things take no number, so that
-    /// switching a fault off changes nothing else.
+    /// Returns `true` with the given probability. Probabilities 0 and 1 draw no number, so disabled faults do not
+    /// affect the sequence.
     pub(super) fn chance(&mut self, per_million: u32) -> bool {
         match per_million {
             0 => false,
@@ -35,8 +35,8 @@ impl Random {
         }
     }
 
-    /// How likely each single thing survives one crash: the extremes as often as the middle.
-    pub(super) fn survival(&mut self) -> u32 {
+    /// Picks the probability with which each unsynced change survives a crash. Extremes are as likely as middle values.
+    pub(super) fn survival_rate(&mut self) -> u32 {
         [0, 100_000, 500_000, 900_000, MILLION][self.below(5) as usize]
     }
 }

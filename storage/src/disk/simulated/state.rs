@@ -1,4 +1,4 @@
-//! The machine of the simulated disk: what is on it, what it injects, whether it runs.
+//! Shared state of the simulated disk: files, fault injection and halting.
 //!
 //! Invariant: every operation begins with [`State::begin`], so that none happens on a stopped machine and all are counted.
 
@@ -9,23 +9,23 @@ use rustix::io::Errno;
 
 use super::content::{Content, LastWrite};
 use super::faults::{Fault, Faults};
-use super::names::{Names, NodeId};
+use super::names::{Namespace, NodeId};
 use super::random::Random;
 use super::trace::Trace;
 use super::{Keep, MAX_FILE_LEN};
 
 #[derive(Debug)]
 pub(super) struct State {
-    pub(super) names: Names,
+    pub(super) names: Namespace,
     pub(super) random: Random,
     pub(super) faults: Faults,
     pub(super) seed: u64,
     pub(super) boots: u64,
-    /// Grows when the process dies; older handles are dead.
+    /// Incremented by each crash or kill, which invalidates older handles.
     pub(super) generation: u64,
     pub(super) capacity: Option<u64>,
     pub(super) failed_sync_keeps: Keep,
-    pub(super) is_synced_whole: bool,
+    pub(super) supports_syncfs: bool,
     pub(super) operations: u64,
     pub(super) halt_at: Option<u64>,
     pub(super) last_write: Option<(NodeId, LastWrite)>,
@@ -35,7 +35,7 @@ pub(super) struct State {
 impl State {
     pub(super) fn new(seed: u64) -> Self {
         State {
-            names: Names::new(),
+            names: Namespace::new(),
             random: Random::new(seed),
             faults: Faults::default(),
             seed,
@@ -43,7 +43,7 @@ impl State {
             generation: 0,
             capacity: None,
             failed_sync_keeps: Keep::Random,
-            is_synced_whole: true,
+            supports_syncfs: true,
             operations: 0,
             halt_at: None,
             last_write: None,
@@ -68,8 +68,8 @@ impl State {
         self.last_write = None;
     }
 
-    pub(super) fn strikes(&mut self, fault: Fault, path: &Path) -> bool {
-        self.faults.strikes(fault, path, &mut self.random)
+    pub(super) fn should_inject(&mut self, fault: Fault, path: &Path) -> bool {
+        self.faults.should_inject(fault, path, &mut self.random)
     }
 
     pub(super) fn free(&self) -> u64 {
@@ -84,14 +84,14 @@ impl State {
     }
 
     pub(super) fn check_descriptors(&mut self, path: &Path) -> io::Result<()> {
-        match self.strikes(Fault::NoDescriptor, path) {
+        match self.should_inject(Fault::NoDescriptor, path) {
             true => Err(Errno::MFILE.into()),
             false => Ok(()),
         }
     }
 
-    pub(super) fn check_room_for_names(&mut self, path: &Path) -> io::Result<()> {
-        if self.strikes(Fault::NoSpace, path) || (self.capacity.is_some() && self.free() == 0) {
+    pub(super) fn check_space_for_entry(&mut self, path: &Path) -> io::Result<()> {
+        if self.should_inject(Fault::NoSpace, path) || (self.capacity.is_some() && self.free() == 0) {
             return Err(Errno::NOSPC.into());
         }
         Ok(())
@@ -105,18 +105,18 @@ impl State {
             return Err(Errno::FBIG.into());
         }
         self.check_descriptors(path)?;
-        if self.strikes(Fault::NoSpace, path) {
+        if self.should_inject(Fault::NoSpace, path) {
             return Err(Errno::NOSPC.into());
         }
-        if self.strikes(Fault::WriteError, path) {
+        if self.should_inject(Fault::WriteError, path) {
             self.write_part(node, bytes, position)?;
             return Err(Errno::IO.into());
         }
-        if self.strikes(Fault::ShortWrite, path) {
+        if self.should_inject(Fault::ShortWrite, path) {
             bytes.truncate(1 + self.random.below(bytes.len() as u64 - 1) as usize);
         }
         let len = self.names.content(node)?.len();
-        if self.capacity.is_some() && self.names.has_name(node) {
+        if self.capacity.is_some() && self.names.is_linked(node) {
             let end = len.saturating_add(self.free());
             bytes.truncate(end.saturating_sub(position).min(bytes.len() as u64) as usize);
             if bytes.is_empty() {
@@ -129,7 +129,7 @@ impl State {
         Ok(n)
     }
 
-    /// A write that is cut off: any part of its beginning, possibly nothing.
+    /// Simulates an interrupted write: writes a random, possibly empty, prefix.
     pub(super) fn write_part(&mut self, node: NodeId, mut bytes: Vec<u8>, position: u64) -> io::Result<()> {
         bytes.truncate(self.random.below(bytes.len() as u64 + 1) as usize);
         if !bytes.is_empty() {
@@ -139,11 +139,11 @@ impl State {
     }
 
     pub(super) fn sync_filesystem(&mut self, path: &Path) -> io::Result<()> {
-        if !self.is_synced_whole {
+        if !self.supports_syncfs {
             return Err(io::ErrorKind::Unsupported.into());
         }
         self.names.list(path)?;
-        if !self.strikes(Fault::SyncFilesystemError, path) {
+        if !self.should_inject(Fault::SyncFilesystemError, path) {
             self.names.contents().for_each(Content::sync);
             return self.names.sync_all();
         }

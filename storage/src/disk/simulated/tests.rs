@@ -1,4 +1,4 @@
-//! What survives crashes and faults, first by example, then by chance.
+//! Example and property tests of what survives crashes and faults on the simulated disk.
 
 use super::*;
 use crate::disk::{read_exact_at, read_file, replace_file, write_all_at};
@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::io::IoSlice;
 use std::path::PathBuf;
 
-const NOTHING: CrashOptions = CrashOptions {
+const KEEP_NOTHING: CrashOptions = CrashOptions {
     data: Keep::Nothing,
     names: Keep::Nothing,
 };
-const EVERYTHING: CrashOptions = CrashOptions {
+const KEEP_ALL: CrashOptions = CrashOptions {
     data: Keep::Everything,
     names: Keep::Everything,
 };
@@ -25,7 +25,7 @@ fn disk_with_dir(seed: u64) -> (SimulatedDisk, PathBuf) {
 }
 
 #[test]
-fn a_crash_loses_what_was_not_synced_and_only_that() {
+fn crash_loses_only_unsynced_changes() {
     let (disk, dir) = disk_with_dir(1);
     let a = disk.create(&dir.join("a")).unwrap();
     write_all_at(&*a, &[b"synced"], 0).unwrap();
@@ -36,7 +36,7 @@ fn a_crash_loses_what_was_not_synced_and_only_that() {
     write_all_at(&*b, &[b"synced, but without a name"], 0).unwrap();
     b.sync_data().unwrap();
     let boot = disk.boot_id(Path::new("/")).unwrap();
-    disk.crash(NOTHING);
+    disk.crash(KEEP_NOTHING);
     assert!(a.len().is_err(), "handles die");
     assert_ne!(disk.boot_id(Path::new("/")).unwrap(), boot);
     assert_eq!(read_file(&disk, &dir.join("a")).unwrap(), b"synced");
@@ -44,30 +44,30 @@ fn a_crash_loses_what_was_not_synced_and_only_that() {
     assert_eq!(disk.fault_counts()[&Fault::LostName], 1);
 
     disk.create(&dir.join("b")).unwrap();
-    disk.crash(EVERYTHING);
+    disk.crash(KEEP_ALL);
     assert_eq!(disk.list(&dir).unwrap().len(), 2);
 }
 
 #[test]
-fn an_unsynced_directory_takes_its_files_along() {
+fn crash_drops_unsynced_directory_with_its_files() {
     let (disk, dir) = disk_with_dir(1);
     let sub = dir.join("sub");
     disk.create_dir_all(&sub).unwrap();
     let file = disk.create(&sub.join("a")).unwrap();
     file.sync_data().unwrap();
     disk.sync_dir(&sub).unwrap();
-    disk.crash(NOTHING);
+    disk.crash(KEEP_NOTHING);
     assert!(disk.list(&dir).unwrap().is_empty());
     disk.create_dir_all(&sub).unwrap();
     disk.create(&sub.join("a")).unwrap();
     disk.sync_filesystem(&dir).unwrap();
     disk.rename(&sub, &dir.join("renamed")).unwrap();
-    disk.crash(NOTHING);
+    disk.crash(KEEP_NOTHING);
     assert_eq!(disk.list(&sub).unwrap().len(), 1);
 }
 
 #[test]
-fn a_kill_keeps_the_page_cache_and_may_cut_the_last_write() {
+fn kill_keeps_page_cache_and_may_shorten_last_write() {
     let mut lengths = BTreeSet::new();
     for seed in 0..200 {
         let (disk, dir) = disk_with_dir(seed);
@@ -89,16 +89,16 @@ fn a_kill_keeps_the_page_cache_and_may_cut_the_last_write() {
         );
         assert!(seed % 2 == 0 || kept == 6);
         lengths.insert(kept);
-        // What a crash leaves must agree with what was cut.
+        // The shortened write must also be what reaches the device.
         disk.sync_filesystem(&dir).unwrap();
-        disk.crash(NOTHING);
+        disk.crash(KEEP_NOTHING);
         assert_eq!(read_file(&disk, &dir.join("a")).unwrap(), content);
     }
     assert_eq!(lengths.len(), 7);
 }
 
 #[test]
-fn after_a_failed_sync_the_cache_is_good_and_the_device_is_not() {
+fn failed_sync_leaves_data_in_cache_but_not_on_device() {
     let (disk, dir) = disk_with_dir(1);
     disk.set_failed_sync_keeps(Keep::Nothing);
     let file = disk.create(&dir.join("a")).unwrap();
@@ -117,12 +117,12 @@ fn after_a_failed_sync_the_cache_is_good_and_the_device_is_not() {
     assert_eq!(buf, [0; 5]);
     write_all_at(&*file, &[b"second"], 5).unwrap();
     file.sync_data().unwrap();
-    disk.crash(EVERYTHING);
+    disk.crash(KEEP_ALL);
     assert_eq!(read_file(&disk, &dir.join("a")).unwrap(), b"\0\0\0\0\0second");
 }
 
 #[test]
-fn a_failed_sync_of_the_filesystem_names_its_victims_to_their_handles() {
+fn failed_syncfs_reports_error_on_affected_files() {
     let mut outcomes = BTreeSet::new();
     for seed in 0..50 {
         let (disk, dir) = disk_with_dir(seed);
@@ -137,30 +137,30 @@ fn a_failed_sync_of_the_filesystem_names_its_victims_to_their_handles() {
         outcomes.insert(failed);
         assert!(files.iter().all(|file| file.sync_data().is_ok()));
         disk.sync_dir(&dir).unwrap();
-        disk.crash(NOTHING);
+        disk.crash(KEEP_NOTHING);
         assert_eq!(disk.list(&dir).unwrap(), [], "names in doubt stay in doubt");
     }
     assert_eq!(outcomes.len(), 7);
 }
 
 #[test]
-fn a_failed_sync_of_a_directory_leaves_its_names_in_doubt_until_they_are_made_anew() {
+fn entries_stay_unsynced_after_failed_dir_sync_until_rewritten() {
     let (disk, dir) = disk_with_dir(1);
     let path = dir.join("a");
     disk.fail_next(Fault::SyncDirError, &dir, 1);
     replace_file(&disk, &path, b"1").unwrap_err();
     disk.sync_dir(&dir).unwrap();
-    disk.crash(NOTHING);
+    disk.crash(KEEP_NOTHING);
     assert!(disk.open(&path).is_err());
     disk.fail_next(Fault::SyncDirError, &dir, 1);
     replace_file(&disk, &path, b"2").unwrap_err();
     replace_file(&disk, &path, b"3").unwrap();
-    disk.crash(NOTHING);
+    disk.crash(KEEP_NOTHING);
     assert_eq!(read_file(&disk, &path).unwrap(), b"3");
 }
 
 #[test]
-fn a_full_disk_writes_short_then_nothing() {
+fn full_disk_gives_short_write_then_enospc() {
     let (disk, dir) = disk_with_dir(1);
     disk.set_capacity(Some(10));
     let file = disk.create(&dir.join("a")).unwrap();
@@ -181,7 +181,7 @@ fn a_full_disk_writes_short_then_nothing() {
 }
 
 #[test]
-fn faults_strike_by_chance_and_by_plan_and_are_counted() {
+fn injects_and_counts_random_and_scheduled_faults() {
     let (disk, dir) = disk_with_dir(3);
     let file = disk.create(&dir.join("a")).unwrap();
     write_all_at(&*file, &[&[7; 100]], 0).unwrap();
@@ -222,7 +222,7 @@ fn faults_strike_by_chance_and_by_plan_and_are_counted() {
 }
 
 #[test]
-fn a_flipped_bit_shows_past_the_cache() {
+fn page_cache_hides_flipped_bit() {
     let (disk, dir) = disk_with_dir(1);
     let path = dir.join("a");
     let file = disk.create(&path).unwrap();
@@ -242,7 +242,7 @@ fn a_flipped_bit_shows_past_the_cache() {
 }
 
 #[test]
-fn a_stopped_machine_does_nothing_more() {
+fn halted_disk_fails_all_operations() {
     let (disk, dir) = disk_with_dir(5);
     let file = disk.create(&dir.join("a")).unwrap();
     disk.halt_at(disk.operations() + 2);
@@ -257,7 +257,7 @@ fn a_stopped_machine_does_nothing_more() {
 }
 
 #[test]
-fn a_replaced_file_is_old_or_new_wherever_the_power_goes() {
+fn replace_file_is_atomic_under_power_loss() {
     let (old, new) = (vec![b'o'; 3000], vec![b'n'; 5000]);
     let mut seen = BTreeSet::new();
     for seed in 0..400 {
@@ -274,7 +274,7 @@ fn a_replaced_file_is_old_or_new_wherever_the_power_goes() {
     assert_eq!(seen.len(), 3, "{seen:?}");
 }
 
-/// One step of a run by chance, over three files in two directories.
+/// A random operation on one of three files in two directories.
 #[derive(Debug, Clone)]
 enum Step {
     Write {
@@ -314,40 +314,40 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// What must be known of one file to judge a crash.
+/// The states in which a crash may leave one file.
 #[derive(Debug, Default, Clone)]
 struct Model {
     cached: Vec<u8>,
-    /// For each position the bytes that a crash may leave there; the first is what was synced last.
+    /// The byte values that a crash may leave at each position.
     possible: Vec<BTreeSet<u8>>,
     /// The lengths that a crash may leave.
-    least_len: usize,
-    greatest_len: usize,
-    /// Whether a sync failed since the start: then no length is known for certain.
-    in_doubt: bool,
+    min_len: usize,
+    max_len: usize,
+    /// After a failed sync, `min_len` is no longer guaranteed.
+    sync_failed: bool,
     /// The names that a crash may leave.
     names: BTreeSet<String>,
     name: String,
 }
 
 impl Model {
-    fn note(&mut self) {
+    fn record_change(&mut self) {
         self.possible
             .resize(self.possible.len().max(self.cached.len()), BTreeSet::from([0]));
         for (position, possible) in self.possible.iter_mut().enumerate() {
             possible.insert(self.cached.get(position).copied().unwrap_or(0));
         }
-        self.least_len = self.least_len.min(self.cached.len());
-        self.greatest_len = self.greatest_len.max(self.cached.len());
+        self.min_len = self.min_len.min(self.cached.len());
+        self.max_len = self.max_len.max(self.cached.len());
     }
 
     fn synced(&mut self) {
-        if self.in_doubt {
+        if self.sync_failed {
             return;
         }
         self.possible = self.cached.iter().map(|byte| BTreeSet::from([*byte])).collect();
-        self.least_len = self.cached.len();
-        self.greatest_len = self.cached.len();
+        self.min_len = self.cached.len();
+        self.max_len = self.cached.len();
     }
 }
 
@@ -384,12 +384,12 @@ fn run(seed: u64, steps: &[Step]) -> (SimulatedDisk, Vec<Model>) {
                 let end = position as usize + len;
                 cached.resize(cached.len().max(end), 0);
                 cached[position as usize..end].fill(fill);
-                models[file].note();
+                models[file].record_change();
             }
             Step::SetLen { file, len } => {
                 files[file].set_len(len).unwrap();
                 models[file].cached.resize(len as usize, 0);
-                models[file].note();
+                models[file].record_change();
             }
             Step::Sync { file } => {
                 files[file].sync_data().unwrap();
@@ -398,7 +398,7 @@ fn run(seed: u64, steps: &[Step]) -> (SimulatedDisk, Vec<Model>) {
             Step::FailSync { file } => {
                 disk.fail_next(Fault::SyncDataError, Path::new("/"), 1);
                 files[file].sync_data().unwrap_err();
-                models[file].in_doubt = true;
+                models[file].sync_failed = true;
             }
             Step::Rename { file } => {
                 let model = &mut models[file];
@@ -441,7 +441,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
 
     #[test]
-    fn a_crash_leaves_only_what_it_may(seed: u64, steps in prop::collection::vec(step(), 0..40)) {
+    fn crash_outcome_is_allowed_by_model(seed: u64, steps in prop::collection::vec(step(), 0..40)) {
         let (disk, models) = run(seed, &steps);
         for model in &models {
             prop_assert_eq!(&read_file(&disk, Path::new(&model.name)).unwrap(), &model.cached);
@@ -453,22 +453,22 @@ proptest! {
             let found: Vec<_> = model.names.iter().filter_map(|name| tree.get(name)).collect();
             prop_assert_eq!(found.len(), 1);
             let content = found[0];
-            prop_assert!(model.in_doubt || content.len() >= model.least_len);
-            prop_assert!(content.len() <= model.greatest_len.max(model.possible.len()));
+            prop_assert!(model.sync_failed || content.len() >= model.min_len);
+            prop_assert!(content.len() <= model.max_len.max(model.possible.len()));
             for (position, byte) in content.iter().enumerate() {
                 let possible = model.possible.get(position);
-                prop_assert!(possible.is_some_and(|set| set.contains(byte)) || *byte == 0 && position >= model.least_len,
+                prop_assert!(possible.is_some_and(|set| set.contains(byte)) || *byte == 0 && position >= model.min_len,
                     "byte {} at {} is none of {:?}", byte, position, possible);
             }
         }
     }
 
     #[test]
-    fn the_extremes_are_exact(seed: u64, steps in prop::collection::vec(step(), 0..40)) {
+    fn kill_and_lossless_crash_preserve_exact_content(seed: u64, steps in prop::collection::vec(step(), 0..40)) {
         let (disk, models) = run(seed, &steps);
         disk.set_failed_sync_keeps(Keep::Nothing);
-        disk.crash(EVERYTHING);
-        for model in models.iter().filter(|model| !model.in_doubt) {
+        disk.crash(KEEP_ALL);
+        for model in models.iter().filter(|model| !model.sync_failed) {
             prop_assert_eq!(&read_file(&disk, Path::new(&model.name)).unwrap(), &model.cached);
         }
         let (disk, models) = run(seed, &steps);
@@ -478,16 +478,16 @@ proptest! {
         }
         disk.sync_filesystem(Path::new("/")).unwrap();
         let before = tree(&disk);
-        disk.crash(NOTHING);
+        disk.crash(KEEP_NOTHING);
         let after = tree(&disk);
         prop_assert!(before.keys().eq(after.keys()));
-        for model in models.iter().filter(|model| !model.in_doubt) {
+        for model in models.iter().filter(|model| !model.sync_failed) {
             prop_assert_eq!(&after[&model.name], &model.cached);
         }
     }
 
     #[test]
-    fn a_seed_replays(seed: u64, steps in prop::collection::vec(step(), 0..40)) {
+    fn same_seed_gives_same_outcome(seed: u64, steps in prop::collection::vec(step(), 0..40)) {
         let outcome = || {
             let (disk, _) = run(seed, &steps);
             disk.crash(CrashOptions::default());

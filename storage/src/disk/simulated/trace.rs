@@ -1,4 +1,4 @@
-//! A running hash of what was asked of the simulated disk and how it ended, to compare two runs of one seed.
+//! A running hash of the simulated disk's operations and results, to check that a seed replays identically.
 
 use std::io;
 use std::path::Path;
@@ -52,7 +52,6 @@ impl Trace {
     }
 }
 
-/// The hash of some bytes.
 pub(super) fn hash_of(bytes: &[u8]) -> u64 {
     let mut hash = Fnv::new();
     hash.add(bytes);

@@ -1,4 +1,4 @@
-//! Finds a record by its time.
+//! Offset lookup by timestamp.
 
 use super::{LogPosition, LogReader, Slice};
 use crate::log::error::LogError;
@@ -7,12 +7,11 @@ use crate::log::header_walk::{HeaderWalk, Step};
 use crate::log::segment::Segment;
 use crate::record_batch::{BatchHeader, Records};
 
-/// A record that a look-up by time found.
+/// The result of a lookup by timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimestampedOffset {
     /// The record's timestamp, in milliseconds since the epoch.
     pub timestamp: i64,
-    /// Its offset.
     pub offset: i64,
     /// The leader epoch of its batch.
     pub leader_epoch: i32,
@@ -30,7 +29,8 @@ impl LogReader {
         self.offset_for_timestamp_from(0, timestamp, limit, max_decompressed)
     }
 
-    /// The same among the records from `start` on. A log learns a committed start offset only after the journal has it.
+    /// Like [`Self::offset_for_timestamp`], but skips records below `start`. The log's own start offset lags until the
+    /// journal is synced.
     pub fn offset_for_timestamp_from(
         &self,
         start: i64,
@@ -49,10 +49,10 @@ impl LogReader {
             {
                 continue;
             }
-            let scan_from = self.noting(segment, segment.offset_before_time(&self.files, timestamp))?;
+            let scan_from = self.track_io_error(segment, segment.offset_before_time(&self.files, timestamp))?;
             let scan_from = scan_from.max(start);
             let end = self.segment_end(segment, limit)?;
-            let mut walk = self.noting(segment, segment.walk_to(&self.files, scan_from, end))?;
+            let mut walk = self.track_io_error(segment, segment.walk_to(&self.files, scan_from, end))?;
             let begin = walk.position();
             loop {
                 match walk.step().map_err(|error| self.read_error(segment, error))? {
@@ -62,15 +62,15 @@ impl LogReader {
                         }
                         let mut records = self.record_times(segment, position, header, start, max_decompressed)?;
                         let is_older =
-                            |it: &Result<TimestampedOffset, _>| it.as_ref().is_ok_and(|it| it.timestamp < timestamp);
-                        if let Some(found) = records.find(|it| !is_older(it)).transpose()? {
+                            |r: &Result<TimestampedOffset, _>| r.as_ref().is_ok_and(|r| r.timestamp < timestamp);
+                        if let Some(found) = records.find(|r| !is_older(r)).transpose()? {
                             self.verify_offsets(segment, begin..walk.position())?;
                             return Ok(Some(found));
                         }
                     }
                     Step::End => break,
                     Step::Bad { position, reason } => {
-                        return Err(self.met_damage(segment, position, segment.base_offset(), reason));
+                        return Err(self.report_corruption(segment, position, segment.base_offset(), reason));
                     }
                 }
             }
@@ -87,7 +87,7 @@ impl LogReader {
         self.max_timestamp_from(0, limit, max_decompressed)
     }
 
-    /// The same among the records from `start` on.
+    /// Like [`Self::max_timestamp`], but skips records below `start`.
     pub fn max_timestamp_from(
         &self,
         start: i64,
@@ -99,14 +99,14 @@ impl LogReader {
             if segment.base_offset() > limit.segment_base {
                 break;
             }
-            if let Some((timestamp, _)) = self.noting(segment, segment.newest(&self.files))?
+            if let Some((timestamp, _)) = self.track_io_error(segment, segment.newest(&self.files))?
                 && newest.is_none_or(|known| timestamp > known)
             {
                 newest = Some(timestamp);
             }
         }
         match newest {
-            // The newest batch may lie above the limit, or be empty: then nothing below the limit is that new.
+            // The batch with the largest timestamp may be above the limit, or empty. Fall back to a scan.
             Some(timestamp) => match self.offset_for_timestamp_from(start, timestamp, limit, max_decompressed)? {
                 Some(found) => Ok(Some(found)),
                 None => self.max_timestamp_by_scan(start, limit, max_decompressed),
@@ -128,7 +128,7 @@ impl LogReader {
             }
             let mut walk = HeaderWalk::new(segment.file().clone(), 0, self.segment_end(segment, limit)?);
             while let Step::Batch { position, header } = walk.step().map_err(|error| self.read_error(segment, error))? {
-                // One that compaction has emptied keeps the time of what it had.
+                // A batch emptied by compaction keeps its old maximum timestamp.
                 if header.last_offset() < start || header.record_count == 0 {
                     continue;
                 }
@@ -164,26 +164,26 @@ impl LogReader {
         };
         let bytes = slice.read().map_err(|error| {
             let error = LogError::io("read", self.files.path(segment.base_offset(), LOG), error);
-            self.note_batch(segment.file(), position, slice.len, &error);
+            self.record_batch_error(segment.file(), position, slice.len, &error);
             error
         })?;
         self.verify_batches(segment, position, header.base_offset, &bytes)?;
-        let damaged = move |error: &dyn std::fmt::Display| {
-            self.found_damage(
+        let corrupt = move |error: &dyn std::fmt::Display| {
+            self.corruption_error(
                 segment,
                 position,
                 header.base_offset,
                 format!("unreadable records: {error}"),
             )
         };
-        let records = Records::new(&bytes.into(), max_decompressed).map_err(|error| damaged(&error))?;
+        let records = Records::new(&bytes.into(), max_decompressed).map_err(|error| corrupt(&error))?;
         Ok(records.filter_map(move |record| match record {
             Ok(record) => (record.offset >= start).then_some(Ok(TimestampedOffset {
                 timestamp: record.timestamp,
                 offset: record.offset,
                 leader_epoch: header.leader_epoch,
             })),
-            Err(error) => Some(Err(damaged(&error))),
+            Err(error) => Some(Err(corrupt(&error))),
         }))
     }
 }

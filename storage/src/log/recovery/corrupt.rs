@@ -10,18 +10,18 @@ use super::super::scrub::{Scrub, Scrubbed};
 use super::super::verify::{Expected, check, offsets_of};
 use super::super::{Log, LogConfig, LogReader, Segment};
 use super::missing_segment::MissingFile;
-use super::{Listing, Recovered, Recovery, StopKind, Stopped};
+use super::{CorruptAt, Listing, Recovered, Recovery, StopKind};
 use crate::disk::read_exact_at;
 use crate::journal::GroupState;
 use crate::leader_epochs::LeaderEpochs;
 
 const LOG_TARGET: &str = "storage::log::recovery::damaged";
-/// Bytes of a segment that is back that are verified at once.
-const SCRUBBED_AT_ONCE: u64 = 8 << 20;
+/// Bytes per step when verifying a missing segment that has reappeared.
+const SCRUB_STEP_BYTES: u64 = 8 << 20;
 
-/// The damage that a broker has noted in a partition's directory, if it is still there. Changes nothing.
+/// Returns the corruption recorded in a partition's marker file, if the data is still corrupt. Read-only.
 pub fn still_damaged(files: &LogFiles, group: &GroupState) -> Result<Option<Corruption>, LogError> {
-    let Some((damage, place)) = files.noted_damage()? else {
+    let Some((damage, at)) = files.read_corruption_marker()? else {
         return Ok(None);
     };
     let recovery = Recovery {
@@ -32,31 +32,30 @@ pub fn still_damaged(files: &LogFiles, group: &GroupState) -> Result<Option<Corr
         now_ms: 0,
         is_filesystem_synced: false,
     };
-    Ok((!recovery.reads_right(place)?).then_some(damage))
+    Ok((!recovery.is_valid_again(at)?).then_some(damage))
 }
 
 impl Recovery<'_> {
-    /// Stands in for a log that is damaged so that nothing of it can be read: it and the journal do not fit, say.
+    /// Returns a quarantined placeholder for an entirely unreadable log, such as one that contradicts the journal.
     pub fn unreadable(self, reason: String) -> Recovered {
         let damage = Corruption::new(&self.files.dir, 0, 0, reason);
-        let mut log = self.stand_in();
+        let mut log = self.placeholder_log();
         log.quarantine(damage.clone(), LogPosition::default());
-        self.only_readable(log, damage)
+        self.finish_read_only(log, damage)
     }
 
-    /// Stands in for a log that cannot be opened for now, for `reason`: nothing of it is known to be wrong, and nothing can be
-    /// read.
+    /// Returns a placeholder reader for a log that temporarily cannot be opened. Its reads fail with `reason`.
     pub fn unavailable(self, reason: String) -> Arc<LogReader> {
-        let log = self.stand_in();
+        let log = self.placeholder_log();
         let set = log.reader.unavailable.set(reason);
         debug_assert!(set.is_ok(), "it was just made");
         log.reader
     }
 
     /// A log without a file.
-    fn stand_in(&self) -> Log {
+    fn placeholder_log(&self) -> Log {
         let segment = Arc::new(Segment::active(0, Arc::new(MissingFile), 0));
-        let mut epochs = self.with_epochs_of_journal(LeaderEpochs::default());
+        let mut epochs = self.merge_journal_epochs(LeaderEpochs::default());
         let term = self.group.hard_state.term as i32;
         if epochs.latest().map_or(0, |latest| latest.epoch) < term {
             epochs.assign(term, epochs.latest().map_or(0, |latest| latest.start_offset));
@@ -66,19 +65,19 @@ impl Recovery<'_> {
         Log::assemble(files, config, vec![segment], 0, end, epochs, self.now_ms)
     }
 
-    /// A log that can be read below its damage. The batches before it in its segment are verified: where headers did not
-    /// fit each other, the damage may be in an earlier one.
-    pub(super) fn damaged(&self, mut log: Log, stopped: Stopped) -> Result<Recovered, LogError> {
+    /// Quarantines the log after its last valid batch. The segment is verified from its start, because if two headers
+    /// conflict, the earlier one may be corrupt.
+    pub(super) fn quarantine_at(&self, mut log: Log, at: CorruptAt) -> Result<Recovered, LogError> {
         let segments = log.reader.segments();
-        let segment = &segments[stopped.segment];
+        let segment = &segments[at.segment];
         let base = segment.base_offset();
         let mut end = LogPosition::segment_start(base);
         let mut epoch = -1;
         let mut bytes = Vec::new();
-        let mut walk = HeaderWalk::new(segment.file().clone(), 0, stopped.position.min(segment.size()));
-        // What cannot be read for now may be good: it is not to be given up with the rest.
+        let mut walk = HeaderWalk::new(segment.file().clone(), 0, at.position.min(segment.size()));
+        // Propagate transient errors, so that valid data is not quarantined.
         let path = self.files.path(base, LOG);
-        let known = |error| match LogError::io("read", &path, error) {
+        let fail_if_transient = |error| match LogError::io("read", &path, error) {
             error if error.says_nothing() => Err(error),
             _ => Ok(false),
         };
@@ -87,7 +86,7 @@ impl Recovery<'_> {
                 Ok(Step::Batch { position, header }) => (position, header),
                 Ok(_) => break,
                 Err(error) => {
-                    known(error)?;
+                    fail_if_transient(error)?;
                     break;
                 }
             };
@@ -96,26 +95,27 @@ impl Recovery<'_> {
                 offset: end.offset,
                 gap_until: segment.cleaned().map(|cleaned| cleaned.end_offset),
             };
-            let is_read = read_exact_at(&**segment.file(), &mut bytes, position).map_or_else(known, |()| Ok(true))?;
-            let is_good = is_read && check(&bytes, &header, expected, epoch).is_ok();
-            if !is_good {
+            let is_read =
+                read_exact_at(&**segment.file(), &mut bytes, position).map_or_else(fail_if_transient, |()| Ok(true))?;
+            let is_valid = is_read && check(&bytes, &header, expected, epoch).is_ok();
+            if !is_valid {
                 break;
             }
             epoch = header.leader_epoch;
             end.offset = header.next_offset();
             end.position = position + header.size() as u64;
         }
-        let damage = Corruption::new(&self.files.path(base, LOG), end.position, end.offset, stopped.reason);
+        let damage = Corruption::new(&self.files.path(base, LOG), end.position, end.offset, at.reason);
         log.quarantine(damage.clone(), end);
-        Ok(self.only_readable(log, damage))
+        Ok(self.finish_read_only(log, damage))
     }
 
-    /// Damage that an earlier life has noted, unless it reads right again.
-    pub(super) fn noted_damage(&self) -> Result<Option<(Corruption, LogPosition)>, LogError> {
-        let Some((damage, end)) = self.files.noted_damage()? else {
+    /// Returns the corruption recorded by a previous run, or removes the marker if the data is valid again.
+    pub(super) fn recorded_corruption(&self) -> Result<Option<(Corruption, LogPosition)>, LogError> {
+        let Some((damage, end)) = self.files.read_corruption_marker()? else {
             return Ok(None);
         };
-        if !self.reads_right(end)? {
+        if !self.is_valid_again(end)? {
             return Ok(Some((damage, end)));
         }
         tracing::warn!(target: LOG_TARGET, %damage, "previously corrupt data now reads correctly");
@@ -123,51 +123,46 @@ impl Recovery<'_> {
         Ok(None)
     }
 
-    /// Whether the batch at `place` is good again, or, if a segment was missing there, whether that is back.
-    fn reads_right(&self, place: LogPosition) -> Result<bool, LogError> {
+    /// Whether the batch at `at` is valid again, or the segment that was missing there has reappeared.
+    fn is_valid_again(&self, at: LogPosition) -> Result<bool, LogError> {
         let entries = self.files.disk.list(&self.files.dir);
         let entries = entries.map_err(|error| LogError::io("list", &self.files.dir, error))?;
         let listing = Listing {
             segments: offsets_of(&entries, LOG),
             ..Listing::default()
         };
-        let is_gap = place.position == 0 && place.segment_base != place.offset;
-        let Some(&base) = listing.segments.iter().rfind(|&&base| base <= place.offset) else {
+        let is_gap = at.position == 0 && at.segment_base != at.offset;
+        let Some(&base) = listing.segments.iter().rfind(|&&base| base <= at.offset) else {
             return Ok(false);
         };
         let segments = self.open_segments(&listing)?;
-        let noted = segments
-            .iter()
-            .find(|segment| segment.base_offset() == place.segment_base);
-        let Some(size) = noted
-            .map(|segment| segment.size())
-            .filter(|&size| place.position < size)
-        else {
+        let marked = segments.iter().find(|segment| segment.base_offset() == at.segment_base);
+        let Some(size) = marked.map(|segment| segment.size()).filter(|&size| at.position < size) else {
             return Ok(false);
         };
         let limit = LogPosition {
             offset: i64::MAX,
-            segment_base: place.segment_base,
+            segment_base: at.segment_base,
             position: size,
         };
         let (from, budget) = match is_gap {
-            true => (LogPosition::segment_start(base), SCRUBBED_AT_ONCE),
-            false => (place, 1),
+            true => (LogPosition::segment_start(base), SCRUB_STEP_BYTES),
+            false => (at, 1),
         };
         let log = self.assemble(segments, limit)?;
         let mut scrub = Scrub::from(from);
         loop {
             match scrub.step(log.reader(), limit, budget) {
-                Ok(Scrubbed::More(_)) if !scrub.is_past(place) => {}
-                Ok(Scrubbed::More(_) | Scrubbed::End(_)) => return Ok(scrub.is_past(place)),
+                Ok(Scrubbed::More(_)) if !scrub.is_past(at) => {}
+                Ok(Scrubbed::More(_) | Scrubbed::End(_)) => return Ok(scrub.is_past(at)),
                 Err(error) if error.says_nothing() => return Err(error),
                 Ok(Scrubbed::Damaged(..)) | Err(_) => return Ok(false),
             }
         }
     }
 
-    /// Damage before any segment could be opened: what there is below it, up to `at`, stays readable.
-    pub(super) fn quarantined(
+    /// Quarantines a log in which corruption was found before replay. It stays readable up to `at`.
+    pub(super) fn open_quarantined(
         &self,
         listing: &Listing,
         damage: Corruption,
@@ -181,11 +176,11 @@ impl Recovery<'_> {
         let mut log = self.assemble(segments, at)?;
         log.snapshots.clone_from(&listing.snapshots);
         log.quarantine(damage.clone(), at);
-        Ok(self.only_readable(log, damage))
+        Ok(self.finish_read_only(log, damage))
     }
 
-    fn only_readable(&self, mut log: Log, damage: Corruption) -> Recovered {
-        log.resume_below_damage(damage.offset, self.now_ms);
+    fn finish_read_only(&self, mut log: Log, damage: Corruption) -> Recovered {
+        log.restore_below_corruption(damage.offset, self.now_ms);
         self.restore_start(&mut log, damage.offset);
         Recovered {
             log,
@@ -201,20 +196,20 @@ impl Recovery<'_> {
 }
 
 impl Log {
-    /// Damage was found while the log served: as [`Self::quarantine`], and noted, so that the next start knows it.
+    /// Like [`Self::quarantine`], for corruption found at run time. Also writes a marker file for the next startup.
     pub fn quarantine_noted(&mut self, damage: Corruption, end: LogPosition) {
-        if let Err(error) = self.files.note_damage(&damage, end) {
+        if let Err(error) = self.files.write_corruption_marker(&damage, end) {
             tracing::warn!(target: LOG_TARGET, %damage, %error, "cannot record the corruption; the next start may not detect it");
         }
         self.quarantine(damage, end);
     }
 
-    /// Ends the log, for readers, at its damage (`end`, after the last good batch); it takes no writes.
+    /// Makes the log read-only and lowers its end to `end`, the end of the last valid batch.
     pub fn quarantine(&mut self, damage: Corruption, end: LogPosition) {
         self.poison(damage.to_string());
-        // First, so that no reader takes the lowered end for the real one.
+        // Record the corruption first, so that no reader mistakes the lowered end for the real one.
         self.reader.set_damage(damage);
         *self.reader.end.write() = end;
-        self.publish(end);
+        self.publish_watermarks(end);
     }
 }

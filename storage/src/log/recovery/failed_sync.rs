@@ -1,8 +1,9 @@
-//! Remembers that a failed sync lost cached batches, from before they are cut until the journal has recorded the loss.
+//! A marker file for batches lost to a failed sync. It covers the time between their truncation and the journal's
+//! record of the loss.
 //!
-//! The cut destroys the evidence, so a marker file is created first. It is named after the journal's current term, and counts only in
-//! that term: the journal write that records the loss also begins the next one. The marker needs no fsync, because a start after a
-//! power cut assumes a loss anyway. The next recovery removes it.
+//! Truncation destroys the evidence, so the marker is created first. It is named after the journal's current term and
+//! is valid only in that term, because the journal write that records the loss also starts the next term. It needs no
+//! fsync, since recovery after a power loss assumes data loss anyway. The next recovery removes it.
 
 use super::super::error::LogError;
 use super::super::files::FAILED_SYNC;
@@ -11,7 +12,7 @@ use super::Recovery;
 use crate::planted::Defect;
 
 impl Recovery<'_> {
-    /// To be called before the lost batches are cut.
+    /// Call before truncating the lost batches.
     pub(super) fn mark_failed_sync(&self) -> Result<(), LogError> {
         let Some(term) = self
             .caching_term()
@@ -24,7 +25,7 @@ impl Recovery<'_> {
         created.map(drop).map_err(|error| LogError::io("create", path, error))
     }
 
-    /// Whether the marker of this term still counts. If not, it is removed.
+    /// Returns whether the marker for `term` is still valid, and removes it if not.
     pub(super) fn check_failed_sync(&self, term: i64) -> Result<bool, LogError> {
         if self.caching_term() == Some(term) {
             return Ok(true);

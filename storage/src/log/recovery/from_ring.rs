@@ -1,12 +1,12 @@
 //! Appends the batches that were acknowledged from the write-ahead ring and did not reach the segment.
 //!
-//! Order: the torn tail is cut first, and the segment is synced before recovery returns. The ring is kept until then, so a crash in
-//! between repeats this.
+//! The torn tail is truncated first, and the segment is synced before recovery returns. The ring is kept until then, so
+//! the replay is repeated after a crash.
 
 use super::super::Log;
 use super::super::error::LogError;
 use super::super::files::LOG;
-use super::terms::Terms;
+use super::terms::TermCursor;
 use super::{Recovery, TailBatch};
 use crate::disk::write_all_at;
 use crate::planted::Defect;
@@ -14,12 +14,13 @@ use crate::record_batch::Marker;
 use crate::ring::RingBatches;
 
 impl Recovery<'_> {
-    /// Continues the log for as long as the ring has its next Raft entry. It never rolls: a roll is synced without the ring.
-    pub(super) fn replay(
+    /// Appends batches for as long as the ring has the log's next Raft entry. Never rolls, because rolls are synced
+    /// without the ring.
+    pub(super) fn replay_ring(
         &self,
         ring: &RingBatches,
         log: &mut Log,
-        terms: &mut Terms<'_>,
+        terms: &mut TermCursor<'_>,
         tail: &mut Vec<TailBatch>,
     ) -> Result<(), LogError> {
         let (segment, from) = (log.active.segment.clone(), log.end());
@@ -34,12 +35,12 @@ impl Recovery<'_> {
                 break;
             };
             if let Err(error) = write_all_at(&**segment.file(), &[bytes], end.position) {
-                // The next attempt in this boot would take a part of a batch for corruption. Whole batches go too: on a full disk
-                // the journal and the metadata need that room, so that the operator can delete something.
+                // A retry without a reboot would treat a partial batch as corruption. Remove complete batches too: on a
+                // full disk, the journal and metadata log need that space so that the operator can delete data.
                 let _ = segment.file().set_len(from.position);
                 return Err(LogError::io("write", path(), error));
             }
-            log.note(
+            log.track_batch(
                 &segment,
                 (header, Marker::read(header, bytes)),
                 end.position,

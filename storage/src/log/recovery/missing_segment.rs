@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::disk::DiskFile;
 
-/// Stands for the file of a partition whose directory is gone.
+/// A file on which every operation fails with `NotFound`.
 #[derive(Debug)]
 pub(super) struct MissingFile;
 

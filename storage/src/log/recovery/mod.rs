@@ -1,14 +1,15 @@
-//! Opens a log that was written before: finds where it ends, and tells a torn tail from damage.
+//! Log recovery: finds the end of an existing log, and distinguishes a torn tail from corruption.
 //!
-//! The journal says how far the log was synced (the mark), and where each leader's term begins. What is read depends on
+//! The journal records how far the log was synced (the synced mark), and where each term starts. The work depends on
 //! how the broker stopped:
-//! - after an orderly stop the mark is the end, and nothing above it is read;
-//! - else everything above the mark is synced first (Raft takes what is readable as persisted), then read past the page
-//!   cache and verified whole: magic, length, CRC, offsets that follow each other, and the epoch that the journal says.
+//! - after a clean shutdown, the mark is the log end;
+//! - otherwise, everything above the mark is synced (Raft treats readable entries as persisted), then read from the
+//!   device and verified: magic, length, CRC, contiguous offsets, and the epoch from the journal.
 //!
-//! What fails below the mark is damage, never cut. Above it, the first batch that fails is where the tail is cut, after a
-//! power cut; after a plain kill the page cache survived, so only the last write can be torn: a bad batch with good ones
-//! after it is damage, unless the cache has it whole (then a sync had failed, and the disk never got it).
+//! An invalid batch below the mark is corruption, and is never truncated. After a power loss, the tail is truncated at
+//! the first invalid batch above the mark. After a process kill, the page cache survives and only the last write can be
+//! torn. An invalid batch followed by valid ones is then corruption, unless the page cache has it intact, which means
+//! that a sync failed.
 
 mod corrupt;
 mod failed_sync;
@@ -22,11 +23,11 @@ use std::sync::Arc;
 
 use super::error::{Corruption, LogError};
 use super::files::{
-    CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TEMPORARY,
-    TIME_INDEX, TXN_INDEX, parse_name,
+    CLEANED, DELETED, FAILED_SYNC, INDEX, KEYS, LEADER_EPOCH_CHECKPOINT, LOG, LogFiles, SNAPSHOT, TIME_INDEX,
+    TMP_SUFFIX, TXN_INDEX, parse_name,
 };
 use super::reader::LogPosition;
-use super::replace_segments::IN_ORDER;
+use super::replace_segments::SWAP_ORDER;
 use super::{Log, LogConfig, Segment};
 use crate::journal::{GroupState, SyncedMark};
 use crate::leader_epochs::LeaderEpochs;
@@ -34,81 +35,80 @@ use crate::planted::{Bug, is_planted};
 use crate::record_batch::BatchHeader;
 use crate::ring::RingBatches;
 pub use corrupt::still_damaged;
-pub(super) use tail::{Fault, read_batch};
-pub(super) use terms::{Terms, has_dropped, has_synced, log_start, start, synced_mark, term_at};
+pub(super) use tail::{BatchFault, read_batch};
+pub(super) use terms::{TermCursor, has_synced, is_trimmed, log_start, raft_start, synced_mark, term_at};
 
 /// How the broker stopped before this start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StopKind {
-    /// The journal's last record says so.
+    /// The journal ends with a clean shutdown record.
     Clean,
-    /// The process ended; the page cache is still there.
+    /// The process died, but the page cache survived.
     Killed,
-    /// The machine was started since, or the filesystem mounted again.
+    /// The machine was rebooted or the filesystem remounted, so the page cache was lost.
     Rebooted,
 }
 
-/// What a recovery needs.
+/// The inputs of log recovery.
 #[derive(Debug)]
 pub struct Recovery<'a> {
     /// The partition's directory.
     pub files: LogFiles,
-    /// Its settings.
     pub config: Arc<LogConfig>,
-    /// What the journal says of the group.
+    /// The partition's state from the journal.
     pub group: &'a GroupState,
     /// How the broker stopped.
     pub stop: StopKind,
-    /// The clock, in milliseconds since the epoch.
+    /// Current time, in milliseconds since the epoch.
     pub now_ms: i64,
-    /// After [`Recovery::settle_lengths`] the whole filesystem was synced: files and names need no sync of their own.
+    /// The filesystem was synced after [`Recovery::settle_lengths`], so individual files and directories need no sync.
     pub is_filesystem_synced: bool,
 }
 
-/// A batch above the synced mark, as Raft knows it.
+/// A recovered batch above the synced mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TailBatch {
-    /// Its raft index.
+    /// Raft index of the batch.
     pub index: u64,
-    /// Its header.
     pub header: BatchHeader,
-    /// Where it ends.
+    /// The position after the batch.
     pub end: LogPosition,
 }
 
 /// An opened log.
 #[derive(Debug)]
 pub struct Recovered {
-    /// The log. With `damage` it can only be read, below the damage.
+    /// If `damage` is set, the log is read-only and ends at the corruption.
     pub log: Log,
     /// The batches above the synced mark.
     pub tail: Vec<TailBatch>,
-    /// The raft index of the last entry, whether a batch or one of the journal's.
+    /// Raft index of the last entry, in the segments or in the journal.
     pub last_index: u64,
-    /// The journal's entries, and anchors, from this index on belong to no log that there is: they are to be cut.
+    /// The caller must truncate the journal's entries and anchors from this index, which lie beyond the recovered log.
     pub drop_entries_from: Option<u64>,
-    /// Damage that was found: the partition is quarantined.
+    /// If set, the log is corrupt and the partition is quarantined.
     pub damage: Option<Corruption>,
-    /// Bytes that were cut off the tail.
+    /// Bytes truncated from the tail.
     pub cut_bytes: u64,
-    /// They were written whole, and a sync of them had failed: what counted before its sync is lost as by a power cut.
+    /// The truncated batches were lost to a failed sync. As after a power loss, batches acknowledged before their sync
+    /// may be missing.
     pub has_failed_sync: bool,
-    /// The cleaned segment that still had to be put in its place is there now, durably: the journal is to be told.
+    /// An interrupted swap of a cleaned segment was durably completed. The caller must record that in the journal.
     pub is_replaced: bool,
 }
 
-/// Where a walk stopped at damage.
-struct Stopped {
-    /// The segment's place in the list.
+/// Where recovery found corruption.
+struct CorruptAt {
+    /// Index in the segment list.
     segment: usize,
-    /// The byte in it.
+    /// Byte position in the segment.
     position: u64,
     reason: String,
 }
 
 impl Recovery<'_> {
-    /// To be called before a sync of the filesystem that stands for one of each file: sets again the lengths that the life
-    /// before may have set in vain, because the sync after a cut failed.
+    /// Sets each tail segment to its current length again, in case the previous process truncated it and the sync
+    /// failed. Call before a `syncfs` that replaces the per-file syncs.
     pub fn settle_lengths(&self) -> Result<(), LogError> {
         if self.stop == StopKind::Clean {
             return Ok(());
@@ -123,11 +123,11 @@ impl Recovery<'_> {
         let segments = entries.iter().filter_map(|entry| parse_name(&entry.name));
         for (base, _) in segments.filter(|&(base, suffix)| suffix == LOG && base >= marked) {
             let path = self.files.path(base, LOG);
-            let settle = || {
+            let reset_len = || {
                 let file = self.files.disk.open(&path)?;
                 file.set_len(file.len()?)
             };
-            settle().map_err(|error| LogError::io("truncate", &path, error))?;
+            reset_len().map_err(|error| LogError::io("truncate", &path, error))?;
         }
         Ok(())
     }
@@ -137,7 +137,8 @@ impl Recovery<'_> {
         self.run_with(&RingBatches::default())
     }
 
-    /// Opens the log, and continues it with what the write-ahead ring has. Unless it is damaged, it needs the ring no more afterwards.
+    /// Opens the log and appends the missing batches from the write-ahead ring. Afterwards the ring is no longer
+    /// needed, unless the log is corrupt.
     pub fn run_with(self, ring: &RingBatches) -> Result<Recovered, LogError> {
         let listing = self.list()?;
         let has_failed_sync = listing.has_failed_sync;
@@ -147,34 +148,34 @@ impl Recovery<'_> {
     }
 
     fn open_listed(self, mut listing: Listing, ring: &RingBatches) -> Result<Recovered, LogError> {
-        if let Some(damage) = self.missing(&listing) {
+        if let Some(damage) = self.find_missing_segment(&listing) {
             let end = LogPosition::segment_start(damage.offset);
-            return self.quarantined(&listing, damage, end);
+            return self.open_quarantined(&listing, damage, end);
         }
-        if let Some((damage, end)) = self.noted_damage()? {
-            return self.quarantined(&listing, damage, end);
+        if let Some((damage, end)) = self.recorded_corruption()? {
+            return self.open_quarantined(&listing, damage, end);
         }
         let start = log_start(self.group);
         if !has_synced(self.group) && listing.segments.first() != Some(&start) {
-            self.forget_unsynced(&mut listing)?;
+            self.remove_unsynced_segments(&mut listing)?;
         }
         let Some(&first) = listing.segments.first() else {
-            // Never synced and gone with the power: as if it had just been made.
+            // The log was never synced and did not survive the power loss, so recreate it.
             let log = Log::create(self.files.clone(), self.config.clone(), start, self.now_ms)?;
             let mark = self.mark_or_start(start);
-            return self.finish(log, Vec::new(), Terms::new(self.group, &mark), 0);
+            return self.finish(log, Vec::new(), TermCursor::new(self.group, &mark), 0);
         };
         self.drop_old_snapshots(&mut listing, first)?;
         let mark = self.mark_or_start(first);
         let end = LogPosition::from(mark);
         let segments = self.open_segments(&listing)?;
-        if let Some((damage, end)) = self.cut_short(&segments) {
-            return self.quarantined(&listing, damage, end);
+        if let Some((damage, end)) = self.check_cleaned_sizes(&segments) {
+            return self.open_quarantined(&listing, damage, end);
         }
         let mut log = self.assemble(segments, end)?;
         log.snapshots = listing.snapshots;
-        if let Some(stopped) = self.read_below_mark(&mut log, &mark)? {
-            return self.damaged(log, stopped);
+        if let Some(at) = self.read_below_mark(&mut log, &mark)? {
+            return self.quarantine_at(log, at);
         }
         self.read_above_mark(log, &mark, ring)
     }
@@ -191,7 +192,7 @@ impl Recovery<'_> {
         let mut cleaned = Vec::new();
         for entry in entries {
             let path = dir.join(&entry.name);
-            if entry.name.ends_with(DELETED) || entry.name.ends_with(TEMPORARY) {
+            if entry.name.ends_with(DELETED) || entry.name.ends_with(TMP_SUFFIX) {
                 self.files.remove(&path)?;
                 continue;
             }
@@ -221,8 +222,7 @@ impl Recovery<'_> {
         Ok(listing)
     }
 
-    /// Puts the segment in its place of which the journal says that it replaces others, and removes those; removes what the
-    /// cleaner had begun otherwise. Any part of that may have been done before.
+    /// Completes the segment swap that the journal has committed, and removes all other cleaner output. Idempotent.
     fn finish_replacement(&self, listing: &mut Listing, found: &[(i64, String)]) -> Result<(), LogError> {
         let replacing = self.group.replacing.and_then(|base| self.group.cleaned.get(&base));
         for (base, suffix) in found {
@@ -232,16 +232,17 @@ impl Recovery<'_> {
         }
         let Some(cleaned) = replacing else { return Ok(()) };
         let base = cleaned.base_offset;
-        // It may be the old segment's, which the snapshot would take for right. If it is the new one's, it is made again.
+        // The `.txnindex` may be the old segment's, which would still match the snapshot. If it is the new one, it is
+        // rebuilt.
         if listing.txn_indexes.contains(&base) {
             self.files.remove(&self.files.path(base, TXN_INDEX))?;
         }
-        for suffix in IN_ORDER {
-            let aside = format!("{suffix}.{CLEANED}");
-            if !found.iter().any(|(of, found)| *of == base && *found == aside) {
+        for suffix in SWAP_ORDER {
+            let staged = format!("{suffix}.{CLEANED}");
+            if !found.iter().any(|(of, found)| *of == base && *found == staged) {
                 continue;
             }
-            let path = self.files.path(base, &aside);
+            let path = self.files.path(base, &staged);
             let renamed = self.files.disk.rename(&path, &self.files.path(base, suffix));
             renamed.map_err(|error| LogError::io("rename", path, error))?;
             if suffix == TXN_INDEX {
@@ -259,12 +260,12 @@ impl Recovery<'_> {
             }
         }
         listing.segments.retain(|&other| !is_replaced(other));
-        self.files.sync_names()
+        self.files.sync_dirs()
     }
 
-    /// Removes the segments that retention was removing: a crash may leave any of them.
+    /// Finishes an interrupted retention run, which may have left any of the expired segments.
     fn finish_retention(&self, listing: &mut Listing) -> Result<(), LogError> {
-        if !has_dropped(self.group) {
+        if !is_trimmed(self.group) {
             return Ok(());
         }
         let Ok(first) = listing.segments.binary_search(&log_start(self.group)) else {
@@ -277,13 +278,13 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Removes the snapshots from before the log's beginning, which retention was about to remove, and from before Raft's
-    /// beginning: they do not know of batches that the cleaner has dropped. The oldest that is left lies below the mark: it
-    /// is kept for a start that finds all newer ones above.
+    /// Removes producer snapshots below the log start or within the compacted range, from which replay would miss
+    /// removed batches. The oldest remaining one is below the synced mark, and is the fallback if all newer ones are
+    /// above it.
     fn drop_old_snapshots(&self, listing: &mut Listing, first: i64) -> Result<(), LogError> {
         let first = match self.group.cleaned.is_empty() {
             true => first,
-            false => first.max(start(self.group)),
+            false => first.max(raft_start(self.group)),
         };
         let old = listing.snapshots.partition_point(|&offset| offset < first);
         for offset in listing.snapshots.drain(..old) {
@@ -292,8 +293,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// The power took the first segment's name and left later ones: nothing of them was ever synced.
-    fn forget_unsynced(&self, listing: &mut Listing) -> Result<(), LogError> {
+    /// Removes all segments after a power loss dropped the first one. None of them was ever synced.
+    fn remove_unsynced_segments(&self, listing: &mut Listing) -> Result<(), LogError> {
         for base in listing.segments.drain(..).rev() {
             tracing::info!(dir = %self.files.dir.display(), base, "removing a segment that was never synced");
             if listing.txn_indexes.contains(&base) {
@@ -313,8 +314,8 @@ impl Recovery<'_> {
         synced_mark(self.group).unwrap_or(at_start)
     }
 
-    /// A cleaned segment is as long as the journal says.
-    fn cut_short(&self, segments: &[Arc<Segment>]) -> Option<(Corruption, LogPosition)> {
+    /// Reports the first compacted segment whose size differs from the journal's record.
+    fn check_cleaned_sizes(&self, segments: &[Arc<Segment>]) -> Option<(Corruption, LogPosition)> {
         let is_wrong =
             |segment: &&Arc<Segment>| segment.cleaned().is_some_and(|cleaned| cleaned.size != segment.size());
         let segment = segments.iter().find(is_wrong)?;
@@ -329,10 +330,10 @@ impl Recovery<'_> {
         Some((damage, end))
     }
 
-    /// Below Raft's beginning stand the segments that the cleaner wrote, and no others.
-    fn misses_cleaned(&self, listing: &Listing) -> Option<Corruption> {
-        let (from, until) = (log_start(self.group), start(self.group));
-        let there = listing.segments.iter().filter(|&&base| from <= base && base < until);
+    /// Checks that the segments before the start of the Raft log are exactly the compacted ones in the journal.
+    fn check_cleaned_segments(&self, listing: &Listing) -> Option<Corruption> {
+        let (from, until) = (log_start(self.group), raft_start(self.group));
+        let present = listing.segments.iter().filter(|&&base| from <= base && base < until);
         let lost = self.group.cleaned.keys().find(|base| !listing.segments.contains(base));
         let lost = lost.map(|&base| {
             (
@@ -340,7 +341,7 @@ impl Recovery<'_> {
                 "the segment is missing, but the journal records that the cleaner wrote it",
             )
         });
-        let unknown = there.filter(|base| !self.group.cleaned.contains_key(base)).min();
+        let unknown = present.filter(|base| !self.group.cleaned.contains_key(base)).min();
         let unknown = unknown.map(|&base| (base, "the journal records that the cleaner replaced this segment"));
         let (base, reason) = lost.into_iter().chain(unknown).min()?;
         Some(Corruption::new(
@@ -351,9 +352,10 @@ impl Recovery<'_> {
         ))
     }
 
-    /// A synced mark vouches for its segment; and without a power cut no segment goes at all.
-    fn missing(&self, listing: &Listing) -> Option<Corruption> {
-        if let Some(damage) = self.misses_cleaned(listing) {
+    /// Reports a missing segment. The one with the synced mark must exist, and unsynced ones can vanish only in a power
+    /// loss.
+    fn find_missing_segment(&self, listing: &Listing) -> Option<Corruption> {
+        if let Some(damage) = self.check_cleaned_segments(listing) {
             return Some(damage);
         }
         let mark = synced_mark(self.group);
@@ -363,14 +365,17 @@ impl Recovery<'_> {
                 "the segment is missing, but the journal records that it was synced",
             ),
             None if self.stop == StopKind::Rebooted || listing.segments.is_empty() => return None,
-            None => (start(self.group), "the segment is missing, but later segments exist"),
+            None => (
+                raft_start(self.group),
+                "the segment is missing, but later segments exist",
+            ),
         };
         let reason = reason.to_string();
-        let is_there = listing.segments.binary_search(&base).is_ok();
-        (!is_there).then(|| Corruption::new(&self.files.path(base, LOG), 0, base, reason))
+        let exists = listing.segments.binary_search(&base).is_ok();
+        (!exists).then(|| Corruption::new(&self.files.path(base, LOG), 0, base, reason))
     }
 
-    /// All segments, the last one as the active one.
+    /// Opens all segments, the last as the active segment.
     fn open_segments(&self, listing: &Listing) -> Result<Vec<Arc<Segment>>, LogError> {
         let last = listing.segments.last();
         let mut segments = Vec::with_capacity(listing.segments.len());
@@ -384,7 +389,7 @@ impl Recovery<'_> {
                 false => Segment::sealed(*base, file, len, self.group.cleaned.get(base).copied()),
             };
             if listing.txn_indexes.binary_search(base).is_ok() {
-                segment.aborts.note_file();
+                segment.aborts.mark_file_present();
             }
             segments.push(Arc::new(segment));
         }
@@ -398,28 +403,28 @@ impl Recovery<'_> {
         Ok(Log::assemble(files, config, segments, start, end, epochs, self.now_ms))
     }
 
-    /// The epochs' starts: Kafka's file has those that the journal may have forgotten, the journal has the rest.
+    /// Loads older leader epochs from `leader-epoch-checkpoint`, and the rest from the journal.
     fn leader_epochs(&self) -> Result<LeaderEpochs, LogError> {
         let content = self.files.read_derived(&self.files.dir.join(LEADER_EPOCH_CHECKPOINT))?;
         let epochs = content.and_then(|content| LeaderEpochs::decode(&content).ok());
-        Ok(self.with_epochs_of_journal(epochs.unwrap_or_default()))
+        Ok(self.merge_journal_epochs(epochs.unwrap_or_default()))
     }
 
-    fn with_epochs_of_journal(&self, mut epochs: LeaderEpochs) -> LeaderEpochs {
+    fn merge_journal_epochs(&self, mut epochs: LeaderEpochs) -> LeaderEpochs {
         if let Some(first) = self.group.entries.first() {
             epochs.truncate_from_end(first.next_offset);
         }
-        // Where the cleaner has been the journal knows them all.
+        // The journal has all epochs of the compacted range.
         if let Some(first) = self.group.epochs.first() {
             epochs.truncate_from_end(first.start);
         }
         for epoch in &self.group.epochs {
             epochs.assign(epoch.term as i32, epoch.start);
         }
-        // What expired took its entries along; the anchor knows the term in which the log begins.
+        // Retention dropped the earlier Raft entries, so the first anchor supplies the term at the log start.
         if let Some((&base, anchor)) = self.group.anchors.first_key_value()
             && epochs.latest().map_or(0, |latest| latest.epoch) < anchor.term_before as i32
-            && has_dropped(self.group)
+            && is_trimmed(self.group)
         {
             epochs.assign(anchor.term_before as i32, base);
         }
@@ -429,43 +434,43 @@ impl Recovery<'_> {
         epochs
     }
 
-    /// The log ends where `log` and `terms` do: what speaks of more goes.
+    /// Completes recovery at the end of `log` and `terms`, discarding snapshots and epochs beyond it.
     fn finish(
         &self,
         mut log: Log,
         tail: Vec<TailBatch>,
-        mut terms: Terms<'_>,
+        mut terms: TermCursor<'_>,
         cut_bytes: u64,
     ) -> Result<Recovered, LogError> {
         let end = log.end().offset;
         terms.consume_at(end);
         if log.snapshots.last().is_some_and(|&newest| newest > end) {
             log.drop_snapshots_above(end)?;
-            self.files.sync_names()?;
+            self.files.sync_dirs()?;
         }
-        // Without a sync the newest name may be in memory only, of an earlier life of this boot.
+        // Otherwise the previous process may have left the newest snapshot's directory entry unsynced.
         if self.stop == StopKind::Clean || self.is_filesystem_synced {
             log.shared
                 .set_durable_snapshot(log.snapshots.last().copied().unwrap_or(0));
         }
         if is_planted(Bug::DedupeStateLostAtRestart) {
-            log.producers = self.config.no_producers();
+            log.producers = self.config.empty_producers();
         }
         if self.stop != StopKind::Clean {
             self.flush_length(&mut log)?;
         }
-        if let Err(error) = log.mend_index() {
+        if let Err(error) = log.repair_index() {
             tracing::warn!(%error, "cannot write a rebuilt index yet");
         }
         if log.reader.has_aborts() {
             log.save_aborts();
         }
         self.restore_start(&mut log, end);
-        self.settle_epochs(&log, &terms);
+        self.trim_epochs(&log, &terms);
         log.epochs_changed = true;
         log.active.first_timestamp = log.first_timestamp()?;
         log.active.is_new = log.active.segment.size() == 0 && log.reader.segments().len() > 1;
-        // Anchors that know of more go with the entries.
+        // Anchors beyond the last index are dropped with the entries.
         let has_more = self.group.anchors.values().any(|anchor| anchor.index > terms.index);
         let drop_entries_from = (has_more || terms.next().is_some()).then_some(terms.index + 1);
         Ok(Recovered {
@@ -480,15 +485,15 @@ impl Recovery<'_> {
         })
     }
 
-    /// The log start offset that was asked for, if the log still reaches it.
+    /// Restores the journaled log start offset, capped at `end`.
     pub(super) fn restore_start(&self, log: &mut Log, end: i64) {
         if let Some(start) = self.group.start_offset {
             log.restore_start(start.min(end));
         }
     }
 
-    /// The process may have died between a cut and its sync, or because that failed: then the file is longer on the device
-    /// than it seems. Before the mark moves on, the next flush makes its length durable.
+    /// Makes the next flush persist the active segment's length before the mark advances. If the previous process
+    /// truncated the file without a successful sync, it may be longer on the device.
     fn flush_length(&self, log: &mut Log) -> Result<(), LogError> {
         let segment = log.active.segment.clone();
         let path = self.files.path(segment.base_offset(), LOG);
@@ -498,8 +503,8 @@ impl Recovery<'_> {
         Ok(())
     }
 
-    /// Drops epochs that begin behind the end, but not the one in force there, which may have no batch yet.
-    fn settle_epochs(&self, log: &Log, terms: &Terms<'_>) {
+    /// Drops epochs that start after the log end, but keeps the current one, which may have no batch yet.
+    fn trim_epochs(&self, log: &Log, terms: &TermCursor<'_>) {
         let end = log.end().offset;
         let mut epochs = log.reader.epochs.write();
         epochs.truncate_from_end(end);
@@ -517,6 +522,6 @@ struct Listing {
     snapshots: Vec<i64>,
     /// The segments that have a `.txnindex`.
     txn_indexes: Vec<i64>,
-    /// An earlier recovery cut what a failed sync had lost, and the journal has no record of that.
+    /// An earlier recovery truncated data lost to a failed sync, and the journal has not recorded that yet.
     has_failed_sync: bool,
 }

@@ -1,6 +1,6 @@
-//! Recovers the synced part of a log: reads only headers, from the newest checkpoint to the synced mark, to rebuild indexes and
-//! producer state. Here nothing is ever cut. In a cluster the batches of idempotent producers are verified as well: a replica that
-//! leads by a damaged header would take a repeat for a new batch, and the others would keep that.
+//! Recovers the synced part of a log, which is never truncated: reads the headers from the newest checkpoint to the
+//! synced mark, to rebuild indexes and producer state. In a cluster, idempotent producers' batches are also
+//! CRC-checked. Otherwise a corrupt header could make this replica, as leader, accept and replicate a duplicate.
 
 use std::sync::Arc;
 
@@ -9,81 +9,81 @@ use super::super::error::LogError;
 use super::super::files::{INDEX, LOG, TIME_INDEX};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::producer_replay::read_marker;
-use super::super::read_committed::place_of;
+use super::super::read_committed::segment_index;
 use super::super::segment::{LiveIndex, Segment};
-use super::tail::{Fault, read_batch, stopped};
-use super::{Recovery, StopKind, Stopped};
+use super::tail::{BatchFault, corrupt_at, read_batch};
+use super::{CorruptAt, Recovery, StopKind};
 use crate::journal::SyncedMark;
 
 const LOG_TARGET: &str = "storage::log::recovery::below_mark";
 
-/// What must come next on a walk over headers. Offsets have no gaps here: the cleaner stays below the newest checkpoint, and
-/// below Raft's beginning.
+/// The offset and minimum epoch of the next batch. There are no gaps, because compaction stays below the newest
+/// checkpoint and the start of the Raft log.
 struct Expected {
     offset: Option<i64>,
     epoch: i32,
 }
 
 impl Recovery<'_> {
-    /// Reads headers from the newest checkpoint to the mark. Answers where it met damage, if it did.
-    pub(super) fn read_below_mark(&self, log: &mut Log, mark: &SyncedMark) -> Result<Option<Stopped>, LogError> {
+    /// Replays headers from the newest checkpoint to the synced mark. Returns the location of any corruption.
+    pub(super) fn read_below_mark(&self, log: &mut Log, mark: &SyncedMark) -> Result<Option<CorruptAt>, LogError> {
         let segments = log.reader.segments();
-        // Bytes below the mark are vouched for: a file that is shorter has lost some.
+        // A file that ends below the synced mark has lost durable data.
         let marked = segments.partition_point(|segment| segment.base_offset() < mark.segment_base);
         let size = segments[marked].size();
         if size < mark.position {
             let reason = format!("found {size} bytes, but {} were synced", mark.position);
-            return Ok(Some(stopped(marked, size, reason)));
+            return Ok(Some(corrupt_at(marked, size, reason)));
         }
-        let resumed = log.newest_snapshot(mark.next_offset).and_then(|remembered| {
-            let from = remembered.from.max(log.reader.start_offset());
-            log.resume(remembered).map(|()| from)
+        let resumed = log.newest_snapshot(mark.next_offset).and_then(|state| {
+            let from = state.from.max(log.reader.start_offset());
+            log.restore_producers(state).map(|()| from)
         });
         let from = match resumed {
             Err(LogError::Damaged(damage)) => {
-                let place = place_of(&segments, damage.offset);
-                return Ok(Some(stopped(place, damage.position, damage.reason)));
+                let i = segment_index(&segments, damage.offset);
+                return Ok(Some(corrupt_at(i, damage.position, damage.reason)));
             }
             resumed => resumed?,
         };
-        let mut first = place_of(&segments, from);
+        let mut first = segment_index(&segments, from);
         if first > 0 && segments[first].base_offset() == from && self.stop != StopKind::Clean {
-            // The snapshot may be older than the roll, which added to the indexes of the segment before.
+            // The snapshot may predate the roll, which appended to the previous segment's indexes.
             first -= 1;
         }
-        // What the cleaner wrote was made durable as a whole, indexes included.
+        // Compacted segments were synced together with their indexes.
         let uncleaned = segments.partition_point(|segment| segment.cleaned().is_some());
         let first = first.max(uncleaned).min(marked);
         let mut expected = Expected {
             offset: None,
             epoch: -1,
         };
-        for place in first..=marked {
-            let segment = &segments[place];
-            let (end, next) = match segments.get(place + 1) {
-                _ if place == marked => (mark.position, mark.next_offset),
+        for i in first..=marked {
+            let segment = &segments[i];
+            let (end, next) = match segments.get(i + 1) {
+                _ if i == marked => (mark.position, mark.next_offset),
                 Some(next) => (segment.size(), next.base_offset()),
                 None => (segment.size(), mark.next_offset),
             };
-            if place > first {
-                self.seal(log, &segments[place - 1]);
+            if i > first {
+                self.seal(log, &segments[i - 1]);
             }
             let start = self.open_index(log, segment, from, end)?;
             if start == 0 {
                 expected.offset = Some(segment.base_offset());
             }
             if let Some((position, reason)) = self.walk_headers(log, segment, start..end, from, &mut expected)? {
-                return Ok(Some(stopped(place, position, reason)));
+                return Ok(Some(corrupt_at(i, position, reason)));
             }
             if let Some(found) = expected.offset.filter(|&found| found != next) {
                 let reason = format!("it ends at offset {found}, expected {next}");
-                return Ok(Some(stopped(place, end, reason)));
+                return Ok(Some(corrupt_at(i, end, reason)));
             }
         }
         Ok(None)
     }
 
-    /// Notes the batches of one segment. Answers the place and the reason of damage.
+    /// Replays the headers of one segment. Returns the position and cause of any corruption.
     fn walk_headers(
         &self,
         log: &mut Log,
@@ -111,25 +111,24 @@ impl Recovery<'_> {
             expected.offset = Some(header.next_offset());
             expected.epoch = header.leader_epoch;
             if header.base_offset >= from {
-                // Any other id may have been a producer's.
+                // Even a negative id may be a corrupted producer id.
                 if self.group.member.is_some() && header.producer_id != -1 {
                     let read = read_batch(segment, position, false).map_err(|error| LogError::io("read", &path, error));
-                    if let Err(Fault::Torn(reason) | Fault::Misplaced(reason)) = read? {
+                    if let Err(BatchFault::Torn(reason) | BatchFault::Misplaced(reason)) = read? {
                         return Ok(Some((position, reason)));
                     }
                 }
                 match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
-                    Ok(marker) => log.note(segment, (&header, marker), position, self.now_ms),
+                    Ok(marker) => log.track_batch(segment, (&header, marker), position, self.now_ms),
                     Err(reason) => return Ok(Some((position, reason))),
                 }
             } else {
-                segment.with_live(|index| index.note(&header, position, self.config.index_interval_bytes));
+                segment.with_live(|index| index.add_batch(&header, position, self.config.index_interval_bytes));
             }
         }
     }
 
-    /// Brings the index of the segment that is walked into memory, with what the newest snapshot vouches for. Answers
-    /// from which byte on batches are to be noted.
+    /// Loads a segment's index entries below the snapshot at `from`. Returns the byte position at which replay resumes.
     pub(super) fn open_index(&self, log: &mut Log, segment: &Segment, from: i64, end: u64) -> Result<u64, LogError> {
         let base = segment.base_offset();
         let loaded = match from > base {
@@ -149,8 +148,8 @@ impl Recovery<'_> {
         Ok(start)
     }
 
-    /// Leaves a segment that is not the last. What its index files have above the newest snapshot may have been lost
-    /// with the power or with a failed sync: they are made anew when they are asked for.
+    /// Seals a replayed segment. After an unclean stop its index files may be incomplete, so they are removed and
+    /// rebuilt on demand.
     pub(super) fn seal(&self, log: &mut Log, segment: &Segment) {
         segment.seal();
         log.active.is_rebuilt = false;

@@ -1,4 +1,4 @@
-//! What was written after the last mark: synced first, verified whole past the page cache, and cut where it is torn.
+//! Recovers the tail above the synced mark: syncs it, verifies it on the device, and truncates it if it is torn.
 
 use std::io;
 use std::sync::Arc;
@@ -9,43 +9,43 @@ use super::super::files::LOG;
 use super::super::producer_replay::read_marker;
 use super::super::reader::LogPosition;
 use super::super::segment::Segment;
-use super::terms::Terms;
-use super::{Recovered, Recovery, StopKind, Stopped, TailBatch};
+use super::terms::TermCursor;
+use super::{CorruptAt, Recovered, Recovery, StopKind, TailBatch};
 use crate::disk::{DiskFile, read_exact_at};
 use crate::journal::SyncedMark;
 use crate::planted::{Bug, is_planted};
 use crate::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 use crate::ring::RingBatches;
 
-/// Bytes that are searched at once for a batch behind a bad one.
-const SEARCH: usize = 1 << 20;
+/// Read size when searching for a valid batch after an invalid one.
+const SEARCH_CHUNK_BYTES: usize = 1 << 20;
 
-/// How a walk over a segment of the tail ended.
+/// The result of verifying one tail segment.
 enum Verdict {
-    Whole,
-    Cut {
+    Valid,
+    Torn {
         reason: String,
     },
-    /// To be cut, though it was written whole: a sync had failed.
+    /// The batch was fully written, but a failed sync kept it from the device. It must be truncated.
     Lost {
         reason: String,
     },
-    Damaged {
+    Corrupt {
         position: u64,
         reason: String,
     },
 }
 
-/// What is wrong with the bytes where a batch should stand.
-pub(in crate::log) enum Fault {
-    /// They are no whole batch.
+/// Why a batch is invalid.
+pub(in crate::log) enum BatchFault {
+    /// Incomplete, malformed, or with a bad CRC.
     Torn(String),
-    /// They are one that does not belong there.
+    /// Intact, but with the wrong offset or epoch.
     Misplaced(String),
 }
 
 impl Recovery<'_> {
-    /// Verifies what was written after the last mark, cuts what is torn, and appends what only the ring has.
+    /// Verifies the tail, truncates torn data, and appends the batches that only the write-ahead ring has.
     pub(super) fn read_above_mark(
         &self,
         mut log: Log,
@@ -54,51 +54,51 @@ impl Recovery<'_> {
     ) -> Result<Recovered, LogError> {
         let segments = log.reader.segments();
         let marked = segments.partition_point(|segment| segment.base_offset() < mark.segment_base);
-        let mut terms = Terms::new(self.group, mark);
+        let mut terms = TermCursor::new(self.group, mark);
         let mut tail = Vec::new();
         let mut end = log.reader.end();
-        // A mark at the beginning of a segment may be there for a cut whose sync failed.
+        // A mark at the start of a segment may come from a truncation whose sync failed.
         let is_cut = self.stop != StopKind::Clean && mark.position == 0;
         let is_unread = is_cut || segments[marked].size() > mark.position || segments.len() > marked + 1;
-        // Without a mark not even the names need be durable.
+        // Without a mark, even the directory entries may be unsynced.
         if !self.is_filesystem_synced && (is_unread || self.group.synced_mark.is_none() || log.dirty.directory) {
             self.sync_from(&segments[marked..])?;
             log.dirty.directory = false;
         }
         let (mut cut_bytes, mut has_failed_sync) = (0, false);
-        for (place, segment) in segments.iter().enumerate().skip(marked) {
-            if place > marked {
+        for (i, segment) in segments.iter().enumerate().skip(marked) {
+            if i > marked {
                 if segment.base_offset() != end.offset {
                     let reason = format!("the previous segment ends at offset {}", end.offset);
                     if self.stop != StopKind::Rebooted {
-                        return self.damaged(log, stopped(place, 0, reason));
+                        return self.quarantine_at(log, corrupt_at(i, 0, reason));
                     }
-                    cut_bytes = self.cut(&mut log, end, place, reason)?;
+                    cut_bytes = self.truncate(&mut log, end, i, reason)?;
                     break;
                 }
-                self.seal(&mut log, &segments[place - 1]);
+                self.seal(&mut log, &segments[i - 1]);
                 self.open_index(&mut log, segment, segment.base_offset(), 0)?;
-                end = segment.place(end.offset, 0);
+                end = segment.position_at(end.offset, 0);
             }
-            let is_last = place + 1 == segments.len();
+            let is_last = i + 1 == segments.len();
             let reason = match self.verify(&mut log, segment, is_last, &mut end, &mut terms, &mut tail)? {
-                Verdict::Whole => continue,
-                Verdict::Damaged { position, reason } if ring.get(terms.index + 1, terms.term).is_none() => {
-                    return self.damaged(log, stopped(place, position, reason));
+                Verdict::Valid => continue,
+                Verdict::Corrupt { position, reason } if ring.get(terms.index + 1, terms.term).is_none() => {
+                    return self.quarantine_at(log, corrupt_at(i, position, reason));
                 }
-                Verdict::Cut { reason } => reason,
+                Verdict::Torn { reason } => reason,
                 // The ring still has the batch: its sync has failed, and the page cache has dropped it since.
-                Verdict::Lost { reason } | Verdict::Damaged { reason, .. } => {
+                Verdict::Lost { reason } | Verdict::Corrupt { reason, .. } => {
                     self.mark_failed_sync()?;
                     has_failed_sync = true;
                     reason
                 }
             };
-            cut_bytes = self.cut(&mut log, end, place + 1, reason)?;
+            cut_bytes = self.truncate(&mut log, end, i + 1, reason)?;
             break;
         }
         *log.reader.end.write() = end;
-        self.replay(ring, &mut log, &mut terms, &mut tail)?;
+        self.replay_ring(ring, &mut log, &mut terms, &mut tail)?;
         Ok(Recovered {
             has_failed_sync,
             ..self.finish(log, tail, terms, cut_bytes)?
@@ -108,18 +108,18 @@ impl Recovery<'_> {
     fn sync_from(&self, segments: &[Arc<Segment>]) -> Result<(), LogError> {
         for segment in segments {
             let path = self.files.path(segment.base_offset(), LOG);
-            // After a failed sync the file may be longer on the device than it seems here: the length is set again.
+            // Set the length again: after a failed sync, the file may be longer on the device.
             let length = match self.stop {
                 StopKind::Killed | StopKind::Rebooted => segment.file().set_len(segment.size()),
                 StopKind::Clean => Ok(()),
             };
-            // The first error may be an old one, that nobody was told of. What it may have lost shows when the bytes are
-            // read past the page cache; so all that counts is that they can be synced now.
+            // Retry once, since the first error may be an old, unreported one. The uncached reads that follow detect
+            // any data it lost.
             let sync = || segment.file().sync_data();
             let synced = length.and_then(|()| sync().or_else(|_| sync()));
             synced.map_err(|error| LogError::io("sync", path, error))?;
         }
-        self.files.sync_names()
+        self.files.sync_dirs()
     }
 
     /// Verifies one segment from `end` on, moving `end` past every good batch.
@@ -129,7 +129,7 @@ impl Recovery<'_> {
         segment: &Arc<Segment>,
         is_last: bool,
         end: &mut LogPosition,
-        terms: &mut Terms<'_>,
+        terms: &mut TermCursor<'_>,
         tail: &mut Vec<TailBatch>,
     ) -> Result<Verdict, LogError> {
         let path = self.files.path(segment.base_offset(), LOG);
@@ -137,14 +137,14 @@ impl Recovery<'_> {
             let position = end.position;
             terms.consume_at(end.offset);
             let found = read_batch(segment, position, true).map_err(|error| LogError::io("read", &path, error))?;
-            let header = match found.and_then(|header| in_place(header, end.offset, terms.term)) {
+            let header = match found.and_then(|header| check_stamp(header, end.offset, terms.term)) {
                 Ok(header) => header,
-                Err(fault) => return self.judge(segment, is_last, *end, terms.term, fault),
+                Err(fault) => return self.classify_fault(segment, is_last, *end, terms.term, fault),
             };
             let marker =
                 match read_marker(segment, &header, position).map_err(|error| LogError::io("read", &path, error))? {
                     Ok(marker) => marker,
-                    Err(reason) => return Ok(Verdict::Damaged { position, reason }),
+                    Err(reason) => return Ok(Verdict::Corrupt { position, reason }),
                 };
             end.offset = header.next_offset();
             end.position += header.size() as u64;
@@ -154,44 +154,45 @@ impl Recovery<'_> {
                 header,
                 end: *end,
             });
-            log.note(segment, (&header, marker), position, self.now_ms);
+            log.track_batch(segment, (&header, marker), position, self.now_ms);
         }
-        Ok(Verdict::Whole)
+        Ok(Verdict::Valid)
     }
 
-    /// A bad batch above the mark: torn, or damage?
-    fn judge(
+    /// Classifies an invalid batch above the mark as torn, lost to a failed sync, or corrupt.
+    fn classify_fault(
         &self,
         segment: &Segment,
         is_last: bool,
         at: LogPosition,
         term: u64,
-        fault: Fault,
+        fault: BatchFault,
     ) -> Result<Verdict, LogError> {
         let position = at.position;
         let reason = match fault {
-            Fault::Torn(reason) => reason,
-            Fault::Misplaced(reason) if self.stop != StopKind::Rebooted => {
-                return Ok(Verdict::Damaged { position, reason });
+            BatchFault::Torn(reason) => reason,
+            BatchFault::Misplaced(reason) if self.stop != StopKind::Rebooted => {
+                return Ok(Verdict::Corrupt { position, reason });
             }
-            Fault::Misplaced(reason) => reason,
+            BatchFault::Misplaced(reason) => reason,
         };
         if self.stop == StopKind::Rebooted {
-            return Ok(Verdict::Cut { reason });
+            return Ok(Verdict::Torn { reason });
         }
         let path = self.files.path(segment.base_offset(), LOG);
         let io = |error| LogError::io("read", &path, error);
         Ok(match read_batch(segment, position, false).map_err(io)? {
-            // The page cache has it and the device does not.
-            Ok(header) if in_place(header, at.offset, term).is_ok() => Verdict::Lost { reason },
-            // The last write, cut off by the kill.
-            Err(_) if is_last && self.is_cut_off(segment, position).map_err(io)? => Verdict::Cut { reason },
-            _ => Verdict::Damaged { position, reason },
+            // The batch is valid in the page cache but not on the device.
+            Ok(header) if check_stamp(header, at.offset, term).is_ok() => Verdict::Lost { reason },
+            // The kill interrupted the last write.
+            Err(_) if is_last && self.is_partial_write(segment, position).map_err(io)? => Verdict::Torn { reason },
+            _ => Verdict::Corrupt { position, reason },
         })
     }
 
-    /// Whether the file ends inside the batch that begins at `position`, with no good one behind its beginning.
-    fn is_cut_off(&self, segment: &Segment, position: u64) -> io::Result<bool> {
+    /// Whether the file ends inside the batch at `position`. A valid successor batch would mean that its length is
+    /// corrupt instead.
+    fn is_partial_write(&self, segment: &Segment, position: u64) -> io::Result<bool> {
         let left = segment.size() - position;
         if left < HEADER_LEN as u64 {
             return Ok(true);
@@ -206,8 +207,8 @@ impl Recovery<'_> {
         }
     }
 
-    /// Ends the log at `end`; the segments from `keep` on go. Returns the bytes that were cut.
-    fn cut(&self, log: &mut Log, end: LogPosition, keep: usize, reason: String) -> Result<u64, LogError> {
+    /// Truncates the log at `end`, keeping the first `keep` segments. Returns the number of bytes removed.
+    fn truncate(&self, log: &mut Log, end: LogPosition, keep: usize, reason: String) -> Result<u64, LogError> {
         let marked = self.group.synced_mark.map_or(0, |mark| mark.next_offset);
         assert!(
             end.offset >= marked || is_planted(Bug::CutBelowSyncedMark),
@@ -216,38 +217,38 @@ impl Recovery<'_> {
         );
         let segments = log.reader.segments();
         let last = segments[keep - 1].clone();
-        let gone: u64 = segments[keep..].iter().map(|segment| segment.size()).sum();
-        let bytes = last.size() - end.position + gone;
+        let dropped: u64 = segments[keep..].iter().map(|segment| segment.size()).sum();
+        let bytes = last.size() - end.position + dropped;
         tracing::warn!(
             segment = %self.files.path(last.base_offset(), LOG).display(),
             position = end.position, bytes, reason, "truncating the unsynced tail"
         );
-        // The newest segment first: a stop in between leaves no gap.
+        // Remove the newest segment first, so that a crash leaves no gap.
         log.drop_segments(&segments[keep..])?;
         log.drop_snapshots_above(end.offset)?;
-        self.files.sync_names()?;
+        self.files.sync_dirs()?;
         last.set_size(end.position);
-        log.cut_file(&last, end.position)?;
+        log.truncate_file(&last, end.position)?;
         log.active.segment = last;
         log.swap_segments(segments[..keep].to_vec());
         Ok(bytes)
     }
 }
 
-pub(super) fn stopped(segment: usize, position: u64, reason: String) -> Stopped {
-    Stopped {
+pub(super) fn corrupt_at(segment: usize, position: u64, reason: String) -> CorruptAt {
+    CorruptAt {
         segment,
         position,
         reason,
     }
 }
 
-/// Reads and verifies the batch at `position`, past the page cache or through it.
+/// Reads and CRC-checks the batch at `position`, bypassing the page cache if `is_uncached`.
 pub(in crate::log) fn read_batch(
     segment: &Segment,
     position: u64,
     is_uncached: bool,
-) -> io::Result<Result<BatchHeader, Fault>> {
+) -> io::Result<Result<BatchHeader, BatchFault>> {
     let read = |bytes: &mut [u8]| match is_uncached {
         true => read_exact_uncached(&**segment.file(), bytes, position),
         false => read_exact_at(&**segment.file(), bytes, position),
@@ -255,17 +256,17 @@ pub(in crate::log) fn read_batch(
     let left = segment.size().saturating_sub(position);
     if left < HEADER_LEN as u64 {
         let reason = format!("only {left} bytes are left, but a batch header needs {HEADER_LEN}");
-        return Ok(Err(Fault::Torn(reason)));
+        return Ok(Err(BatchFault::Torn(reason)));
     }
     let mut bytes = vec![0; HEADER_LEN];
     read(&mut bytes)?;
     let header = match BatchHeader::parse(&bytes) {
         Ok(header) if header.size() as u64 > left => {
             let reason = format!("a batch of {} bytes starts with only {left} bytes left", header.size());
-            return Ok(Err(Fault::Torn(reason)));
+            return Ok(Err(BatchFault::Torn(reason)));
         }
         Ok(header) => header,
-        Err(error) => return Ok(Err(Fault::Torn(error.to_string()))),
+        Err(error) => return Ok(Err(BatchFault::Torn(error.to_string()))),
     };
     bytes.resize(header.size(), 0);
     read(&mut bytes)?;
@@ -273,9 +274,9 @@ pub(in crate::log) fn read_batch(
     Ok(match BatchHeader::parse(&bytes) {
         Ok(again) if again.size() == bytes.len() => match verify_crc(&bytes, &again) {
             Ok(()) => Ok(again),
-            Err(error) => Err(Fault::Torn(error.to_string())),
+            Err(error) => Err(BatchFault::Torn(error.to_string())),
         },
-        _ => Err(Fault::Torn("its header changed between two reads".to_string())),
+        _ => Err(BatchFault::Torn("its header changed between two reads".to_string())),
     })
 }
 
@@ -290,14 +291,14 @@ fn read_exact_uncached(file: &dyn DiskFile, buf: &mut [u8], position: u64) -> io
     Ok(())
 }
 
-/// Whether a good batch with this base offset begins anywhere from `position` on, in what the page cache has.
+/// Searches the cached file from `position` on for a valid batch with this base offset.
 fn batch_follows(segment: &Segment, mut position: u64, base_offset: i64) -> io::Result<bool> {
     let wanted = base_offset.to_be_bytes();
     while position + HEADER_LEN as u64 <= segment.size() {
-        let mut chunk = vec![0; (segment.size() - position).min(SEARCH as u64) as usize];
+        let mut chunk = vec![0; (segment.size() - position).min(SEARCH_CHUNK_BYTES as u64) as usize];
         read_exact_at(&**segment.file(), &mut chunk, position)?;
-        let places = chunk.windows(wanted.len()).enumerate();
-        for (at, _) in places.filter(|(_, window)| *window == wanted) {
+        let windows = chunk.windows(wanted.len()).enumerate();
+        for (at, _) in windows.filter(|(_, window)| *window == wanted) {
             if read_batch(segment, position + at as u64, false)?.is_ok() {
                 return Ok(true);
             }
@@ -307,18 +308,20 @@ fn batch_follows(segment: &Segment, mut position: u64, base_offset: i64) -> io::
     Ok(false)
 }
 
-/// A whole batch must also stand where it belongs: at the next offset, in the term that the journal says.
-fn in_place(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, Fault> {
+/// Checks that an intact batch has the expected offset and the journal's term.
+fn check_stamp(header: BatchHeader, offset: i64, term: u64) -> Result<BatchHeader, BatchFault> {
     if header.base_offset != offset {
         let reason = format!("found offset {}, expected {offset}", header.base_offset);
-        return Err(Fault::Misplaced(reason));
+        return Err(BatchFault::Misplaced(reason));
     }
     if i64::from(header.leader_epoch) != term as i64 {
         let reason = format!("found epoch {}, but the journal has {term}", header.leader_epoch);
-        return Err(Fault::Misplaced(reason));
+        return Err(BatchFault::Misplaced(reason));
     }
     if header.last_offset_delta < 0 {
-        return Err(Fault::Misplaced("its last offset is below its base offset".to_string()));
+        return Err(BatchFault::Misplaced(
+            "its last offset is below its base offset".to_string(),
+        ));
     }
     Ok(header)
 }

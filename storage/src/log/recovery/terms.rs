@@ -1,30 +1,30 @@
-//! Which raft index and which term comes next, on a walk over batches and the journal's entries.
+//! Derives Raft indexes and terms by merging the segments' batches with the journal's entries.
 
 use crate::journal::{GroupState, RaftEntry, SyncedMark};
 
-/// Whether retention has removed what is before the first anchor: with the anchors before it the journal dropped the
-/// entries before it, and a log that still has its beginning has the entry of index 1, which begins its first term.
-pub(in crate::log) fn has_dropped(group: &GroupState) -> bool {
+/// Whether the Raft log before the first anchor has been removed. An untrimmed log still has entry 1, which starts its
+/// first term.
+pub(in crate::log) fn is_trimmed(group: &GroupState) -> bool {
     let has_first = group.entries.first().is_some_and(|entry| entry.index == 1);
     !has_first && !group.anchors.is_empty()
 }
 
-/// Where a log begins by the journal alone. The cleaner leaves that as it is, and lets Raft begin later.
+/// Base offset of the first segment, according to the journal. Compaction advances only [`raft_start`], not this.
 pub(in crate::log) fn log_start(group: &GroupState) -> i64 {
     let first = group.cleaned.keys().next();
-    first.copied().unwrap_or_else(|| start(group))
+    first.copied().unwrap_or_else(|| raft_start(group))
 }
 
-/// Where Raft's log begins by the journal alone.
-pub(in crate::log) fn start(group: &GroupState) -> i64 {
+/// The offset at which the Raft log starts, according to the journal.
+pub(in crate::log) fn raft_start(group: &GroupState) -> i64 {
     let anchors = group.anchors.keys();
-    anchors.copied().next().filter(|_| has_dropped(group)).unwrap_or(0)
+    anchors.copied().next().filter(|_| is_trimmed(group)).unwrap_or(0)
 }
 
-/// The synced mark. One at the end of the last segment that retention has removed is one at the start of the log.
+/// The synced mark, moved to the log start if it points to the end of a segment that retention removed.
 pub(in crate::log) fn synced_mark(group: &GroupState) -> Option<SyncedMark> {
     let mark = group.synced_mark?;
-    let is_removed = mark.next_offset == start(group) && mark.segment_base < mark.next_offset;
+    let is_removed = mark.next_offset == raft_start(group) && mark.segment_base < mark.next_offset;
     Some(match is_removed {
         true => SyncedMark {
             segment_base: mark.next_offset,
@@ -35,13 +35,13 @@ pub(in crate::log) fn synced_mark(group: &GroupState) -> Option<SyncedMark> {
     })
 }
 
-/// Whether the mark vouches for any batch, or for a segment that is not the first.
+/// Whether any batch, or any segment after the first, is known to be synced.
 pub(in crate::log) fn has_synced(group: &GroupState) -> bool {
     !group.cleaned.is_empty()
-        || synced_mark(group).is_some_and(|mark| mark.position > 0 || mark.next_offset != start(group))
+        || synced_mark(group).is_some_and(|mark| mark.position > 0 || mark.next_offset != raft_start(group))
 }
 
-/// The term of the batch at `offset`, as far as the journal still knows.
+/// The term of the batch at `offset`, if the journal still has it.
 pub(in crate::log) fn term_at(group: &GroupState, offset: i64) -> Option<u64> {
     let begun = group.entries.partition_point(|entry| entry.next_offset <= offset);
     if let Some(last) = begun.checked_sub(1) {
@@ -52,21 +52,20 @@ pub(in crate::log) fn term_at(group: &GroupState, offset: i64) -> Option<u64> {
     if let Some(last) = begun.checked_sub(1).filter(|_| offset < base) {
         return Some(group.epochs[last].term);
     }
-    (has_dropped(group) && base <= offset).then_some(anchor.term_before)
+    (is_trimmed(group) && base <= offset).then_some(anchor.term_before)
 }
 
-/// Walks the journal's entries beside the batches.
-pub(in crate::log) struct Terms<'a> {
+/// Tracks the Raft index and term while batches and journal entries are consumed in log order.
+pub(in crate::log) struct TermCursor<'a> {
     entries: &'a [RaftEntry],
-    /// The raft index of the last entry passed.
+    /// Raft index of the last consumed entry.
     pub(in crate::log) index: u64,
-    /// The term in force.
     pub(in crate::log) term: u64,
 }
 
-impl<'a> Terms<'a> {
-    /// Behind the last entry that `mark` covers. An anchor at or below the mark may know of entries behind the last
-    /// batch, which the journal has dropped since.
+impl<'a> TermCursor<'a> {
+    /// Starts after the last entry that `mark` covers. An anchor at or below the mark may account for later entries
+    /// that the journal has since dropped.
     pub(in crate::log) fn new(group: &'a GroupState, mark: &SyncedMark) -> Self {
         let mut index = mark.last_index;
         let mut term = 0;
@@ -82,14 +81,14 @@ impl<'a> Terms<'a> {
         if let Some(last) = passed.checked_sub(1) {
             term = term.max(group.entries[last].term);
         }
-        Terms {
+        TermCursor {
             entries: &group.entries[passed..],
             index,
             term,
         }
     }
 
-    /// Passes the journal's entries that stand before the batch at `offset`.
+    /// Consumes the journal entries that precede the batch at `offset`.
     pub(in crate::log) fn consume_at(&mut self, offset: i64) {
         while let Some((next, rest)) = self.entries.split_first() {
             if next.index != self.index + 1 || next.next_offset != offset {
@@ -101,13 +100,13 @@ impl<'a> Terms<'a> {
         }
     }
 
-    /// Passes a batch.
+    /// Consumes a batch and returns its Raft index.
     pub(in crate::log) fn consume_batch(&mut self) -> u64 {
         self.index += 1;
         self.index
     }
 
-    /// The first entry that was not passed.
+    /// Index of the first unconsumed journal entry.
     pub(in crate::log) fn next(&self) -> Option<u64> {
         self.entries.first().map(|entry| entry.index)
     }

@@ -1,7 +1,7 @@
-//! The batches that take the place of the discarded ones.
+//! The batches that cover the offsets discarded by a repair.
 //!
-//! A transaction that is open at the cut may have lost its marker or some of its records. It gets an abort marker: otherwise its
-//! producer's next commit would make its records visible.
+//! A transaction that is open at the truncation point may have lost its marker or some records. It gets an abort
+//! marker, or its producer's next commit would make its records visible.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(super) fn open_transactions(
         let path = files.path(base, LOG);
         let io = |error| LogError::io("read", &path, error);
         let until = if base == end.segment_base { end.position } else { size };
-        let mut walk = HeaderWalk::whole(files.disk.open(&path).map_err(io)?, 0..until);
+        let mut walk = HeaderWalk::full_scan(files.disk.open(&path).map_err(io)?, 0..until);
         while let Step::Batch { header, .. } = walk.step().map_err(io)? {
             if header.attributes.is_control() {
                 open.remove(&header.producer_id);
@@ -36,9 +36,9 @@ pub(super) fn open_transactions(
     Ok(open.into_values().collect())
 }
 
-/// The batches for the offsets from `from` up to `until`, and where the log ends after them: one without records, then the markers.
-/// These take the last lost offsets, and new ones only if too few are lost. A segment has at most 2³¹ offsets; any further lost ones
-/// are assigned again.
+/// Builds an empty batch followed by abort markers to cover `from..until`, and returns the new log end. The markers use
+/// the last lost offsets, and new ones only if too few were lost. A segment spans at most 2³¹ offsets; lost offsets
+/// beyond that are reused.
 pub(super) fn fill(from: LogPosition, until: i64, term: u64, open: &[BatchHeader]) -> (LogPosition, Vec<Bytes>) {
     let until = until.min(from.segment_base + i64::from(i32::MAX));
     let first_marker = from.offset.max(until - open.len() as i64);
@@ -47,7 +47,7 @@ pub(super) fn fill(from: LogPosition, until: i64, term: u64, open: &[BatchHeader
         let marker = Marker {
             producer_id: last.producer_id,
             producer_epoch: last.producer_epoch,
-            // It fences no coordinator.
+            // Epoch 0 fences no coordinator.
             coordinator_epoch: 0,
             commits: false,
         };
@@ -58,7 +58,7 @@ pub(super) fn fill(from: LogPosition, until: i64, term: u64, open: &[BatchHeader
     let batches: Vec<_> = empty.into_iter().chain(markers).collect();
     let end = LogPosition {
         offset: first_marker + open.len() as i64,
-        position: from.position + batches.iter().map(|it| it.len() as u64).sum::<u64>(),
+        position: from.position + batches.iter().map(|b| b.len() as u64).sum::<u64>(),
         ..from
     };
     (end, batches)

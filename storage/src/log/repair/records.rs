@@ -1,13 +1,13 @@
-//! What the journal has to say of a log that a repair has cut.
+//! The journal records for a repaired log.
 
 use super::super::error::LogError;
 use super::super::files::{LOG, LogFiles};
 use super::super::header_walk::{HeaderWalk, Step};
 use super::super::reader::LogPosition;
-use super::super::recovery::Terms;
+use super::super::recovery::TermCursor;
 use crate::journal::{Anchor, Checkpoint, CleanedSegment, GroupState, Record};
 
-/// The last of Raft's entries that stays, or that there was.
+/// The Raft entry after which the repaired log continues.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LastEntry {
     pub(super) index: u64,
@@ -15,8 +15,9 @@ pub(super) struct LastEntry {
 }
 
 impl LastEntry {
-    /// Where nothing is left to count: Raft goes on behind all that it may have known. Index 1 would be a log's first.
-    pub(super) fn ever_known(group: &GroupState) -> Self {
+    /// The highest index known to the journal, used if no entries survive. At least 1, because an entry with index 1
+    /// marks an untrimmed log.
+    pub(super) fn highest_known(group: &GroupState) -> Self {
         let own = group.entries.last();
         let anchors = group.anchors.values().map(|anchor| anchor.index);
         let known = anchors.chain(own.map(|entry| entry.index));
@@ -28,9 +29,9 @@ impl LastEntry {
     }
 }
 
-/// The group's whole state where Raft begins anew, at `from` or, without anything below it, at `end`: behind segments that
-/// the cleaner wrote, in which it has no entries, or behind nothing. The log ends at `end`, with the entry of `end_index`.
-pub(super) fn records_anew(
+/// Records that replace the group's whole state if no Raft entries survive. Raft restarts at `from`, after the retained
+/// compacted segments, or at `end` if there are none. `end_index` is the Raft index at `end`.
+pub(super) fn reset_records(
     group: &GroupState,
     from: LogPosition,
     cut: Option<CleanedSegment>,
@@ -38,12 +39,12 @@ pub(super) fn records_anew(
     end: LogPosition,
     end_index: u64,
 ) -> Vec<Record> {
-    let begun = group.epochs.iter().filter(|epoch| epoch.start < from.offset);
-    let kept = group.cleaned.values().filter(|it| it.base_offset < from.segment_base);
-    let kept = kept.map(|it| cut.filter(|cut| cut.base_offset == it.base_offset).unwrap_or(*it));
+    let epochs = group.epochs.iter().filter(|epoch| epoch.start < from.offset);
+    let kept = group.cleaned.values().filter(|c| c.base_offset < from.segment_base);
+    let kept = kept.map(|c| cut.filter(|cut| cut.base_offset == c.base_offset).unwrap_or(*c));
     let mut records = vec![Record::GroupRemoved, Record::HardState(group.hard_state)];
     records.extend(group.home_record());
-    records.extend(begun.copied().map(Record::Epoch));
+    records.extend(epochs.copied().map(Record::Epoch));
     records.extend(kept.map(Record::Cleaned));
     records.push(Record::CleanedInPlace);
     records.push(Record::Anchor(Anchor {
@@ -68,7 +69,7 @@ pub(super) fn records_anew(
     records
 }
 
-/// What is to be said where Raft's entries up to `last` stay, and the log ends at `end`, with the entry of `end_index`.
+/// Records that truncate the Raft log after `last`. `end_index` is the Raft index at the new log end, `end`.
 pub(super) fn records(group: &GroupState, last: LastEntry, end: LogPosition, end_index: u64) -> Vec<Record> {
     let index = last.index;
     let mut records = vec![Record::Cut { from_index: index + 1 }];
@@ -106,7 +107,7 @@ pub(super) fn last_before(
     let anchor = group.anchors.values().rev().find(|anchor| is_kept(anchor.segment_base));
     let first = segments.first().map_or(end.segment_base, |&(base, _)| base);
     let from = anchor.map_or(first, |anchor| anchor.segment_base);
-    let mut terms = Terms::new(
+    let mut terms = TermCursor::new(
         group,
         &LogPosition::segment_start(from).synced_mark(anchor.map_or(0, |anchor| anchor.index)),
     );

@@ -12,19 +12,19 @@ use crate::record_batch::verify_crc;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct UnusedOffset {
     pub(super) next_offset: i64,
-    /// The last segment is there, and can be followed to its end. If not, this is what the journal knows was synced.
+    /// The last segment could be scanned to its end. Otherwise `next_offset` is only a lower bound.
     pub(super) is_certain: bool,
 }
 
-/// Notes the answer for a repair that is broken off, which may have removed by then what tells it.
-pub(super) fn note(files: &LogFiles, next_offset: i64, is_certain: bool) -> Result<(), LogError> {
+/// Saves the result, because an interrupted repair may already have removed the data it came from.
+pub(super) fn save(files: &LogFiles, next_offset: i64, is_certain: bool) -> Result<(), LogError> {
     let path = files.dir.join(REPAIR);
     let content = format!("offset={next_offset}\ncertain={is_certain}\n");
     let written = files.put_in_place(&path, content.as_bytes());
     written.map_err(|error| LogError::io("write", path, error))
 }
 
-pub(super) fn noted(files: &LogFiles) -> Result<Option<UnusedOffset>, LogError> {
+pub(super) fn load_saved(files: &LogFiles) -> Result<Option<UnusedOffset>, LogError> {
     let Some(content) = files.read_derived(&files.dir.join(REPAIR))? else {
         return Ok(None);
     };
@@ -37,20 +37,20 @@ pub(super) fn noted(files: &LogFiles) -> Result<Option<UnusedOffset>, LogError> 
     }))
 }
 
-/// For a log that is good up to `from`.
+/// Determines the first unused offset of a log that is valid up to `from`.
 pub(super) fn read(
     files: &LogFiles,
     segments: &[(i64, u64)],
     group: &GroupState,
     from: LogPosition,
 ) -> Result<UnusedOffset, LogError> {
-    let found = read_anew(files, segments, group, from)?;
-    // One of an earlier repair, long done, lies below.
-    let noted = noted(files)?.filter(|noted| noted.next_offset >= found.next_offset);
-    Ok(noted.unwrap_or(found))
+    let found = compute(files, segments, group, from)?;
+    // A lower saved offset is left over from an earlier, completed repair.
+    let saved = load_saved(files)?.filter(|saved| saved.next_offset >= found.next_offset);
+    Ok(saved.unwrap_or(found))
 }
 
-fn read_anew(
+fn compute(
     files: &LogFiles,
     segments: &[(i64, u64)],
     group: &GroupState,
@@ -71,15 +71,16 @@ fn read_anew(
         true => from,
         false => LogPosition::segment_start(base),
     };
-    let (next_offset, is_whole) = follow(files, begin, size)?;
+    let (next_offset, reached_end) = scan_offsets(files, begin, size)?;
     Ok(UnusedOffset {
         next_offset: next_offset.max(known),
-        is_certain: is_whole && group.synced_mark.is_none_or(|mark| mark.segment_base <= base),
+        is_certain: reached_end && group.synced_mark.is_none_or(|mark| mark.segment_base <= base),
     })
 }
 
-/// Counts the offsets of the batches from `begin` on, damaged ones too, and says whether that went to the end of the file.
-fn follow(files: &LogFiles, begin: LogPosition, size: u64) -> Result<(i64, bool), LogError> {
+/// Counts offsets from `begin` on, including those of corrupt batches. Returns the next offset and whether the scan
+/// reached the end of the file.
+fn scan_offsets(files: &LogFiles, begin: LogPosition, size: u64) -> Result<(i64, bool), LogError> {
     let path = files.path(begin.segment_base, LOG);
     let io = |error| LogError::io("read", &path, error);
     let file = files.disk.open(&path).map_err(io)?;
@@ -94,15 +95,15 @@ fn follow(files: &LogFiles, begin: LogPosition, size: u64) -> Result<(i64, bool)
         };
         bytes.resize(header.size(), 0);
         read_exact_at(&*file, &mut bytes, position).map_err(io)?;
-        let is_good = verify_crc(&bytes, &header).is_ok() && header.last_offset_delta >= 0;
-        // An offset lies outside the CRC. It is needed only behind a batch that does not tell how many it had.
-        let most = next.saturating_add(i64::from(i32::MAX));
-        if is_good && !is_known && (next..=most).contains(&header.base_offset) {
+        let is_valid = verify_crc(&bytes, &header).is_ok() && header.last_offset_delta >= 0;
+        // The CRC does not cover the base offset, so use it only after a batch with an unknown offset count.
+        let max = next.saturating_add(i64::from(i32::MAX));
+        if is_valid && !is_known && (next..=max).contains(&header.base_offset) {
             next = header.base_offset;
         }
         let count = i64::from(header.last_offset_delta) + 1;
-        // Where a bad one says it twice, something else in it is wrong.
-        is_known = is_good || count > 0 && count == i64::from(header.record_count);
+        // Trust a corrupt batch's count if its last offset delta and record count agree.
+        is_known = is_valid || count > 0 && count == i64::from(header.record_count);
         if is_known {
             next = next.saturating_add(count);
         }

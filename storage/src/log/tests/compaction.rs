@@ -1,4 +1,4 @@
-//! The cleaner over a log on the simulated disk, against every record that was ever appended.
+//! Runs the cleaner on the simulated disk, and checks the log against all records ever appended.
 
 mod batches;
 mod check;
@@ -13,22 +13,22 @@ use crate::disk::simulated::{CrashOptions, Fault, Keep};
 use world::{Round, World};
 
 #[test]
-fn rounds_leave_what_a_naive_cleaner_leaves() {
+fn compaction_matches_reference_cleaner() {
     for seed in 0..60 {
         let mut world = World::new(seed, 1 << 20);
         for _ in 0..6 {
             world.append_many(40);
-            world.restart_in_order();
+            world.restart_cleanly();
             assert_eq!(world.clean(None), Round::Done, "seed {seed}");
             world.check();
-            world.check_look_ups();
+            world.check_lookups();
         }
         assert!(world.cleaned_segments() > 0, "seed {seed}: nothing was cleaned");
     }
 }
 
 #[test]
-fn a_small_map_takes_several_rounds_and_comes_to_the_same() {
+fn small_offset_map_converges_over_several_rounds() {
     for seed in 0..20 {
         let mut world = World::new(seed, 24 * 5);
         world.append_many(200);
@@ -39,7 +39,7 @@ fn a_small_map_takes_several_rounds_and_comes_to_the_same() {
             assert!(rounds < 200, "seed {seed}: it never ends");
         }
         assert!(rounds > 2, "seed {seed}: {rounds} rounds");
-        world.check_look_ups();
+        world.check_lookups();
         assert_eq!(world.duplicates_below_dirty(), 0, "seed {seed}");
     }
 }
@@ -75,8 +75,8 @@ fn a_crash_after_any_operation_leaves_the_old_or_the_new_segments() {
             crashes += 1;
             world.restart(&format!("seed {seed}, crash at {at}"));
             world.check();
-            world.check_look_ups();
-            // Until what was cleaned twice is as it would have been.
+            world.check_lookups();
+            // Compaction must still complete after the interrupted round.
             assert_eq!(world.clean(None), Round::Done, "seed {seed}, crash at {at}");
             world.check();
             world.restart(&format!("seed {seed}, second start after a crash at {at}"));
@@ -88,7 +88,7 @@ fn a_crash_after_any_operation_leaves_the_old_or_the_new_segments() {
 }
 
 #[test]
-fn a_disk_that_refuses_leaves_the_log_as_it_was() {
+fn io_error_during_compaction_leaves_log_intact() {
     for fault in [
         Fault::WriteError,
         Fault::NoSpace,
@@ -101,7 +101,7 @@ fn a_disk_that_refuses_leaves_the_log_as_it_was() {
             world.scenario.disk.fail_next(fault, &super::scenario::dir(), 1);
             let round = world.clean(None);
             world.scenario.disk.clear_faults();
-            if round == Round::Down {
+            if round == Round::NeedsRestart {
                 world.scenario.disk.kill(false);
                 world.restart("after a fault");
             }
@@ -109,7 +109,7 @@ fn a_disk_that_refuses_leaves_the_log_as_it_was() {
             let again = world.clean(None);
             assert!([Round::Done, Round::Idle].contains(&again), "{again:?} after {round:?}");
             world.check();
-            world.check_look_ups();
+            world.check_lookups();
         }
     }
 }
@@ -120,52 +120,52 @@ fn every_flipped_bit_of_a_cleaned_segment_is_found_by_scrub_and_verification() {
         let mut world = World::new(seed, 1 << 20);
         world.append_many(60);
         assert_eq!(world.clean(None), Round::Done);
-        world.restart_in_order();
+        world.restart_cleanly();
         let mut random = Random(seed * 7 + 1);
         if !world.flip_a_cleaned_bit(&mut random) {
             continue;
         }
-        assert!(world.scrub_finds_damage(), "seed {seed}: the scrub");
-        assert!(world.verification_finds_damage(), "seed {seed}: the verification");
-        assert!(world.cleaning_finds_damage(), "seed {seed}: the cleaner");
+        assert!(world.scrub_finds_corruption(), "seed {seed}: the scrub");
+        assert!(world.verify_finds_corruption(), "seed {seed}: the verification");
+        assert!(world.cleaner_finds_corruption(), "seed {seed}: the cleaner");
         world.repair_and_check(seed);
     }
 }
 
 #[test]
-fn a_cleaned_segment_that_is_gone_is_missed() {
+fn detects_missing_compacted_segment() {
     let mut world = World::new(3, 1 << 20);
     world.append_many(120);
     assert_eq!(world.clean(None), Round::Done);
-    world.restart_in_order();
+    world.restart_cleanly();
     world.remove_a_cleaned_segment();
     assert!(world.scenario.restart().damage.is_some());
-    assert!(world.verification_finds_damage());
+    assert!(world.verify_finds_corruption());
 }
 
 #[test]
-fn a_round_goes_on_beside_appends_and_leaves_them_alone() {
+fn compaction_preserves_concurrent_appends() {
     for seed in 0..30 {
         let mut world = World::new(seed, 1 << 20);
         world.append_many(60);
         let round = world.clean(Some(3));
         assert_eq!(round, Round::Done);
         world.check();
-        world.restart_in_order();
+        world.restart_cleanly();
         world.check();
-        world.check_look_ups();
+        world.check_lookups();
     }
 }
 
 #[test]
-fn retention_goes_through_cleaned_segments() {
+fn retention_deletes_compacted_segments() {
     for seed in 0..30 {
         let mut world = World::new(seed, 1 << 20);
         world.append_many(120);
         assert_eq!(world.clean(None), Round::Done);
         world.expire_half();
         world.check();
-        world.check_look_ups();
+        world.check_lookups();
         world.scenario.disk.crash(CrashOptions {
             data: Keep::Random,
             names: Keep::Random,
@@ -179,7 +179,7 @@ fn retention_goes_through_cleaned_segments() {
 }
 
 #[test]
-fn what_is_written_is_synced_in_pieces() {
+fn cleaner_syncs_its_output_incrementally() {
     let mut world = World::new(1, 1 << 20);
     world.change_options = |options| CleanOptions {
         sync_bytes: 100,
@@ -188,15 +188,15 @@ fn what_is_written_is_synced_in_pieces() {
         ..options
     };
     world.append_many(300);
-    world.most_unsynced = Some(0);
+    world.max_unsynced = Some(0);
     assert_eq!(world.clean(None), Round::Done);
     let written = world.scenario.log.reader().segments()[0].size();
-    let most = world.most_unsynced.expect("it was measured");
+    let most = world.max_unsynced.expect("it was measured");
     assert!(written > 800 && most < 450, "{most} bytes of {written} were not synced");
 }
 
 #[test]
-fn the_limits_of_its_options_are_options_too() {
+fn compaction_terminates_with_extreme_options() {
     let changes: [fn(CleanOptions) -> CleanOptions; 6] = [
         |options| CleanOptions { io_bytes: 0, ..options },
         |options| CleanOptions {
@@ -239,6 +239,6 @@ fn the_limits_of_its_options_are_options_too() {
             assert!(rounds < 500, "change {number}: it never ends");
         }
         assert!(rounds > 0, "change {number}");
-        world.check_look_ups();
+        world.check_lookups();
     }
 }

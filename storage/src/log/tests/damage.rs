@@ -1,4 +1,4 @@
-//! Damage is found, below it all can be read, and a repair opens the partition again.
+//! Corruption is detected, the data below it stays readable, and a repair reopens the partition.
 
 use super::super::*;
 use super::model::check;
@@ -7,8 +7,8 @@ use crate::disk::simulated::Keep;
 use crate::disk::{Disk, write_all_at};
 use crate::journal::Record;
 
-/// Two segments, stopped in order, and one bit flipped in the batch of this index.
-fn flipped(index: u64, at: u64) -> Scenario {
+/// A cleanly stopped log of two segments, with a bit flipped at byte `at` of the batch with Raft index `index`.
+fn with_flipped_bit(index: u64, at: u64) -> Scenario {
     let config = LogConfig {
         index_interval_bytes: 0,
         ..LogConfig::default()
@@ -24,19 +24,19 @@ fn flipped(index: u64, at: u64) -> Scenario {
     scenario
 }
 
-/// Repairs, opens again, and goes on.
+/// Repairs and reopens the log, and updates the model.
 pub(super) fn repair(scenario: &mut Scenario, damage: Option<&Corruption>) -> repair::RepairPlan {
     let plan = plan(scenario, damage);
-    let opened = carry_out(scenario, &plan);
+    let opened = apply_repair(scenario, &plan);
     let last_index = opened.recovered.last_index;
     let cut = Record::Cut {
         from_index: last_index + 1 - plan.filler.len() as u64,
     };
-    let is_anew = plan.records.contains(&Record::GroupRemoved);
-    assert!(plan.lost_before.is_some() || is_anew || plan.records.contains(&cut));
+    let is_reset = plan.records.contains(&Record::GroupRemoved);
+    assert!(plan.lost_before.is_some() || is_reset || plan.records.contains(&cut));
     match plan.lost_before {
         Some(_) => scenario.committed = scenario.committed.min(last_index),
-        None => give_up(scenario, &plan, last_index),
+        None => repair_model(scenario, &plan, last_index),
     }
     scenario.reopen(opened);
     plan
@@ -55,7 +55,7 @@ fn plan(scenario: &Scenario, damage: Option<&Corruption>) -> repair::RepairPlan 
     repair::plan(&files, &group, damage).unwrap().expect("there is damage")
 }
 
-fn carry_out(scenario: &Scenario, plan: &repair::RepairPlan) -> Opened {
+fn apply_repair(scenario: &Scenario, plan: &repair::RepairPlan) -> Opened {
     let files = files(&scenario.disk);
     plan.apply(&files).unwrap();
     let (journal, _) = crate::journal::Journal::open(files.disk.clone(), &super::scenario::data_dir()).unwrap();
@@ -68,8 +68,8 @@ fn carry_out(scenario: &Scenario, plan: &repair::RepairPlan) -> Opened {
     opened
 }
 
-/// The same in the vector: what is lost is one batch without records, or lies before the log's beginning.
-fn give_up(scenario: &mut Scenario, plan: &repair::RepairPlan, last_index: u64) {
+/// Applies a repair to the model: lost entries are replaced by the filler batches, if any.
+fn repair_model(scenario: &mut Scenario, plan: &repair::RepairPlan, last_index: u64) {
     scenario.entries.truncate(last_index as usize - plan.filler.len());
     let mut end = plan.from;
     for bytes in &plan.filler {
@@ -97,24 +97,24 @@ fn give_up(scenario: &mut Scenario, plan: &repair::RepairPlan, last_index: u64) 
 fn verify_finds_a_flipped_bit_anywhere_in_a_batch() {
     for index in [2, 4, 5, 7] {
         for at in [8, 11, 16, 18, 22, 60, 100] {
-            let scenario = flipped(index, at);
+            let scenario = with_flipped_bit(index, at);
             let damage = verify::verify(&files(&scenario.disk)).unwrap().damage.unwrap();
             assert_eq!(damage.offset, index as i64 - 2, "byte {at} of entry {index}");
         }
     }
-    // Offset and epoch are outside the CRC, and the batches around tell.
+    // The CRC does not cover offset and epoch, so they are checked against neighbouring batches.
     for at in [0, 7, 12, 15] {
-        let scenario = flipped(3, at);
+        let scenario = with_flipped_bit(3, at);
         let damage = verify::verify(&files(&scenario.disk)).unwrap().damage.unwrap();
         assert!([1, 2].contains(&damage.offset) || at < 8, "byte {at}");
     }
 }
 
 #[test]
-fn an_offset_that_leaps_up_is_damage_at_its_batch_and_a_repair_cuts_there() {
+fn repair_truncates_at_batch_with_corrupt_offset() {
     for index in 2..=7 {
         for at in 0..8 {
-            let mut scenario = flipped(index, at);
+            let mut scenario = with_flipped_bit(index, at);
             let offset = index as i64 - 2;
             let damage = verify::verify(&files(&scenario.disk)).unwrap().damage.unwrap();
             assert_eq!(damage.offset, offset, "byte {at} of entry {index}");
@@ -136,7 +136,7 @@ fn an_offset_that_leaps_up_is_damage_at_its_batch_and_a_repair_cuts_there() {
 }
 
 #[test]
-fn a_missing_segment_is_a_gap_and_a_repair_cuts_before_it() {
+fn repair_truncates_before_missing_segment() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.roll();
     scenario.append_some(3);
@@ -158,7 +158,7 @@ fn a_missing_segment_is_a_gap_and_a_repair_cuts_before_it() {
     check::content(&scenario, 9);
 }
 
-/// What a verification says beside the journal, which it only reads.
+/// Verifies the log against the journal, read-only.
 fn journaled(scenario: &Scenario, stop: StopKind) -> verify::Verified {
     let files = files(&scenario.disk);
     let journal = crate::journal::Journal::inspect(&*files.disk, &super::scenario::data_dir());
@@ -167,7 +167,7 @@ fn journaled(scenario: &Scenario, stop: StopKind) -> verify::Verified {
 }
 
 #[test]
-fn what_the_journal_vouches_for_and_is_gone_is_damage_though_all_that_is_there_is_whole() {
+fn missing_synced_data_is_reported_as_corruption() {
     let stopped = || {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         scenario.stop().unwrap();
@@ -175,7 +175,7 @@ fn what_the_journal_vouches_for_and_is_gone_is_damage_though_all_that_is_there_i
         scenario
     };
     assert_eq!(journaled(&stopped(), StopKind::Clean).damage, None);
-    // Cut between two batches.
+    // Truncated at a batch boundary.
     let scenario = stopped();
     let start = scenario.entries[6].batch.as_ref().unwrap().start;
     let file = scenario.disk.open(&scenario.path(3, LOG)).unwrap();
@@ -186,7 +186,7 @@ fn what_the_journal_vouches_for_and_is_gone_is_damage_though_all_that_is_there_i
         assert_eq!((damage.offset, damage.position), (start.offset, start.position));
         assert!(damage.reason.contains("synced up to offset 6"), "{damage}");
     }
-    // Without its last segment, its first, or any.
+    // Remove the last segment, the first, or both.
     for (bases, offset) in [(&[3][..], 3), (&[0], 0), (&[0, 3], 0)] {
         let scenario = stopped();
         for &base in bases {
@@ -202,7 +202,7 @@ fn what_the_journal_vouches_for_and_is_gone_is_damage_though_all_that_is_there_i
 }
 
 #[test]
-fn a_log_that_lost_its_beginning_begins_later_after_a_repair() {
+fn repair_advances_log_start_if_first_segment_is_missing() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.commit(7);
     scenario.stop().unwrap();
@@ -226,10 +226,10 @@ fn a_log_that_lost_its_beginning_begins_later_after_a_repair() {
 }
 
 #[test]
-fn a_wrong_epoch_is_found_at_its_batch_and_a_repair_cuts_there() {
+fn repair_truncates_at_batch_with_corrupt_epoch() {
     for index in 2..=7 {
         for at in 12..16 {
-            let mut scenario = flipped(index, at);
+            let mut scenario = with_flipped_bit(index, at);
             let offset = index as i64 - 2;
             let damage = journaled(&scenario, StopKind::Clean).damage.unwrap();
             assert_eq!(damage.offset, offset, "byte {at} of entry {index}");
@@ -240,7 +240,7 @@ fn a_wrong_epoch_is_found_at_its_batch_and_a_repair_cuts_there() {
 }
 
 #[test]
-fn what_is_torn_above_the_mark_is_left_to_the_next_start() {
+fn verify_distinguishes_torn_tail_from_corruption() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.append_some(2);
     scenario.disk.kill(false);
@@ -253,7 +253,7 @@ fn what_is_torn_above_the_mark_is_left_to_the_next_start() {
         assert_eq!(verified.torn_tail.unwrap().offset, 7);
     }
     assert_eq!(journaled(&scenario, StopKind::Clean).damage.unwrap().offset, 7);
-    // A bad batch in the middle is no write that a kill cut off.
+    // A kill cannot tear a batch in the middle of the tail.
     file.sync_data().unwrap();
     let before = scenario.entries[7].batch.as_ref().unwrap().start;
     scenario
@@ -266,8 +266,8 @@ fn what_is_torn_above_the_mark_is_left_to_the_next_start() {
 }
 
 #[test]
-fn verify_tells_of_wrong_indexes_and_snapshots_and_does_not_call_them_damage() {
-    let scenario = flipped(5, 0);
+fn verify_reports_bad_indexes_and_snapshots_as_findings() {
+    let scenario = with_flipped_bit(5, 0);
     scenario.disk.flip_bit(&scenario.path(3, LOG), 0, 3).unwrap();
     scenario.disk.drop_cache();
     let files = files(&scenario.disk);
@@ -284,13 +284,13 @@ fn verify_tells_of_wrong_indexes_and_snapshots_and_does_not_call_them_damage() {
 }
 
 #[test]
-fn after_a_repair_everything_below_is_there_and_appends_go_on() {
+fn repair_keeps_valid_prefix_and_allows_appends() {
     for index in 2..=7 {
-        let mut scenario = flipped(index, 100);
+        let mut scenario = with_flipped_bit(index, 100);
         let plan = repair(&mut scenario, None);
         let offset = index as i64 - 2;
         assert_eq!((plan.from.offset, plan.end.offset), (offset, 6));
-        // Below the first batch there is nothing: the log begins anew, behind all that Raft knew.
+        // If the first batch is corrupt, the log restarts after the highest known Raft index.
         let last = if offset == 0 { 7 } else { index };
         assert_eq!(scenario.last(), last);
         check::content(&scenario, 6);
@@ -308,7 +308,7 @@ fn after_a_repair_everything_below_is_there_and_appends_go_on() {
 }
 
 #[test]
-fn a_repair_of_a_partition_without_its_files_goes_on_behind_them() {
+fn repair_does_not_reuse_offsets_of_missing_files() {
     for is_all in [false, true] {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         scenario.disk.kill(false);
@@ -336,14 +336,14 @@ fn a_repair_of_a_partition_without_its_files_goes_on_behind_them() {
     }
 }
 
-/// The process, or the machine, stops anywhere in a repair: the next one comes to the same.
+/// After a kill or power loss at any step of a repair, the next repair gives the same result.
 #[test]
-fn a_repair_that_was_broken_off_is_done_again() {
+fn interrupted_repair_can_be_rerun() {
     for index in 2..=7 {
         let mut is_done = false;
         for step in 1.. {
             for is_kill in [true, false] {
-                let scenario = flipped(index, 100);
+                let scenario = with_flipped_bit(index, 100);
                 let first = plan(&scenario, None);
                 scenario.disk.halt_at(scenario.disk.operations() + step);
                 is_done = first.apply(&files(&scenario.disk)).is_ok();
@@ -353,7 +353,7 @@ fn a_repair_that_was_broken_off_is_done_again() {
                 }
                 let again = plan(&scenario, None);
                 assert_eq!(again.end, first.end, "entry {index}, step {step}, kill {is_kill}");
-                let last_index = carry_out(&scenario, &again).recovered.last_index;
+                let last_index = apply_repair(&scenario, &again).recovered.last_index;
                 assert_eq!(last_index, if index == 2 { 7 } else { index });
                 assert_eq!(journaled(&scenario, StopKind::Killed).damage, None);
             }
@@ -364,23 +364,23 @@ fn a_repair_that_was_broken_off_is_done_again() {
     }
 }
 
-/// Changes a byte under a log that is open.
-fn change(scenario: &Scenario, path: &std::path::Path, at: u64) {
+/// Corrupts a byte on disk while the log is open.
+fn corrupt_byte(scenario: &Scenario, path: &std::path::Path, at: u64) {
     let file = scenario.disk.open(path).unwrap();
     let mut byte = [0];
     file.read_at(&mut byte, at).unwrap();
     write_all_at(&*file, &[&[byte[0] ^ 8]], at).unwrap();
 }
 
-/// A reader is refused from the batch on whose offset is wrong, wherever it comes from, and is never led past records.
+/// Reads fail from the batch with the wrong offset on, and never silently skip records.
 #[test]
-fn a_reader_tells_of_a_wrong_offset() {
+fn read_reports_corrupt_base_offset() {
     for at in 0..8 {
         for from in 0..6 {
             let mut scenario = Scenario::with_two_segments(LogConfig::default());
             scenario.commit(7);
             let wrong = scenario.entries[5].batch.as_ref().unwrap().start;
-            change(&scenario, &scenario.path(3, LOG), wrong.position + at);
+            corrupt_byte(&scenario, &scenario.path(3, LOG), wrong.position + at);
             let reader = scenario.log.reader();
             let found = reader.read(from, reader.end(), 1);
             if from < wrong.offset {
@@ -398,16 +398,16 @@ fn a_reader_tells_of_a_wrong_offset() {
     }
 }
 
-/// What was written after the last mark was given, too.
+/// Offsets written after the synced mark were assigned too, and must not be reused.
 #[test]
-fn a_repair_counts_what_was_written_behind_the_mark() {
+fn repair_does_not_reuse_unsynced_offsets() {
     for (index, at) in [(2, 100), (3, 100), (5, 2), (7, 100), (8, 100), (9, 100)] {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         scenario.append_some(3);
         scenario.disk.kill(false);
         let start = scenario.entries[index - 1].batch.as_ref().unwrap().start;
         let path = scenario.path(start.segment_base, LOG);
-        change(&scenario, &path, start.position + at);
+        corrupt_byte(&scenario, &path, start.position + at);
         let plan = repair(&mut scenario, None);
         assert_eq!((plan.end.offset, plan.is_end_certain), (9, true), "entry {index}");
         check::content(&scenario, 9);
@@ -415,13 +415,13 @@ fn a_repair_counts_what_was_written_behind_the_mark() {
 }
 
 #[test]
-fn a_sound_partition_has_nothing_to_repair() {
+fn intact_partition_needs_no_repair() {
     let scenario = Scenario::with_two_segments(LogConfig::default());
     let group = scenario.journal.group(GROUP).unwrap();
     assert_eq!(repair::plan(&files(&scenario.disk), &group, None).unwrap(), None);
 }
 
-/// Reads the log through in steps; what the last one saw.
+/// Scrubs the log in steps, and returns the bytes verified and the final result.
 fn scrub(reader: &LogReader, limit: LogPosition, budget: u64) -> (u64, Scrubbed) {
     let (mut scrub, mut bytes) = (Scrub::default(), 0);
     loop {
@@ -437,7 +437,7 @@ fn the_scrub_reads_all_below_its_limit_and_finds_a_flipped_bit() {
     let mut found = 0;
     for index in [2, 4, 5, 7] {
         for at in [8, 11, 16, 18, 22, 60, 100] {
-            let mut scenario = flipped(index, at);
+            let mut scenario = with_flipped_bit(index, at);
             let opened = open(&scenario.disk, &scenario.config, scenario.now_ms).unwrap();
             if opened.recovered.damage.is_some() {
                 continue;
@@ -453,10 +453,10 @@ fn the_scrub_reads_all_below_its_limit_and_finds_a_flipped_bit() {
                 assert_eq!((damage.position, damage.offset), (start.position, start.offset));
                 assert_eq!((end.segment_base, end.position), (start.segment_base, start.position));
                 assert!(bytes <= start.position + 10_000);
-                // Below the damage all is well.
+                // The range below the corruption is valid.
                 assert!(matches!(scrub(&reader, start, budget).1, Scrubbed::End(_)));
             }
-            // From now on it can be read up to the damage only.
+            // After quarantine, only offsets below the corruption are readable.
             let (_, Scrubbed::Damaged(damage, end)) = scrub(&reader, reader.end(), 1) else {
                 unreachable!()
             };
@@ -477,8 +477,8 @@ fn the_scrub_reads_all_below_its_limit_and_finds_a_flipped_bit() {
 }
 
 #[test]
-fn damage_that_the_scrub_found_is_known_to_the_next_start_until_it_is_repaired_or_reads_right() {
-    let mut scenario = flipped(2, 60);
+fn corruption_marker_persists_until_data_is_valid_again() {
+    let mut scenario = with_flipped_bit(2, 60);
     let opened = open(&scenario.disk, &scenario.config, scenario.now_ms).unwrap();
     assert_eq!(opened.recovered.damage, None, "the start does not read there");
     scenario.reopen(opened);
@@ -493,7 +493,7 @@ fn damage_that_the_scrub_found_is_known_to_the_next_start_until_it_is_repaired_o
         .recovered;
     assert_eq!(again.damage, Some(damage.clone()));
     assert_eq!(again.log.end(), end);
-    // The bit as it was.
+    // Restore the bit.
     scenario.disk.flip_bit(&path, end.position + 60, 3).unwrap();
     scenario.disk.drop_cache();
     let mended = open(&scenario.disk, &scenario.config, scenario.now_ms)
@@ -504,7 +504,7 @@ fn damage_that_the_scrub_found_is_known_to_the_next_start_until_it_is_repaired_o
 }
 
 #[test]
-fn the_scrub_finds_a_segment_that_is_gone() {
+fn scrub_detects_missing_segment() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.commit(7);
     scenario.log.roll(0).unwrap();
@@ -521,13 +521,13 @@ fn the_scrub_finds_a_segment_that_is_gone() {
     assert_eq!((damage.offset, at.offset), (gone.base_offset(), gone.base_offset()));
 }
 
-/// An epoch outside the CRC that was flipped: the scrub notes it, the next start forgets it.
+/// The CRC does not cover the epoch, so startup must not take a valid CRC as proof that the corruption is gone.
 #[test]
-fn a_noted_wrong_epoch_is_known_to_the_next_start() {
+fn corrupt_epoch_stays_quarantined_after_restart() {
     let mut forgotten = Vec::new();
     for at in 12..16 {
         for index in [2, 3, 4, 5] {
-            let mut scenario = flipped(index, at);
+            let mut scenario = with_flipped_bit(index, at);
             let opened = open(&scenario.disk, &scenario.config, scenario.now_ms).unwrap();
             if opened.recovered.damage.is_some() {
                 continue;
@@ -550,9 +550,9 @@ fn a_noted_wrong_epoch_is_known_to_the_next_start() {
     assert!(forgotten.is_empty(), "forgotten: {forgotten:#?}");
 }
 
-/// A gap was noted, the operator puts the file back.
+/// A missing segment was recorded, and the operator restores the file.
 #[test]
-fn a_noted_gap_goes_when_the_segment_is_back() {
+fn quarantine_ends_when_missing_segment_is_restored() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.roll();
     scenario.append_some(3);
@@ -570,7 +570,7 @@ fn a_noted_gap_goes_when_the_segment_is_back() {
     scenario.log.swap_segments(all);
     scenario.log.quarantine_noted(damage, at);
     scenario.disk.kill(false);
-    // The files are all there and whole: verify and repair say so.
+    // Both verify and repair find the log intact.
     let group = scenario.journal.group(GROUP).unwrap();
     assert_eq!(journaled(&scenario, StopKind::Killed).damage, None);
     assert_eq!(repair::plan(&files(&scenario.disk), &group, None).unwrap(), None);
@@ -582,8 +582,8 @@ fn a_noted_gap_goes_when_the_segment_is_back() {
 
 /// The segment was restored from a shorter copy, or lost its end.
 #[test]
-fn a_note_behind_the_end_of_its_segment_does_not_panic() {
-    let mut scenario = flipped(7, 60);
+fn corruption_marker_past_segment_end_does_not_panic() {
+    let mut scenario = with_flipped_bit(7, 60);
     let opened = open(&scenario.disk, &scenario.config, scenario.now_ms).unwrap();
     if opened.recovered.damage.is_none() {
         scenario.reopen(opened);

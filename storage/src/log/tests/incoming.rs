@@ -1,4 +1,4 @@
-//! Batches that leave a log, for consumers of a cluster and as files for another replica: no damage gets through.
+//! Snapshot transfers and verified fetches must never pass on corrupt batches.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -51,8 +51,11 @@ fn begin(disk: &SimulatedDisk, reader: &LogReader, kept: &[Outline]) -> Incoming
     IncomingLog::begin(&files, kept, &reader.epoch_starts(i64::MAX), (&producers, 0), 0).unwrap()
 }
 
-/// Takes what is not there yet; the segments, and how many bytes have come.
-fn take(mut log: IncomingLog, segments: &[(Outline, Vec<u8>)]) -> Result<(Vec<CleanedSegment>, usize), IncomingError> {
+/// Sends the bytes that the receiver lacks. Returns the installed segments and the number of bytes sent.
+fn transfer(
+    mut log: IncomingLog,
+    segments: &[(Outline, Vec<u8>)],
+) -> Result<(Vec<CleanedSegment>, usize), IncomingError> {
     let mut sent = 0;
     for (outline, bytes) in segments {
         let kept = log.left_of(outline)?.map_or(0, |left| left.len);
@@ -67,11 +70,11 @@ fn take(mut log: IncomingLog, segments: &[(Outline, Vec<u8>)]) -> Result<(Vec<Cl
 }
 
 #[test]
-fn a_transfer_goes_on_wherever_it_broke_off() {
+fn snapshot_transfer_resumes_from_any_position() {
     let source = source();
     let (reader, segments) = (source.log.reader(), segments(source.log.reader()));
     let outlines: Vec<_> = segments.iter().map(|(outline, _)| *outline).collect();
-    let (whole, _) = take(begin(&SimulatedDisk::new(1), reader, &[]), &segments).unwrap();
+    let (whole, _) = transfer(begin(&SimulatedDisk::new(1), reader, &[]), &segments).unwrap();
     let [(first, first_bytes), (second, bytes)] = &segments[..] else {
         panic!("there are two")
     };
@@ -84,7 +87,7 @@ fn a_transfer_goes_on_wherever_it_broke_off() {
         log.write(&bytes[..broken_at]).unwrap();
         log.pause().unwrap();
 
-        let (taken, sent) = take(begin(&disk, reader, &outlines), &segments).unwrap();
+        let (taken, sent) = transfer(begin(&disk, reader, &outlines), &segments).unwrap();
         let starts = source
             .batches()
             .map(|batch| batch.start)
@@ -98,23 +101,23 @@ fn a_transfer_goes_on_wherever_it_broke_off() {
 }
 
 #[test]
-fn what_the_leader_has_no_more_is_not_kept() {
+fn resumed_transfer_drops_segments_the_leader_deleted() {
     let (source, disk) = (source(), SimulatedDisk::new(1));
     let (reader, segments) = (source.log.reader(), segments(source.log.reader()));
-    take(begin(&disk, reader, &[]), &segments).unwrap();
+    transfer(begin(&disk, reader, &[]), &segments).unwrap();
     begin(&disk, reader, &[segments[1].0]);
     let names = disk.look_at_names(Path::new("/data/topic-0.install")).unwrap();
     assert_eq!(names, [format!("{:020}.log", segments[1].0.base_offset)]);
 }
 
 #[test]
-fn no_flipped_bit_is_taken_over() {
+fn snapshot_install_rejects_any_flipped_bit() {
     let source = source();
-    let (reader, sound) = (source.log.reader(), segments(source.log.reader()));
-    for (segment, at) in (0..2).flat_map(|place| (0..sound[place].1.len()).map(move |at| (place, at))) {
-        let mut segments = sound.clone();
+    let (reader, intact) = (source.log.reader(), segments(source.log.reader()));
+    for (segment, at) in (0..2).flat_map(|i| (0..intact[i].1.len()).map(move |at| (i, at))) {
+        let mut segments = intact.clone();
         segments[segment].1[at] ^= 1 << (at % 8);
-        let taken = take(begin(&SimulatedDisk::new(1), reader, &[]), &segments);
+        let taken = transfer(begin(&SimulatedDisk::new(1), reader, &[]), &segments);
         assert!(
             matches!(taken, Err(IncomingError::Wrong(_))),
             "byte {at} of segment {segment}: {taken:?}"
@@ -123,7 +126,7 @@ fn no_flipped_bit_is_taken_over() {
 }
 
 #[test]
-fn no_flipped_bit_passes_a_verified_fetch() {
+fn verified_fetch_rejects_any_flipped_bit() {
     for at in 0..segments(source().log.reader())[0].1.len() {
         let source = source();
         let reader = source.log.reader();

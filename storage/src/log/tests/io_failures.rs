@@ -1,12 +1,11 @@
-//! What the system refuses for now says nothing of what is on the disk: nothing is damaged by it, and nothing is lost.
+//! Transient I/O errors must cause neither data loss nor a report of corruption.
 
 use super::super::*;
 use super::model::check;
 use super::scenario::{Scenario, dir, open};
 use crate::disk::simulated::{Fault, Keep};
 
-/// Errors that pass.
-const PASSING: [Fault; 2] = [Fault::NoDescriptor, Fault::ReadError];
+const TRANSIENT_FAULTS: [Fault; 2] = [Fault::NoDescriptor, Fault::ReadError];
 
 fn config() -> LogConfig {
     LogConfig {
@@ -16,8 +15,8 @@ fn config() -> LogConfig {
 }
 
 #[test]
-fn a_start_that_is_refused_something_finds_no_damage_and_the_next_one_finds_all() {
-    for fault in PASSING {
+fn transient_error_in_recovery_is_not_corruption_and_loses_nothing() {
+    for fault in TRANSIENT_FAULTS {
         let mut refused = 0;
         for seed in 0..150 {
             let mut scenario = Scenario::new(seed, config());
@@ -63,7 +62,7 @@ fn a_start_that_is_refused_something_finds_no_damage_and_the_next_one_finds_all(
 }
 
 #[test]
-fn a_failed_write_that_cannot_be_cut_off_yet_is_cut_off_before_the_next() {
+fn failed_rollback_is_retried_before_next_write() {
     for seed in 0..20 {
         let mut scenario = Scenario::new(seed, config());
         scenario.begin_epoch().unwrap();
@@ -87,7 +86,7 @@ fn a_failed_write_that_cannot_be_cut_off_yet_is_cut_off_before_the_next() {
 }
 
 #[test]
-fn a_write_that_finds_no_descriptor_leaves_nothing_to_flush() {
+fn write_failing_with_emfile_leaves_log_clean() {
     let mut scenario = Scenario::new(1, config());
     scenario.begin_epoch().unwrap();
     scenario.append_some(2);
@@ -106,7 +105,7 @@ fn a_write_that_finds_no_descriptor_leaves_nothing_to_flush() {
 }
 
 #[test]
-fn a_refused_append_is_known_until_the_disk_takes_as_much_again() {
+fn write_failure_is_reported_until_retry_succeeds() {
     for (fault, reason) in [
         (Fault::WriteError, "write"),
         (Fault::NoSpace, "no space left on the device"),
@@ -132,7 +131,7 @@ fn a_refused_append_is_known_until_the_disk_takes_as_much_again() {
 }
 
 #[test]
-fn a_kill_while_a_refused_append_is_tried_again_leaves_no_damage() {
+fn kill_during_write_retry_leaves_no_corruption() {
     for step in 1..8 {
         for is_cut in [false, true] {
             let mut scenario = Scenario::new(step, config());
@@ -153,7 +152,7 @@ fn a_kill_while_a_refused_append_is_tried_again_leaves_no_damage() {
 }
 
 #[test]
-fn a_read_that_fails_is_known_until_it_succeeds() {
+fn read_failure_is_reported_until_retry_succeeds() {
     let scenario = Scenario::with_two_segments(config());
     let reader = scenario.log.reader().clone();
     scenario.disk.fail_next(Fault::ReadError, &scenario.path(0, LOG), 2);
@@ -166,8 +165,8 @@ fn a_read_that_fails_is_known_until_it_succeeds() {
 }
 
 #[test]
-fn an_index_that_the_disk_has_lost_is_made_anew_and_one_that_is_refused_is_left_alone() {
-    for (fault, is_made_anew) in [(Fault::ReadError, true), (Fault::NoDescriptor, false)] {
+fn index_is_rebuilt_after_eio_but_not_after_emfile() {
+    for (fault, is_rebuilt) in [(Fault::ReadError, true), (Fault::NoDescriptor, false)] {
         let mut scenario = Scenario::with_two_segments(config());
         scenario.commit(7);
         scenario.stop().unwrap();
@@ -179,7 +178,7 @@ fn an_index_that_the_disk_has_lost_is_made_anew_and_one_that_is_refused_is_left_
         scenario.disk.fail_next(fault, &path, 2);
         let wanted = scenario.now_ms - 4;
         let found = reader.offset_for_timestamp(wanted, reader.end(), 1 << 20);
-        assert_eq!(found.is_ok(), is_made_anew, "{fault:?}: {found:?}");
+        assert_eq!(found.is_ok(), is_rebuilt, "{fault:?}: {found:?}");
         assert!(scenario.disk.operations() > before);
         scenario.disk.clear_faults();
         let found = reader.offset_for_timestamp(wanted, reader.end(), 1 << 20).unwrap();
@@ -188,7 +187,7 @@ fn an_index_that_the_disk_has_lost_is_made_anew_and_one_that_is_refused_is_left_
 }
 
 #[test]
-fn index_files_are_there_from_the_segments_beginning() {
+fn index_files_are_created_with_the_segment() {
     let mut scenario = Scenario::new(1, config());
     let names = |scenario: &Scenario| (scenario.names(".index").len(), scenario.names(".timeindex").len());
     assert_eq!(names(&scenario), (1, 1));
@@ -207,7 +206,7 @@ fn index_files_are_there_from_the_segments_beginning() {
 
 /// Large indexes are read block by block.
 #[test]
-fn an_index_of_many_blocks_answers_as_a_short_one() {
+fn lookups_work_in_multi_block_index() {
     let mut scenario = Scenario::new(
         1,
         LogConfig {

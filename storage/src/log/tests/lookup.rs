@@ -1,4 +1,4 @@
-//! A wrong index costs time, and never an answer.
+//! A corrupt index may slow lookups down, but never changes their results.
 
 use super::super::*;
 use super::model::check;
@@ -6,8 +6,8 @@ use super::random::Random;
 use super::scenario::{Scenario, files};
 use crate::disk::{Disk, read_file};
 
-/// Two segments of batches of different sizes, all in the indexes, stopped in order.
-fn stopped() -> Scenario {
+/// A cleanly stopped log of two segments, with batches of varying size that are all indexed.
+fn stopped_log() -> Scenario {
     let config = LogConfig {
         index_interval_bytes: 0,
         ..LogConfig::default()
@@ -29,7 +29,7 @@ fn stopped() -> Scenario {
     scenario
 }
 
-fn all(scenario: &Scenario, seed: u64) {
+fn check_all_lookups(scenario: &Scenario, seed: u64) {
     let mut random = Random(seed + 1);
     check::content(scenario, scenario.log.end().offset);
     for _ in 0..60 {
@@ -37,7 +37,7 @@ fn all(scenario: &Scenario, seed: u64) {
         check::times(scenario, &mut random);
     }
     let reader = scenario.log.reader();
-    // As of nothing but the look-ups: an error would be taken for a fault of the disk above.
+    // The checks above tolerate errors as injected faults, so require success here.
     for offset in reader.start_offset()..reader.end_offset() {
         for max_bytes in [1, 200, 500] {
             reader.read(offset, reader.end(), max_bytes).unwrap().unwrap();
@@ -51,9 +51,9 @@ fn all(scenario: &Scenario, seed: u64) {
 }
 
 #[test]
-fn a_flipped_bit_anywhere_in_an_index_changes_no_answer() {
+fn bit_flip_in_index_does_not_change_lookup_results() {
     let ends: Vec<(i64, &str)> = {
-        let scenario = stopped();
+        let scenario = stopped_log();
         let bases: Vec<i64> = scenario
             .log
             .reader()
@@ -68,10 +68,12 @@ fn a_flipped_bit_anywhere_in_an_index_changes_no_answer() {
     };
     assert_eq!(ends.len(), 4);
     for (base, suffix) in ends {
-        let len = read_file(&stopped().disk, &stopped().path(base, suffix)).unwrap().len();
+        let len = read_file(&stopped_log().disk, &stopped_log().path(base, suffix))
+            .unwrap()
+            .len();
         assert!(len >= 80, "{len} bytes of {suffix}");
         for at in (0..len as u64).flat_map(|at| [(at, 0), (at, 3), (at, 7)]) {
-            let mut scenario = stopped();
+            let mut scenario = stopped_log();
             scenario
                 .disk
                 .flip_bit(&scenario.path(base, suffix), at.0, at.1)
@@ -79,31 +81,31 @@ fn a_flipped_bit_anywhere_in_an_index_changes_no_answer() {
             scenario.disk.drop_cache();
             let restart = scenario.restart();
             assert_eq!(restart.damage, None, "{base} {suffix} {at:?}");
-            all(&scenario, at.0);
+            check_all_lookups(&scenario, at.0);
         }
     }
 }
 
 #[test]
-fn an_index_truncated_to_any_length_changes_no_answer() {
-    let intact = stopped();
+fn truncated_index_does_not_change_lookup_results() {
+    let intact = stopped_log();
     for segment in intact.log.reader().segments().iter() {
         for path in [INDEX, TIME_INDEX].map(|suffix| intact.path(segment.base_offset(), suffix)) {
             for len in 0..read_file(&intact.disk, &path).unwrap().len() as u64 {
-                let mut scenario = stopped();
+                let mut scenario = stopped_log();
                 scenario.disk.open(&path).unwrap().set_len(len).unwrap();
                 assert_eq!(scenario.restart().damage, None, "{path:?} at {len}");
-                all(&scenario, len);
+                check_all_lookups(&scenario, len);
             }
         }
     }
 }
 
 #[test]
-fn a_wrong_index_is_made_anew_in_its_file_once_it_is_met() {
-    let mut scenario = stopped();
+fn invalid_index_file_is_rebuilt_after_lookup() {
+    let mut scenario = stopped_log();
     let second = scenario.log.reader().segments()[1].base_offset();
-    // An entry in the middle of each file, by a little: it still lies between the others.
+    // Slightly change a middle entry of each file, so that the entries stay sorted.
     for base in [0, second] {
         scenario
             .disk
@@ -113,34 +115,34 @@ fn a_wrong_index_is_made_anew_in_its_file_once_it_is_met() {
     scenario.disk.drop_cache();
     assert!(!verify::verify(&files(&scenario.disk)).unwrap().findings.is_empty());
     scenario.restart();
-    all(&scenario, 1);
+    check_all_lookups(&scenario, 1);
     let wrong = |scenario: &Scenario| {
         let findings = verify::verify(&files(&scenario.disk)).unwrap().findings;
         findings.iter().map(|finding| finding.file.clone()).collect::<Vec<_>>()
     };
-    // The sealed one is; the active one is the writer's, who does so when it writes the index out.
+    // The sealed index is already repaired. The writer repairs the active one when it next writes it.
     assert!(
         wrong(&scenario)
             .iter()
             .all(|file| file.contains(&format!("{second:020}")))
     );
     scenario.append_some(2);
-    all(&scenario, 2);
+    check_all_lookups(&scenario, 2);
     scenario.roll();
     scenario.append_some(2);
     scenario.flush().unwrap();
-    all(&scenario, 3);
+    check_all_lookups(&scenario, 3);
     assert_eq!(wrong(&scenario), Vec::<String>::new());
     scenario.commit(scenario.last());
     scenario.stop().unwrap();
     scenario.disk.kill(false);
     assert_eq!(scenario.restart().damage, None);
-    all(&scenario, 4);
+    check_all_lookups(&scenario, 4);
 }
 
 #[test]
-fn damage_at_an_indexed_batch_is_damage_and_leaves_the_index_file() {
-    let mut scenario = stopped();
+fn corrupt_indexed_batch_is_reported_and_index_file_is_kept() {
+    let mut scenario = stopped_log();
     let start = scenario.entries[6].batch.as_ref().unwrap().start;
     assert_eq!(start.segment_base, 0);
     let before = read_file(&scenario.disk, &scenario.path(0, INDEX)).unwrap();
@@ -162,10 +164,10 @@ fn damage_at_an_indexed_batch_is_damage_and_leaves_the_index_file() {
     assert_eq!(read_file(&scenario.disk, &scenario.path(0, INDEX)).unwrap(), before);
 }
 
-/// A log may have tens of thousands of segments, and a look-up by time asks each how new it is.
+/// A lookup by time checks the largest timestamp of each of possibly tens of thousands of segments.
 #[test]
-fn a_look_up_by_time_keeps_only_the_index_in_memory_that_it_needs() {
-    let mut scenario = stopped();
+fn timestamp_lookup_keeps_only_the_needed_index_loaded() {
+    let mut scenario = stopped_log();
     scenario.restart();
     let reader = scenario.log.reader();
     let in_memory = || reader.segments().iter().filter(|it| it.has_index_in_memory()).count();

@@ -1,7 +1,6 @@
-//! The log against a plain vector: the same random operations, stops and faults, and after each the same content.
+//! Model-based test: applies random operations, crashes and faults, and compares the log with an in-memory reference.
 //!
-//! `WEIR_MODEL_RUNS` says how many runs (each of its own seed), `WEIR_MODEL_SEED` the first seed. A failure prints the
-//! seed of its run.
+//! `WEIR_MODEL_RUNS` sets the number of seeds, and `WEIR_MODEL_SEED` the first. A failure prints its seed.
 
 pub(super) mod check;
 mod flips;
@@ -10,11 +9,11 @@ mod run;
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// Runs by default: some seconds.
+/// Default number of seeds, which takes a few seconds.
 const RUNS: u64 = 400;
 const FIRST_SEED: u64 = 1;
 
-fn number(variable: &str, default: u64) -> u64 {
+fn env_or(variable: &str, default: u64) -> u64 {
     std::env::var(variable)
         .ok()
         .and_then(|text| text.parse().ok())
@@ -37,7 +36,7 @@ fn an_encrypted_log_agrees_with_the_model() {
     run_all(RUNS / 4, run_encrypted);
 }
 
-/// Every fourth with transactions.
+/// Every fourth seed uses transactions.
 #[cfg(feature = "encryption")]
 fn run_encrypted(seed: u64) -> BTreeMap<String, u64> {
     use crate::disk::encrypted::{EncryptedDisk, Entropy, Keyring};
@@ -52,8 +51,8 @@ fn run_encrypted(seed: u64) -> BTreeMap<String, u64> {
 
 #[allow(clippy::print_stdout)]
 fn run_all(runs: u64, run: impl Fn(u64) -> BTreeMap<String, u64>) {
-    let first = number("WEIR_MODEL_SEED", FIRST_SEED);
-    let runs = number("WEIR_MODEL_RUNS", runs);
+    let first = env_or("WEIR_MODEL_SEED", FIRST_SEED);
+    let runs = env_or("WEIR_MODEL_RUNS", runs);
     let mut totals: BTreeMap<String, u64> = BTreeMap::new();
     for seed in first..first + runs {
         match catch_unwind(AssertUnwindSafe(|| run(seed))) {
@@ -72,7 +71,7 @@ fn run_all(runs: u64, run: impl Fn(u64) -> BTreeMap<String, u64>) {
     }
 }
 
-/// Each bug that the log could have is caught by one of the first runs.
+/// Each planted log bug must be caught within the first few seeds.
 #[cfg(feature = "test-support")]
 #[test]
 #[allow(clippy::print_stdout)]

@@ -1,4 +1,4 @@
-//! Chance from a seed.
+//! A seeded random generator for tests.
 
 /// SplitMix64.
 #[derive(Debug, Clone)]
@@ -13,7 +13,7 @@ impl Random {
         z ^ (z >> 31)
     }
 
-    /// In `0..bound`; 0 where that is empty.
+    /// A number in `0..bound`, or 0 if `bound` is 0.
     pub(super) fn below(&mut self, bound: u64) -> u64 {
         if bound == 0 { 0 } else { self.next() % bound }
     }

@@ -1,10 +1,10 @@
-//! Reads, and their limits.
+//! Tests of log reads and their offset and size limits.
 
 use super::super::*;
 use super::scenario::Scenario;
 
 #[test]
-fn a_read_ends_at_its_limit_also_at_the_boundary_of_segments() {
+fn read_stops_at_limit_on_segment_boundary() {
     let scenario = Scenario::with_two_segments(LogConfig::default());
     let reader = scenario.log.reader();
     // The end of the sealed segment, and the start of the next, are the same offset.
@@ -19,7 +19,7 @@ fn a_read_ends_at_its_limit_also_at_the_boundary_of_segments() {
         assert!(reader.read(3, limit, u64::MAX).unwrap().is_none());
         let slice = reader.read(0, limit, u64::MAX).unwrap().unwrap();
         assert_eq!((slice.position, slice.len), (0, sealed_end.position));
-        // What is written and may not be read yet is waited for.
+        // An offset between the limit and the log end gives an empty result, not an error.
         assert!(reader.read(4, limit, 1).unwrap().is_none());
         let beyond = reader.end_offset() + 1;
         assert!(matches!(
@@ -32,7 +32,7 @@ fn a_read_ends_at_its_limit_also_at_the_boundary_of_segments() {
 }
 
 #[test]
-fn the_first_batch_comes_whole_whatever_the_limit_of_bytes() {
+fn first_batch_is_returned_even_if_it_exceeds_max_bytes() {
     let scenario = Scenario::with_two_segments(LogConfig::default());
     let reader = scenario.log.reader();
     let size = scenario.batches().next().unwrap().bytes.len() as u64;
@@ -56,7 +56,7 @@ fn a_checked_fetch_ends_at_the_same_batch_as_an_unchecked_one() {
 }
 
 #[test]
-fn indexes_that_are_gone_are_made_anew() {
+fn missing_indexes_are_rebuilt() {
     let config = LogConfig {
         index_interval_bytes: 0,
         ..LogConfig::default()
@@ -82,7 +82,7 @@ fn indexes_that_are_gone_are_made_anew() {
 }
 
 #[test]
-fn a_time_that_only_uncommitted_records_reach_is_not_found() {
+fn timestamp_lookup_ignores_uncommitted_records() {
     let scenario = Scenario::with_two_segments(LogConfig::default());
     let reader = scenario.log.reader();
     let limit = scenario.end_of(6);
@@ -95,7 +95,7 @@ fn a_time_that_only_uncommitted_records_reach_is_not_found() {
 }
 
 #[test]
-fn a_read_tells_before_whether_it_may_wait() {
+fn may_wait_is_true_until_index_is_loaded() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     let reader = scenario.log.reader().clone();
     assert!(!reader.may_wait(0), "nothing is committed that could be read");
@@ -110,7 +110,7 @@ fn a_read_tells_before_whether_it_may_wait() {
 }
 
 #[test]
-fn the_next_read_begins_at_a_bookmark_and_is_the_same() {
+fn cached_read_position_gives_the_same_result() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     let reader = scenario.log.reader().clone();
     scenario.commit(7);
@@ -119,33 +119,36 @@ fn the_next_read_begins_at_a_bookmark_and_is_the_same() {
     let plain = reader.read(1, end, size).unwrap().unwrap();
     assert_eq!(plain.position, first.position + first.len);
     reader.read(0, end, size + 1).unwrap();
-    assert_eq!(reader.segments()[0].bookmarks.position_of(1), Some(plain.position));
+    assert_eq!(reader.segments()[0].read_positions.position_of(1), Some(plain.position));
     let marked = reader.read(1, end, size).unwrap().unwrap();
     assert_eq!((marked.position, marked.len), (plain.position, plain.len));
-    // The end of a read is looked up, too: a bookmark does not stand for the index.
+    // The index is still needed to find the end of the read.
     reader.release_idle_indexes();
     reader.release_idle_indexes();
     assert!(reader.may_wait(1));
 }
 
 #[test]
-fn nobody_leaves_a_bookmark_above_the_watermark() {
+fn read_position_is_not_cached_above_high_watermark() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     let reader = scenario.log.reader().clone();
     reader.read(3, reader.end(), u64::MAX).unwrap();
-    assert_eq!(reader.segments()[1].bookmarks.position_of(reader.end_offset()), None);
+    assert_eq!(
+        reader.segments()[1].read_positions.position_of(reader.end_offset()),
+        None
+    );
     scenario.commit(7);
     reader.read(3, reader.end(), u64::MAX).unwrap();
     assert!(
         reader.segments()[1]
-            .bookmarks
+            .read_positions
             .position_of(reader.end_offset())
             .is_some()
     );
 }
 
 #[test]
-fn a_replica_that_lags_gets_what_was_deleted_as_long_as_it_is_there() {
+fn lagging_follower_can_read_below_log_start_offset() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.commit(4);
     scenario.flush().unwrap();

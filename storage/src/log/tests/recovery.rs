@@ -1,4 +1,4 @@
-//! Starts after every kind of stop.
+//! Recovery after clean shutdowns, process kills and power loss.
 
 use super::super::*;
 use super::model::check;
@@ -8,12 +8,12 @@ use crate::disk::simulated::{Fault, Keep};
 use crate::journal::Record;
 
 #[test]
-fn a_new_log_that_was_never_synced_is_as_if_it_had_just_been_made() {
+fn never_synced_log_recovers_as_empty() {
     for keep in [Keep::Nothing, Keep::Random, Keep::Everything] {
         let mut scenario = Scenario::new(1, LogConfig::default());
         scenario.power_cut(keep);
         assert_eq!(scenario.restart().last_index, 0);
-        // The entry of a term is the journal's: it is there without any segment.
+        // A term's first entry is in the journal, so it survives without any segment.
         scenario.begin_epoch().unwrap();
         scenario.power_cut(keep);
         assert_eq!(scenario.restart().last_index, 1);
@@ -22,7 +22,7 @@ fn a_new_log_that_was_never_synced_is_as_if_it_had_just_been_made() {
 }
 
 #[test]
-fn a_log_that_was_killed_before_its_first_flush_has_its_names_synced_by_the_next() {
+fn directory_is_synced_after_kill_before_first_flush() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.disk.kill(false);
     scenario.restart();
@@ -34,7 +34,7 @@ fn a_log_that_was_killed_before_its_first_flush_has_its_names_synced_by_the_next
 }
 
 #[test]
-fn without_a_mark_all_that_was_synced_is_found() {
+fn recovers_synced_batches_above_the_mark() {
     for kill in [true, false] {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         scenario.append_some(2);
@@ -49,7 +49,7 @@ fn without_a_mark_all_that_was_synced_is_found() {
 }
 
 #[test]
-fn what_a_failed_sync_left_in_the_cache_alone_is_cut_after_a_kill() {
+fn truncates_batches_lost_in_failed_sync_after_kill() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.append_some(2);
     scenario.disk.set_failed_sync_keeps(Keep::Nothing);
@@ -62,7 +62,7 @@ fn what_a_failed_sync_left_in_the_cache_alone_is_cut_after_a_kill() {
 }
 
 #[test]
-fn after_a_kill_only_the_cut_off_last_write_is_cut() {
+fn truncates_only_partial_last_write_after_kill() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.append_some(2);
     let path = scenario.path(3, LOG);
@@ -79,9 +79,9 @@ fn after_a_kill_only_the_cut_off_last_write_is_cut() {
 }
 
 #[test]
-fn after_a_kill_a_bad_batch_before_good_ones_is_damage_and_after_a_power_cut_the_end() {
+fn bad_tail_batch_is_corruption_after_kill_but_truncated_after_power_loss() {
     for is_kill in [true, false] {
-        // A byte of the records, and the highest byte of the length.
+        // Flip a byte of the records, then the highest byte of the batch length.
         for at in [70, 8] {
             let mut scenario = Scenario::with_two_segments(LogConfig::default());
             let position = scenario.log.end().position;
@@ -106,8 +106,8 @@ fn after_a_kill_a_bad_batch_before_good_ones_is_damage_and_after_a_power_cut_the
 }
 
 #[test]
-fn a_replica_of_several_remembers_no_producer_by_a_damaged_header() {
-    /// Where a header has the producer's id: the first byte, with the sign, and the last.
+fn cluster_replica_detects_corrupt_producer_id() {
+    /// Positions of the producer id's first (sign) and last byte in a batch header.
     const ID: [u64; 2] = [43, 50];
     for at in ID {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
@@ -126,7 +126,7 @@ fn a_replica_of_several_remembers_no_producer_by_a_damaged_header() {
 }
 
 #[test]
-fn a_batch_whose_term_the_journal_does_not_know_is_not_taken() {
+fn rejects_batch_with_term_missing_from_journal() {
     for is_kill in [true, false] {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         scenario.log.begin_epoch(5);
@@ -146,7 +146,7 @@ fn a_batch_whose_term_the_journal_does_not_know_is_not_taken() {
 }
 
 #[test]
-fn entries_behind_a_cut_tail_are_dropped_from_the_journal() {
+fn drops_journal_entries_after_truncated_tail() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.append_some(2);
     scenario.begin_epoch().unwrap();
@@ -158,7 +158,7 @@ fn entries_behind_a_cut_tail_are_dropped_from_the_journal() {
 }
 
 #[test]
-fn after_an_orderly_stop_nothing_above_the_mark_is_read() {
+fn clean_shutdown_recovers_without_truncation() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.append_some(2);
     scenario.stop().unwrap();
@@ -168,12 +168,12 @@ fn after_an_orderly_stop_nothing_above_the_mark_is_read() {
         (restart.stop, restart.last_index, restart.cut_bytes),
         (StopKind::Clean, 9, 0)
     );
-    // The next batch is timed by the segment's own first one.
+    // The last segment is still the active one.
     assert_eq!(scenario.log.end().segment_base, 3);
 }
 
 #[test]
-fn bytes_that_are_missing_below_the_mark_are_damage() {
+fn segment_shorter_than_synced_mark_is_corruption() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     let last = scenario.end_of(6);
     scenario.disk.kill(false);
@@ -185,7 +185,7 @@ fn bytes_that_are_missing_below_the_mark_are_damage() {
 }
 
 #[test]
-fn a_sealed_segment_that_lost_its_end_is_damage() {
+fn truncated_sealed_segment_is_corruption() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     let last = scenario.end_of(3);
     scenario.disk.kill(false);
@@ -203,7 +203,7 @@ fn a_sealed_segment_that_lost_its_end_is_damage() {
 }
 
 #[test]
-fn a_marked_segment_that_is_gone_is_damage_and_what_is_below_stays_readable() {
+fn missing_synced_segment_quarantines_log_but_keeps_prefix_readable() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.disk.kill(false);
     scenario.disk.remove_file(&scenario.path(3, LOG)).unwrap();
@@ -213,13 +213,13 @@ fn a_marked_segment_that_is_gone_is_damage_and_what_is_below_stays_readable() {
     let slice = reader.read(0, reader.high_watermark(), u64::MAX).unwrap().unwrap();
     assert_eq!(slice.len, scenario.end_of(4).position);
     assert!(opened.recovered.log.is_poisoned());
-    // And with the directory gone as well.
+    // A missing directory is corruption too.
     scenario.disk.remove_dir_all(&dir()).unwrap();
     assert!(scenario.restart().damage.is_some());
 }
 
 #[test]
-fn leftovers_are_removed() {
+fn recovery_removes_temporary_and_orphaned_files() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     for name in [
         "00000000000000000000.log.deleted",
@@ -236,7 +236,7 @@ fn leftovers_are_removed() {
 }
 
 #[test]
-fn a_mark_at_the_end_of_a_sealed_segment_is_as_good_as_one_at_the_start_of_the_next() {
+fn synced_mark_at_segment_end_equals_mark_at_next_start() {
     for position in [false, true] {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         let sealed_end = scenario.end_of(4);

@@ -1,4 +1,4 @@
-//! Removal of what has expired.
+//! Tests of retention and DeleteRecords.
 
 use super::super::*;
 use super::model::check;
@@ -16,23 +16,23 @@ fn expired() -> Scenario {
 }
 
 #[test]
-fn what_is_not_committed_stays() {
+fn retention_keeps_uncommitted_segments() {
     let mut scenario = expired();
-    assert!(!scenario.retain().unwrap());
+    assert!(!scenario.run_retention().unwrap());
     scenario.commit(4);
-    assert!(scenario.retain().unwrap());
+    assert!(scenario.run_retention().unwrap());
     assert_eq!(scenario.log.reader().start_offset(), 3);
 }
 
 #[test]
-fn the_active_segment_goes_once_all_of_it_has_expired_and_offsets_go_on() {
+fn expired_active_segment_is_deleted_and_offsets_continue() {
     let mut scenario = expired();
     scenario.commit(7);
-    assert!(scenario.retain().unwrap());
+    assert!(scenario.run_retention().unwrap());
     let reader = scenario.log.reader().clone();
     assert_eq!((reader.start_offset(), reader.end_offset(), reader.size()), (6, 6, 0));
     assert_eq!(scenario.names(DELETED).len(), 6);
-    scenario.remove_aside();
+    scenario.delete_pending();
     assert_eq!(scenario.names(DELETED), Vec::<String>::new());
     scenario.append_some(1);
     assert_eq!(scenario.log.end().offset, 7);
@@ -43,7 +43,7 @@ fn the_active_segment_goes_once_all_of_it_has_expired_and_offsets_go_on() {
 }
 
 #[test]
-fn what_lies_below_the_start_goes_whatever_the_policy_but_never_the_active_segment() {
+fn sealed_segments_below_log_start_are_deleted_under_any_policy() {
     let config = LogConfig {
         delete: false,
         ..LogConfig::default()
@@ -52,17 +52,17 @@ fn what_lies_below_the_start_goes_whatever_the_policy_but_never_the_active_segme
     scenario.commit(7);
     scenario.flush().unwrap();
     scenario.delete_records(2).unwrap();
-    assert!(!scenario.retain().unwrap());
+    assert!(!scenario.run_retention().unwrap());
     scenario.delete_records(6).unwrap();
-    assert!(scenario.retain().unwrap());
+    assert!(scenario.run_retention().unwrap());
     assert_eq!(scenario.log.reader().segments().len(), 1);
-    assert!(!scenario.retain().unwrap());
+    assert!(!scenario.run_retention().unwrap());
     let reader = scenario.log.reader();
     assert_eq!((reader.start_offset(), reader.end_offset()), (6, 6));
 }
 
 #[test]
-fn a_deletion_is_checked_and_outlives_any_stop() {
+fn delete_records_validates_offset_and_survives_crash() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.commit(4);
     scenario.flush().unwrap();
@@ -89,7 +89,7 @@ fn a_deletion_is_checked_and_outlives_any_stop() {
 }
 
 #[test]
-fn by_size_the_oldest_go_while_enough_stays() {
+fn size_retention_deletes_oldest_segments_down_to_limit() {
     let config = LogConfig {
         retention_bytes: 700,
         retention_ms: -1,
@@ -100,12 +100,12 @@ fn by_size_the_oldest_go_while_enough_stays() {
     let size = scenario.log.reader().size();
     assert!(size > 700);
     let first = scenario.log.reader().segments()[0].size();
-    assert_eq!(scenario.retain().unwrap(), size - first >= 700);
+    assert_eq!(scenario.run_retention().unwrap(), size - first >= 700);
     scenario.roll();
     scenario.append_some(3);
     scenario.flush().unwrap();
     scenario.commit(10);
-    while scenario.retain().unwrap() {}
+    while scenario.run_retention().unwrap() {}
     let sizes: Vec<u64> = scenario
         .log
         .reader()
@@ -118,13 +118,13 @@ fn by_size_the_oldest_go_while_enough_stays() {
 }
 
 #[test]
-fn a_removal_that_was_broken_off_is_finished_at_the_next_start() {
+fn recovery_completes_interrupted_retention() {
     for step in 1..40 {
         for keep in [Keep::Nothing, Keep::Random, Keep::Everything] {
             let mut scenario = expired();
             scenario.commit(7);
             scenario.disk.halt_at(scenario.disk.operations() + step);
-            let _ = scenario.retain();
+            let _ = scenario.run_retention();
             scenario.power_cut(keep);
             let restart = scenario.restart();
             assert_eq!((restart.damage, restart.last_index), (None, 7), "step {step}");
@@ -132,7 +132,7 @@ fn a_removal_that_was_broken_off_is_finished_at_the_next_start() {
             assert!([0, 6].contains(&start), "step {step}: {start}");
             check::content(&scenario, 6);
             check::state(&scenario, true);
-            // The term goes on behind what was removed.
+            // The term must survive the removal of its first entry.
             scenario.append_some(1);
             scenario.flush().unwrap();
             scenario.power_cut(Keep::Nothing);

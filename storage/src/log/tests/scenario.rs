@@ -1,5 +1,5 @@
-//! One partition as its owner drives it: a log and a journal on one simulated disk, and beside them every raft entry in a
-//! plain vector.
+//! Test fixture that drives one partition as the node would: a log and a journal on a simulated disk, plus an in-memory
+//! model of all Raft entries.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -31,18 +31,18 @@ pub(super) fn dir() -> PathBuf {
     data_dir().join("topic-0")
 }
 
-/// An entry of Raft's log, as it must be.
+/// The model of a Raft entry.
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
     pub(super) term: u64,
-    /// The log's end after it.
+    /// The log end after this entry.
     pub(super) end: LogPosition,
-    /// Whether the write that brought it answered well.
+    /// False if a failed write or truncation leaves it unknown whether the entry exists.
     pub(super) is_certain: bool,
     pub(super) batch: Option<Batch>,
 }
 
-/// A batch as it must be.
+/// The model of a batch.
 #[derive(Debug, Clone)]
 pub(super) struct Batch {
     pub(super) header: BatchHeader,
@@ -51,11 +51,11 @@ pub(super) struct Batch {
     pub(super) timestamps: Vec<i64>,
 }
 
-/// What was done failed, and the process has to be started again.
+/// An operation failed in a way that requires a restart.
 #[derive(Debug)]
-pub(super) struct Down;
+pub(super) struct NeedsRestart;
 
-/// The partition.
+/// A partition under test, and its model.
 #[derive(Debug)]
 pub(super) struct Scenario {
     pub(super) disk: SimulatedDisk,
@@ -70,13 +70,13 @@ pub(super) struct Scenario {
     pub(super) committed: u64,
     pub(super) term: u64,
     pub(super) now_ms: i64,
-    /// Where the log may begin: where it does, and where a removal that was under way puts it.
+    /// The log start offsets allowed after a crash: the current one, and that of any deletion in progress.
     pub(super) starts: Vec<i64>,
     flush: Option<(LogFlush, u64)>,
-    aside: Vec<PathBuf>,
+    pending_deletes: Vec<PathBuf>,
 }
 
-/// How a recovery ended.
+/// The result of recovering the journal and the log.
 pub(super) struct Opened {
     pub(super) journal: Journal,
     pub(super) group: GroupState,
@@ -84,11 +84,11 @@ pub(super) struct Opened {
     pub(super) recovered: Recovered,
 }
 
-/// Puts another disk over the simulated one.
+/// Wraps the simulated disk, for example with encryption.
 pub(super) type Layer = Box<dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk>>;
 
 thread_local! {
-    /// What log and journal of this thread's scenarios see the simulated disk through, if anything.
+    /// The disk wrapper, if any, for this thread's scenarios.
     pub(super) static LAYER: RefCell<Option<Layer>> = const { RefCell::new(None) };
 }
 
@@ -101,7 +101,7 @@ pub(super) fn files(disk: &SimulatedDisk) -> LogFiles {
     LogFiles::new(layered(disk), dir())
 }
 
-/// What a start does: the journal, then the log, then what the log says of the journal.
+/// Performs startup: opens the journal, recovers the log, and journals the outcome.
 pub(super) fn open(disk: &SimulatedDisk, config: &Arc<LogConfig>, now_ms: i64) -> Result<Opened, String> {
     let (journal, found) = Journal::open(layered(disk), &data_dir()).map_err(|error| error.to_string())?;
     let boot_id = disk.boot_id(Path::new("/")).map_err(|error| error.to_string())?;
@@ -159,7 +159,7 @@ impl Scenario {
             now_ms,
             starts: vec![0],
             flush: None,
-            aside: Vec::new(),
+            pending_deletes: Vec::new(),
         }
     }
 
@@ -178,8 +178,8 @@ impl Scenario {
         }
     }
 
-    /// A new term: its entry is in the journal, and synced, before any batch of it.
-    pub(super) fn begin_epoch(&mut self) -> Result<(), Down> {
+    /// Starts a new term, syncing its first entry to the journal before any batch.
+    pub(super) fn begin_epoch(&mut self) -> Result<(), NeedsRestart> {
         self.term += 1;
         let (index, end) = (self.last() + 1, self.log.end());
         let entry = RaftEntry {
@@ -201,7 +201,7 @@ impl Scenario {
             is_certain: written.is_ok(),
             batch: None,
         });
-        written.map_err(|_| Down)?;
+        written.map_err(|_| NeedsRestart)?;
         self.log.begin_epoch(self.term as i32);
         Ok(())
     }
@@ -212,7 +212,7 @@ impl Scenario {
         timestamps: &[i64],
         value_len: usize,
         producer: Option<(i64, i16, i32)>,
-    ) -> Result<bool, Down> {
+    ) -> Result<bool, NeedsRestart> {
         let mut builder = BatchBuilder::new(Codec::None);
         if let Some((id, epoch, sequence)) = producer {
             builder = builder.producer(id, epoch, sequence);
@@ -224,17 +224,18 @@ impl Scenario {
         self.append_built(builder.build(), timestamps)
     }
 
-    /// Appends a batch that is built, of records with these timestamps.
-    pub(super) fn append_built(&mut self, bytes: Bytes, timestamps: &[i64]) -> Result<bool, Down> {
+    /// Appends a prebuilt batch whose records have these timestamps. Returns `false` if the write failed cleanly.
+    pub(super) fn append_built(&mut self, bytes: Bytes, timestamps: &[i64]) -> Result<bool, NeedsRestart> {
         let header = BatchHeader::parse(&bytes).expect("just built");
         let result = self.log.append(&header, &bytes, self.term as i32, self.now_ms);
-        // A machine that stops in a write may have done all of it, and cuts nothing off any more.
-        let has_stopped = self.log.uncut == Some(Uncut::MaybeWhole) && self.disk.list(Path::new("/")).is_err();
+        // A machine that halts during a write may have completed it, and cannot roll it back.
+        let has_stopped =
+            self.log.failed_write == Some(FailedWrite::MaybeComplete) && self.disk.list(Path::new("/")).is_err();
         let (is_certain, start, end, header) = match &result {
             Ok(appended) => (true, appended.start, appended.end, appended.header),
             Err(_) if !self.log.is_poisoned() && !has_stopped => return Ok(false),
             Err(_) => {
-                // It may be there, or not.
+                // The batch may or may not be on disk.
                 let start = self.log.end();
                 let header = BatchHeader {
                     base_offset: start.offset,
@@ -269,7 +270,7 @@ impl Scenario {
                 Ok(true)
             }
             Ok(_) => Ok(true),
-            Err(_) => Err(Down),
+            Err(_) => Err(NeedsRestart),
         }
     }
 
@@ -298,7 +299,7 @@ impl Scenario {
         }
     }
 
-    /// A term, three batches, a roll, three batches, a flush.
+    /// A flushed log with one term and two segments of three batches each.
     pub(super) fn with_two_segments(config: LogConfig) -> Scenario {
         let mut scenario = Scenario::new(1, config);
         scenario.begin_epoch().expect("a healthy disk");
@@ -331,39 +332,43 @@ impl Scenario {
         }
     }
 
-    /// Syncs what was taken, and notes it.
-    pub(super) fn complete_flush(&mut self) -> Result<(), Down> {
+    /// Syncs the pending flush and journals the synced mark.
+    pub(super) fn complete_flush(&mut self) -> Result<(), NeedsRestart> {
         let Some((flush, index)) = self.flush.take() else {
             return Ok(());
         };
         if flush.sync().is_err() {
             self.log.poison("a sync failed".to_string());
-            return Err(Down);
+            return Err(NeedsRestart);
         }
         flush.finish();
         if self.log.is_current(&flush) {
             self.synced = self.synced.max(index);
-            self.note_mark(index, flush.end)?;
+            self.journal_mark(index, flush.end)?;
         }
-        if self.log.is_poisoned() { Err(Down) } else { Ok(()) }
+        if self.log.is_poisoned() {
+            Err(NeedsRestart)
+        } else {
+            Ok(())
+        }
     }
 
-    fn note_mark(&mut self, last_index: u64, end: LogPosition) -> Result<(), Down> {
+    fn journal_mark(&mut self, last_index: u64, end: LogPosition) -> Result<(), NeedsRestart> {
         let mark = mark(last_index, end);
         match self.journal.append_lazily(&[(GROUP, Record::SyncedMark(mark))], 0) {
-            Err(JournalError::Poisoned { .. }) => Err(Down),
+            Err(JournalError::Poisoned { .. }) => Err(NeedsRestart),
             _ => Ok(()),
         }
     }
 
-    pub(super) fn flush(&mut self) -> Result<(), Down> {
+    pub(super) fn flush(&mut self) -> Result<(), NeedsRestart> {
         self.complete_flush()?;
         self.take_flush(false);
         self.complete_flush()
     }
 
-    pub(super) fn sync_journal(&mut self) -> Result<(), Down> {
-        self.journal.sync().map(drop).map_err(|_| Down)
+    pub(super) fn sync_journal(&mut self) -> Result<(), NeedsRestart> {
+        self.journal.sync().map(drop).map_err(|_| NeedsRestart)
     }
 
     pub(super) fn commit(&mut self, index: u64) {
@@ -373,34 +378,34 @@ impl Scenario {
         }
     }
 
-    /// Another leader overrules the entries from `index` on.
-    pub(super) fn truncate(&mut self, index: u64) -> Result<(), Down> {
+    /// Truncates the entries from `index` on, as a follower does for a new leader.
+    pub(super) fn truncate(&mut self, index: u64) -> Result<(), NeedsRestart> {
         assert!(index > self.committed);
         let to = self.end_of(index - 1);
         let marked = self.journal.group(GROUP).and_then(|group| group.synced_mark);
         if marked.is_some_and(|mark| mark.last_index >= index) {
             let lower = Record::SyncedMark(mark(index - 1, to));
             let lowered = self.journal.append(&[(GROUP, lower)]).and_then(|_| self.journal.sync());
-            lowered.map_err(|_| Down)?;
+            lowered.map_err(|_| NeedsRestart)?;
         }
         for entry in &mut self.entries[index as usize - 1..] {
             entry.is_certain = false;
         }
         let was_synced = self.synced >= index;
         self.synced = self.synced.min(index - 1);
-        self.log.truncate_to(to).map_err(|_| Down)?;
+        self.log.truncate_to(to).map_err(|_| NeedsRestart)?;
         let mut records = vec![(GROUP, Record::Cut { from_index: index })];
         if was_synced {
             records.push((GROUP, Record::SyncedMark(mark(index - 1, self.log.end()))));
         }
         let noted = self.journal.append(&records).and_then(|_| self.journal.sync());
-        noted.map_err(|_| Down)?;
+        noted.map_err(|_| NeedsRestart)?;
         self.entries.truncate(index as usize - 1);
         Ok(())
     }
 
-    /// Removes what has expired; answers whether anything had.
-    pub(super) fn retain(&mut self) -> Result<bool, Down> {
+    /// Returns whether any segment was removed.
+    pub(super) fn run_retention(&mut self) -> Result<bool, NeedsRestart> {
         let Ok(Some(base)) = self.log.expired_before(self.now_ms) else {
             return Ok(false);
         };
@@ -408,7 +413,7 @@ impl Scenario {
         if !self.log.remembers_producers(base, self.log.end().offset) {
             return Ok(false);
         }
-        // The log shall never begin behind what is committed.
+        // The log must never start after the commit index.
         let anchor = self.committed_anchor(base);
         let records = [
             (GROUP, Record::SyncedMark(mark(self.last(), self.log.end()))),
@@ -417,35 +422,34 @@ impl Scenario {
         ];
         let start = base.max(self.log.reader().start_offset());
         self.starts.push(start);
-        let noted = self.journal.append(&records).and_then(|_| self.journal.sync());
-        noted.map_err(|_| Down)?;
+        let journaled = self.journal.append(&records).and_then(|_| self.journal.sync());
+        journaled.map_err(|_| NeedsRestart)?;
         self.starts = vec![start];
-        let aside = self.log.remove_before(base).map_err(|_| Down)?;
-        self.aside.extend(aside);
+        let paths = self.log.remove_before(base).map_err(|_| NeedsRestart)?;
+        self.pending_deletes.extend(paths);
         Ok(true)
     }
 
-    /// Deletes what lies below `offset`, as a request does: at most the end of what is committed and synced.
-    pub(super) fn delete_records(&mut self, offset: i64) -> Result<(), Down> {
-        if !self.log.plan_start(offset).map_err(|_| Down)? {
+    /// Performs DeleteRecords up to `offset`, which must be committed and synced.
+    pub(super) fn delete_records(&mut self, offset: i64) -> Result<(), NeedsRestart> {
+        if !self.log.plan_start(offset).map_err(|_| NeedsRestart)? {
             return Ok(());
         }
         self.starts.push(offset);
         let noted = self.journal.append(&[(GROUP, Record::StartOffset { offset })]);
-        noted.map_err(|_| Down)?;
+        noted.map_err(|_| NeedsRestart)?;
         self.log.note_start(offset);
-        self.journal.sync().map_err(|_| Down)?;
+        self.journal.sync().map_err(|_| NeedsRestart)?;
         self.starts = vec![offset];
         assert_eq!(self.log.advance_start(offset), offset);
         Ok(())
     }
 
-    /// What is to be removed later.
-    pub(super) fn put_aside(&mut self, paths: Vec<PathBuf>) {
-        self.aside.extend(paths);
+    pub(super) fn schedule_deletes(&mut self, paths: Vec<PathBuf>) {
+        self.pending_deletes.extend(paths);
     }
 
-    /// The anchor of the segment at `base`, which may become Raft's first.
+    /// The anchor for the segment at `base`, capped at the commit index so that the Raft log can start there.
     pub(super) fn committed_anchor(&self, base: i64) -> Anchor {
         let mut anchor = self.anchor(base);
         anchor.index = anchor.index.min(self.committed);
@@ -456,33 +460,32 @@ impl Scenario {
         anchor
     }
 
-    /// What waits for its removal.
-    pub(super) fn aside(&self) -> &[PathBuf] {
-        &self.aside
+    pub(super) fn pending_deletes(&self) -> &[PathBuf] {
+        &self.pending_deletes
     }
 
-    pub(super) fn remove_aside(&mut self) {
-        for path in self.aside.drain(..) {
+    pub(super) fn delete_pending(&mut self) {
+        for path in self.pending_deletes.drain(..) {
             let _ = self.log.files.remove_aside(&path);
         }
     }
 
-    /// An orderly stop.
-    pub(super) fn stop(&mut self) -> Result<(), Down> {
+    /// Shuts down cleanly.
+    pub(super) fn stop(&mut self) -> Result<(), NeedsRestart> {
         self.complete_flush()?;
         self.take_flush(true);
         self.complete_flush()?;
-        self.note_mark(self.last(), self.log.end())?;
-        self.journal.stopped().map(drop).map_err(|_| Down)
+        self.journal_mark(self.last(), self.log.end())?;
+        self.journal.stopped().map(drop).map_err(|_| NeedsRestart)
     }
 
-    /// Opens it again, as the stopped process left it. What is not in the recovered log is forgotten.
+    /// Continues with a recovered log, dropping lost entries from the model.
     pub(super) fn reopen(&mut self, opened: Opened) {
         self.flush = None;
-        self.aside.clear();
+        self.pending_deletes.clear();
         let last = opened.recovered.last_index;
         self.entries.truncate(last as usize);
-        // An entry of the journal may have stood behind a roll that is gone.
+        // A journal entry's position may refer to a segment roll that was lost.
         let mut end = LogPosition::default();
         for entry in &mut self.entries {
             entry.is_certain = true;
@@ -514,7 +517,7 @@ impl Scenario {
         seen
     }
 
-    /// Epoch, last sequence and last offset of each producer without transactions, by the entries.
+    /// The model's epoch, last sequence and last offset for each non-transactional producer.
     pub(super) fn producers(&self) -> BTreeMap<i64, (i16, i32, i64)> {
         let mut producers = BTreeMap::new();
         let is_idempotent = |batch: &&Batch| batch.header.has_producer() && !batch.header.is_of_transaction();
@@ -536,7 +539,7 @@ impl Scenario {
     }
 }
 
-/// What a restart found.
+/// A summary of a recovery.
 #[derive(Debug)]
 pub(super) struct Restart {
     pub(super) stop: StopKind,

@@ -1,4 +1,4 @@
-//! Transactions in a log: what the model and the compaction world do with them and check of them, and single cases.
+//! Transaction helpers and checks shared by the model and compaction tests.
 
 mod cases;
 
@@ -15,18 +15,18 @@ use crate::record_batch::{BatchBuilder, Marker};
 /// Producers from this id on write in transactions.
 pub(super) const FIRST_PRODUCER: i64 = 100_000;
 
-/// What a scan of all batches that were ever appended says.
+/// Transaction outcomes, computed by scanning the model's batches.
 #[derive(Default)]
-pub(super) struct Scanned {
+pub(super) struct TxnOutcomes {
     /// The base offsets of the batches of each producer's open transaction.
     open: BTreeMap<i64, Vec<i64>>,
-    /// Those of aborted batches.
+    /// Base offsets of the aborted batches.
     pub(super) aborted: BTreeSet<i64>,
 }
 
-impl Scanned {
+impl TxnOutcomes {
     pub(super) fn below(scenario: &Scenario, end: i64) -> Self {
-        let mut scanned = Scanned::default();
+        let mut scanned = TxnOutcomes::default();
         for batch in scenario
             .batches()
             .filter(|it| it.header.base_offset < end && it.header.is_of_transaction())
@@ -52,7 +52,7 @@ pub(super) fn marker(producer_id: i64, commits: bool) -> Marker {
     }
 }
 
-/// A batch in this producer's transaction, still without records.
+/// An empty builder for the producer's next transactional batch.
 pub(super) fn builder(scenario: &Scenario, codec: Codec, id: i64) -> BatchBuilder {
     let last = scenario
         .log
@@ -62,20 +62,21 @@ pub(super) fn builder(scenario: &Scenario, codec: Codec, id: i64) -> BatchBuilde
     BatchBuilder::new(codec).producer(id, 0, last + 1).transactional()
 }
 
-/// The base offsets of the batches with records that a consumer with `read_committed` takes, who does as Kafka's clients do.
+/// Reads like a Kafka `read_committed` consumer, and returns the base offsets of the batches that it delivers.
 pub(super) fn consume(reader: &LogReader, mut from: i64, max_bytes: u64) -> Result<Vec<i64>, String> {
     let (stable, mut taken) = (reader.watermarks().stable, Vec::new());
     while let Some(fetched) = reader
         .fetch_stable(from, stable, max_bytes, false)
         .map_err(|error| error.to_string())?
     {
-        let (mut told, mut aborting) = (fetched.aborted, BTreeSet::new());
+        let (mut aborted, mut aborting) = (fetched.aborted, BTreeSet::new());
         let mut bytes = Bytes::from(fetched.slice.read().map_err(|error| error.to_string())?);
         while !bytes.is_empty() {
             let header = BatchHeader::parse(&bytes).expect("a header");
             let marker = Marker::read(&header, &bytes.split_to(header.size()));
             aborting.extend(
-                told.extract_if(.., |it| it.first_offset <= header.last_offset())
+                aborted
+                    .extract_if(.., |it| it.first_offset <= header.last_offset())
                     .map(|it| it.producer_id),
             );
             if marker.is_some_and(|marker| !marker.commits) {
@@ -88,24 +89,27 @@ pub(super) fn consume(reader: &LogReader, mut from: i64, max_bytes: u64) -> Resu
             from = header.next_offset();
         }
         let is_at_gap = from < reader.first_uncleaned();
-        assert!(told.is_empty() || is_at_gap, "{told:?} begin behind what was fetched");
+        assert!(
+            aborted.is_empty() || is_at_gap,
+            "{aborted:?} begin behind what was fetched"
+        );
     }
     Ok(taken)
 }
 
-/// The last stable offset is that of a scan, and a consumer from anywhere takes all that is there below it and was not aborted.
-/// `is_there` says which batches with records the log has. A disk with faults may refuse.
-pub(super) fn check(scenario: &Scenario, random: &mut Random, is_there: impl Fn(i64) -> bool) -> Result<(), String> {
+/// Checks the last stable offset against the model, and that a consumer gets exactly the non-aborted batches below it.
+/// `exists` tells which batches the log still has. Returns an error on an injected disk fault.
+pub(super) fn check(scenario: &Scenario, random: &mut Random, exists: impl Fn(i64) -> bool) -> Result<(), String> {
     let reader = scenario.log.reader();
     let (start, Watermarks { committed, stable }) = (reader.start_offset(), reader.watermarks());
-    let scanned = Scanned::below(scenario, committed.offset);
+    let scanned = TxnOutcomes::below(scenario, committed.offset);
     let first = scanned.open.values().map(|offsets| offsets[0].max(start)).min();
     assert_eq!(
         stable.offset,
         first.unwrap_or(i64::MAX).min(committed.offset),
         "the last stable offset"
     );
-    let open = Scanned::below(scenario, i64::MAX).open;
+    let open = TxnOutcomes::below(scenario, i64::MAX).open;
     assert_eq!(reader.is_in_transaction(), !open.is_empty());
     for (id, offsets) in open {
         assert_eq!(
@@ -123,7 +127,7 @@ pub(super) fn check(scenario: &Scenario, random: &mut Random, is_there: impl Fn(
                 && !header.attributes.is_control()
                 && header.record_count > 0
                 && !scanned.aborted.contains(&header.base_offset)
-                && is_there(header.base_offset)
+                && exists(header.base_offset)
         };
         let expected = scenario.batches().map(|batch| batch.header).filter(is_taken);
         let expected: Vec<_> = expected.map(|header| header.base_offset).collect();
@@ -136,12 +140,12 @@ pub(super) fn check(scenario: &Scenario, random: &mut Random, is_there: impl Fn(
     Ok(())
 }
 
-/// Something befalls a `.txnindex`, and the log has forgotten what it can.
-pub(super) fn harm_an_index(scenario: &Scenario, random: &mut Random) {
+/// Removes, empties or corrupts a random `.txnindex`, and unloads the cached indexes.
+pub(super) fn corrupt_txn_index(scenario: &Scenario, random: &mut Random) {
     let names = scenario.names(TXN_INDEX);
     if let Some(name) = names.get(random.below(names.len() as u64) as usize) {
         let (disk, path) = (files(&scenario.disk).disk, dir().join(name));
-        // The disk may refuse that, too.
+        // This may hit an injected fault too.
         let _ = match random.below(3) {
             0 => disk.remove_file(&path),
             1 => disk.open(&path).and_then(|file| file.set_len(0)),

@@ -1,4 +1,4 @@
-//! Cuts of what was never committed.
+//! Tests of truncating uncommitted entries.
 
 use super::super::*;
 use super::model::check;
@@ -6,7 +6,7 @@ use super::scenario::Scenario;
 use crate::disk::simulated::Keep;
 
 #[test]
-fn a_cut_goes_over_segments_and_survives_a_power_cut_at_once() {
+fn truncation_across_segments_survives_immediate_power_loss() {
     for index in 2..=7 {
         let mut scenario = Scenario::with_two_segments(LogConfig::default());
         scenario.truncate(index).unwrap();
@@ -19,7 +19,7 @@ fn a_cut_goes_over_segments_and_survives_a_power_cut_at_once() {
 }
 
 #[test]
-fn a_cut_to_the_end_of_a_sealed_segment_leaves_the_next_one_empty() {
+fn truncation_to_segment_boundary_leaves_next_segment_empty() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.truncate(5).unwrap();
     assert_eq!(scenario.names(LOG).len(), 2);
@@ -32,7 +32,7 @@ fn a_cut_to_the_end_of_a_sealed_segment_leaves_the_next_one_empty() {
 }
 
 #[test]
-fn after_a_cut_into_a_sealed_segment_its_indexes_go_on() {
+fn indexes_stay_valid_after_truncation_into_sealed_segment() {
     let config = LogConfig {
         index_interval_bytes: 0,
         ..LogConfig::default()
@@ -50,7 +50,7 @@ fn after_a_cut_into_a_sealed_segment_its_indexes_go_on() {
 }
 
 #[test]
-fn a_kill_at_any_moment_of_a_cut_leaves_no_gap() {
+fn crash_during_truncation_leaves_no_gap() {
     for step in 1..30 {
         for is_kill in [true, false] {
             let mut scenario = Scenario::with_two_segments(LogConfig::default());
@@ -71,7 +71,7 @@ fn a_kill_at_any_moment_of_a_cut_leaves_no_gap() {
 }
 
 #[test]
-fn a_flush_that_a_cut_overtook_writes_no_snapshot_and_does_not_count() {
+fn truncation_invalidates_flush_in_progress() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
     scenario.append_some(4);
@@ -85,7 +85,7 @@ fn a_flush_that_a_cut_overtook_writes_no_snapshot_and_does_not_count() {
 }
 
 #[test]
-fn a_cut_drops_the_snapshots_above_it_for_good() {
+fn truncation_durably_removes_later_snapshots() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
     for _ in 0..2 {
@@ -105,7 +105,7 @@ fn a_cut_drops_the_snapshots_above_it_for_good() {
 
 #[test]
 #[should_panic(expected = "a cut below the high watermark")]
-fn what_is_committed_is_never_cut() {
+fn truncation_below_high_watermark_panics() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.commit(7);
     let to = scenario.end_of(6);

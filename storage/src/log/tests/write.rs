@@ -5,7 +5,7 @@ use super::scenario::{Scenario, dir};
 use crate::disk::simulated::{Fault, Keep};
 
 #[test]
-fn a_batch_is_stamped_and_otherwise_as_it_came() {
+fn append_changes_only_offset_and_leader_epoch() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
     scenario.append_some(2);
@@ -22,7 +22,7 @@ fn a_batch_is_stamped_and_otherwise_as_it_came() {
 }
 
 #[test]
-fn a_full_disk_refuses_one_append_and_takes_the_next() {
+fn append_succeeds_again_after_disk_full() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
     scenario.append_some(1);
@@ -36,7 +36,7 @@ fn a_full_disk_refuses_one_append_and_takes_the_next() {
 }
 
 #[test]
-fn a_failed_write_leaves_nothing_that_a_power_cut_could_bring_back() {
+fn failed_write_does_not_reappear_after_power_loss() {
     for seed in 0..40 {
         let mut scenario = Scenario::new(seed, LogConfig::default());
         scenario.begin_epoch().unwrap();
@@ -50,7 +50,7 @@ fn a_failed_write_leaves_nothing_that_a_power_cut_could_bring_back() {
 }
 
 #[test]
-fn an_append_that_fails_after_the_roll_leaves_the_roll_to_be_told_by_the_next() {
+fn next_append_reports_roll_of_failed_append() {
     let config = LogConfig {
         segment_bytes: 400,
         ..LogConfig::default()
@@ -58,7 +58,7 @@ fn an_append_that_fails_after_the_roll_leaves_the_roll_to_be_told_by_the_next() 
     let mut scenario = Scenario::new(1, config);
     scenario.begin_epoch().unwrap();
     scenario.append_some(2);
-    // The index files and the segment are made, then the write fails.
+    // The roll succeeds, then the write fails.
     scenario.disk.fail_next(Fault::WriteError, &scenario.path(2, LOG), 1);
     assert!(!scenario.append(&[1], 100, None).unwrap());
     assert_eq!(scenario.log.end().segment_base, 2);
@@ -96,7 +96,7 @@ fn a_segment_is_rolled_by_size_by_age_and_when_its_index_is_full() {
 }
 
 #[test]
-fn a_failed_sync_is_for_the_owner_to_poison_and_a_poisoned_log_takes_nothing() {
+fn log_poisoned_by_failed_sync_rejects_writes() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
     scenario.append_some(1);
@@ -107,7 +107,7 @@ fn a_failed_sync_is_for_the_owner_to_poison_and_a_poisoned_log_takes_nothing() {
 }
 
 #[test]
-fn names_in_doubt_after_a_checkpoint_poison_the_log() {
+fn failed_directory_sync_in_checkpoint_poisons_log() {
     let mut scenario = Scenario::with_two_segments(LogConfig::default());
     scenario.roll();
     scenario.append_some(1);

@@ -1,4 +1,4 @@
-//! Compares the index files of a segment with its batches, as a walk meets them.
+//! Checks a segment's offset and time indexes against its batches during verification.
 
 use super::super::files::{INDEX, LogFiles, TIME_INDEX};
 use super::Verified;
@@ -7,47 +7,47 @@ use crate::offset_index::{OffsetEntry, OffsetIndexView};
 use crate::record_batch::BatchHeader;
 use crate::time_index::{TimeEntry, TimeIndexView};
 
-/// The index entries of one segment that no batch has met yet, the next one last.
-pub(super) struct Indexes {
+/// The index entries of one segment that are not yet matched to a batch, in reverse order.
+pub(super) struct IndexChecker {
     offsets: Vec<OffsetEntry>,
     times: Vec<TimeEntry>,
-    /// What the time index ends with, −1 for nothing; `None` where there is none.
+    /// The last timestamp in the time index: −1 if it is empty, `None` if it is missing.
     last_time: Option<i64>,
     newest: i64,
 }
 
-impl Indexes {
-    /// A missing file is no finding: after a crash it is made when it is asked for.
+impl IndexChecker {
+    /// A missing file is not reported, since it is rebuilt on demand.
     pub(super) fn read(
         files: &LogFiles,
         base: i64,
         size: u64,
-        vouched: i64,
-        aside: &str,
-        seen: &mut Verified,
-    ) -> Indexes {
-        let mut indexes = Indexes {
+        trusted_end: i64,
+        staged: &str,
+        report: &mut Verified,
+    ) -> IndexChecker {
+        let mut indexes = IndexChecker {
             offsets: Vec::new(),
             times: Vec::new(),
             last_time: None,
             newest: -1,
         };
-        let path = files.path(base, &format!("{INDEX}{aside}"));
+        let path = files.path(base, &format!("{INDEX}{staged}"));
         if let Ok(bytes) = read_file(&*files.disk, &path) {
             match OffsetIndexView::new(base, &bytes).and_then(|view| view.sanity_check(size).map(|()| view)) {
-                Ok(view) => indexes.offsets = view.iter().take_while(|entry| entry.offset < vouched).collect(),
-                Err(error) if vouched == i64::MAX => seen.found(&path, error.to_string()),
+                Ok(view) => indexes.offsets = view.iter().take_while(|entry| entry.offset < trusted_end).collect(),
+                Err(error) if trusted_end == i64::MAX => report.add_finding(&path, error.to_string()),
                 Err(_) => {}
             }
         }
-        let path = files.path(base, &format!("{TIME_INDEX}{aside}"));
+        let path = files.path(base, &format!("{TIME_INDEX}{staged}"));
         if let Ok(bytes) = read_file(&*files.disk, &path) {
             match TimeIndexView::new(base, &bytes).and_then(|view| view.sanity_check(i64::MAX).map(|()| view)) {
                 Ok(view) => {
-                    indexes.times = view.iter().take_while(|entry| entry.offset < vouched).collect();
+                    indexes.times = view.iter().take_while(|entry| entry.offset < trusted_end).collect();
                     indexes.last_time = Some(view.last().map_or(-1, |last| last.timestamp));
                 }
-                Err(error) if vouched == i64::MAX => seen.found(&path, error.to_string()),
+                Err(error) if trusted_end == i64::MAX => report.add_finding(&path, error.to_string()),
                 Err(_) => {}
             }
         }
@@ -56,13 +56,13 @@ impl Indexes {
         indexes
     }
 
-    pub(super) fn see(
+    pub(super) fn check_batch(
         &mut self,
         files: &LogFiles,
         base: i64,
         header: &BatchHeader,
         position: u64,
-        seen: &mut Verified,
+        report: &mut Verified,
     ) {
         self.newest = self.newest.max(header.max_timestamp);
         while let Some(entry) = self
@@ -77,7 +77,7 @@ impl Indexes {
                     "it maps offset {} to the batch at byte {}, which does not match the segment",
                     entry.offset, entry.position
                 );
-                seen.found(&files.path(base, INDEX), reason);
+                report.add_finding(&files.path(base, INDEX), reason);
             }
         }
         while let Some(entry) = self.times.last().copied().filter(|e| e.offset <= header.last_offset()) {
@@ -87,24 +87,24 @@ impl Indexes {
                 let reason = format!(
                     "it has {timestamp} as the largest timestamp up to offset {offset}, which does not match the segment"
                 );
-                seen.found(&files.path(base, TIME_INDEX), reason);
+                report.add_finding(&files.path(base, TIME_INDEX), reason);
             }
         }
     }
 
-    /// Behind the last batch: nothing may be left, and a sealed segment's newest time is the last.
-    pub(super) fn end(self, files: &LogFiles, base: i64, is_sealed: bool, seen: &mut Verified) {
+    /// Reports unmatched entries, and checks that a sealed segment's time index ends with its largest timestamp.
+    pub(super) fn end(self, files: &LogFiles, base: i64, is_sealed: bool, report: &mut Verified) {
         if let Some(entry) = self.offsets.last() {
             let reason = format!("offset {} is not in the segment", entry.offset);
-            seen.found(&files.path(base, INDEX), reason);
+            report.add_finding(&files.path(base, INDEX), reason);
         }
         if let Some(entry) = self.times.last() {
             let reason = format!("offset {} is not in the segment", entry.offset);
-            seen.found(&files.path(base, TIME_INDEX), reason);
+            report.add_finding(&files.path(base, TIME_INDEX), reason);
         }
         if is_sealed && self.last_time.is_some_and(|last| last != self.newest) {
             let reason = format!("it does not end with the largest timestamp, {}", self.newest);
-            seen.found(&files.path(base, TIME_INDEX), reason);
+            report.add_finding(&files.path(base, TIME_INDEX), reason);
         }
     }
 }

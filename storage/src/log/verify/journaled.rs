@@ -1,12 +1,12 @@
-//! What the journal says of a log: where it begins, how far it was synced, and in which term each batch was written.
+//! Checks a log against the journal: its start, its synced mark, and the term of each batch.
 
 use super::super::files::{CLEANED, LOG, parse_name};
-use super::super::recovery::{StopKind, has_dropped, has_synced, log_start, start, synced_mark, term_at};
+use super::super::recovery::{StopKind, has_synced, is_trimmed, log_start, raft_start, synced_mark, term_at};
 use crate::disk::Entry;
 use crate::journal::{GroupState, SyncedMark};
 use crate::record_batch::BatchHeader;
 
-/// What the journal says of a log, and how the broker stopped.
+/// A log's journal state, and how the broker stopped.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Journaled<'a> {
     pub(super) group: &'a GroupState,
@@ -14,43 +14,42 @@ pub(super) struct Journaled<'a> {
 }
 
 impl Journaled<'_> {
-    /// Takes a segment that the cleaner has written, and that waits to be put in its place, for what it replaces: the next
-    /// start goes on with that. Answers its base offset where it waits.
-    pub(super) fn replace(&self, entries: &[Entry], bases: &mut Vec<i64>) -> Option<i64> {
+    /// Applies a committed but unfinished segment swap to `bases`, as recovery would. Returns the new segment's base
+    /// offset if it still has its `.cleaned` name.
+    pub(super) fn apply_pending_swap(&self, entries: &[Entry], bases: &mut Vec<i64>) -> Option<i64> {
         let cleaned = self.group.cleaned.get(&self.group.replacing?)?;
         let (base, end) = (cleaned.base_offset, cleaned.end_offset);
         bases.retain(|&other| !(base < other && other < end));
-        let aside = format!("{LOG}.{CLEANED}");
-        let waits = entries
+        let staged = format!("{LOG}.{CLEANED}");
+        let is_pending = entries
             .iter()
-            .any(|entry| parse_name(&entry.name) == Some((base, &aside)));
-        if waits && !bases.contains(&base) {
+            .any(|entry| parse_name(&entry.name) == Some((base, &staged)));
+        if is_pending && !bases.contains(&base) {
             bases.push(base);
             bases.sort_unstable();
         }
-        waits.then_some(base)
+        is_pending.then_some(base)
     }
 
-    /// Drops the segments that retention was removing: the next start goes on with that.
+    /// Drops the segments that an interrupted retention run left behind, as recovery would.
     pub(super) fn drop_expired(&self, bases: &mut Vec<i64>) {
         let start = log_start(self.group);
-        if has_dropped(self.group) && bases.contains(&start) {
+        if is_trimmed(self.group) && bases.contains(&start) {
             bases.retain(|&base| base >= start);
         }
     }
 
-    /// Where the log must begin: nowhere, where nothing of it was synced.
+    /// The expected log start, or `None` if nothing was ever synced.
     pub(super) fn start(&self) -> Option<i64> {
         has_synced(self.group).then(|| log_start(self.group))
     }
 
-    /// The mark, where it vouches for anything.
+    /// The synced mark, if it covers any data.
     pub(super) fn mark(&self) -> Option<SyncedMark> {
         synced_mark(self.group).filter(|_| has_synced(self.group))
     }
 
-    /// The batch of the segment at `base` that ends at byte `end` is the last below the mark, or behind it: does the mark
-    /// fit it? And is it of the term that the journal says?
+    /// Checks the batch at bytes `begin..end` of segment `base` against the journal's term and synced mark.
     pub(super) fn check(&self, header: &BatchHeader, base: i64, begin: u64, end: u64) -> Result<(), String> {
         if let Some(term) = term_at(self.group, header.base_offset)
             && i64::from(header.leader_epoch) != term as i64
@@ -64,8 +63,8 @@ impl Journaled<'_> {
             .map_or(Ok(()), |mark| check_mark(&mark, header, base, begin, end))
     }
 
-    /// Why a log whose good batches end at `end` lacks some, where it does.
-    pub(super) fn lacks(&self, bases: &[i64], end: i64) -> Option<String> {
+    /// Describes the synced data that is missing, if any, from a log that ends at `end`.
+    pub(super) fn missing_data(&self, bases: &[i64], end: i64) -> Option<String> {
         let mark = self.mark()?;
         if end < mark.next_offset {
             return Some(format!(
@@ -73,25 +72,24 @@ impl Journaled<'_> {
                 mark.next_offset
             ));
         }
-        let is_there = bases.contains(&mark.segment_base);
-        (!is_there).then(|| format!("the journal records a segment at offset {}", mark.segment_base))
+        let exists = bases.contains(&mark.segment_base);
+        (!exists).then(|| format!("the journal records a segment at offset {}", mark.segment_base))
     }
 
-    /// Whether what is bad at `offset` was never synced and is what the next start cuts: all that is there after a power
-    /// cut, and the write that a kill cut off.
-    pub(super) fn is_tail(&self, offset: i64, is_cut_off: bool) -> bool {
-        let synced = self.mark().map_or(start(self.group), |mark| mark.next_offset);
+    /// Whether invalid data at `offset` is a torn tail: any unsynced data after a power loss, or a partial last write
+    /// after a kill.
+    pub(super) fn is_torn_tail(&self, offset: i64, ends_mid_batch: bool) -> bool {
+        let synced = self.mark().map_or(raft_start(self.group), |mark| mark.next_offset);
         offset >= synced
             && match self.stop {
                 StopKind::Clean => false,
-                StopKind::Killed => is_cut_off,
+                StopKind::Killed => ends_mid_batch,
                 StopKind::Rebooted => true,
             }
     }
 }
 
-/// Whether `mark` stands at the end of a batch, where it lies in this one: of the segment at `base`, from byte `begin` to
-/// `end`.
+/// If `mark` falls in the batch at bytes `begin..end` of segment `base`, checks that it is exactly at the batch's end.
 pub(in crate::log) fn check_mark(
     mark: &SyncedMark,
     header: &BatchHeader,

@@ -67,7 +67,7 @@ fn marker(producer_epoch: i16, coordinator_epoch: i32) -> ProducedBatch {
     marker.batch(0)
 }
 
-fn is_misfit(result: Result<SequenceCheck, SequenceError>) -> bool {
+fn is_invalid_txn_state(result: Result<SequenceCheck, SequenceError>) -> bool {
     matches!(result, Err(SequenceError::TransactionState { .. }))
 }
 
@@ -76,7 +76,7 @@ fn is_stale(result: Result<SequenceCheck, SequenceError>) -> bool {
 }
 
 #[test]
-fn a_marker_is_kafkas_control_batch() {
+fn marker_matches_kafka_control_batch_format() {
     let batch = marker(2, 0x0102);
     assert_eq!(
         batch.bytes[crate::record_batch::HEADER_LEN..],
@@ -91,23 +91,23 @@ fn a_marker_is_kafkas_control_batch() {
 }
 
 #[test]
-fn a_transaction_begins_on_its_coordinators_word_and_goes_on_without() {
+fn only_first_batch_of_transaction_needs_verification() {
     let mut leader = Leader::new(10);
-    assert!(is_misfit(leader.append(&records(0, 0), Admitted::IfOpen)));
+    assert!(is_invalid_txn_state(leader.append(&records(0, 0), Admitted::IfOpen)));
     leader.begin(0, 0).unwrap();
     assert_eq!(leader.states.admission(ID, 0, LEADER, 1), Ok(Admission::Open));
     leader.append(&records(0, 1), Admitted::IfOpen).unwrap();
     let plain = built(BatchBuilder::new(Codec::None).producer(ID, 0, 2));
-    assert!(is_misfit(leader.append(&plain, Admitted::Unchecked)));
+    assert!(is_invalid_txn_state(leader.append(&plain, Admitted::Unchecked)));
     leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
-    assert!(is_misfit(leader.append(&records(0, 2), Admitted::IfOpen)));
+    assert!(is_invalid_txn_state(leader.append(&records(0, 2), Admitted::IfOpen)));
     let repeat = leader.append(&records(0, 1), Admitted::IfOpen);
     assert!(matches!(repeat, Ok(SequenceCheck::Duplicate { base_offset: 1, .. })));
     leader.append(&records(0, 2), Admitted::Unchecked).unwrap();
 }
 
-/// Whether a batch is refused whose guard was given out before its producer's first marker.
-fn refuses_after_marker(between: impl Fn(&mut ProducerStates)) -> bool {
+/// Whether a batch is rejected if its verification started before the producer's first marker.
+fn rejects_after_marker(between: impl Fn(&mut ProducerStates)) -> bool {
     let mut leader = Leader::new(10);
     let guard = leader.guard(0);
     leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
@@ -116,10 +116,10 @@ fn refuses_after_marker(between: impl Fn(&mut ProducerStates)) -> bool {
 }
 
 #[test]
-fn a_word_counts_for_nothing_after_a_marker_or_another_leader() {
-    assert!(refuses_after_marker(|_| ()));
-    assert!(refuses_after_marker(|states| assert_eq!(states.expire(10, 1), 1)));
-    assert!(refuses_after_marker(|states| {
+fn verification_is_stale_after_marker_or_leader_change() {
+    assert!(rejects_after_marker(|_| ()));
+    assert!(rejects_after_marker(|states| assert_eq!(states.expire(10, 1), 1)));
+    assert!(rejects_after_marker(|states| {
         let mut again = ProducerStates::decode_snapshot(&states.encode_snapshot(), 10).unwrap();
         again.adopt_below(states, 1);
         *states = again;
@@ -133,9 +133,9 @@ fn a_word_counts_for_nothing_after_a_marker_or_another_leader() {
     )));
 }
 
-/// A producer of version 2 is told its next epoch before the markers are written, and sends at once.
+/// With transaction version 2, a producer learns its next epoch and can send before the markers are written.
 #[test]
-fn the_marker_of_the_transaction_before_leaves_a_word_of_version_2_in_force() {
+fn previous_transactions_marker_does_not_invalidate_v2_verification() {
     let mut leader = Leader::new(10);
     leader.begin(0, 0).unwrap();
     let next = Admitted::Verified(leader.guard(1).bumping_epochs());
@@ -151,14 +151,14 @@ fn the_marker_of_the_transaction_before_leaves_a_word_of_version_2_in_force() {
 
 #[cfg(feature = "test-support")]
 #[test]
-fn a_guard_that_outlives_a_marker_is_caught() {
+fn planted_stale_verification_bug_is_caught() {
     crate::planted::plant(Some(Bug::GuardOutlivesMarker));
-    assert!(!refuses_after_marker(|_| ()));
+    assert!(!rejects_after_marker(|_| ()));
     crate::planted::plant(None);
 }
 
 #[test]
-fn markers_of_old_producers_and_old_coordinators_are_refused() {
+fn rejects_markers_with_stale_producer_or_coordinator_epoch() {
     let is_old = |result| matches!(result, Err(SequenceError::InvalidProducerEpoch { .. }));
     let mut leader = Leader::new(10);
     leader.begin(1, 0).unwrap();
@@ -182,7 +182,7 @@ fn markers_of_old_producers_and_old_coordinators_are_refused() {
 }
 
 #[test]
-fn an_unknown_producer_of_version_2_begins_with_sequence_0() {
+fn unknown_v2_producer_must_start_at_sequence_zero() {
     let mut leader = Leader::new(10);
     let admitted = Admitted::Verified(leader.guard(0).bumping_epochs());
     let refused = leader.append(&records(0, 5), admitted);
@@ -191,9 +191,9 @@ fn an_unknown_producer_of_version_2_begins_with_sequence_0() {
 }
 
 #[test]
-fn a_coordinators_batches_have_no_sequence() {
+fn coordinator_batches_skip_sequence_check() {
     let mut leader = Leader::new(10);
-    assert!(is_misfit(leader.append(&records(0, -1), Admitted::IfOpen)));
+    assert!(is_invalid_txn_state(leader.append(&records(0, -1), Admitted::IfOpen)));
     leader
         .append(&records(0, -1), Admitted::Verified(leader.guard(0).bumping_epochs()))
         .unwrap();
@@ -203,33 +203,33 @@ fn a_coordinators_batches_have_no_sequence() {
 }
 
 #[test]
-fn a_producer_whose_transaction_has_ended_makes_room_where_that_is_short() {
+fn producer_with_ended_transaction_expires_early_near_limit() {
     const DAY_MS: i64 = 86_400_000;
-    for (most, forgotten) in [(1, 1), (10, 0)] {
-        let mut leader = Leader::new(most);
+    for (max, expired) in [(1, 1), (10, 0)] {
+        let mut leader = Leader::new(max);
         leader.begin(0, 0).unwrap();
         assert_eq!(leader.states.expire(60_000, DAY_MS), 0, "it is open");
         leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
         assert_eq!(leader.states.expire(59_999, DAY_MS), 0);
-        assert_eq!(leader.states.expire(60_000, DAY_MS), forgotten);
+        assert_eq!(leader.states.expire(60_000, DAY_MS), expired);
     }
 }
 
 #[test]
-fn a_marker_takes_no_room_that_is_not_there_and_voids_a_word_all_the_same() {
+fn marker_at_producer_limit_adds_no_entry_but_invalidates_verification() {
     let mut leader = Leader::new(0);
-    let word = Admitted::Verified(leader.guard(0));
+    let verified = Admitted::Verified(leader.guard(0));
     leader.append(&marker(0, 0), Admitted::IfOpen).unwrap();
     assert!(leader.states.is_empty());
     leader.states.set_max(1);
-    assert!(is_stale(leader.append(&records(0, 0), word)));
+    assert!(is_stale(leader.append(&records(0, 0), verified)));
 }
 
 #[test]
-fn a_transaction_does_not_take_over_one_whose_marker_was_lost() {
+fn rejects_new_transaction_while_previous_one_lacks_marker() {
     let mut leader = Leader::new(10);
     leader.begin(0, 0).unwrap();
-    assert!(is_misfit(leader.begin(1, 0)));
+    assert!(is_invalid_txn_state(leader.begin(1, 0)));
     leader.append(&marker(2, 0), Admitted::InLaterEpoch).unwrap();
     assert_eq!(leader.begin(2, 0), Ok(SequenceCheck::New));
 }

@@ -1,10 +1,10 @@
-//! What producers may send.
+//! Tests of which produced batches are accepted and rejected.
 
 use super::*;
 use crate::compression::CompressionError;
 
 #[test]
-fn a_good_batch_is_not_copied() {
+fn valid_batch_is_not_copied() {
     let mut builder = BatchBuilder::new(Codec::None);
     while builder.size() < 16 * 1024 {
         builder.push(NOW, Some(b"key"), Some(&[7; 100]), &[("header", Some(b"value"))]);
@@ -15,36 +15,36 @@ fn a_good_batch_is_not_copied() {
     let frame = Bytes::from(frame);
     let batch = frame.slice(100..);
     let produced = validate(&batch, &rules()).unwrap();
-    assert!(shared(&produced, &batch));
+    assert!(shares_buffer(&produced, &batch));
     assert_eq!(
         produced.bytes.len(),
         batch.len() - 11,
         "what cannot be a batch behind it is left off"
     );
     for (codec, batch) in golden() {
-        assert!(shared(&validate(&batch, &rules()).unwrap(), &batch), "{codec}");
+        assert!(shares_buffer(&validate(&batch, &rules()).unwrap(), &batch), "{codec}");
         assert!(
-            shared(&validate(&batch, &codec_rules(codec, Some(1))).unwrap(), &batch),
+            shares_buffer(&validate(&batch, &codec_rules(codec, Some(1))).unwrap(), &batch),
             "{codec}"
         );
     }
 }
 
 #[test]
-fn exactly_one_batch_of_magic_2_is_taken() {
+fn accepts_exactly_one_v2_batch() {
     let batch = simple();
     let joined = |behind: &[u8]| Bytes::from([&batch[..], behind].concat());
-    assert_eq!(refused(&Bytes::new(), &rules()), BatchError::NoBatch { found: 0 });
+    assert_eq!(rejection(&Bytes::new(), &rules()), BatchError::NoBatch { found: 0 });
     assert_eq!(
-        refused(&batch.slice(..batch.len() - 1), &rules()),
+        rejection(&batch.slice(..batch.len() - 1), &rules()),
         BatchError::NoBatch { found: batch.len() - 1 }
     );
-    assert_eq!(refused(&joined(&batch), &rules()), BatchError::SeveralBatches);
+    assert_eq!(rejection(&joined(&batch), &rules()), BatchError::SeveralBatches);
     assert!(
         validate(&joined(&batch[..60]), &rules()).is_ok(),
         "a partial batch behind it is left off"
     );
-    let error = refused(&joined(&[0; 12]), &rules());
+    let error = rejection(&joined(&[0; 12]), &rules());
     assert_eq!(
         (error.class(), error),
         (
@@ -53,31 +53,31 @@ fn exactly_one_batch_of_magic_2_is_taken() {
         )
     );
     for magic in [0, 1] {
-        let error = refused(&patched(&batch, 16, &[magic]), &rules());
+        let error = rejection(&patched(&batch, 16, &[magic]), &rules());
         assert_eq!(
             (error.class(), error),
             (ErrorClass::InvalidRecord, BatchError::OldMagic { magic: magic as i8 })
         );
     }
     for magic in [3, 0xff] {
-        let error = refused(&patched(&batch, 16, &[magic]), &rules());
+        let error = rejection(&patched(&batch, 16, &[magic]), &rules());
         assert_eq!(error.class(), ErrorClass::CorruptMessage);
         assert_eq!(error, BatchError::UnknownMagic { magic: magic as i8 });
     }
-    // A length for which there is no header.
+    // A batch length too small for a header.
     let mut short = patched(&batch, 8, &40i32.to_be_bytes()).to_vec();
     short.truncate(52);
     assert_eq!(
-        refused(&short.into(), &rules()),
+        rejection(&short.into(), &rules()),
         BatchError::InvalidLength { found: 40, least: 49 }
     );
 }
 
 #[test]
-fn a_header_must_agree_with_itself() {
+fn rejects_inconsistent_header_fields() {
     let batch = simple();
     let class = |at: usize, bytes: &[u8]| {
-        let error = refused(&patched(&batch, at, bytes), &rules());
+        let error = rejection(&patched(&batch, at, bytes), &rules());
         (error.class(), error)
     };
     let invalid = ErrorClass::InvalidRecord;
@@ -123,13 +123,13 @@ fn a_header_must_agree_with_itself() {
             BatchError::UnknownCodec { id: 5 }
         )
     );
-    // A sequence without a producer is not Kafka's business, nor is the leader epoch.
+    // Like Kafka, ignore the leader epoch, and the sequence of a batch without a producer id.
     assert!(validate(&patched(&batch, 43, &(-1i64).to_be_bytes()), &rules()).is_ok());
     assert!(validate(&patched(&batch, 12, &(-1i32).to_be_bytes()), &rules()).is_ok());
     let mut flipped = batch.to_vec();
     flipped[100] ^= 1;
     assert!(matches!(
-        refused(&flipped.into(), &rules()),
+        rejection(&flipped.into(), &rules()),
         BatchError::CrcMismatch { .. }
     ));
 }
@@ -139,7 +139,7 @@ fn more_or_fewer_records_than_declared_are_refused() {
     for (codec, batch) in golden() {
         let declared = |count: i32| {
             let batch = patched(&batch, 57, &count.to_be_bytes());
-            refused(&patched(&batch, 23, &(count - 1).to_be_bytes()), &rules())
+            rejection(&patched(&batch, 23, &(count - 1).to_be_bytes()), &rules())
         };
         assert_eq!(declared(5), BatchError::TrailingBytes { record_count: 5 }, "{codec}");
         assert!(
@@ -154,10 +154,10 @@ fn more_or_fewer_records_than_declared_are_refused() {
 }
 
 #[test]
-fn sizes_are_limited() {
+fn rejects_batch_above_message_or_segment_size() {
     let batch = simple();
     let limit = batch.len() - 1;
-    let error = refused(
+    let error = rejection(
         &batch,
         &ProduceRules {
             max_message_bytes: limit,
@@ -181,7 +181,7 @@ fn sizes_are_limited() {
         )
         .is_ok()
     );
-    let error = refused(
+    let error = rejection(
         &batch,
         &ProduceRules {
             segment_bytes: limit,
@@ -189,7 +189,7 @@ fn sizes_are_limited() {
         },
     );
     assert_eq!(error.class(), ErrorClass::RecordListTooLarge);
-    // What is small when it comes can be large when it is written.
+    // The limit also applies after recompression.
     let zeroes = BatchBuilder::new(Codec::Zstd)
         .push(NOW, None, Some(&[0; 10_000]), &[])
         .build();
@@ -197,11 +197,11 @@ fn sizes_are_limited() {
         max_message_bytes: 5000,
         ..codec_rules(Codec::None, None)
     };
-    assert_eq!(refused(&zeroes, &rules).class(), ErrorClass::MessageTooLarge);
+    assert_eq!(rejection(&zeroes, &rules).class(), ErrorClass::MessageTooLarge);
 }
 
 #[test]
-fn bombs_are_too_large() {
+fn rejects_decompression_bomb_as_too_large() {
     for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
         let batch = BatchBuilder::new(codec)
             .push(NOW, None, Some(&vec![0; 1 << 20]), &[])
@@ -218,7 +218,7 @@ fn bombs_are_too_large() {
                 compression,
                 ..rules()
             };
-            let error = refused(&batch, &rules);
+            let error = rejection(&batch, &rules);
             assert_eq!(error.class(), ErrorClass::MessageTooLarge);
             assert_eq!(
                 error,
@@ -231,20 +231,20 @@ fn bombs_are_too_large() {
 #[test]
 fn records_that_do_not_decompress_are_refused() {
     for (codec, batch) in golden().into_iter().skip(1) {
-        let error = refused(&patched(&batch, 61, &[0xff; 30]), &rules());
+        let error = rejection(&patched(&batch, 61, &[0xff; 30]), &rules());
         assert_eq!(error.class(), ErrorClass::InvalidRecord, "{codec}: {error}");
     }
 }
 
 #[test]
-fn zstd_needs_a_request_that_knows_it() {
+fn rejects_zstd_in_old_request_version() {
     let old = ProduceRules {
         zstd_allowed: false,
         ..rules()
     };
     for (codec, batch) in golden() {
         match codec {
-            Codec::Zstd => assert_eq!(refused(&batch, &old), BatchError::ZstdNotAllowed),
+            Codec::Zstd => assert_eq!(rejection(&batch, &old), BatchError::ZstdNotAllowed),
             _ => assert!(validate(&batch, &old).is_ok()),
         }
     }
@@ -255,9 +255,9 @@ fn zstd_needs_a_request_that_knows_it() {
 }
 
 #[test]
-fn a_compacted_topic_needs_keys() {
+fn compacted_topic_rejects_records_without_key() {
     for (codec, batch) in golden() {
-        let error = refused(
+        let error = rejection(
             &batch,
             &ProduceRules {
                 compacted: true,
@@ -277,7 +277,7 @@ fn a_compacted_topic_needs_keys() {
 }
 
 #[test]
-fn timestamps_have_bounds() {
+fn rejects_timestamps_outside_configured_range() {
     let batch = |timestamps: &[i64]| {
         let mut builder = BatchBuilder::new(Codec::None);
         for timestamp in timestamps {
@@ -291,7 +291,7 @@ fn timestamps_have_bounds() {
         ..rules()
     };
     assert!(validate(&batch(&[NOW - 1000, NOW, NOW + 500, -1]), &bounded).is_ok());
-    let error = refused(&batch(&[NOW - 1001, NOW, NOW + 501]), &bounded);
+    let error = rejection(&batch(&[NOW - 1001, NOW, NOW + 501]), &bounded);
     assert_eq!(error.class(), ErrorClass::InvalidTimestamp);
     assert_eq!(
         error
@@ -305,12 +305,12 @@ fn timestamps_have_bounds() {
     assert!(validate(&batch(&[0, -2, NOW + 3_600_000]), &rules()).is_ok());
     for timestamp in [NOW + 3_600_001, i64::MAX, i64::MIN] {
         assert_eq!(
-            refused(&batch(&[timestamp]), &rules()).class(),
+            rejection(&batch(&[timestamp]), &rules()).class(),
             ErrorClass::InvalidTimestamp,
             "{timestamp}"
         );
     }
-    // Append time makes them irrelevant.
+    // The bounds do not apply with `LogAppendTime`.
     let append_time = ProduceRules {
         timestamp_type: TimestampType::LogAppendTime,
         ..bounded
@@ -319,12 +319,12 @@ fn timestamps_have_bounds() {
 }
 
 #[test]
-fn rejections_are_counted_and_listed_to_a_bound() {
+fn counts_all_rejected_records_but_caps_the_list() {
     let mut builder = BatchBuilder::new(Codec::Zstd);
     for _ in 0..5000 {
         builder.push(NOW, None, None, &[]);
     }
-    match refused(
+    match rejection(
         &builder.build(),
         &ProduceRules {
             compacted: true,

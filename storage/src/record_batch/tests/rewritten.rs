@@ -1,4 +1,4 @@
-//! What is appended of it.
+//! Tests of how validation modifies a produced batch.
 
 use super::*;
 use crate::compression::compress;
@@ -8,12 +8,12 @@ fn a_wrong_max_timestamp_is_corrected() {
     for (codec, batch) in golden() {
         let produced = validate(&patched(&batch, 35, &5i64.to_be_bytes()), &rules()).unwrap();
         assert_eq!(produced.bytes, batch, "{codec}");
-        appended(&produced);
+        checked_records(&produced);
     }
 }
 
 #[test]
-fn append_time_is_stamped_without_compressing_again() {
+fn sets_log_append_time_without_recompressing() {
     let append_time = ProduceRules {
         timestamp_type: TimestampType::LogAppendTime,
         ..rules()
@@ -26,23 +26,27 @@ fn append_time_is_stamped_without_compressing_again() {
             TimestampType::LogAppendTime
         );
         assert_eq!(produced.header.attributes.codec(), Ok(codec));
-        assert!(appended(&produced).iter().all(|record| record.timestamp == NOW));
+        assert!(checked_records(&produced).iter().all(|record| record.timestamp == NOW));
     }
 }
 
 #[test]
-fn a_producer_may_not_claim_append_time() {
+fn log_append_time_set_by_producer_is_rejected_or_converted() {
     let claimed = build(golden_builder(Codec::Lz4).log_append_time(NOW - 5), &golden_records());
     let append_time = ProduceRules {
         timestamp_type: TimestampType::LogAppendTime,
         ..rules()
     };
-    assert_eq!(refused(&claimed, &append_time).class(), ErrorClass::InvalidTimestamp);
-    // On a topic of create time Kafka lets it pass, with that one time for all.
+    assert_eq!(rejection(&claimed, &append_time).class(), ErrorClass::InvalidTimestamp);
+    // On a `CreateTime` topic Kafka accepts the batch, and gives all records that timestamp.
     let produced = validate(&claimed, &rules()).unwrap();
     assert_eq!(produced.header.attributes.timestamp_type(), TimestampType::CreateTime);
     assert_eq!(produced.header.max_timestamp, NOW - 5);
-    assert!(appended(&produced).iter().all(|record| record.timestamp == NOW - 5));
+    assert!(
+        checked_records(&produced)
+            .iter()
+            .all(|record| record.timestamp == NOW - 5)
+    );
 }
 
 #[test]
@@ -53,7 +57,7 @@ fn compression_type_is_honoured() {
                 let produced = validate(&batch, &codec_rules(kind, level)).unwrap();
                 assert_eq!(produced.header.attributes.codec(), Ok(kind));
                 assert_eq!(produced.header.producer_id, 4711);
-                let records = appended(&produced);
+                let records = checked_records(&produced);
                 assert_eq!(records.len(), 6);
                 assert!(
                     golden_records()
@@ -71,11 +75,11 @@ fn compression_type_is_honoured() {
     };
     let produced = validate(&batch, &both).unwrap();
     assert_eq!(produced.header.attributes.codec(), Ok(Codec::Lz4));
-    assert!(appended(&produced).iter().all(|record| record.timestamp == NOW));
+    assert!(checked_records(&produced).iter().all(|record| record.timestamp == NOW));
 }
 
 #[test]
-fn offsets_that_do_not_count_up_are_corrected_or_refused() {
+fn non_consecutive_offsets_are_corrected_unless_compressed() {
     // The first record's offset delta is its fourth byte: length, attributes, timestamp delta.
     let mut records = simple().slice(HEADER_LEN..).to_vec();
     assert_eq!(records[3], 0);
@@ -105,7 +109,7 @@ fn offsets_that_do_not_count_up_are_corrected_or_refused() {
                 assert!(matches!(validated, Err(BatchError::OffsetsInCompressed)), "{codec:?}");
                 continue;
             }
-            let records = appended(&validated.unwrap());
+            let records = checked_records(&validated.unwrap());
             assert!(
                 golden_records()
                     .iter()
@@ -120,7 +124,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn a_flipped_bit_is_found(codec in codec(), records in proptest::collection::vec(given(), 1..5), bit in 0..8u32) {
+    fn validation_detects_flipped_bit(codec in codec(), records in proptest::collection::vec(any_record(), 1..5), bit in 0..8u32) {
         let rules = ProduceRules { after_max_ms: i64::MAX, ..rules() };
         let batch = build(BatchBuilder::new(codec), &records);
         for at in 0..batch.len() {
@@ -136,9 +140,9 @@ proptest! {
     }
 
     #[test]
-    fn damage_under_a_right_crc_never_panics(
+    fn corrupt_batch_with_valid_crc_does_not_panic(
         codec in codec(),
-        records in proptest::collection::vec(given(), 1..5),
+        records in proptest::collection::vec(any_record(), 1..5),
         at in any::<proptest::sample::Index>(),
         bytes in proptest::collection::vec(any::<u8>(), 1..9),
         kind in codec(),
@@ -148,7 +152,7 @@ proptest! {
         let batch = patched(&batch, at, &bytes);
         for rules in [rules(), codec_rules(kind, None)] {
             if let Ok(produced) = validate(&batch, &ProduceRules { max_decompressed_bytes: LIMIT, ..rules }) {
-                appended(&produced);
+                checked_records(&produced);
             }
         }
         if let Ok(records) = Records::new(&batch, LIMIT) {

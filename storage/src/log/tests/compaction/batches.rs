@@ -1,4 +1,4 @@
-//! The reader of batches, from any offset, in a segment with a wrong bit anywhere.
+//! Tests `BatchReader` from every start offset, with a bit flip at every position.
 
 use super::super::super::*;
 use super::super::scenario::Scenario;
@@ -24,20 +24,20 @@ fn segment_of_batches() -> Scenario {
     scenario
 }
 
-/// What a walk from `offset` on met: the base offsets of good batches, and where it says that the good ones end.
+/// Scans from `offset`. Returns the base offsets of the valid batches, and the position of any corruption.
 fn read_from(scenario: &Scenario, offset: i64, limit: usize) -> (Vec<i64>, Option<LogPosition>) {
     let reader = scenario.log.reader();
     let segments = reader.segments();
     let end = segments[1].base_offset();
-    let mut batches = BatchReader::from(reader, segments[0].clone(), offset, end, CHUNK).expect("readable");
-    let mut met = Vec::new();
+    let mut batches = BatchReader::from_offset(reader, segments[0].clone(), offset, end, CHUNK).expect("readable");
+    let mut found = Vec::new();
     for _ in 0..limit {
         match batches.next(reader).expect("readable") {
-            NextBatch::Batch { header, .. } => met.push(header.base_offset),
-            NextBatch::End => return (met, None),
-            NextBatch::Damaged(damage, end) => {
+            NextBatch::Batch { header, .. } => found.push(header.base_offset),
+            NextBatch::End => return (found, None),
+            NextBatch::Corrupt(damage, end) => {
                 assert_eq!((damage.offset, damage.position), (end.offset, end.position));
-                return (met, Some(end));
+                return (found, Some(end));
             }
         }
     }
@@ -45,18 +45,18 @@ fn read_from(scenario: &Scenario, offset: i64, limit: usize) -> (Vec<i64>, Optio
 }
 
 #[test]
-fn a_walk_from_the_middle_tells_of_the_first_bad_batch_and_where_it_stands() {
-    let sound = segment_of_batches();
-    let size = sound.log.reader().segments()[0].size();
-    let end = sound.log.reader().segments()[1].base_offset();
-    let bases: Vec<_> = sound.batches().take(BATCHES).map(|it| it.header.base_offset).collect();
+fn mid_segment_scan_reports_position_of_first_corrupt_batch() {
+    let intact = segment_of_batches();
+    let size = intact.log.reader().segments()[0].size();
+    let end = intact.log.reader().segments()[1].base_offset();
+    let bases: Vec<_> = intact.batches().take(BATCHES).map(|it| it.header.base_offset).collect();
     for offset in 0..end {
-        let (met, damage) = read_from(&sound, offset, BATCHES + 1);
+        let (found, damage) = read_from(&intact, offset, BATCHES + 1);
         assert_eq!(damage, None);
         let holds = bases.partition_point(|&base| base <= offset) - 1;
         assert!(
-            met.contains(&bases[holds]) && met.ends_with(&bases[holds..]),
-            "from {offset}: {met:?}"
+            found.contains(&bases[holds]) && found.ends_with(&bases[holds..]),
+            "from {offset}: {found:?}"
         );
     }
     for position in 0..size {
@@ -75,7 +75,7 @@ fn a_walk_from_the_middle_tells_of_the_first_bad_batch_and_where_it_stands() {
             let holds = batches.partition_point(|batch| batch.header.base_offset <= offset) - 1;
             match damage {
                 Some(damage) => assert_eq!(damage, bad.start, "byte {position}, from {offset}"),
-                // It lies before, and is not for who reads from here.
+                // The corruption precedes the start of this scan.
                 None => assert!(
                     batches[holds].start.position > bad.start.position,
                     "byte {position}, from {offset}"

@@ -1,4 +1,4 @@
-//! What must hold of a compacted log at any time.
+//! Invariants of a compacted log.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,24 @@ use super::world::{MAX_DECOMPRESSED, World};
 use crate::record_batch::Record;
 
 impl World {
-    /// Everything that must hold after any round, whole or broken off.
+    /// Checks the invariants that hold after any complete or interrupted round.
     pub(super) fn check(&mut self) {
         let reader = self.scenario.log.reader().clone();
         let (start, mark) = (reader.start_offset(), reader.high_watermark().offset);
         let batches = self.read_all();
-        let there: BTreeMap<i64, &Record> = batches
+        let present: BTreeMap<i64, &Record> = batches
             .iter()
             .flat_map(|(_, records)| records)
             .map(|record| (record.offset, record))
             .collect();
-        for (offset, record) in &there {
+        for (offset, record) in &present {
             let mut known = self.records[offset].clone();
-            // What was appended under LogAppendTime keeps that of its batch.
+            // With `LogAppendTime`, a record keeps its batch's timestamp.
             known.offset = *offset;
             assert_eq!(**record, known, "the record at {offset}");
         }
         let mut latest: BTreeMap<&Bytes, &Record> = BTreeMap::new();
-        let ((markers, aborted), stable) = (self.hidden(), reader.watermarks().stable.offset);
+        let ((markers, aborted), stable) = (self.markers_and_aborted(), reader.watermarks().stable.offset);
         let counts = |record: &&Record| {
             record.offset < stable && !markers.contains(&record.offset) && !aborted.contains(&record.offset)
         };
@@ -38,7 +38,7 @@ impl World {
             }
         }
         for (key, record) in latest {
-            if there.contains_key(&record.offset) {
+            if present.contains_key(&record.offset) {
                 continue;
             }
             assert!(
@@ -53,17 +53,17 @@ impl World {
                 record.offset,
                 self.scenario.now_ms
             );
-            let back = there
+            let back = present
                 .values()
                 .copied()
                 .filter(counts)
                 .find(|other| other.key.as_ref() == Some(key));
             assert_eq!(back, None, "{key:?} is resurrected");
         }
-        // What no round has reached is whole.
+        // The uncompacted range must be complete.
         let begin = self.scenario.log.first_uncleaned();
         for offset in self.records.range(begin..mark).map(|(offset, _)| offset) {
-            assert!(there.contains_key(offset), "the record at {offset} is gone");
+            assert!(present.contains_key(offset), "the record at {offset} is gone");
         }
         for (id, last) in self.producers.iter().filter(|(_, last)| (start..mark).contains(last)) {
             let is_there = batches
@@ -77,7 +77,7 @@ impl World {
             assert_eq!(reader.epoch_of(header.base_offset), Some(header.leader_epoch));
         }
         if let Some(expected) = &self.expected {
-            let found: Vec<i64> = there
+            let found: Vec<i64> = present
                 .values()
                 .filter(|it| it.value.is_some() && !markers.contains(&it.offset))
                 .map(|it| it.offset)
@@ -100,8 +100,8 @@ impl World {
         }
     }
 
-    /// Look-ups by offset and time, against a scan.
-    pub(super) fn check_look_ups(&mut self) {
+    /// Compares lookups by offset and timestamp with a full scan.
+    pub(super) fn check_lookups(&mut self) {
         let reader = self.scenario.log.reader().clone();
         let limit = reader.high_watermark();
         let batches = self.read_all();

@@ -52,7 +52,7 @@ fn a_corrupt_segment_quarantines_the_log_until_it_is_repaired() {
         let recovered = open(&world.scenario.disk, &world.scenario.config, 0).unwrap().recovered;
         assert!(recovered.damage.is_some(), "seed {seed}");
         let reader = recovered.log.reader();
-        let (_, aborted) = world.hidden();
+        let (_, aborted) = world.markers_and_aborted();
         let consumed = consume(reader, reader.start_offset(), 1).unwrap_or_default();
         assert!(consumed.iter().all(|offset| !aborted.contains(offset)), "seed {seed}");
         world.repair_stopped(seed);

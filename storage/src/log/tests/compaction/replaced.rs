@@ -1,4 +1,4 @@
-//! Who is still at a segment that was replaced, and what waits for its removal.
+//! Tests readers that still hold a replaced segment, and the delayed deletion of its files.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,30 +8,30 @@ use super::super::super::*;
 use super::super::scenario::{dir, files};
 use super::world::{Round, World};
 
-/// The index files, and what they hold.
+/// The contents of all index files, by name.
 fn indexes(world: &World) -> BTreeMap<String, Vec<u8>> {
     let names = [INDEX, TIME_INDEX].into_iter().flat_map(|it| world.scenario.names(it));
     let content = |name: &String| world.scenario.disk.look_at_cached(&dir().join(name)).expect("there");
     names.map(|name| (name.clone(), content(&name))).collect()
 }
 
-/// What a reader does that found an index to be wrong; and one that asks for the first time.
-fn make_indexes_anew(world: &World, segments: &[Arc<Segment>]) {
+/// Acts as a reader that rebuilds an invalid index, then as one that loads it for the first time.
+fn rebuild_indexes(world: &World, segments: &[Arc<Segment>]) {
     let files = files(&world.scenario.disk);
     for segment in segments {
-        let remakes = segment.remakes.load(Ordering::Relaxed);
-        segment.remake_index(&files, remakes).expect("a healthy disk");
+        let rebuilds = segment.rebuilds.load(Ordering::Relaxed);
+        segment.rebuild_invalid_index(&files, rebuilds).expect("a healthy disk");
         segment.release_idle_indexes();
         segment.release_idle_indexes();
         segment.newest(&files).expect("a healthy disk");
     }
 }
 
-/// A reader still finds what the old segments had.
-fn can_be_read(world: &World, segments: &[Arc<Segment>], end: i64) {
+/// Asserts that every offset of the old segments can still be found.
+fn assert_readable(world: &World, segments: &[Arc<Segment>], end: i64) {
     let files = files(&world.scenario.disk);
-    for (place, segment) in segments.iter().enumerate() {
-        let until = segments.get(place + 1).map_or(end, |next| next.base_offset());
+    for (i, segment) in segments.iter().enumerate() {
+        let until = segments.get(i + 1).map_or(end, |next| next.base_offset());
         for offset in segment.base_offset()..until {
             let mut walk = segment.walk_to(&files, offset, segment.size()).expect("readable");
             let found = loop {
@@ -51,7 +51,7 @@ fn can_be_read(world: &World, segments: &[Arc<Segment>], end: i64) {
 }
 
 #[test]
-fn a_reader_at_a_replaced_segment_leaves_the_index_of_the_new_one_alone() {
+fn reader_of_replaced_segment_does_not_overwrite_new_index() {
     for seed in 0..20 {
         let mut world = World::new(seed, 1 << 20);
         world.append_many(80);
@@ -59,16 +59,16 @@ fn a_reader_at_a_replaced_segment_leaves_the_index_of_the_new_one_alone() {
         let active = old.pop().expect("there is an active one");
         assert_eq!(world.clean(None), Round::Done);
         let before = indexes(&world);
-        make_indexes_anew(&world, &old);
+        rebuild_indexes(&world, &old);
         assert_eq!(indexes(&world), before, "seed {seed}");
-        can_be_read(&world, &old, active.base_offset());
+        assert_readable(&world, &old, active.base_offset());
         assert_eq!(indexes(&world), before, "seed {seed}");
-        world.check_look_ups();
+        world.check_lookups();
     }
 }
 
 #[test]
-fn a_reader_at_a_segment_that_has_expired_or_was_cut_makes_no_files() {
+fn reader_of_expired_or_truncated_segment_creates_no_files() {
     let mut world = World::new(4, 1 << 20);
     world.append_many(80);
     assert_eq!(world.clean(None), Round::Done);
@@ -81,7 +81,7 @@ fn a_reader_at_a_segment_that_has_expired_or_was_cut_makes_no_files() {
     let gone: Vec<_> = old.iter().filter(|it| !is_there(it)).cloned().collect();
     let expired = gone.len() - 1;
     assert!(expired > 0, "the active one has no files yet");
-    make_indexes_anew(&world, &gone[..expired]);
+    rebuild_indexes(&world, &gone[..expired]);
     assert_eq!(indexes(&world), before);
     for _ in 0..3 {
         world.scenario.append_some(3);
@@ -90,12 +90,12 @@ fn a_reader_at_a_segment_that_has_expired_or_was_cut_makes_no_files() {
     let old = world.scenario.log.reader().segments().to_vec();
     world.scenario.truncate(committed + 2).expect("a healthy disk");
     let before = indexes(&world);
-    make_indexes_anew(&world, &old[old.len() - 3..]);
+    rebuild_indexes(&world, &old[old.len() - 3..]);
     assert_eq!(indexes(&world), before);
 }
 
 #[test]
-fn damage_in_a_segment_that_has_gone_is_none_of_the_logs() {
+fn scrub_ignores_corruption_in_deleted_segment() {
     let mut world = World::new(4, 1 << 20);
     world.append_many(80);
     world.append_many(80);
@@ -118,7 +118,7 @@ fn damage_in_a_segment_that_has_gone_is_none_of_the_logs() {
 }
 
 #[test]
-fn two_replacements_of_a_segment_wait_for_their_removal_apart() {
+fn repeated_replacements_use_distinct_deleted_file_names() {
     let mut world = World::new(2, 1 << 20);
     let mut waiting: BTreeMap<String, Vec<u8>> = BTreeMap::new();
     for round in 1..5 {
@@ -146,20 +146,20 @@ fn two_replacements_of_a_segment_wait_for_their_removal_apart() {
             now.len(),
             world
                 .scenario
-                .aside()
+                .pending_deletes()
                 .iter()
                 .filter(|it| it.extension().is_some_and(|it| it == DELETED))
                 .count()
         );
         waiting = now;
     }
-    world.scenario.remove_aside();
+    world.scenario.delete_pending();
     assert_eq!(world.scenario.names(DELETED), Vec::<String>::new());
     world.append_many(60);
     assert_eq!(world.clean(None), Round::Done);
     let first = format!("{:020}.{LOG}.{DELETED}", 0);
     assert!(world.scenario.names(DELETED).contains(&first), "the name is free again");
-    world.restart_in_order();
+    world.restart_cleanly();
     world.check();
     world.check_files();
 }

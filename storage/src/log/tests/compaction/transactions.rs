@@ -1,23 +1,23 @@
-//! The cleaner over a log with transactions. `WEIR_MODEL_RUNS` says how many seeds; a failure prints its own.
+//! Compaction of a log with transactions. `WEIR_MODEL_RUNS` sets the number of seeds; a failure prints its seed.
 
 use std::panic::{catch_unwind, resume_unwind};
 
 use super::super::super::{SNAPSHOT, TXN_INDEX};
 use super::super::scenario::{dir, open};
-use super::super::transactions::{consume, harm_an_index};
+use super::super::transactions::{consume, corrupt_txn_index};
 use super::world::{Round, World};
 use crate::disk::Disk;
 use crate::disk::simulated::{CrashOptions, Keep};
 
-/// Rounds, some of them broken off by a crash, with starts that lack files.
+/// Runs compaction rounds mixed with crashes, corrupt indexes and lost snapshots.
 fn run(seed: u64) {
     let mut world = World::new(seed, [1 << 20, 24 * 6][seed as usize % 2]);
     world.has_transactions = true;
     for _ in 0..8 {
         world.append_many(25);
         match world.random.below(6) {
-            0 => world.restart_in_order(),
-            1 => harm_an_index(&world.scenario, &mut world.random),
+            0 => world.restart_cleanly(),
+            1 => corrupt_txn_index(&world.scenario, &mut world.random),
             2 => {
                 world.scenario.disk.kill(false);
                 for name in world.scenario.names(SNAPSHOT) {
@@ -47,7 +47,7 @@ fn run(seed: u64) {
 
 #[test]
 #[allow(clippy::print_stdout)]
-fn aborted_records_go_and_never_look_committed() {
+fn aborted_records_are_removed_and_never_appear_committed() {
     let runs = std::env::var("WEIR_MODEL_RUNS").map_or(20, |runs| runs.parse().expect("a number"));
     for seed in 0..runs {
         if let Err(panic) = catch_unwind(|| run(seed)) {
@@ -58,11 +58,11 @@ fn aborted_records_go_and_never_look_committed() {
 }
 
 #[test]
-fn markers_and_their_entries_go_some_time_after_their_records() {
+fn markers_and_txn_index_entries_expire_after_their_records() {
     let mut world = World::new(1, 1 << 20);
     world.has_transactions = true;
     world.append_many(80);
-    let (markers, aborted) = world.hidden();
+    let (markers, aborted) = world.markers_and_aborted();
     let left = |world: &World, of: &std::collections::BTreeSet<i64>| {
         let records = world.read_all().into_iter().flat_map(|(_, records)| records);
         records
@@ -87,7 +87,7 @@ fn markers_and_their_entries_go_some_time_after_their_records() {
     let reader = world.scenario.log.reader();
     assert_eq!(reader.aborted_among(&reader.segments(), 0, 40).expect("readable"), []);
     assert!(!world.scenario.names(TXN_INDEX).is_empty(), "later ones are there");
-    world.restart_in_order();
+    world.restart_cleanly();
     world.check_files();
 }
 
@@ -98,13 +98,13 @@ fn below_a_missing_segment_no_aborted_record_is_read() {
         world.has_transactions = true;
         world.append_many(150);
         assert_eq!(world.clean(None), Round::Done);
-        world.restart_in_order();
+        world.restart_cleanly();
         world.remove_a_cleaned_segment();
         let opened = open(&world.scenario.disk, &world.scenario.config, 0).expect("a healthy disk");
         assert!(opened.recovered.damage.is_some());
         let reader = opened.recovered.log.reader();
-        let (_, aborted) = world.hidden();
-        // It ends at the damage, or before.
+        let (_, aborted) = world.markers_and_aborted();
+        // Reading stops at or before the corruption.
         let taken = consume(reader, reader.start_offset(), 1).unwrap_or_default();
         assert!(taken.iter().all(|offset| !aborted.contains(offset)), "seed {seed}");
     }

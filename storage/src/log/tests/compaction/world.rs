@@ -1,4 +1,4 @@
-//! A log that is compacted, and every record that it ever had.
+//! Test fixture: a compacted log, and every record ever appended to it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,8 +8,8 @@ use bytes::Bytes;
 use super::super::super::verify::verify_journaled;
 use super::super::super::*;
 use super::super::random::Random;
-use super::super::scenario::{Down, GROUP, Scenario, dir, files, mark};
-use super::super::transactions::{self, FIRST_PRODUCER, Scanned};
+use super::super::scenario::{GROUP, NeedsRestart, Scenario, dir, files, mark};
+use super::super::transactions::{self, FIRST_PRODUCER, TxnOutcomes};
 use crate::compaction::{Choice, Clean, CleanError, CleanOptions, CompactionConfig, Progress, SegmentFacts, choose};
 use crate::compression::Codec;
 use crate::disk::Disk;
@@ -20,20 +20,19 @@ const DELETE_RETENTION_MS: i64 = 60;
 pub(super) const MAX_DECOMPRESSED: usize = 1 << 20;
 const SECRET: (u64, u64) = (3, 4);
 
-/// How a round ended.
+/// The outcome of a compaction round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Round {
     Done,
     /// There was nothing to do.
     Idle,
-    /// The disk refused, and all is as before.
-    Refused,
-    Damaged,
-    /// The process is to be started again.
-    Down,
+    /// The round failed and left the log usable.
+    Failed,
+    Corrupt,
+    /// The failure requires a restart.
+    NeedsRestart,
 }
 
-/// What is known.
 pub(super) struct World {
     pub(super) scenario: Scenario,
     pub(super) random: Random,
@@ -41,17 +40,17 @@ pub(super) struct World {
     pub(super) has_transactions: bool,
     /// Everything that was appended, by offset.
     pub(super) records: BTreeMap<i64, Record>,
-    /// The batch that was the last of each producer.
+    /// The last offset written by each producer.
     pub(super) producers: BTreeMap<i64, i64>,
     sequences: BTreeMap<i64, i32>,
-    /// When a tombstone may go at the earliest.
+    /// The earliest time at which each tombstone may be removed, by offset.
     pub(super) horizons: BTreeMap<i64, i64>,
     map_bytes: usize,
-    /// What a round goes by, changed.
+    /// Lets a test override the cleaner's options.
     pub(super) change_options: fn(CleanOptions) -> CleanOptions,
-    /// The most bytes that a cleaned segment had, and the disk did not, after any step; where somebody wants to know.
-    pub(super) most_unsynced: Option<usize>,
-    /// What must be left, while the round that decides it has not been broken off.
+    /// If set, tracks the peak number of unsynced bytes in a cleaned segment.
+    pub(super) max_unsynced: Option<usize>,
+    /// The offsets that the reference cleaner retains. Set after a complete round.
     pub(super) expected: Option<Vec<i64>>,
 }
 
@@ -82,7 +81,7 @@ impl World {
             horizons: BTreeMap::new(),
             map_bytes,
             change_options: |options| options,
-            most_unsynced: None,
+            max_unsynced: None,
             expected: None,
         }
     }
@@ -98,7 +97,7 @@ impl World {
         self.scenario.commit(self.scenario.last());
     }
 
-    fn append(&mut self) -> Result<(), Down> {
+    fn append(&mut self) -> Result<(), NeedsRestart> {
         let random = &mut self.random;
         self.scenario.now_ms += random.below(5) as i64;
         let codec = random.pick(&[
@@ -152,7 +151,7 @@ impl World {
         self.append_built(builder.build(), &timestamps, producer.or(transactional))
     }
 
-    fn append_built(&mut self, bytes: Bytes, timestamps: &[i64], producer: Option<i64>) -> Result<(), Down> {
+    fn append_built(&mut self, bytes: Bytes, timestamps: &[i64], producer: Option<i64>) -> Result<(), NeedsRestart> {
         let base = self.scenario.log.end().offset;
         for record in Records::new(&bytes, MAX_DECOMPRESSED).expect("just built") {
             let mut record = record.expect("just built");
@@ -168,14 +167,14 @@ impl World {
     }
 
     /// The offsets of markers, and of the records that are known to be aborted.
-    pub(super) fn hidden(&self) -> (BTreeSet<i64>, BTreeSet<i64>) {
-        let aborted = Scanned::below(&self.scenario, self.scenario.log.reader().committed()).aborted;
-        let offsets = |is_meant: &dyn Fn(&BatchHeader) -> bool| {
+    pub(super) fn markers_and_aborted(&self) -> (BTreeSet<i64>, BTreeSet<i64>) {
+        let aborted = TxnOutcomes::below(&self.scenario, self.scenario.log.reader().committed()).aborted;
+        let offsets = |selects: &dyn Fn(&BatchHeader) -> bool| {
             let headers = self
                 .scenario
                 .batches()
                 .map(|batch| batch.header)
-                .filter(|header| is_meant(header));
+                .filter(|header| selects(header));
             headers
                 .flat_map(|header| header.base_offset..header.next_offset())
                 .collect()
@@ -186,7 +185,7 @@ impl World {
         )
     }
 
-    pub(super) fn restart_in_order(&mut self) {
+    pub(super) fn restart_cleanly(&mut self) {
         self.scenario.stop().expect("a healthy disk");
         self.scenario.disk.kill(false);
         self.restart("in order");
@@ -229,10 +228,10 @@ impl World {
             .filter(|it| it.is_due(&self.scenario.config.compaction))
     }
 
-    /// One round; with `beside`, so many batches are appended between its steps.
-    pub(super) fn clean(&mut self, beside: Option<usize>) -> Round {
+    /// Runs one round, appending `interleaved` batches between its steps.
+    pub(super) fn clean(&mut self, interleaved: Option<usize>) -> Round {
         if self.scenario.flush().is_err() {
-            return Round::Down;
+            return Round::NeedsRestart;
         }
         let Some(choice) = self.choose() else {
             return Round::Idle;
@@ -241,14 +240,14 @@ impl World {
         let mark = self.scenario.log.reader().high_watermark().offset;
         if !self.scenario.log.remembers_outcomes(end, mark) {
             if self.scenario.flush().is_err() {
-                return Round::Down;
+                return Round::NeedsRestart;
             }
             if !self.scenario.log.remembers_outcomes(end, mark) {
-                return Round::Refused;
+                return Round::Failed;
             }
         }
         if self.scenario.journal.sync().is_err() {
-            return Round::Down;
+            return Round::NeedsRestart;
         }
         let now_ms = self.scenario.now_ms;
         let options = CleanOptions {
@@ -265,11 +264,11 @@ impl World {
             secret: SECRET,
         };
         let options = (self.change_options)(options);
-        // Where the disk refuses, or a bit is wrong, nothing is expected.
+        // If the log is unreadable or corrupt, there is no expected result.
         let before = self.try_read_all().map(offsets);
         let mut clean = Clean::new(self.scenario.log.reader().clone(), choice, options);
         let round = loop {
-            for _ in 0..beside.unwrap_or(0) {
+            for _ in 0..interleaved.unwrap_or(0) {
                 self.append().expect("a healthy disk");
             }
             let producers = crate::compaction::LastBatch::of_all(self.scenario.log.producers());
@@ -279,22 +278,24 @@ impl World {
                 Ok(Progress::More) => {}
                 Ok(Progress::Replace(replacement)) => match self.replace(&replacement, now_ms) {
                     Ok(true) => {}
-                    Ok(false) => break Round::Refused,
-                    Err(Down) => break Round::Down,
+                    Ok(false) => break Round::Failed,
+                    Err(NeedsRestart) => break Round::NeedsRestart,
                 },
                 Ok(Progress::Done { dirty_from }) => {
                     let record = [(GROUP, Noted::DirtyFrom { offset: dirty_from })];
                     let _ = self.scenario.journal.append_lazily(&record, 0);
-                    self.expected = before.ok().map(|before| self.left_of(&before, choice, dirty_from));
+                    self.expected = before
+                        .ok()
+                        .map(|before| self.reference_survivors(&before, choice, dirty_from));
                     break Round::Done;
                 }
-                Err(CleanError::Damaged(..)) => break Round::Damaged,
-                Err(CleanError::NamesInDoubt(_)) => break Round::Down,
-                Err(_) => break Round::Refused,
+                Err(CleanError::Damaged(..)) => break Round::Corrupt,
+                Err(CleanError::NamesInDoubt(_)) => break Round::NeedsRestart,
+                Err(_) => break Round::Failed,
             }
         };
         clean.abandon();
-        if beside.is_some() && self.scenario.flush().is_ok() {
+        if interleaved.is_some() && self.scenario.flush().is_ok() {
             self.scenario.commit(self.scenario.last());
             self.expected = None;
         }
@@ -302,17 +303,17 @@ impl World {
     }
 
     fn measure_unsynced(&mut self) {
-        let Some(most) = &mut self.most_unsynced else { return };
+        let Some(max) = &mut self.max_unsynced else { return };
         let disk = &self.scenario.disk;
         for name in self.scenario.names(&format!("{LOG}.{CLEANED}")) {
             let path = dir().join(name);
             let (cached, device) = (disk.look_at_cached(&path), disk.look_at_device(&path));
-            *most = (*most).max(cached.expect("there").len() - device.expect("there").len());
+            *max = (*max).max(cached.expect("there").len() - device.expect("there").len());
         }
     }
 
-    /// As the owner does it.
-    fn replace(&mut self, replacement: &Replacement, now_ms: i64) -> Result<bool, Down> {
+    /// Swaps in a cleaned segment with the same steps as the node.
+    fn replace(&mut self, replacement: &Replacement, now_ms: i64) -> Result<bool, NeedsRestart> {
         let scenario = &mut self.scenario;
         if !scenario.log.can_replace(replacement) {
             replacement.discard();
@@ -328,25 +329,27 @@ impl World {
             records.push((GROUP, Noted::Anchor(scenario.committed_anchor(end))));
         }
         records.push((GROUP, Noted::Cleaned(replacement.cleaned())));
-        // From now on tombstones below may have their time.
+        // The delete horizon of these tombstones starts now at the earliest.
         let tombstones = self.records.range(replacement.cleaned().base_offset..end);
         for (offset, _) in tombstones.filter(|(_, record)| record.value.is_none()) {
             self.horizons.entry(*offset).or_insert(now_ms + DELETE_RETENTION_MS);
         }
         let noted = scenario.journal.append(&records).and_then(|_| scenario.journal.sync());
-        noted.map_err(|_| Down)?;
-        let aside = scenario.log.replace(replacement).map_err(|_| Down)?;
-        scenario.put_aside(aside);
-        scenario.disk.sync_dir(&dir()).map_err(|_| Down)?;
+        noted.map_err(|_| NeedsRestart)?;
+        let aside = scenario.log.replace(replacement).map_err(|_| NeedsRestart)?;
+        scenario.schedule_deletes(aside);
+        scenario.disk.sync_dir(&dir()).map_err(|_| NeedsRestart)?;
         let in_place = scenario.journal.append(&[(GROUP, Noted::CleanedInPlace)]);
-        in_place.and_then(|_| scenario.journal.sync()).map_err(|_| Down)?;
+        in_place
+            .and_then(|_| scenario.journal.sync())
+            .map_err(|_| NeedsRestart)?;
         Ok(true)
     }
 
-    /// What a naive cleaner leaves of `before`: it knows all that was ever written.
-    fn left_of(&self, before: &[i64], choice: Choice, dirty_from: i64) -> Vec<i64> {
+    /// The offsets in `before` that a naive reference cleaner retains.
+    fn reference_survivors(&self, before: &[i64], choice: Choice, dirty_from: i64) -> Vec<i64> {
         let mut latest = BTreeMap::new();
-        let (markers, aborted) = self.hidden();
+        let (markers, aborted) = self.markers_and_aborted();
         for record in self
             .records
             .range(choice.first_dirty..dirty_from)
@@ -369,11 +372,11 @@ impl World {
             let is_latest = latest.get(key).is_none_or(|latest| latest <= offset);
             is_latest && record.value.is_some() && !aborted.contains(offset)
         };
-        // Of tombstones the batch's horizon decides, which `check` looks at.
+        // Tombstones depend on their delete horizon, which `check` verifies.
         before.iter().copied().filter(stays).collect()
     }
 
-    /// Offsets of the records that are there.
+    /// Offsets of the records still in the log.
     fn survivors(&self) -> Vec<i64> {
         offsets(self.read_all())
     }
@@ -414,7 +417,7 @@ impl World {
         segments.iter().filter(|segment| segment.cleaned().is_some()).count()
     }
 
-    /// Records below the clean end that a later one there has superseded.
+    /// Counts superseded records that remain in the compacted range.
     pub(super) fn duplicates_below_dirty(&self) -> usize {
         let dirty = self.scenario.journal.dirty_from(GROUP).unwrap_or(0);
         let survivors = self.survivors();
@@ -456,7 +459,7 @@ impl World {
             .expect("there");
     }
 
-    pub(super) fn scrub_finds_damage(&self) -> bool {
+    pub(super) fn scrub_finds_corruption(&self) -> bool {
         let reader = self.scenario.log.reader();
         let mut scrub = Scrub::default();
         loop {
@@ -468,18 +471,18 @@ impl World {
         }
     }
 
-    pub(super) fn verification_finds_damage(&self) -> bool {
+    pub(super) fn verify_finds_corruption(&self) -> bool {
         let group = self.scenario.journal.group(GROUP).unwrap_or_default();
         let verified = verify_journaled(&files(&self.scenario.disk), &group, StopKind::Clean);
         verified.expect("readable").damage.is_some()
     }
 
-    pub(super) fn cleaning_finds_damage(&mut self) -> bool {
+    pub(super) fn cleaner_finds_corruption(&mut self) -> bool {
         self.append_many(60);
-        self.clean(None) == Round::Damaged
+        self.clean(None) == Round::Corrupt
     }
 
-    /// Gives up what lies above the damage, and goes on.
+    /// Stops the log, repairs it, and checks that it reopens.
     pub(super) fn repair_and_check(&mut self, seed: u64) {
         self.scenario.stop().expect("a healthy disk");
         self.repair_stopped(seed);
@@ -511,7 +514,7 @@ impl World {
         assert_eq!(verified.damage, None, "seed {seed}");
     }
 
-    /// Half of the segments expire.
+    /// Deletes half of the log by size-based retention.
     pub(super) fn expire_half(&mut self) {
         let reader = self.scenario.log.reader().clone();
         let bytes = reader.size() / 2;
@@ -535,7 +538,7 @@ impl World {
             self.scenario.journal.append(&records).expect("a healthy disk");
             self.scenario.sync_journal().expect("a healthy disk");
             let aside = self.scenario.log.remove_before(base).expect("a healthy disk");
-            self.scenario.put_aside(aside);
+            self.scenario.schedule_deletes(aside);
         }
         let config = self.scenario.config.clone();
         self.scenario.log.set_config(config);

@@ -1,4 +1,4 @@
-//! What must be the same in the log and in the vector.
+//! Assertions that compare the log with the model.
 
 use super::super::super::*;
 use super::super::random::Random;
@@ -6,7 +6,7 @@ use super::super::scenario::{Batch, Scenario};
 
 const MAX_DECOMPRESSED: usize = 1 << 20;
 
-/// Every batch, byte for byte, from the log's start to `end`.
+/// Compares every batch from the log start to `end`, byte for byte.
 pub(in crate::log::tests) fn content(scenario: &Scenario, end: i64) {
     let reader = scenario.log.reader();
     let start = reader.start_offset();
@@ -28,7 +28,7 @@ pub(in crate::log::tests) fn content(scenario: &Scenario, end: i64) {
     assert_eq!(from, end);
 }
 
-/// Names, epochs and producers after a start.
+/// Checks files, leader epochs and producers after a restart.
 pub(in crate::log::tests) fn state(scenario: &Scenario, producers_may_be_lost: bool) {
     let log = &scenario.log;
     let reader = log.reader();
@@ -60,8 +60,7 @@ pub(in crate::log::tests) fn state(scenario: &Scenario, producers_may_be_lost: b
     producers(scenario, producers_may_be_lost);
 }
 
-/// Each producer's last batch. One whose batches have all expired may be forgotten where its snapshot could not be
-/// written.
+/// Checks each producer's last batch. With `may_be_lost`, a producer whose batches have all expired may be missing.
 pub(in crate::log::tests) fn producers(scenario: &Scenario, may_be_lost: bool) {
     let start = scenario.log.reader().start_offset();
     let expected = scenario.producers();
@@ -89,7 +88,7 @@ pub(in crate::log::tests) fn producers(scenario: &Scenario, may_be_lost: bool) {
     }
 }
 
-/// A read from anywhere, with any limits, against what a scan gives.
+/// Compares a read at a random offset, with random limits, against the model.
 pub(in crate::log::tests) fn read(scenario: &Scenario, random: &mut Random) {
     let reader = scenario.log.reader();
     let start = reader.start_offset();
@@ -133,7 +132,7 @@ pub(in crate::log::tests) fn read(scenario: &Scenario, random: &mut Random) {
     assert!(!has_room, "as many batches as there is room for");
 }
 
-/// Look-ups by time, against a scan of all records.
+/// Compares lookups by timestamp with a scan of all records.
 pub(in crate::log::tests) fn times(scenario: &Scenario, random: &mut Random) {
     let reader = scenario.log.reader();
     let start = reader.start_offset();

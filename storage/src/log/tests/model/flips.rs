@@ -1,4 +1,4 @@
-//! Flipped bits, and the repair that opens the partition again.
+//! The model test's final step: corrupts a batch and repairs the log.
 
 use super::super::super::*;
 use super::super::damage::repair;
@@ -7,8 +7,8 @@ use super::check;
 use super::run::Run;
 
 impl Run {
-    /// Flips a bit of some batch, behind a stop. Below the mark it is damage, or found by a verification, and never cut;
-    /// above it the log may end there. A repair opens the partition again.
+    /// Crashes, then flips a bit in a random batch. Below the synced mark, recovery or verification must report it, and
+    /// a repair must succeed. Above the mark, recovery may truncate there instead.
     pub(super) fn flip(&mut self) {
         let start = self.scenario.log.reader().start_offset();
         let batches: Vec<Batch> = self
@@ -20,11 +20,11 @@ impl Run {
         let Some(batch) = batches.get(self.random.below(batches.len() as u64) as usize) else {
             return;
         };
-        let floor = self.stop_hard();
-        let given = self.scenario.end_of(floor).offset;
+        let floor = self.kill_or_crash();
+        let assigned = self.scenario.end_of(floor).offset;
         let path = self.scenario.path(batch.start.segment_base, LOG);
-        // Offset and epoch are not covered by the CRC: at the log's ends nothing tells that they changed.
-        // An encrypted file has a header, and a wrong byte in it spoils up to 31 more, which are to be of the same batch.
+        // Skip offset and epoch: the CRC does not cover them, so a change at either end of the log can go undetected.
+        // With encryption, allow for the file header, and keep the 31 bytes that a flip also corrupts within the batch.
         let (header, spoiled) = match files(&self.scenario.disk).disk.is_encrypted() {
             true => (64, 31),
             false => (0, 0),
@@ -69,7 +69,7 @@ impl Run {
             self.scenario.log = log;
             check::content(&self.scenario, offset);
             self.count("flips: damage at the start");
-            self.repair(Some(&damage), index, given);
+            self.repair(Some(&damage), index, assigned);
         } else if last < index {
             assert!(index > mark, "entry {index} was cut, and {mark} were marked");
             assert!(
@@ -89,12 +89,12 @@ impl Run {
             assert_eq!(damage.offset, offset, "{damage}");
             self.count("flips: found by a verification");
             self.scenario.disk.kill(false);
-            self.repair(None, index, given);
+            self.repair(None, index, assigned);
         }
     }
 
-    /// `given`: the offsets below it were durable, and somebody may have seen them.
-    fn repair(&mut self, damage: Option<&Corruption>, index: u64, given: i64) {
+    /// Offsets below `assigned` were durable and may have been seen, so they must not be reused.
+    fn repair(&mut self, damage: Option<&Corruption>, index: u64, assigned: i64) {
         let plan = repair(&mut self.scenario, damage);
         let last = self.scenario.last();
         if self.scenario.log.reader().start_offset() < plan.end.offset {
@@ -105,8 +105,8 @@ impl Run {
             );
         }
         assert!(
-            plan.end.offset >= given || !plan.is_end_certain,
-            "offsets from {} on are given twice: {given} were given",
+            plan.end.offset >= assigned || !plan.is_end_certain,
+            "offsets from {} on are given twice: {assigned} were given",
             plan.end.offset
         );
         // An emptied log whose journal has no entries continues in the current term, which may be later than its last batch's.

@@ -1,10 +1,10 @@
-//! One run: random operations, a stop of some kind, a start, the comparison; again and again.
+//! One seed of the model test: repeats random operations, a shutdown or crash, recovery, and a comparison.
 
 use std::collections::BTreeMap;
 
 use super::super::super::*;
 use super::super::random::Random;
-use super::super::scenario::{Down, GROUP, Opened, Scenario, dir, files, open};
+use super::super::scenario::{GROUP, NeedsRestart, Opened, Scenario, dir, files, open};
 use super::super::transactions;
 use super::check;
 use crate::compression::Codec;
@@ -22,19 +22,19 @@ const ERRORS: [Fault; 6] = [
     Fault::SyncDirError,
     Fault::SyncFilesystemError,
 ];
-/// Starts that may fail before the faults are switched off.
+/// Number of recovery attempts before fault injection is disabled.
 const FAULTY_STARTS: usize = 4;
 
 pub(super) struct Run {
     pub(super) scenario: Scenario,
     pub(super) random: Random,
     counts: BTreeMap<String, u64>,
-    /// Chances of faults in this run.
+    /// Fault probabilities in this run, per million.
     rates: Vec<(Fault, u32)>,
     is_halting: bool,
-    /// The disk's operations when the last append was over.
+    /// The disk's operation count after the last append.
     appended_at: u64,
-    /// Faults that had struck when the process started.
+    /// Fault counts at the last process start.
     at_start: BTreeMap<Fault, u64>,
     is_traced: bool,
     producers: i64,
@@ -69,7 +69,7 @@ pub(super) fn run(seed: u64, has_transactions: bool) -> BTreeMap<String, u64> {
         random,
     };
     for _ in 0..run.random.between(2, 6) {
-        run.life();
+        run.run_until_restart();
     }
     run.flip();
     for (fault, n) in run.scenario.disk.fault_counts() {
@@ -84,7 +84,7 @@ impl Run {
         *self.counts.entry(name.to_owned()).or_default() += 1;
     }
 
-    /// With `WEIR_MODEL_TRACE` set, what was done and where the log stands.
+    /// Prints the step and the log's state if `WEIR_MODEL_TRACE` is set.
     #[allow(clippy::print_stdout)]
     fn trace(&self, what: &str) {
         if self.is_traced {
@@ -141,8 +141,8 @@ impl Run {
         }
     }
 
-    /// From one start to the next.
-    fn life(&mut self) {
+    /// Runs random operations, then stops or crashes, and recovers.
+    fn run_until_restart(&mut self) {
         self.at_start = self.scenario.disk.fault_counts();
         for &(fault, rate) in &self.rates {
             self.scenario.disk.set_chance(fault, rate);
@@ -163,7 +163,7 @@ impl Run {
             if result.is_err() {
                 break;
             }
-            result = self.operate();
+            result = self.random_operation();
         }
         if result.is_ok() && self.random.percent(25) {
             result = self.scenario.stop();
@@ -177,7 +177,7 @@ impl Run {
         self.restart_after_crash();
     }
 
-    fn operate(&mut self) -> Result<(), Down> {
+    fn random_operation(&mut self) -> Result<(), NeedsRestart> {
         self.scenario.now_ms += self.random.below(30) as i64;
         let last = self.scenario.last();
         let operation = self.random.below(100);
@@ -185,7 +185,7 @@ impl Run {
         match operation {
             0..30 if self.has_transactions => self.append_in_transaction()?,
             70..73 if self.has_transactions && self.random.percent(30) => {
-                transactions::harm_an_index(&self.scenario, &mut self.random);
+                transactions::corrupt_txn_index(&self.scenario, &mut self.random);
             }
             95.. if self.has_transactions => self.scenario.commit(last),
             0..45 => self.append()?,
@@ -203,16 +203,16 @@ impl Run {
                 let index = self.random.between(self.scenario.committed + 1, last);
                 self.count("cuts by the leader");
                 self.scenario.truncate(index)?;
-                // What another leader writes there is of another term.
+                // After a truncation, the new leader writes in a new term.
                 self.scenario.begin_epoch()?;
             }
             83..86 => {
-                if self.scenario.retain()? {
+                if self.scenario.run_retention()? {
                     self.count("removals by retention");
                 }
             }
             86..87 => {
-                self.scenario.remove_aside();
+                self.scenario.delete_pending();
                 let index = self.random.below(self.scenario.committed.min(self.scenario.synced) + 1);
                 let offset = self.scenario.end_of(index).offset;
                 self.scenario.delete_records(offset)?;
@@ -229,7 +229,7 @@ impl Run {
         Ok(())
     }
 
-    fn append_in_transaction(&mut self) -> Result<(), Down> {
+    fn append_in_transaction(&mut self) -> Result<(), NeedsRestart> {
         let (id, now) = (
             transactions::FIRST_PRODUCER + self.random.below(3) as i64,
             self.scenario.now_ms,
@@ -249,7 +249,7 @@ impl Run {
         Ok(())
     }
 
-    fn append(&mut self) -> Result<(), Down> {
+    fn append(&mut self) -> Result<(), NeedsRestart> {
         let now = self.scenario.now_ms;
         let count = self.random.pick(&[1, 1, 1, 2, 5]);
         let timestamps: Vec<i64> = (0..count)
@@ -264,7 +264,7 @@ impl Run {
             }
         });
         if producer.is_some() {
-            self.repeat();
+            self.check_duplicate_detected();
         }
         let value_len = self.random.pick(&[0, 20, 150, 700]);
         let size = self.scenario.log.reader().size();
@@ -280,8 +280,8 @@ impl Run {
         Ok(())
     }
 
-    /// A producer's last batch, sent again, is known.
-    fn repeat(&mut self) {
+    /// Checks that a retry of a producer's last batch is detected as a duplicate.
+    fn check_duplicate_detected(&mut self) {
         let start = self.scenario.log.reader().start_offset();
         let mut batches = self
             .scenario
@@ -315,8 +315,8 @@ impl Run {
         self.compare(opened, self.scenario.last());
     }
 
-    /// How often a fault struck since the process started.
-    fn struck(&self, fault: Fault) -> u64 {
+    /// How often a fault was injected since the process started.
+    fn fault_count(&self, fault: Fault) -> u64 {
         let counts = self.scenario.disk.fault_counts();
         let of = |counts: &BTreeMap<Fault, u64>| counts.get(&fault).copied().unwrap_or(0);
         of(&counts) - of(&self.at_start)
@@ -326,7 +326,7 @@ impl Run {
         self.scenario.disk.set_capacity(None);
         let mut floor = None;
         for attempt in 0.. {
-            let least = self.stop_hard();
+            let least = self.kill_or_crash();
             floor = Some(floor.unwrap_or(u64::MAX).min(least));
             if attempt == FAULTY_STARTS {
                 self.scenario.disk.clear_faults();
@@ -339,8 +339,8 @@ impl Run {
                 Ok(opened) => {
                     self.scenario.disk.clear_faults();
                     self.scenario.disk.halt_at(u64::MAX);
-                    // A sync that failed during the start may have taken what only the page cache had.
-                    let durable = match self.struck(Fault::SyncDataError) {
+                    // A failed sync during recovery may have lost data that was only in the page cache.
+                    let durable = match self.fault_count(Fault::SyncDataError) {
                         0 => u64::MAX,
                         _ => self.durable(),
                     };
@@ -354,11 +354,11 @@ impl Run {
         }
     }
 
-    /// A kill or a power cut. Answers up to which index nothing may be missing after it.
-    pub(super) fn stop_hard(&mut self) -> u64 {
+    /// Kills the process or cuts the power. Returns the highest Raft index that must survive.
+    pub(super) fn kill_or_crash(&mut self) -> u64 {
         let durable = self.durable();
-        // After a failed sync of names only the device knows which there are: a system that goes on is not modelled.
-        let is_crash = self.random.percent(50) || self.struck(Fault::SyncDirError) > 0;
+        // Always lose power after a failed directory sync, because running on with such entries is not modelled.
+        let is_crash = self.random.percent(50) || self.fault_count(Fault::SyncDirError) > 0;
         if is_crash {
             let keep =
                 |random: &mut Random| random.pick(&[Keep::Nothing, Keep::Random, Keep::Random, Keep::Everything]);
@@ -380,13 +380,13 @@ impl Run {
             .iter()
             .take_while(|entry| entry.is_certain)
             .count() as u64;
-        match self.struck(Fault::SyncDataError) {
+        match self.fault_count(Fault::SyncDataError) {
             0 => certain - u64::from(cuts_append && certain == self.scenario.last()),
             _ => durable,
         }
     }
 
-    /// Up to which index everything is on the device for certain.
+    /// The highest Raft index that is certainly durable.
     fn durable(&self) -> u64 {
         let from = self.scenario.synced as usize;
         let own = |entry: &&super::super::scenario::Entry| entry.batch.is_none() && entry.is_certain;
@@ -402,14 +402,14 @@ impl Run {
             opened.stop
         );
         let last = recovered.last_index;
-        let most = self.scenario.last();
-        assert!(last <= most, "index {last} of {most}");
+        let written = self.scenario.last();
+        assert!(last <= written, "index {last} of {written}");
         assert!(
             last >= floor,
-            "ends at index {last}, {floor} were durable, {most} written, {:?}",
+            "ends at index {last}, {floor} were durable, {written} written, {:?}",
             opened.stop
         );
-        if last < most {
+        if last < written {
             self.count("tails cut or lost");
         }
         let start = recovered.log.reader().start_offset();
@@ -437,7 +437,8 @@ impl Run {
             self.scenario.log.end().offset,
             self.scenario.end_of(last).offset.max(start)
         );
-        // A cut below the newest snapshot leaves none that knows of what has expired, until the next checkpoint.
+        // Truncating below the newest snapshot can lose producers whose batches have expired, until the next
+        // checkpoint.
         let cuts = self.counts.get("cuts by the leader").copied().unwrap_or(0);
         let repairs = self.counts.get("repairs").copied().unwrap_or(0);
         check::state(&self.scenario, faults > 0 || self.is_halting || cuts + repairs > 0);
@@ -445,7 +446,7 @@ impl Run {
             check::read(&self.scenario, &mut self.random);
             check::times(&self.scenario, &mut self.random);
         }
-        // A repair may take all snapshots along, and with them where a transaction began whose first batches have expired.
+        // A repair may remove all snapshots, losing the start of a transaction whose first batches have expired.
         if self.has_transactions && (repairs == 0 || start == 0) {
             transactions::check(&self.scenario, &mut self.random, |_| true).expect("a healthy disk");
         }

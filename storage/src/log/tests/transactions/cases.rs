@@ -1,4 +1,4 @@
-//! Single cases of transactions in a log.
+//! Example-based tests of transactions in a log.
 
 use std::sync::Arc;
 
@@ -13,27 +13,28 @@ use crate::txn_index::{self, Aborted};
 
 const B: i64 = A + 1;
 
-fn records(scenario: &mut Scenario, id: i64) {
+fn append_in_txn(scenario: &mut Scenario, id: i64) {
     let bytes = builder(scenario, Codec::None, id)
         .push(1, Some(b"k"), Some(b"v"), &[])
         .build();
     assert!(scenario.append_built(bytes, &[1]).unwrap());
 }
 
-fn end(scenario: &mut Scenario, id: i64, commits: bool) {
+fn end_txn(scenario: &mut Scenario, id: i64, commits: bool) {
     assert!(scenario.append_built(marker(id, commits).batch(1).bytes, &[1]).unwrap());
 }
 
-/// Offsets 0 and 2 are aborted at 3, in the second segment; 1 is committed at 4; 5 is plain, in the third. It is stopped in order.
-fn stopped() -> Scenario {
+/// A cleanly stopped log of three segments. Offsets 0 and 2 are aborted at 3, offset 1 is committed at 4, and 5 is
+/// non-transactional.
+fn stopped_log() -> Scenario {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
-    records(&mut scenario, A);
-    records(&mut scenario, B);
+    append_in_txn(&mut scenario, A);
+    append_in_txn(&mut scenario, B);
     scenario.roll();
-    records(&mut scenario, A);
-    end(&mut scenario, A, false);
-    end(&mut scenario, B, true);
+    append_in_txn(&mut scenario, A);
+    end_txn(&mut scenario, A, false);
+    end_txn(&mut scenario, B, true);
     scenario.roll();
     scenario.append_some(1);
     scenario.flush().unwrap();
@@ -51,8 +52,8 @@ const ABORTED: Aborted = Aborted {
 };
 
 #[test]
-fn an_orderly_stop_leaves_kafkas_index_beside_the_marker() {
-    let scenario = stopped();
+fn clean_shutdown_writes_txn_index_for_segment_with_abort_marker() {
+    let scenario = stopped_log();
     assert_eq!(scenario.names(TXN_INDEX).len(), 1);
     let content = read_file(&scenario.disk, &scenario.path(2, TXN_INDEX)).unwrap();
     assert_eq!(content, txn_index::encode(&[ABORTED]));
@@ -61,7 +62,7 @@ fn an_orderly_stop_leaves_kafkas_index_beside_the_marker() {
 #[test]
 fn aborted_records_stay_hidden_without_index_and_without_snapshots() {
     for suffixes in [&[TXN_INDEX][..], &[SNAPSHOT], &[TXN_INDEX, SNAPSHOT]] {
-        let mut scenario = stopped();
+        let mut scenario = stopped_log();
         for name in suffixes.iter().flat_map(|suffix| scenario.names(suffix)) {
             scenario
                 .disk
@@ -80,10 +81,10 @@ fn aborted_records_stay_hidden_without_index_and_without_snapshots() {
 }
 
 #[test]
-fn a_verification_finds_a_wrong_index() {
-    // Producer, first offset and marker's offset.
+fn verify_reports_corrupt_txn_index() {
+    // The last bytes of the producer id, first offset and marker offset.
     for byte in [9, 17, 25] {
-        let scenario = stopped();
+        let scenario = stopped_log();
         scenario.disk.flip_bit(&scenario.path(2, TXN_INDEX), byte, 0).unwrap();
         scenario.disk.drop_cache();
         let verified = verify::verify(&files(&scenario.disk)).unwrap();
@@ -94,15 +95,15 @@ fn a_verification_finds_a_wrong_index() {
 #[test]
 fn a_repair_aborts_the_transactions_whose_markers_it_discards() {
     for (corrupt, aborted) in [(1, &[A][..]), (2, &[A, B]), (3, &[A, B]), (4, &[B]), (5, &[])] {
-        let mut scenario = stopped();
+        let mut scenario = stopped_log();
         let start = scenario.batches().nth(corrupt).unwrap().start;
         let path = scenario.path(start.segment_base, LOG);
         scenario.disk.flip_bit(&path, start.position + 65, 0).unwrap();
         scenario.disk.drop_cache();
         let plan = super::super::damage::repair(&mut scenario, None);
         scenario.begin_epoch().unwrap();
-        records(&mut scenario, A);
-        end(&mut scenario, A, true);
+        append_in_txn(&mut scenario, A);
+        end_txn(&mut scenario, A, true);
         scenario.flush().unwrap();
         scenario.commit(scenario.last());
         let committed = if aborted.is_empty() { vec![1, 6] } else { vec![6] };
@@ -112,10 +113,10 @@ fn a_repair_aborts_the_transactions_whose_markers_it_discards() {
 }
 
 #[test]
-fn a_damaged_marker_commits_nothing() {
-    let mut scenario = stopped();
+fn corrupt_abort_marker_is_not_read_as_commit() {
+    let mut scenario = stopped_log();
     let abort = scenario.batches().nth(3).unwrap().clone();
-    // The bit that tells commit from abort.
+    // Flip the bit that distinguishes commit from abort.
     let position = abort.start.position + crate::record_batch::HEADER_LEN as u64 + 8;
     scenario.disk.flip_bit(&scenario.path(2, LOG), position, 0).unwrap();
     scenario.disk.drop_cache();
@@ -135,8 +136,8 @@ fn a_damaged_marker_commits_nothing() {
 }
 
 #[test]
-fn below_damage_that_was_noted_aborted_records_stay_hidden() {
-    let scenario = stopped();
+fn aborted_records_stay_hidden_in_quarantined_log() {
+    let scenario = stopped_log();
     scenario.disk.remove_file(&scenario.path(5, LOG)).unwrap();
     let recovered = open(&scenario.disk, &scenario.config, 0).unwrap().recovered;
     let reader = recovered.log.reader();
@@ -145,14 +146,14 @@ fn below_damage_that_was_noted_aborted_records_stay_hidden() {
 }
 
 #[test]
-fn a_marker_that_is_cut_after_a_start_opens_its_transaction_again() {
+fn truncating_marker_after_restart_reopens_transaction() {
     let mut scenario = Scenario::new(1, LogConfig::default());
     scenario.begin_epoch().unwrap();
-    records(&mut scenario, A);
+    append_in_txn(&mut scenario, A);
     scenario.append_some(1);
     scenario.flush().unwrap();
     scenario.commit(scenario.last());
-    end(&mut scenario, A, false);
+    end_txn(&mut scenario, A, false);
     scenario.stop().unwrap();
     scenario.disk.kill(false);
     scenario.restart();
@@ -160,15 +161,15 @@ fn a_marker_that_is_cut_after_a_start_opens_its_transaction_again() {
     scenario.truncate(scenario.last()).unwrap();
     assert_eq!(scenario.names(TXN_INDEX), Vec::<String>::new());
     scenario.begin_epoch().unwrap();
-    end(&mut scenario, A, true);
+    end_txn(&mut scenario, A, true);
     scenario.flush().unwrap();
     scenario.commit(scenario.last());
     assert_eq!(consume(scenario.log.reader(), 0, 1), Ok(vec![0, 1]));
 }
 
 #[test]
-fn a_replica_that_gets_files_finds_what_was_aborted() {
-    let mut scenario = stopped();
+fn snapshot_install_rebuilds_txn_index() {
+    let mut scenario = stopped_log();
     scenario.restart();
     let (reader, disk) = (scenario.log.reader(), SimulatedDisk::new(2));
     let files = LogFiles::new(Arc::new(disk.clone()), "/data/topic-0".into());
