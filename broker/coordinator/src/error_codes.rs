@@ -1,4 +1,4 @@
-//! The one table from our errors to Kafka's codes.
+//! Maps internal errors to Kafka error codes.
 
 use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
@@ -11,28 +11,28 @@ use uuid::Uuid;
 use node::{MetadataError, Node};
 use weir_metrics::Limit;
 
-/// Kafka's code for a refused append.
+/// Kafka's error code for a rejected append.
 pub fn of_append(error: &AppendError) -> ResponseError {
     match error {
         AppendError::NotLeader | AppendError::NotReady | AppendError::NotChecked(_) => {
             ResponseError::NotLeaderOrFollower
         }
         AppendError::Record { .. } => ResponseError::InvalidRecord,
-        // No client tries again after this one, and those that can show the message.
+        // No client retries this error, and clients that support error messages display ours.
         AppendError::Linked(_) => ResponseError::PolicyViolation,
-        // Clients take it for a success without offsets.
+        // Clients treat this as a success without offsets.
         AppendError::WrittenEarlier { .. } => ResponseError::DuplicateSequenceNumber,
-        // Retriable, and true: the replicas are behind.
+        // Retriable, and accurate: the replicas are lagging.
         AppendError::Backlog { .. } => ResponseError::RequestTimedOut,
-        // It was waited for, and is still there.
+        // The append is still blocked after waiting.
         AppendError::Held => ResponseError::RequestTimedOut,
         AppendError::Log(error) => of_log(error),
-        // As a full disk.
+        // Reported like a full disk.
         AppendError::Full(_) | AppendError::Replica(_) => ResponseError::KafkaStorageError,
     }
 }
 
-/// The limit that an append was refused for.
+/// Returns the limit that caused an append to be rejected, if any.
 pub fn limit_of_append(error: &AppendError) -> Option<Limit> {
     match error {
         AppendError::Backlog { .. } => Some(Limit::MaxUncommittedBytes),
@@ -44,13 +44,13 @@ pub fn limit_of_append(error: &AppendError) -> Option<Limit> {
     }
 }
 
-/// The limit that a batch was refused for.
+/// Returns the limit that caused a batch to be rejected, if any.
 pub fn limit_of_batch(error: &BatchError) -> Option<Limit> {
     let grew = matches!(error, BatchError::Compression(CompressionError::TooLarge { .. }));
     grew.then_some(Limit::MaxDecompressedBatchBytes)
 }
 
-/// The limit that a member or a commit was refused for.
+/// Returns the limit that caused a join or an offset commit to be rejected, if any.
 pub fn limit_of_group(error_code: i16) -> Option<Limit> {
     match ResponseError::try_from_code(error_code) {
         Some(ResponseError::GroupMaxSizeReached) => Some(Limit::GroupMaxSize),
@@ -72,10 +72,10 @@ pub fn of_log(error: &LogError) -> ResponseError {
             SequenceError::OutOfOrderSequence { .. } => ResponseError::OutOfOrderSequenceNumber,
             SequenceError::InvalidProducerEpoch { .. } => ResponseError::InvalidProducerEpoch,
             SequenceError::TransactionState { .. } => ResponseError::InvalidTxnState,
-            // All producers send again after this one, and the coordinator is asked anew.
+            // All producers retry this error, and the retry is verified with the coordinator again.
             SequenceError::StaleGuard { .. } => ResponseError::NotEnoughReplicas,
             SequenceError::CoordinatorFenced { .. } => ResponseError::TransactionCoordinatorFenced,
-            // Retriable: an idle producer may expire, and no data of this one is in the log.
+            // Safe to retry: an idle producer may expire, and the rejected producer has no data in the log.
             SequenceError::TooManyProducers { .. } | SequenceError::TooManyProducersOnNode { .. } => {
                 ResponseError::PolicyViolation
             }
@@ -83,7 +83,8 @@ pub fn of_log(error: &LogError) -> ResponseError {
     }
 }
 
-/// A partition that fails because its topic was just deleted is not there: anything else stops a client.
+/// Reports a storage error of a just-deleted topic as UNKNOWN_TOPIC_OR_PARTITION, because any other error would stop
+/// the client.
 pub fn unless_deleted(error: ResponseError, node: &Node, topic: Uuid) -> ResponseError {
     match error {
         ResponseError::KafkaStorageError if node.is_deleted(topic) => ResponseError::UnknownTopicOrPartition,

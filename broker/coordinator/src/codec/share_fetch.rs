@@ -1,5 +1,5 @@
-//! ShareFetch and ShareAcknowledge, versions 1 and 2. The second is the first without what fetches, and a response stands around
-//! ranges of files.
+//! ShareFetch and ShareAcknowledge, versions 1 and 2. ShareAcknowledge is ShareFetch without the fetch fields.
+//! Responses refer to records as file ranges.
 
 use std::sync::Arc;
 
@@ -16,9 +16,9 @@ use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
 use weir_wire::{EncodeError, Part, RequestHeader, Response, Writer, schema};
 
-/// From this version on locks are renewed, and a consumer may ask for an exact number of records.
-const RENEWS_FROM: i16 = 2;
-/// By their numbers.
+/// The first version with lock renewal and with an acquire mode for an exact number of records.
+const RENEW_VERSION: i16 = 2;
+/// Indexed by wire value.
 const ACKNOWLEDGE_TYPES: [AcknowledgeType; 5] = [
     AcknowledgeType::Gap,
     AcknowledgeType::Accept,
@@ -27,26 +27,24 @@ const ACKNOWLEDGE_TYPES: [AcknowledgeType; 5] = [
     AcknowledgeType::Renew,
 ];
 
-/// A request of either API. It has nothing of its frame.
+/// A ShareFetch or ShareAcknowledge request. Holds no reference to the request frame.
 #[derive(Debug, Default)]
 pub struct ShareRequest {
-    /// The share group.
     pub group: Option<Arc<str>>,
-    /// Its member.
     pub member: Option<Arc<str>>,
-    /// The session's epoch.
+    /// The share session epoch.
     pub epoch: i32,
     /// All 0 in a ShareAcknowledge.
     pub limits: Limits,
-    /// Whether it may renew locks. Then it fetches nothing.
+    /// `IsRenewAck`: the request may renew locks, and fetches no records.
     pub renews: bool,
-    /// The partitions that it names, with their verdicts or what is wrong with these.
+    /// The requested partitions, each with its acknowledgements or their validation error.
     pub places: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>,
-    /// Those that leave the session.
+    /// Partitions to remove from the share session.
     pub forgotten: Vec<Place>,
 }
 
-/// How much is fetched.
+/// The size and wait limits of a ShareFetch.
 #[derive(Debug, Default, Clone, Copy)]
 pub struct Limits {
     pub max_wait_ms: i32,
@@ -57,9 +55,8 @@ pub struct Limits {
     pub acquire_mode: i8,
 }
 
-/// Decodes a request.
 pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, DecodeError> {
-    let (fetches, version) = (header.api.is(ApiKey::ShareFetch), header.api_version);
+    let (is_fetch, version) = (header.api.is(ApiKey::ShareFetch), header.api_version);
     schema::check_request(header.api.key, version, body, MAX_FIELDS)?;
     let mut body = body.clone();
     let reader = &mut Reader::new(&mut body, true);
@@ -69,25 +66,25 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
         epoch: reader.i32()?,
         ..ShareRequest::default()
     };
-    if fetches {
+    if is_fetch {
         request.limits = Limits {
             max_wait_ms: reader.i32()?,
             min_bytes: reader.i32()?,
             max_bytes: reader.i32()?,
             max_records: reader.i32()?,
             batch_size: reader.i32()?,
-            acquire_mode: if version >= RENEWS_FROM { reader.i8()? } else { 0 },
+            acquire_mode: if version >= RENEW_VERSION { reader.i8()? } else { 0 },
         };
     }
-    request.renews = version >= RENEWS_FROM && reader.bool()?;
-    let mut room = MAX_FIELDS;
+    request.renews = version >= RENEW_VERSION && reader.bool()?;
+    let mut budget = MAX_FIELDS;
     for (topic_id, partitions) in read_by_topic(reader, |reader| {
-        read_acknowledgements(reader, request.renews, &mut room)
+        read_acknowledgements(reader, request.renews, &mut budget)
     })? {
         let places = partitions.into_iter().map(|(index, all)| ((topic_id, index), all));
         request.places.extend(places);
     }
-    if fetches {
+    if is_fetch {
         read_structures(reader, |reader| {
             let topic_id = reader.uuid()?;
             (0..reader.count(4)?).try_for_each(|_| reader.i32().map(|index| request.forgotten.push((topic_id, index))))
@@ -96,17 +93,18 @@ pub fn decode(header: &RequestHeader, body: &Bytes) -> Result<ShareRequest, Deco
     Ok(request)
 }
 
-/// A partition's batches of acknowledgements: each has one type for all its offsets, or one for each. `room` is for so many more.
+/// Reads a partition's acknowledgement batches; each has one type for all offsets, or one per offset. `budget` is the
+/// number of types that the request may still contain.
 fn read_acknowledgements(
     reader: &mut Reader<'_>,
     renews: bool,
-    room: &mut usize,
+    budget: &mut usize,
 ) -> Result<Result<Vec<Acknowledgement>, Refused>, DecodeError> {
-    let (mut all, mut problem) = (Vec::<Acknowledgement>::new(), None);
+    let (mut acks, mut problem) = (Vec::<Acknowledgement>::new(), None);
     let mut previous = -1;
     read_structures(reader, |reader| {
         let (first, last, count) = (reader.i64()?, reader.i64()?, reader.count(1)?);
-        *room = room
+        *budget = budget
             .checked_sub(count)
             .ok_or(DecodeError::TooManyFields { limit: MAX_FIELDS })?;
         if first > last || first < std::mem::replace(&mut previous, last) || last == i64::MAX {
@@ -114,62 +112,63 @@ fn read_acknowledgements(
         } else if count == 0 || (count > 1 && last.checked_sub(first) != Some(count as i64 - 1)) {
             problem = Some("An acknowledgement batch must have one type, or one per offset.");
         }
-        for place in 0..count as i64 {
+        for index in 0..count as i64 {
             match ACKNOWLEDGE_TYPES.get(reader.i8()?.cast_unsigned() as usize) {
                 None => problem = Some("Unknown acknowledge type."),
                 Some(AcknowledgeType::Renew) if !renews => problem = Some("Renewing a lock requires IsRenewAck."),
                 Some(_) if problem.is_some() => {}
                 Some(&verdict) => {
-                    let offsets = first + place..if count == 1 { last } else { first + place } + 1;
-                    match all.last_mut().filter(|it| place > 0 && it.verdict == verdict) {
+                    let offsets = first + index..if count == 1 { last } else { first + index } + 1;
+                    match acks.last_mut().filter(|it| index > 0 && it.verdict == verdict) {
                         Some(same) => same.offsets.end = offsets.end,
-                        None => all.push(Acknowledgement { offsets, verdict }),
+                        None => acks.push(Acknowledgement { offsets, verdict }),
                     }
                 }
             }
         }
         Ok(())
     })?;
-    Ok(problem.map_or(Ok(all), |why| Err(Refused::new(ResponseError::InvalidRequest, why))))
+    Ok(problem.map_or(Ok(acks), |message| {
+        Err(Refused::new(ResponseError::InvalidRequest, message))
+    }))
 }
 
-/// A response of either API.
+/// A ShareFetch or ShareAcknowledge response.
 #[derive(Debug, Default)]
 pub struct ShareResponse {
-    /// Why the whole request has failed.
+    /// The top-level error.
     pub refused: Option<Refused>,
-    /// For how long records are locked.
+    /// The acquisition lock timeout.
     pub lock_ms: i32,
-    /// Ordered by place.
+    /// Sorted by topic id and partition.
     pub places: Vec<(Place, PartitionResponse)>,
-    /// Where the leaders are that they name.
+    /// Endpoints of the leaders named in the partition responses.
     pub endpoints: Vec<NodeEndpoint>,
 }
 
-/// What one partition answers.
 #[derive(Debug, Default)]
 pub struct PartitionResponse {
-    /// Why nothing is fetched.
+    /// The fetch error.
     pub not_fetched: Option<Refused>,
-    /// Why the verdicts do not count, or are not known to.
+    /// The acknowledge error: the acknowledgements were rejected, or their outcome is unknown.
     pub not_acknowledged: Option<Refused>,
-    /// The broker to ask instead, and its epoch.
+    /// The current leader's id and epoch, if the client should go to another broker.
     pub leader: Option<(i32, i32)>,
     /// Whole batches.
     pub records: Vec<Part>,
-    /// What the member holds of them.
+    /// The offset ranges in `records` that the member acquired.
     pub acquired: Vec<Acquired>,
 }
 
 impl ShareResponse {
-    /// As the answer to the request with this header.
+    /// Encodes the response to the request with this header.
     pub fn into_response(mut self, header: &RequestHeader) -> Result<Response, EncodeError> {
-        let fetches = header.api.is(ApiKey::ShareFetch);
+        let is_fetch = header.api.is(ApiKey::ShareFetch);
         let mut failed = self.refused.is_some();
         let (mut parts, mut out) = (Vec::new(), Writer::new(BytesMut::new(), true));
         out.i32(0);
         put_error(&mut out, self.refused.as_ref());
-        if fetches || header.api_version >= RENEWS_FROM {
+        if is_fetch || header.api_version >= RENEW_VERSION {
             out.i32(self.lock_ms);
         }
         let topics: Vec<_> = self
@@ -180,19 +179,19 @@ impl ShareResponse {
         for partitions in topics {
             out.uuid(partitions[0].0.0);
             out.length(partitions.len());
-            for ((_, index), answered) in partitions {
-                failed |= answered.not_fetched.is_some() || answered.not_acknowledged.is_some();
+            for ((_, index), partition) in partitions {
+                failed |= partition.not_fetched.is_some() || partition.not_acknowledged.is_some();
                 out.i32(*index);
-                if fetches {
-                    put_error(&mut out, answered.not_fetched.as_ref());
+                if is_fetch {
+                    put_error(&mut out, partition.not_fetched.as_ref());
                 }
-                put_error(&mut out, answered.not_acknowledged.as_ref());
-                let (leader, epoch) = answered.leader.unwrap_or_default();
+                put_error(&mut out, partition.not_acknowledged.as_ref());
+                let (leader, epoch) = partition.leader.unwrap_or_default();
                 out.i32(leader);
                 out.i32(epoch);
                 out.no_tagged_fields();
-                if fetches {
-                    put_records(&mut out, &mut parts, answered);
+                if is_fetch {
+                    put_records(&mut out, &mut parts, partition);
                 }
                 out.no_tagged_fields();
             }
@@ -212,14 +211,14 @@ impl ShareResponse {
     }
 }
 
-fn put_records(out: &mut Writer, parts: &mut Vec<Part>, answered: &mut PartitionResponse) {
-    out.length(answered.records.iter().map(Part::len).sum::<u64>() as usize);
-    if !answered.records.is_empty() {
+fn put_records(out: &mut Writer, parts: &mut Vec<Part>, partition: &mut PartitionResponse) {
+    out.length(partition.records.iter().map(Part::len).sum::<u64>() as usize);
+    if !partition.records.is_empty() {
         parts.push(Part::Bytes(out.bytes.split().freeze()));
-        parts.append(&mut answered.records);
+        parts.append(&mut partition.records);
     }
-    out.length(answered.acquired.len());
-    for acquired in &answered.acquired {
+    out.length(partition.acquired.len());
+    for acquired in &partition.acquired {
         out.i64(acquired.offsets.start);
         out.i64(acquired.offsets.end - 1);
         out.i16(acquired.deliveries);
@@ -229,16 +228,16 @@ fn put_records(out: &mut Writer, parts: &mut Vec<Part>, answered: &mut Partition
 
 fn put_error(out: &mut Writer, refused: Option<&Refused>) {
     out.i16(refused.map_or(0, |refused| refused.error.code()));
-    // Kafka has no words for what the rules refuse.
-    let is_of_rules = |error| {
+    // Kafka sends no error message for authorization failures.
+    let is_denied = |error| {
         matches!(
             error,
             ResponseError::GroupAuthorizationFailed | ResponseError::TopicAuthorizationFailed
         )
     };
-    let refused = refused.filter(|refused| !is_of_rules(refused.error));
+    let refused = refused.filter(|refused| !is_denied(refused.error));
     out.nullable_string(refused.map(|refused| &*refused.message));
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use PartitionResponse as Answered;

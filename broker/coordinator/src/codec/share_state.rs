@@ -1,11 +1,12 @@
-//! The five APIs of the share coordinator, both ways. They differ only in what they say of a partition.
+//! Encodes and decodes the five share coordinator APIs. They differ only in their per-partition fields.
 //!
 //! ```text
-//! request:  group · topics, each: id · partitions, each: index i32 · what is asked
-//! response: topics, each: id · partitions, each: index i32 · error i16 · message · what is told
+//! request:  group · topics, each: id · partitions, each: index i32 · request fields
+//! response: topics, each: id · partitions, each: index i32 · error i16 · message · response fields
 //! ```
 //!
-//! A request with the tagged field 10000, which is Weir's own, asks [strictly](StateRequest::Strict). The field is empty, or has a [`Fence`].
+//! Weir's own tagged field 10000 marks a request as [strict](StateRequest::Strict). The field is empty or contains a
+//! [`Fence`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,28 +23,28 @@ use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
 use weir_wire::{Writer, schema};
 
-/// From this version on a write and a summary have the count of settled records (KIP-1226).
-const COUNT_FROM: i16 = 1;
-const STRICT: u32 = 10_000;
+/// The first version in which writes and summaries carry the delivery complete count (KIP-1226).
+const COMPLETE_COUNT_VERSION: i16 = 1;
+const STRICT_TAG: u32 = 10_000;
 
-/// Something for each partition of some topics.
+/// Per-partition values, grouped by topic id.
 pub type ByTopic<T> = Vec<(Uuid, Vec<(i32, T)>)>;
 /// One partition's result.
 pub type StateResult = Result<Arc<Stored>, Refused>;
 
-/// The API that asks this, and its newest version.
-pub fn api_of(ask: &StateRequest) -> (ApiKey, i16) {
-    match ask {
+/// Returns the request's API key and the latest version of that API.
+pub fn api_of(request: &StateRequest) -> (ApiKey, i16) {
+    match request {
         StateRequest::Initialize { .. } => (ApiKey::InitializeShareGroupState, 0),
         StateRequest::Read { .. } => (ApiKey::ReadShareGroupState, 0),
-        StateRequest::Write(_) => (ApiKey::WriteShareGroupState, COUNT_FROM),
+        StateRequest::Write(_) => (ApiKey::WriteShareGroupState, COMPLETE_COUNT_VERSION),
         StateRequest::Delete => (ApiKey::DeleteShareGroupState, 0),
-        StateRequest::Summary => (ApiKey::ReadShareGroupStateSummary, COUNT_FROM),
-        StateRequest::Strict(ask) | StateRequest::Fenced(_, ask) => api_of(ask),
+        StateRequest::Summary => (ApiKey::ReadShareGroupStateSummary, COMPLETE_COUNT_VERSION),
+        StateRequest::Strict(request) | StateRequest::Fenced(_, request) => api_of(request),
     }
 }
 
-/// The group of a request, and what it asks.
+/// Returns the group id and the per-partition requests.
 pub fn decode_request(
     api: ApiKey,
     version: i16,
@@ -71,7 +72,7 @@ pub fn decode_request(
             _ => reader.i32().map(|_| StateRequest::Summary)?,
         })
     })?;
-    if let Some(field) = reader.tagged_field(STRICT)? {
+    if let Some(field) = reader.tagged_field(STRICT_TAG)? {
         let fence = match api {
             ApiKey::InitializeShareGroupState | ApiKey::DeleteShareGroupState => {
                 OrderId::decode(&field).map(Fence::Order)
@@ -79,19 +80,19 @@ pub fn decode_request(
             ApiKey::ReadShareGroupState => EpochEnd::decode(&field).map(Fence::EpochEnd),
             _ => None,
         };
-        for (_, ask) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
-            *ask = std::mem::replace(ask, StateRequest::Summary).strict(fence);
+        for (_, request) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
+            *request = std::mem::replace(request, StateRequest::Summary).strict(fence);
         }
     }
     Ok((group, topics))
 }
 
-/// Appends a request about one key, in the version of [`api_of`].
-pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &StateRequest) {
+/// Appends a request for one share-partition to `frame`, in the version given by [`api_of`].
+pub fn encode_request(frame: &mut BytesMut, key: &Key, request: &StateRequest) {
     let mut out = Writer::new(std::mem::take(frame), true);
     out.string(&key.group);
-    let topics = vec![(key.topic_id, vec![(key.partition, ask.plain())])];
-    put_by_topic(&mut out, &topics, |out, ask| match ask {
+    let topics = vec![(key.topic_id, vec![(key.partition, request.plain())])];
+    put_by_topic(&mut out, &topics, |out, request| match request {
         StateRequest::Initialize {
             state_epoch,
             start_offset,
@@ -101,34 +102,34 @@ pub fn encode_request(frame: &mut BytesMut, key: &Key, ask: &StateRequest) {
         }
         StateRequest::Read { leader_epoch } => out.i32(*leader_epoch),
         StateRequest::Write(write) => {
-            put_summary(out, write, COUNT_FROM);
+            put_summary(out, write, COMPLETE_COUNT_VERSION);
             put_spans(out, &write.spans);
         }
         StateRequest::Delete => {}
         StateRequest::Summary => out.i32(UNSET),
         StateRequest::Strict(_) | StateRequest::Fenced(..) => unreachable!("nothing is asked strictly twice"),
     });
-    let field = match ask {
+    let field = match request {
         StateRequest::Strict(_) => Some(Bytes::new()),
         StateRequest::Fenced(Fence::Order(order), _) => Some(order.encode()),
         StateRequest::Fenced(Fence::EpochEnd(end), _) => Some(end.encode()),
         _ => None,
     };
-    let tag = field.map(|field| (STRICT.cast_signed(), field));
+    let tag = field.map(|field| (STRICT_TAG.cast_signed(), field));
     out.tagged_fields(&BTreeMap::from_iter(tag));
     *frame = out.bytes;
 }
 
-/// A response's body.
+/// Encodes a response body.
 pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<StateResult>) -> Bytes {
     let mut out = Writer::new(BytesMut::new(), true);
-    let mut nothing = Stored::default();
-    nothing.summary.start_offset = 0;
-    put_by_topic(&mut out, topics, |out, told| {
-        let refused = told.as_ref().err();
+    let mut empty = Stored::default();
+    empty.summary.start_offset = 0;
+    put_by_topic(&mut out, topics, |out, result| {
+        let refused = result.as_ref().err();
         out.i16(refused.map_or(0, |refused| refused.error.code()));
         out.nullable_string(refused.map(|refused| &*refused.message));
-        let stored = told.as_deref().unwrap_or(&nothing);
+        let stored = result.as_deref().unwrap_or(&empty);
         match api {
             ApiKey::ReadShareGroupState => {
                 out.i32(stored.summary.state_epoch);
@@ -143,7 +144,7 @@ pub fn encode_response(api: ApiKey, version: i16, topics: &ByTopic<StateResult>)
     out.bytes.freeze()
 }
 
-/// What a response's body tells of its first partition. Of the state it has only what its API tells.
+/// Decodes the result of the first partition. State fields that the API does not carry keep their defaults.
 pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<StateResult> {
     let topics = read_by_topic(&mut Reader::new(&mut body, true), |reader| {
         let (error, message) = (ResponseError::try_from_code(reader.i16()?), reader.nullable_string()?);
@@ -160,10 +161,10 @@ pub fn decode_response(api: ApiKey, version: i16, mut body: Bytes) -> Option<Sta
         Ok(refused.map_or(Ok(Arc::new(stored)), Err))
     });
     let (_, partitions) = topics.ok()?.into_iter().next()?;
-    partitions.into_iter().next().map(|(_, told)| told)
+    partitions.into_iter().next().map(|(_, result)| result)
 }
 
-/// Reads topics with their partitions, of each of which `read` takes what follows the index.
+/// Reads an array of topics and their partitions. `read` decodes the fields after each partition index.
 pub(super) fn read_by_topic<T>(
     reader: &mut Reader<'_>,
     mut read: impl FnMut(&mut Reader<'_>) -> Result<T, DecodeError>,
@@ -203,7 +204,11 @@ fn read_summary(reader: &mut Reader<'_>, version: i16) -> Result<Stored, DecodeE
     let (state_epoch, leader_epoch) = (reader.i32()?, reader.i32()?);
     let mut stored = Stored::initialized(state_epoch, reader.i64()?);
     stored.summary.leader_epoch = leader_epoch;
-    stored.summary.delivery_complete_count = if version >= COUNT_FROM { reader.i32()? } else { UNSET };
+    stored.summary.delivery_complete_count = if version >= COMPLETE_COUNT_VERSION {
+        reader.i32()?
+    } else {
+        UNSET
+    };
     Ok(stored)
 }
 
@@ -211,7 +216,7 @@ fn put_summary(out: &mut Writer, Stored { summary, .. }: &Stored, version: i16) 
     out.i32(summary.state_epoch);
     out.i32(summary.leader_epoch);
     out.i64(summary.start_offset);
-    if version >= COUNT_FROM {
+    if version >= COMPLETE_COUNT_VERSION {
         out.i32(summary.delivery_complete_count);
     }
 }
@@ -227,7 +232,7 @@ fn read_spans(reader: &mut Reader<'_>) -> Result<Vec<Span>, DecodeError> {
     })
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use StateResult as Told;
 
 #[cfg(test)]
@@ -235,7 +240,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_one_broker_asks_the_other_reads() {
+    fn requests_round_trip() {
         let key = Key::parse("workers:AAAAAAAAAAAAAAAAAAAABw:3").unwrap();
         let all = [
             StateRequest::Read { leader_epoch: 4 },
@@ -259,11 +264,13 @@ mod tests {
             StateRequest::Delete.strict(Some(Fence::Order(order))),
             StateRequest::Read { leader_epoch: 4 }.strict(Some(Fence::EpochEnd(end))),
         ];
-        let unfenced = all.into_iter().flat_map(|ask| [ask.clone(), ask.strict(None)]);
-        for ask in unfenced.chain(fenced) {
-            let ((api, version), mut frame) = (api_of(&ask), BytesMut::new());
-            encode_request(&mut frame, &key, &ask);
-            let expected = (key.group.clone(), vec![(key.topic_id, vec![(3, ask)])]);
+        let unfenced = all
+            .into_iter()
+            .flat_map(|request| [request.clone(), request.strict(None)]);
+        for request in unfenced.chain(fenced) {
+            let ((api, version), mut frame) = (api_of(&request), BytesMut::new());
+            encode_request(&mut frame, &key, &request);
+            let expected = (key.group.clone(), vec![(key.topic_id, vec![(3, request)])]);
             assert_eq!(decode_request(api, version, &frame.freeze()), Ok(expected));
         }
     }

@@ -1,4 +1,4 @@
-//! WriteTxnMarkers, versions 1 and 2. The latter says of each marker which version of transactions it is of.
+//! WriteTxnMarkers, versions 1 and 2. Version 2 adds the transaction version of each marker.
 
 use std::sync::Arc;
 
@@ -12,37 +12,36 @@ use weir_wire::reader::{DecodeError, Reader};
 use weir_wire::request::MAX_FIELDS;
 use weir_wire::{EncodeError, RequestHeader, Response, Writer, schema};
 
-/// The newest version.
+/// The latest supported API version.
 pub const NEWEST: i16 = 2;
-/// The newest that the codec has. Its response is that of both.
+/// The latest version that the generated codec supports. Both versions have the same response.
 pub const NEWEST_OF_CODEC: i16 = 1;
-/// The version of transactions whose markers have an epoch of their own.
-const BUMPING: u8 = 2;
-/// The tagged field of our own that says when a marker's transaction was decided. Earlier releases pass over it.
-const DECIDED_TAG: u32 = 10_005;
+/// The transaction version in which each marker bumps the producer epoch.
+const TRANSACTION_V2: u8 = 2;
+/// Weir's tagged field for the time of the commit or abort decision. Older releases ignore it.
+const DECISION_TIME_TAG: u32 = 10_005;
 
 /// One marker, for several partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Markers {
-    /// The marker.
     pub marker: Marker,
-    /// Whether it is of transaction version 2.
+    /// Whether the transaction uses transaction version 2.
     pub bumps_epoch: bool,
-    /// When its transaction was decided, if that is told: the marker's timestamp.
+    /// The time of the commit or abort decision, if sent. Used as the marker's timestamp.
     pub decided_ms: Option<i64>,
-    /// Where it is to be written.
     pub partitions: Partitions,
 }
 
-/// Decodes a request.
 pub fn decode(body: &Bytes, version: i16) -> Result<Vec<Markers>, DecodeError> {
     schema::check_request(ApiKey::WriteTxnMarkers as i16, version, body, MAX_FIELDS)?;
     let mut body = body.clone();
     let mut reader = Reader::new(&mut body, true);
-    (0..reader.count(1)?).map(|_| markers(&mut reader, version)).collect()
+    (0..reader.count(1)?)
+        .map(|_| read_markers(&mut reader, version))
+        .collect()
 }
 
-fn markers(reader: &mut Reader<'_>, version: i16) -> Result<Markers, DecodeError> {
+fn read_markers(reader: &mut Reader<'_>, version: i16) -> Result<Markers, DecodeError> {
     let (producer_id, producer_epoch, commits) = (reader.i64()?, reader.i16()?, reader.bool()?);
     let mut partitions = Partitions::new();
     for _ in 0..reader.count(1)? {
@@ -53,8 +52,8 @@ fn markers(reader: &mut Reader<'_>, version: i16) -> Result<Markers, DecodeError
         reader.skip_tagged_fields()?;
     }
     let coordinator_epoch = reader.i32()?;
-    let bumps_epoch = version >= NEWEST && reader.i8()? >= BUMPING as i8;
-    let decided = reader.tagged_field(DECIDED_TAG)?;
+    let bumps_epoch = version >= NEWEST && reader.i8()? >= TRANSACTION_V2 as i8;
+    let decided = reader.tagged_field(DECISION_TIME_TAG)?;
     Ok(Markers {
         marker: Marker {
             producer_id,
@@ -77,14 +76,13 @@ pub fn encode_request(frame: &mut BytesMut, markers: &Markers) {
     out.bytes.put_u8(markers.marker.commits.into());
     put_partitions(&mut out, &markers.partitions);
     out.i32(markers.marker.coordinator_epoch);
-    out.bytes.put_u8(if markers.bumps_epoch { BUMPING } else { 0 });
-    let field = |ms: i64| (DECIDED_TAG as i32, Bytes::copy_from_slice(&ms.to_be_bytes()));
+    out.bytes.put_u8(if markers.bumps_epoch { TRANSACTION_V2 } else { 0 });
+    let field = |ms: i64| (DECISION_TIME_TAG as i32, Bytes::copy_from_slice(&ms.to_be_bytes()));
     out.tagged_fields(&markers.decided_ms.map(field).into_iter().collect());
     out.no_tagged_fields();
     *frame = out.bytes;
 }
 
-/// Encodes a response.
 pub fn encode(header: &RequestHeader, body: &WriteTxnMarkersResponse) -> Result<Response, EncodeError> {
     Response::encode_as(header, body, NEWEST_OF_CODEC)
 }

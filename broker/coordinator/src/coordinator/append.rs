@@ -1,4 +1,4 @@
-//! A shard's records become a batch of its partition.
+//! Appends a shard's records to its partition as one batch.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -17,12 +17,12 @@ use node::{Commit, Node, Partition};
 const LOG_TARGET: &str = "broker::coordinator::append";
 
 /// The offset of a batch's first record, and its end.
-type Appended = Result<(i64, BatchEnd), ResponseError>;
+type AppendResult = Result<(i64, BatchEnd), ResponseError>;
 
 /// When an append is flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Flush {
-    /// At once.
+    /// Immediately.
     Now,
     /// When the flusher decides to.
     Soon,
@@ -30,31 +30,36 @@ pub(super) enum Flush {
     Deferred,
 }
 
-/// Where a coordinator appends.
+/// Appends to a coordinator's partition.
 pub(super) struct Appender<'a> {
     pub(super) node: &'a Node,
     pub(super) partition: &'a Arc<Partition>,
     /// See [`Partition::append_ungated`].
-    pub(super) led: Option<i32>,
+    pub(super) leader_epoch: Option<i32>,
 }
 
 impl Appender<'_> {
     /// Appends the records as one batch.
-    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], flush: Flush) -> Appended {
+    pub(super) fn records(&self, records: &[(Bytes, Option<Bytes>)], flush: Flush) -> AppendResult {
         let batch = self.build(BatchBuilder::new(Codec::None), records)?;
         self.append(&batch, flush)
     }
 
-    /// The same in a producer's transaction. They have no sequence: the producer does not number them.
-    pub(super) fn in_transaction(&self, records: &[(Bytes, Option<Bytes>)], producer: VerifiedProducer) -> Appended {
+    /// Appends the records as part of a producer's transaction. The batch has no sequence number, because the producer
+    /// assigns none.
+    pub(super) fn in_transaction(
+        &self,
+        records: &[(Bytes, Option<Bytes>)],
+        producer: VerifiedProducer,
+    ) -> AppendResult {
         let builder = BatchBuilder::new(Codec::None).producer(producer.id, producer.epoch, -1);
         let mut batch = self.build(builder.transactional(), records)?;
         batch.admitted = producer.admitted;
         self.append(&batch, Flush::Now)
     }
 
-    /// Appends the end of a transaction.
-    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool, decided_ms: i64) -> Appended {
+    /// Appends a transaction marker.
+    pub(super) fn marker(&self, marker: Marker, bumps_epoch: bool, decided_ms: i64) -> AppendResult {
         let mut batch = marker.batch(decided_ms);
         if bumps_epoch {
             batch.admitted = Admitted::InLaterEpoch;
@@ -71,8 +76,8 @@ impl Appender<'_> {
         for (key, value) in records {
             batch.push(now_ms, Some(key), value.as_deref(), &[]);
         }
-        let too_large = |code: ResponseError, setting: &str, most: usize| {
-            self.say_refused(&format_args!("the batch exceeds {most} bytes ({setting})"));
+        let too_large = |code: ResponseError, setting: &str, limit: usize| {
+            self.log_failure(&format_args!("the batch exceeds {limit} bytes ({setting})"));
             Err(code)
         };
         let Ok(bytes) = batch.try_build() else {
@@ -94,32 +99,33 @@ impl Appender<'_> {
         Ok(ProducedBatch::new(header, bytes))
     }
 
-    fn append(&self, batch: &ProducedBatch, flush: Flush) -> Appended {
+    fn append(&self, batch: &ProducedBatch, flush: Flush) -> AppendResult {
         if self.partition.lacks_replicas() {
             return Err(ResponseError::NotEnoughReplicas);
         }
-        // In a replicated partition a late record would be lost in most leader changes, and its work repeated.
+        // Do not defer in a replicated partition: most leader changes would lose the record, and its work would be
+        // repeated.
         let appended = match flush == Flush::Deferred && !self.partition.has_company() {
-            true => self.node.append_past_gate(self.partition, batch, self.led),
-            false => self.node.append_in_lead(self.partition, batch, self.led),
+            true => self.node.append_past_gate(self.partition, batch, self.leader_epoch),
+            false => self.node.append_in_lead(self.partition, batch, self.leader_epoch),
         };
-        let end = appended.map_err(|error| self.refused(&error))?.end();
+        let end = appended.map_err(|error| self.map_error(&error))?.end();
         if flush == Flush::Now {
-            // It hurries the flush as it goes.
+            // Dropping the `Commit` requests an immediate flush.
             drop(Commit::new(self.partition.clone(), end));
         }
         Ok((end.offset - i64::from(batch.header.record_count), end))
     }
 
-    fn refused(&self, error: &AppendError) -> ResponseError {
-        // What a fenced producer is told is no news for the log.
+    fn map_error(&self, error: &AppendError) -> ResponseError {
+        // Errors of fenced producers are routine and not logged.
         if !matches!(error, AppendError::Log(LogError::Sequence(_))) {
-            self.say_refused(error);
+            self.log_failure(error);
         }
         of_append(error)
     }
 
-    fn say_refused(&self, error: &dyn Display) {
+    fn log_failure(&self, error: &dyn Display) {
         if let Some(repeated) = self.node.may_say("a coordinator's records", error) {
             tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "cannot append coordinator records");
         }

@@ -4,9 +4,9 @@
 //! applied offset i64 · leader epoch i32 of the record before it · the shard's checkpoint
 //! ```
 //!
-//! It is only a shortcut: whatever is wrong with it, the whole log is replayed instead. That must also be so when the
-//! log has lost its end (a power cut with write caching) and grown again: the epoch tells, since every start begins a new
-//! one.
+//! The checkpoint is only an optimization: if it is unusable for any reason, the whole log is replayed. That includes a
+//! log that lost its tail (power loss with write caching) and grew again. The leader epoch detects this, because every
+//! startup begins a new epoch.
 
 #[cfg(test)]
 mod tests;
@@ -19,32 +19,28 @@ use storage::log::LogReader;
 use super::partition::Coordinator;
 use crate::machine::{Machine, Now};
 
-/// Name of the file.
 pub(super) use storage::log::GROUP_CHECKPOINT as FILE;
 
 const LOG_TARGET: &str = "broker::coordinator::checkpoint";
 
-/// A checkpoint is not written before so many records came after the last one.
+/// The minimum number of new records that triggers a checkpoint.
 const MIN_TAIL_RECORDS: i64 = 20_000;
-/// Nor, if there are fewer records, before so many bytes did.
+/// The minimum number of new log bytes that triggers a checkpoint, regardless of the record count.
 const MIN_TAIL_BYTES: u64 = 32 << 20;
-/// About the bytes of a record in a checkpoint. To write one for fewer records than it holds would cost more than the
-/// records themselves.
-const USUAL_RECORD_BYTES: u64 = 128;
-/// Bytes before the shard's part.
+/// Used to estimate a checkpoint's record count. Rewriting a checkpoint for fewer new records than it contains would
+/// cost more than those records.
+const TYPICAL_RECORD_BYTES: u64 = 128;
+/// Size of the offset and epoch that precede the shard's data.
 const PREFIX_LEN: usize = 12;
 
-/// The last checkpoint.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct LastCheckpoint {
-    /// Its applied offset.
     applied: i64,
-    /// Its size.
     bytes: u64,
-    /// The size of the log at that time.
+    /// The size of the log when the checkpoint was written.
     log_bytes: u64,
-    /// It is to be made anew, however little is new: no start would use it, or the groups' times have changed. The log has older
-    /// ones where the clock has jumped.
+    /// Forces a rewrite: the checkpoint is unusable at startup, or a clock jump has adjusted the groups' timestamps,
+    /// which the log does not reflect.
     is_outdated: bool,
 }
 
@@ -54,9 +50,9 @@ impl LastCheckpoint {
         self.applied
     }
 
-    /// Takes in what became of the log since. One that the cleaner has passed no start would use: it counts as none. And
-    /// what the cleaner takes from the log is not taken from what a start has to read behind the checkpoint.
-    fn heed(&mut self, log_bytes: u64, first_uncleaned: i64) {
+    /// Accounts for compaction since the checkpoint. A checkpoint that the cleaner has passed is unusable and counts as
+    /// absent. Bytes removed by the cleaner must not reduce the estimate of the tail to replay.
+    fn adjust_for_compaction(&mut self, log_bytes: u64, first_uncleaned: i64) {
         if self.applied < first_uncleaned {
             let is_outdated = self.is_outdated || self.applied > 0;
             *self = LastCheckpoint {
@@ -73,12 +69,12 @@ impl LastCheckpoint {
         }
         let records = applied - self.applied;
         let bytes = log_bytes.saturating_sub(self.log_bytes);
-        let held = i64::try_from(self.bytes / USUAL_RECORD_BYTES).unwrap_or(i64::MAX);
-        records > 0 && (records >= MIN_TAIL_RECORDS.max(held) || bytes >= MIN_TAIL_BYTES.max(self.bytes))
+        let stored_records = i64::try_from(self.bytes / TYPICAL_RECORD_BYTES).unwrap_or(i64::MAX);
+        records > 0 && (records >= MIN_TAIL_RECORDS.max(stored_records) || bytes >= MIN_TAIL_BYTES.max(self.bytes))
     }
 }
 
-/// Takes over the checkpoint of the partition, if there is one and the log still has what it was made of.
+/// Restores the shard from the partition's checkpoint, if there is one and it still matches the log.
 pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: Now) -> LastCheckpoint {
     let files = reader.files();
     let path = files.dir.join(FILE);
@@ -101,7 +97,7 @@ pub(super) fn restore(shard: &mut impl Machine, reader: &Arc<LogReader>, now: No
         return LastCheckpoint::default();
     }
     if applied < reader.first_uncleaned() {
-        // A tombstone of what it holds may be gone from the log: only all of the log says what was removed.
+        // Compaction may have removed the tombstone of a key in the checkpoint, so only a full replay is correct.
         tracing::info!(target: LOG_TARGET, path = %path.display(), applied, "the log was compacted past the coordinator checkpoint; replaying the whole log");
         return LastCheckpoint::default();
     }
@@ -134,18 +130,18 @@ fn split(content: &[u8]) -> Option<(i64, i32, &[u8])> {
 }
 
 impl<M: Machine> Coordinator<M> {
-    /// Writes a checkpoint if enough was committed since the last one; with `anyway`, if anything was.
-    pub(super) fn checkpoint(&self, anyway: bool) {
-        let mut written = self.written.lock();
+    /// Writes a checkpoint if enough records were committed since the last one; with `force`, if any were.
+    pub(super) fn checkpoint(&self, force: bool) {
+        let mut last = self.last_checkpoint.lock();
         let reader = self.partition.reader();
         let log_bytes = reader.size();
         let first_uncleaned = reader.first_uncleaned();
-        written.heed(log_bytes, first_uncleaned);
-        written.is_outdated |= self.take_new_times();
+        last.adjust_for_compaction(log_bytes, first_uncleaned);
+        last.is_outdated |= self.take_clock_adjusted();
         let content = self.with_shard(|shard| {
-            // Else it would be of no use.
+            // A checkpoint that the cleaner has passed would be unusable.
             let applied = Some(shard.applied_offset()).filter(|&applied| applied >= first_uncleaned)?;
-            let is_due = written.is_due(applied, log_bytes) || (anyway && applied > written.applied);
+            let is_due = last.is_due(applied, log_bytes) || (force && applied > last.applied);
             let epoch = reader.epoch_of(applied - 1).filter(|_| is_due)?;
             let mut content = applied.to_be_bytes().to_vec();
             content.extend(epoch.to_be_bytes());
@@ -160,7 +156,7 @@ impl<M: Machine> Coordinator<M> {
         match files.put_in_place(&path, &content) {
             Ok(()) => {
                 self.partition.note_new_name();
-                *written = LastCheckpoint {
+                *last = LastCheckpoint {
                     applied,
                     bytes: content.len() as u64,
                     log_bytes,

@@ -1,4 +1,4 @@
-//! What only the groups' coordinators need of their shell.
+//! The parts of the coordinator runtime that are specific to groups.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -10,29 +10,29 @@ use super::{Answer, Coordinator, Coordinators};
 use crate::group::{GroupError, JOINING_EPOCH, Lookup, MetadataSource, Now, Shard, Token};
 use node::Node;
 
-/// The metadata as a node has it, for as long as there is the node.
-pub(super) fn metadata_of(node: &Weak<Node>) -> MetadataSource {
+/// Returns a source of the node's current metadata image, which yields `None` after the node is dropped.
+pub(super) fn metadata_source(node: &Weak<Node>) -> MetadataSource {
     let node = node.clone();
     Box::new(move || node.upgrade().map(|node| Arc::clone(&node.image())))
 }
 
 impl Coordinator {
-    /// As [`Coordinator::call`], for a request that may make the group.
+    /// Like [`Coordinator::call`], for a request that may create the group.
     ///
     /// # Errors
-    /// POLICY_VIOLATION as well: there are `weir.max.groups` of them.
+    /// Also POLICY_VIOLATION, if a new group would exceed `weir.max.groups`.
     pub fn call_for(
         &self,
         group_id: &str,
         handle: impl FnOnce(&mut Shard, Token, Now),
     ) -> Result<Answer, ResponseError> {
-        let kind = &self.kind;
-        let has_room =
-            |shard: &Shard| kind.weight.load(Ordering::Relaxed) < kind.max_weight || shard.has_group(group_id);
-        self.call_admitted(has_room, handle)
+        let context = &self.context;
+        let is_admitted =
+            |shard: &Shard| context.weight.load(Ordering::Relaxed) < context.max_weight || shard.has_group(group_id);
+        self.call_with_limit(is_admitted, handle)
     }
 
-    /// Hands a heartbeat to the shard. Only that of a member that joins may make the group.
+    /// Passes a heartbeat to the shard. Only a joining member's heartbeat may create the group.
     ///
     /// # Errors
     /// As [`Coordinator::call_for`].
@@ -49,27 +49,28 @@ impl Coordinator {
     }
 
     /// See [`Shard::missing_topics_tried`].
-    pub fn missing_topics_tried(&self, group_id: &str, refusal: Option<&str>) {
-        self.tell(|shard, _| shard.missing_topics_tried(group_id, refusal));
+    pub fn missing_topics_tried(&self, group_id: &str, error: Option<&str>) {
+        self.update_shard(|shard, _| shard.missing_topics_tried(group_id, error));
     }
 
     /// See [`Shard::store_topology_description`].
     pub fn store_topology_description(&self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
         self.read(|_| ())?;
         let mut result = Err(ResponseError::NotCoordinator.into());
-        self.tell(|shard, _| result = shard.store_topology_description(request));
+        self.update_shard(|shard, _| result = shard.store_topology_description(request));
         result
     }
 
-    /// Runs a lookup of its shard, without the lock, and gives that the result. It may take long: not for an I/O thread.
+    /// Evaluates a regex lookup outside the lock and passes the result to the shard. May be slow: do not call on an I/O
+    /// thread.
     pub fn look_up(&self, lookup: Lookup) {
         self.look_up_among(lookup, |_| true);
     }
 
-    /// The same, where only some topics can match.
-    pub fn look_up_among(&self, lookup: Lookup, is_seen: impl Fn(&str) -> bool) {
-        let result = lookup.run_among(is_seen);
-        self.tell(|shard, now| shard.looked_up(result, now));
+    /// Like [`Coordinator::look_up`], but only topics that pass `is_visible` can match.
+    pub fn look_up_among(&self, lookup: Lookup, is_visible: impl Fn(&str) -> bool) {
+        let result = lookup.run_among(is_visible);
+        self.update_shard(|shard, now| shard.looked_up(result, now));
     }
 }
 
@@ -77,35 +78,35 @@ impl Coordinators {
     /// The coordinator of a group.
     ///
     /// # Errors
-    /// NOT_COORDINATOR: the group's partition is not held here, or there is no `__consumer_offsets` yet.
+    /// NOT_COORDINATOR if the group's partition is not on this node, or `__consumer_offsets` does not exist yet.
     pub fn find(&self, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
         self.groups.find(group_id)
     }
 
-    /// A topic's offsets are removed when it is; a commit that passed its checks just before comes too late for that,
-    /// and an append may have failed. So it is done once more.
-    pub(super) fn remove_gone_topics(&self) {
-        let gone = std::mem::take(&mut *self.gone.lock());
-        let Some(node) = self.node.upgrade().filter(|_| !gone.is_empty()) else {
+    /// Removes the offsets of deleted topics a second time. The first removal can miss a commit that was validated just
+    /// before the deletion, and its append can fail.
+    pub(super) fn purge_deleted_topics(&self) {
+        let deleted = std::mem::take(&mut *self.deleted_topics.lock());
+        let Some(node) = self.node.upgrade().filter(|_| !deleted.is_empty()) else {
             return;
         };
         let image = node.image();
-        for topic in gone.iter().filter(|topic| image.topic(topic).is_none()) {
+        for topic in deleted.iter().filter(|topic| image.topic(topic).is_none()) {
             self.topic_deleted(topic);
         }
     }
 
     pub(super) fn topic_deleted(&self, topic: &str) {
         self.groups
-            .each(|coordinator| coordinator.tell(|shard, now| shard.topic_deleted(topic, now)));
+            .for_each(|coordinator| coordinator.update_shard(|shard, now| shard.topic_deleted(topic, now)));
     }
 
-    /// Looks, once it has loaded, for offsets of topics that were deleted meanwhile.
-    pub(super) fn note_gone_topics(&self, coordinator: &Coordinator) {
+    /// If the coordinator has just loaded, queues the removal of its offsets for topics that no longer exist.
+    pub(super) fn queue_deleted_topics(&self, coordinator: &Coordinator) {
         if let Some(node) = self.node.upgrade().filter(|_| coordinator.take_was_loaded()) {
             let image = node.image();
             let topics = coordinator.read(Shard::topics).unwrap_or_default().into_iter();
-            self.gone
+            self.deleted_topics
                 .lock()
                 .extend(topics.filter(|topic| image.topic(topic).is_none()));
         }

@@ -1,8 +1,8 @@
-//! Brings a shard up: the checkpoint, then the records that were committed after it.
+//! Loads a shard: first the checkpoint, then the records committed after it.
 //!
-//! Invariant: bytes that are not what was written (a batch whose CRC is wrong, or that cannot be parsed) end the load,
-//! for what they held is lost. A record that was written so and makes no sense is left out, told in the log and counted:
-//! one record must not take all groups of the partition away.
+//! Invariant: a corrupt batch (wrong CRC, or unparsable) fails the load, because its data is lost. An intact record
+//! that cannot be decoded is skipped, logged and counted: one record must not make all groups of the partition
+//! unavailable.
 
 use std::sync::Arc;
 
@@ -17,10 +17,10 @@ const LOG_TARGET: &str = "broker::coordinator::load";
 
 /// Bytes of the log read at once (Kafka: `offsets.load.buffer.size` of 5 MiB).
 const READ_BYTES: u64 = 4 << 20;
-/// What a batch of the log may decompress to. The coordinator writes none that is compressed.
+/// Maximum decompressed size of a batch. The coordinator itself never writes compressed batches.
 const MAX_BATCH_BYTES: usize = 128 << 20;
-/// So many of the records that are left out are told one by one, of each partition.
-const MAX_TOLD: u64 = 20;
+/// Maximum number of skipped records that are logged individually, per partition.
+const MAX_LOGGED_SKIPS: u64 = 20;
 
 /// Why a shard cannot be loaded. Kafka, too, leaves such a partition without a coordinator.
 #[derive(Debug, thiserror::Error)]
@@ -28,41 +28,34 @@ pub(super) enum LoadError {
     /// The log cannot be read.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// A read failed.
     #[error("cannot read the log at offset {offset}: {source}")]
-    Read {
-        /// Where.
-        offset: i64,
-        /// The system's answer.
-        source: std::io::Error,
-    },
-    /// A batch is damaged.
+    Read { offset: i64, source: std::io::Error },
+    /// A batch is corrupt.
     #[error("cannot read the batch at offset {offset}: {source}")]
     Batch {
-        /// Its first offset, or the one that was looked for.
+        /// The batch's base offset, or the offset that was requested.
         offset: i64,
-        /// What is wrong.
         source: BatchError,
     },
-    /// A batch is of other offsets than are to follow; only where the cleaner was there are gaps.
+    /// A batch does not contain the expected offset. Gaps are valid only in the compacted part of the log.
     #[error("expected a batch at offset {offset}, found offsets {base}..{end}")]
-    Misplaced {
-        /// The offset that was to follow.
+    UnexpectedOffset {
+        /// The expected offset.
         offset: i64,
-        /// Its first offset.
+        /// The batch's base offset.
         base: i64,
-        /// The offset after its last.
+        /// The offset after the batch's last record.
         end: i64,
     },
 }
 
 impl LoadError {
-    /// Whether it says nothing of what is in the log: another try may read it.
-    pub(super) fn is_passing(&self) -> bool {
+    /// Whether a retry may succeed, because the error does not indicate corruption.
+    pub(super) fn is_transient(&self) -> bool {
         match self {
             LoadError::Log(error) => error.says_nothing() || matches!(error, LogError::Io { .. }),
             LoadError::Read { .. } => true,
-            LoadError::Batch { .. } | LoadError::Misplaced { .. } => false,
+            LoadError::Batch { .. } | LoadError::UnexpectedOffset { .. } => false,
         }
     }
 }
@@ -70,10 +63,10 @@ impl LoadError {
 /// A shard that is being loaded.
 pub(super) struct Loading<M> {
     pub(super) shard: M,
-    /// The offset from which on to read.
+    /// The next offset to read.
     pub(super) next: i64,
-    pub(super) written: LastCheckpoint,
-    /// Records that make no sense, and are left out.
+    pub(super) last_checkpoint: LastCheckpoint,
+    /// Number of records skipped because they cannot be decoded.
     pub(super) skipped: u64,
     has_begun: bool,
 }
@@ -83,16 +76,16 @@ impl<M: Machine> Loading<M> {
         Self {
             shard,
             next: 0,
-            written: LastCheckpoint::default(),
+            last_checkpoint: LastCheckpoint::default(),
             skipped: 0,
             has_begun: false,
         }
     }
 
-    /// Takes in everything up to the high watermark.
+    /// Replays the log up to the high watermark.
     pub(super) fn read_committed(&mut self, reader: &Arc<LogReader>, now: Now) -> Result<(), LoadError> {
         if !std::mem::replace(&mut self.has_begun, true) {
-            self.written = checkpoint::restore(&mut self.shard, reader, now);
+            self.last_checkpoint = checkpoint::restore(&mut self.shard, reader, now);
             self.next = self.shard.applied_offset();
         }
         self.next = self.next.max(reader.start_offset());
@@ -108,7 +101,7 @@ impl<M: Machine> Loading<M> {
                     .read()
                     .map_err(|source| LoadError::Read { offset, source })?,
             );
-            // After the read: where the cleaner has been meanwhile, what was read may still be whole.
+            // Sampled after the read, so that gaps left by a concurrent compaction are accepted.
             let gaps_below = reader.first_uncleaned();
             while !bytes.is_empty() {
                 self.read_batch(&mut bytes, gaps_below)?;
@@ -122,13 +115,14 @@ impl<M: Machine> Loading<M> {
         let failed = |source| LoadError::Batch { offset, source };
         let header = BatchHeader::parse(bytes).map_err(failed)?;
         let records = Records::new(bytes, MAX_BATCH_BYTES).map_err(failed)?;
-        // `Records` has made sure that the batch is there as a whole.
+        // `Records::new` has checked that the batch is complete.
         let batch = bytes.split_to(header.size());
-        // A flipped bit would be a wrong offset, which costs a group records; the first 16 bytes are outside of the CRC.
+        // A flipped bit could change a committed offset and make a group skip records. The CRC does not cover the first
+        // 16 bytes.
         verify_crc(&batch, &header).map_err(failed)?;
         let (base, end) = (header.base_offset, header.next_offset());
         if !(base <= offset.max(gaps_below) && offset < end) {
-            return Err(LoadError::Misplaced { offset, base, end });
+            return Err(LoadError::UnexpectedOffset { offset, base, end });
         }
         self.next = end;
         if header.attributes.is_control() {
@@ -142,7 +136,7 @@ impl<M: Machine> Loading<M> {
             let record = match record {
                 Ok(record) => record,
                 Err(error) => {
-                    // Where the next one begins is not known.
+                    // The start of the next record is unknown.
                     self.skip(offset, "the rest of a batch", &error);
                     break;
                 }
@@ -160,7 +154,7 @@ impl<M: Machine> Loading<M> {
 
     fn skip(&mut self, offset: i64, what: &str, error: &dyn std::fmt::Display) {
         self.skipped += 1;
-        if self.skipped <= MAX_TOLD {
+        if self.skipped <= MAX_LOGGED_SKIPS {
             tracing::error!(target: LOG_TARGET, offset, %error, "skipped {what} in {} that cannot be decoded", M::TOPIC);
         }
     }

@@ -1,8 +1,8 @@
-//! The figures of all groups.
+//! Metrics of all groups.
 //!
-//! They are taken every few seconds by the housekeeping, so that a scrape takes no lock that requests wait for; only the
-//! ends of the partitions, for the lag, are those of the scrape. There are at most [`MAX_SERIES`] partitions with an
-//! offset and a lag; how many more there are is a figure of its own.
+//! Housekeeping takes a snapshot every few seconds, so that a scrape takes no lock that requests need. Only the high
+//! watermarks for the lag are read at scrape time. At most [`MAX_SERIES`] partitions get offset and lag series; a
+//! separate gauge counts the rest.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,15 +11,15 @@ use super::{Coordinators, Service, share_lag, transactions};
 use crate::group::{GroupMetrics, Shard};
 use weir_metrics::{Collector, Kind, TextWriter};
 
-/// Partitions of groups that are shown one by one, at most.
+/// Maximum number of (group, partition) pairs with their own series.
 const MAX_SERIES: usize = 10_000;
 
-/// The figures of one moment.
+/// Metric values at one point in time.
 #[derive(Debug, Default)]
 pub(super) struct Snapshot {
     sum: GroupMetrics,
     offsets: Vec<Committed>,
-    left_out: usize,
+    omitted: usize,
     transactions: transactions::Stats,
     shares: share_lag::Stats,
 }
@@ -58,15 +58,16 @@ impl Snapshot {
         sum.offset_expirations_total += metrics.offset_expirations_total;
         sum.offset_deletions_total += metrics.offset_deletions_total;
         sum.failed_appends_total += metrics.failed_appends_total;
-        let room = MAX_SERIES - self.offsets.len();
-        self.left_out += metrics.offsets.saturating_sub(room);
+        let remaining = MAX_SERIES - self.offsets.len();
+        self.omitted += metrics.offsets.saturating_sub(remaining);
         let committed = |(group, topic, partition, offset): (&str, &str, i32, i64)| Committed {
             group: group.into(),
             topic: topic.into(),
             partition,
             offset,
         };
-        self.offsets.extend(shard.committed_offsets().take(room).map(committed));
+        self.offsets
+            .extend(shard.committed_offsets().take(remaining).map(committed));
     }
 }
 
@@ -76,8 +77,8 @@ impl Coordinators {
         for coordinator in self.groups.all() {
             coordinator.with_shard(|shard| snapshot.add(shard));
         }
-        snapshot.transactions = transactions::Stats::of(&self.transactions);
-        snapshot.shares = share_lag::Stats::of(&self.shares, MAX_SERIES);
+        snapshot.transactions = transactions::Stats::collect(&self.transactions);
+        snapshot.shares = share_lag::Stats::collect(&self.shares, MAX_SERIES);
         self.snapshot.store(Arc::new(snapshot));
     }
 
@@ -109,10 +110,10 @@ impl Coordinators {
             "Records between a group's committed offset and the high watermark.",
         );
         for committed in &snapshot.offsets {
-            let Some(held) = node.topics().partition(&committed.topic, committed.partition) else {
+            let Some(local) = node.topics().partition(&committed.topic, committed.partition) else {
                 continue;
             };
-            let lag = held
+            let lag = local
                 .reader()
                 .high_watermark()
                 .offset
@@ -184,7 +185,7 @@ impl Collector for Coordinators {
             (
                 "weir_group_series_left_out",
                 "Committed offsets without their own series, because of the series limit.",
-                snapshot.left_out,
+                snapshot.omitted,
             ),
         ];
         for (name, help, value) in gauges {
@@ -234,7 +235,7 @@ impl Collector for Coordinators {
             "weir_group_skipped_records_total",
             Kind::Counter,
             "Group records skipped during loading because they could not be decoded.",
-            self.groups.kind.skipped_records.load(Ordering::Relaxed),
+            self.groups.context.skipped_records.load(Ordering::Relaxed),
         );
         self.collect_offsets(&snapshot, out);
         snapshot.transactions.write(out);

@@ -1,20 +1,22 @@
-//! The coordinators of this node: the shell around [`crate::group`], [`crate::transaction`] and [`crate::share::state`].
+//! Runs the state machines [`crate::group`], [`crate::transaction`] and [`crate::share::state`] on this node's
+//! partitions.
 //!
-//! There is one [`Coordinator`] for each partition of `__consumer_offsets`, `__transaction_state` and `__share_group_state` that is held
-//! here. It hands requests to its shard, a [`Machine`](crate::machine::Machine), carries out the shard's effects (answers, appends), and tells the
-//! shard what became of its appends once the partition's high watermark has passed them. [`Shards`] finds the one of an id, and
-//! loads and closes them as topics come and go; [`Coordinators`] drives the timers and checkpoints of all.
+//! There is one [`Coordinator`] per local partition of `__consumer_offsets`, `__transaction_state` and
+//! `__share_group_state`. It passes requests to its shard, a [`Machine`](crate::machine::Machine), executes the shard's
+//! effects (responses, appends), and reports each append's result after the high watermark passes it. [`Shards`] maps
+//! ids to coordinators, and loads and closes them as topics are created and deleted. [`Coordinators`] drives all timers
+//! and checkpoints.
 //!
 //! Invariants:
-//! - The appends of a shard are in the log in the order of its effects: one thread at a time carries effects out, others
-//!   leave theirs to it.
-//! - No lock of a coordinator is held while something is appended, for the append may move the watermark and so come
-//!   back here.
-//! - A shard hears that an append was refused before its next effect is polled, so that it can take back what rests on that.
-//! - A coordinator answers requests only after all that its log has committed was loaded.
+//! - A shard's appends reach the log in effect order: one thread at a time executes effects, including those queued by
+//!   other threads.
+//! - No coordinator lock is held during an append, because the append may advance the high watermark and re-enter the
+//!   coordinator.
+//! - A rejected append is reported before the next effect is polled, so that the shard can roll back dependent changes.
+//! - A coordinator serves requests only after it has loaded all committed records.
 //!
-//! Nothing here waits or runs by itself, but for [`Coordinators::run_timers`], which tokio's broker runs in a task; the
-//! simulation calls [`Coordinators::tick`] itself.
+//! The only asynchronous code here is [`Coordinators::run_timers`], which the server runs in a tokio task. The
+//! simulation calls [`Coordinators::tick`] directly.
 
 mod append;
 mod checkpoint;
@@ -54,11 +56,9 @@ use node::metadata::topic_name::CONSUMER_OFFSETS_TOPIC;
 use node::{Clock, Node, Partition, TopicObserver};
 use weir_metrics::{Limit, LimitCounters};
 
-/// How often it is looked at whose checkpoint is due, in milliseconds.
+/// How often to check whether a checkpoint is due.
 const CHECKPOINT_INTERVAL_MS: u64 = 1_000;
-/// How often the figures for metrics are taken, in milliseconds.
-const SNAPSHOT_INTERVAL_MS: u64 = 5_000;
-/// The timers are looked at at least this often, in milliseconds.
+const METRICS_INTERVAL_MS: u64 = 5_000;
 const MAX_TIMER_SLEEP_MS: u64 = 60_000;
 
 /// All coordinators of this node.
@@ -66,26 +66,26 @@ pub struct Coordinators {
     node: Weak<Node>,
     pub(crate) settings: CoordinatorSettings,
     shared: Arc<Shared>,
-    /// Those of `__consumer_offsets`.
+    /// The coordinators of `__consumer_offsets`.
     pub groups: Shards<group::Shard>,
-    /// Those of `__transaction_state`.
+    /// The coordinators of `__transaction_state`.
     pub transactions: Shards<transaction::Shard>,
-    /// Those of `__share_group_state`.
+    /// The coordinators of `__share_group_state`.
     pub shares: Shards<share::state::Shard>,
-    /// Topics whose offsets are to be removed (once more) by the next housekeeping.
-    gone: Mutex<BTreeSet<Arc<str>>>,
+    /// Deleted topics whose offsets the next housekeeping pass removes, possibly for the second time.
+    deleted_topics: Mutex<BTreeSet<Arc<str>>>,
     next_checkpoint_ms: AtomicU64,
     next_snapshot_ms: AtomicU64,
     snapshot: ArcSwap<Snapshot>,
 }
 
-/// What the coordinators of a node have in common.
+/// State shared by all coordinators of a node.
 struct Shared {
     clock: Arc<dyn Clock>,
     limits: Arc<LimitCounters>,
-    /// When the timers are looked at next, on the monotonic clock.
-    alarm_ms: AtomicU64,
-    alarm: Notify,
+    /// When the timer task wakes next, on the monotonic clock.
+    wakeup_ms: AtomicU64,
+    wakeup: Notify,
 }
 
 impl Shared {
@@ -96,7 +96,7 @@ impl Shared {
         }
     }
 
-    /// The time for a step in which things may expire.
+    /// Returns the time to use for expiry, and tells the shard whether the cluster agrees on the wall clock.
     fn now_for_expiry(&self, shard: &mut impl crate::machine::Machine) -> Now {
         let (agreed_ms, now) = (self.clock.agreed_wall_ms(), self.now());
         shard.set_time_agreed(agreed_ms.is_some());
@@ -104,42 +104,42 @@ impl Shared {
         Now { wall_ms, ..now }
     }
 
-    /// Sees to it that the timers are looked at by then.
+    /// Makes the timer task wake no later than `deadline_ms`.
     fn wake_at(&self, deadline_ms: u64) {
-        if self.alarm_ms.fetch_min(deadline_ms, Ordering::AcqRel) > deadline_ms {
-            self.alarm.notify_one();
+        if self.wakeup_ms.fetch_min(deadline_ms, Ordering::AcqRel) > deadline_ms {
+            self.wakeup.notify_one();
         }
     }
 }
 
 impl Coordinators {
-    /// The coordinators of a node, none yet: make them its observer ([`Node::set_observer`]) before requests are served,
-    /// and every partition of their topics is loaded. `new_uuid` makes member ids unique.
+    /// Creates an empty set of coordinators. Register it with [`Node::set_observer`] before serving requests, which
+    /// loads every partition of the internal topics. `new_uuid` generates member ids.
     pub fn new(node: &Arc<Node>, settings: CoordinatorSettings, new_uuid: Arc<dyn Fn() -> Uuid + Send + Sync>) -> Self {
         let shared = Arc::new(Shared {
             clock: node.clock().clone(),
             limits: settings.limits.clone(),
-            alarm_ms: AtomicU64::new(u64::MAX),
-            alarm: Notify::new(),
+            wakeup_ms: AtomicU64::new(u64::MAX),
+            wakeup: Notify::new(),
         });
         let config = settings.groups.clone();
-        let of_groups = Arc::downgrade(node);
+        let weak_node = Arc::downgrade(node);
         let new_groups = move || {
             let new_uuid = new_uuid.clone();
-            let metadata = groups::metadata_of(&of_groups);
+            let metadata = groups::metadata_source(&weak_node);
             group::Shard::new(config.clone(), Box::new(move || new_uuid())).with_metadata(metadata)
         };
         let config = settings.transactions;
         let limit = (Limit::MaxTransactionMemoryBytes, config.max_memory_bytes);
-        let of_shares = (Limit::MaxShareStateBytes, settings.max_share_state_bytes);
+        let share_limit = (Limit::MaxShareStateBytes, settings.max_share_state_bytes);
         Self {
             node: Arc::downgrade(node),
-            shares: Shards::new(node, &shared, of_shares, share::state::Shard::default),
+            shares: Shards::new(node, &shared, share_limit, share::state::Shard::default),
             transactions: Shards::new(node, &shared, limit, move || transaction::Shard::new(config)),
             groups: Shards::new(node, &shared, (Limit::MaxGroups, settings.max_groups), new_groups),
             shared,
             settings,
-            gone: Mutex::default(),
+            deleted_topics: Mutex::default(),
             next_checkpoint_ms: AtomicU64::new(0),
             next_snapshot_ms: AtomicU64::new(0),
             snapshot: ArcSwap::default(),
@@ -148,8 +148,8 @@ impl Coordinators {
 
     /// Fires the timers that are due.
     pub fn tick(&self) {
-        self.groups.each(Coordinator::tick);
-        self.transactions.each(Coordinator::tick);
+        self.groups.for_each(Coordinator::tick);
+        self.transactions.for_each(Coordinator::tick);
     }
 
     /// When [`Coordinators::tick`] is to be called next, on the node's monotonic clock.
@@ -161,44 +161,44 @@ impl Coordinators {
     /// Calls [`Coordinators::tick`] whenever a timer is due, for as long as it is polled. One task at a time.
     pub async fn run_timers(self: Arc<Self>) {
         loop {
-            // From here on whoever sets a timer rings; the permit is kept until we wait.
-            self.shared.alarm_ms.store(u64::MAX, Ordering::Release);
+            // From here on, setting any timer notifies `wakeup`, which keeps the permit until we wait.
+            self.shared.wakeup_ms.store(u64::MAX, Ordering::Release);
             self.tick();
             let deadline_ms = self.next_deadline().unwrap_or(u64::MAX);
-            self.shared.alarm_ms.fetch_min(deadline_ms, Ordering::AcqRel);
+            self.shared.wakeup_ms.fetch_min(deadline_ms, Ordering::AcqRel);
             let sleep_ms = deadline_ms
                 .saturating_sub(self.shared.clock.monotonic_ms())
                 .min(MAX_TIMER_SLEEP_MS);
-            // A timeout is what we wait for.
-            let _ = tokio::time::timeout(Duration::from_millis(sleep_ms), self.shared.alarm.notified()).await;
+            // A timeout is the normal outcome.
+            let _ = tokio::time::timeout(Duration::from_millis(sleep_ms), self.shared.wakeup.notified()).await;
         }
     }
 
-    /// Writes the checkpoints that are due, removes the offsets of topics that are gone, and takes the figures for
-    /// metrics. Blocks on the disk: not for an I/O thread. To be called every second or more often.
+    /// Writes due checkpoints, removes the offsets of deleted topics and refreshes the metrics. Call at least once a
+    /// second, but not on an I/O thread, because it blocks on the disk.
     pub fn housekeep(&self) {
         let now_ms = self.shared.clock.monotonic_ms();
-        self.remove_gone_topics();
-        self.groups.each(|coordinator| {
-            // Where the disk refused a read.
+        self.purge_deleted_topics();
+        self.groups.for_each(|coordinator| {
+            // Retries a load that failed with a read error.
             coordinator.load();
-            self.note_gone_topics(coordinator);
+            self.queue_deleted_topics(coordinator);
         });
-        self.transactions.each(Coordinator::load);
-        self.shares.each(Coordinator::load);
+        self.transactions.for_each(Coordinator::load);
+        self.shares.for_each(Coordinator::load);
         if is_due(&self.next_checkpoint_ms, now_ms, CHECKPOINT_INTERVAL_MS) {
-            self.groups.each(|coordinator| coordinator.checkpoint(false));
-            self.transactions.each(|coordinator| coordinator.checkpoint(false));
-            self.shares.each(|coordinator| coordinator.checkpoint(false));
+            self.groups.for_each(|coordinator| coordinator.checkpoint(false));
+            self.transactions.for_each(|coordinator| coordinator.checkpoint(false));
+            self.shares.for_each(|coordinator| coordinator.checkpoint(false));
         }
-        if is_due(&self.next_snapshot_ms, now_ms, SNAPSHOT_INTERVAL_MS) {
-            self.forget_shares_of_deleted_topics();
+        if is_due(&self.next_snapshot_ms, now_ms, METRICS_INTERVAL_MS) {
+            self.purge_deleted_share_topics();
             self.take_snapshot();
         }
     }
 
-    /// Ends the service: requests are answered NOT_COORDINATOR from now on; those that wait, too, once what they have
-    /// appended is committed. Writes checkpoints, so that the next start reads little.
+    /// Stops serving. New requests get NOT_COORDINATOR, and so do waiting requests after the pending appends commit.
+    /// Writes checkpoints to shorten the next startup.
     pub fn stop(&self) {
         self.groups.stop();
         self.transactions.stop();
@@ -208,22 +208,23 @@ impl Coordinators {
 
 impl TopicObserver for Coordinators {
     fn opened(&self, partition: &Arc<Partition>) {
-        self.transactions.opened(partition);
-        self.shares.opened(partition);
-        if let Some(coordinator) = self.groups.opened(partition) {
-            self.note_gone_topics(&coordinator);
+        self.transactions.on_partition_opened(partition);
+        self.shares.on_partition_opened(partition);
+        if let Some(coordinator) = self.groups.on_partition_opened(partition) {
+            self.queue_deleted_topics(&coordinator);
         }
     }
 
     fn removed(&self, topic: &str, topic_id: Uuid) {
-        self.groups.removed(topic);
-        self.transactions.removed(topic);
-        self.shares.removed(topic);
+        self.groups.on_topic_removed(topic);
+        self.transactions.on_topic_removed(topic);
+        self.shares.on_topic_removed(topic);
         if topic != CONSUMER_OFFSETS_TOPIC {
             self.topic_deleted(topic);
-            self.groups
-                .each(|coordinator| coordinator.tell(|shard, now| shard.forget_share_states(topic_id, now)));
-            self.gone.lock().insert(topic.into());
+            self.groups.for_each(|coordinator| {
+                coordinator.update_shard(|shard, now| shard.forget_share_states(topic_id, now))
+            });
+            self.deleted_topics.lock().insert(topic.into());
         }
     }
 
@@ -239,7 +240,7 @@ impl std::fmt::Debug for Coordinators {
     }
 }
 
-/// Whether `next` has come; then it is set to `interval` from now.
+/// Returns whether the deadline `next` has passed, and if so moves it to `interval_ms` from now.
 fn is_due(next: &AtomicU64, now_ms: u64, interval_ms: u64) -> bool {
     let due = next.load(Ordering::Relaxed);
     due <= now_ms

@@ -13,93 +13,92 @@ use super::append::{Appender, Flush};
 use super::checkpoint::LastCheckpoint;
 use super::load::Loading;
 use super::partition_watcher::PartitionWatcher;
-use super::shards::Kind;
+use super::shards::ShardContext;
 use crate::group;
 use crate::machine::{AppendId, Effect, Machine, Now, Token};
 use node::{Node, Partition};
 
 const LOG_TARGET: &str = "broker::coordinator::partition";
 
-/// Where the answer of a request comes. It closes without one when the coordinator goes out of service.
+/// Receives a request's response. Closes without one if the coordinator stops serving.
 pub type Answer<R = group::Response> = oneshot::Receiver<R>;
 
-/// The groups, or the transactions, of one partition.
+/// Runs the state machine (shard) of one partition of an internal topic.
 pub struct Coordinator<M: Machine = group::Shard> {
     pub(super) partition: Arc<Partition>,
     this: Weak<Self>,
     node: Weak<Node>,
-    pub(super) kind: Arc<Kind<M>>,
+    pub(super) context: Arc<ShardContext<M>>,
     state: Mutex<State<M>>,
-    /// What the last checkpoint holds; held while one is written.
-    pub(super) written: Mutex<LastCheckpoint>,
-    /// Loading has ended, and nobody has looked yet for offsets of topics that are gone.
+    /// Locked while a checkpoint is being written.
+    pub(super) last_checkpoint: Mutex<LastCheckpoint>,
+    /// Set when loading completes; cleared by the check for offsets of deleted topics.
     was_loaded: AtomicBool,
 }
 
 struct State<M: Machine> {
     phase: Phase<M>,
-    /// The epoch in which this node leads the partition, where others have replicas.
+    /// This node's leader epoch, if the partition is replicated.
     epoch: Option<i32>,
-    /// How many shards were unloaded: what comes back for one of them is not for the next.
-    unloaded: u64,
-    /// No new requests are taken, and nobody is kept waiting for longer than for a commit.
+    /// Incremented on each unload, so that results for an old shard do not reach its successor.
+    generation: u64,
+    /// New requests are rejected, and waiting ones are dropped after the pending appends commit.
     stopping: bool,
-    /// Who waits for which answer.
+    /// The response channel of each pending request.
     waiting: BTreeMap<Token, oneshot::Sender<M::Response>>,
     last_token: u64,
-    /// What is appended and not known to be committed, in the order of the log.
+    /// Appends not yet known to be committed, in log order.
     uncommitted: VecDeque<Uncommitted>,
-    /// A thread carries out effects.
-    acting: bool,
-    /// What this shard adds to [`Kind::weight`].
+    /// Set while a thread is executing effects.
+    running_effects: bool,
+    /// This shard's contribution to [`ShardContext::weight`].
     weight: usize,
 }
 
 enum Phase<M> {
-    /// Another node leads the partition, and serves what is in it.
-    Elsewhere,
-    /// What the log has committed is not loaded; `None` while a thread does it.
+    /// Another node leads the partition.
+    NotLeader,
+    /// Committed records remain to be loaded. `None` while a thread is loading them.
     Loading(Option<Box<Loading<M>>>),
     Serving(Box<M>),
-    /// Out of service until a restart, or for ever: why.
+    /// Out of service, until a restart or permanently, for this reason.
     Closed(Arc<str>),
 }
 
-/// How a coordinator stands.
+/// The status of a coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Service {
-    /// Another node serves.
+    /// Another node is the coordinator.
     Elsewhere,
-    /// It reads what its log has committed.
+    /// Replaying the log.
     Loading,
-    /// It answers requests.
     Serving,
-    /// It is out of service until a restart, or for ever: why.
+    /// Out of service, until a restart or permanently, for this reason.
     Closed(Arc<str>),
 }
 
-/// The shard that has given an order, for as long as it serves.
+/// A handle to the shard that issued an order (asynchronous work). Valid until that shard is unloaded.
 pub struct Orderer<M: Machine> {
     coordinator: Weak<Coordinator<M>>,
-    unloaded: u64,
-    /// The epoch in which it leads its partition; `None` where it is alone and only about to.
+    generation: u64,
+    /// The shard's leader epoch; `None` if an unreplicated partition has not elected its leader yet.
     pub epoch: Option<i32>,
-    /// That partition.
+    /// The shard's partition.
     pub partition: storage::journal::GroupId,
 }
 
 impl<M: Machine> Orderer<M> {
-    /// Tells the shard what came of its order, unless it is gone.
-    pub fn tell(&self, news: impl FnOnce(&mut M, Now)) {
+    /// Reports the order's result to the shard, unless the shard was unloaded.
+    pub fn tell(&self, update: impl FnOnce(&mut M, Now)) {
         let Some(coordinator) = self.coordinator.upgrade() else {
             return;
         };
         let mut state = coordinator.state.lock();
-        if state.unloaded == self.unloaded
+        if state.generation == self.generation
             && let Phase::Serving(shard) = &mut state.phase
         {
-            news(shard, coordinator.kind.shared.now());
-            coordinator.act(state);
+            update(shard, coordinator.context.shared.now());
+            coordinator.run_effects(state);
         }
     }
 }
@@ -112,49 +111,50 @@ struct Uncommitted {
 
 impl<M: Machine> Coordinator<M> {
     /// A coordinator that has not loaded anything yet.
-    pub(super) fn new(node: &Arc<Node>, partition: Arc<Partition>, kind: Arc<Kind<M>>) -> Arc<Self> {
+    pub(super) fn new(node: &Arc<Node>, partition: Arc<Partition>, context: Arc<ShardContext<M>>) -> Arc<Self> {
         let phase = match partition.has_company() {
-            true => Phase::Elsewhere,
-            false => Phase::Loading(Some(Box::new(Loading::new((kind.new_shard)())))),
+            true => Phase::NotLeader,
+            false => Phase::Loading(Some(Box::new(Loading::new((context.new_shard)())))),
         };
         Arc::new_cyclic(|this| Self {
             partition,
             this: this.clone(),
             node: Arc::downgrade(node),
-            kind,
+            context,
             state: Mutex::new(State {
                 phase,
                 epoch: None,
-                unloaded: 0,
+                generation: 0,
                 stopping: false,
                 waiting: BTreeMap::new(),
                 last_token: 0,
                 uncommitted: VecDeque::new(),
-                acting: false,
+                running_effects: false,
                 weight: 0,
             }),
-            written: Mutex::default(),
+            last_checkpoint: Mutex::default(),
             was_loaded: AtomicBool::new(false),
         })
     }
 
-    /// From now on it is told what becomes of its partition, and first how that stands.
-    pub(super) fn follow(self: &Arc<Self>, node: &Node) {
+    /// Subscribes to the partition's commits and leader changes, starting with its current state.
+    pub(super) fn watch_partition(self: &Arc<Self>, node: &Node) {
         let watch = PartitionWatcher::new(node, Arc::downgrade(self));
         self.partition.set_follower(Some(Arc::new(watch)));
     }
 
-    /// Whether it has loaded since the last call.
+    /// Returns whether a load has completed since the last call.
     pub(super) fn take_was_loaded(&self) -> bool {
         self.was_loaded.swap(false, Ordering::AcqRel)
     }
 
     /// See [`Node::may_say`].
-    fn may_say(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
+    fn rate_limit_log(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
         self.node.upgrade()?.may_say(what, error)
     }
 
-    /// Loads what is committed. What is in the log and not committed is loaded when it is; until then requests wait.
+    /// Loads the committed records. If the log has an uncommitted tail, serving starts only after that is committed and
+    /// loaded.
     pub(super) fn load(&self) {
         let mut loading = match &mut self.state.lock().phase {
             Phase::Loading(loading) => match loading.take() {
@@ -168,11 +168,11 @@ impl<M: Machine> Coordinator<M> {
             return self.close(&reason);
         }
         loop {
-            let now = self.kind.shared.now();
+            let now = self.context.shared.now();
             match loading.read_committed(self.partition.reader(), now) {
                 Ok(()) => {}
-                Err(error) if error.is_passing() => {
-                    if let Some(repeated) = self.may_say("loading a coordinator", &error) {
+                Err(error) if error.is_transient() => {
+                    if let Some(repeated) = self.rate_limit_log("loading a coordinator", &error) {
                         tracing::warn!(target: LOG_TARGET, partition = %self.partition, %error, repeated, "cannot load the {} of this partition; will retry", M::KEEPS);
                     }
                     if let Phase::Loading(waiting) = &mut self.state.lock().phase {
@@ -183,7 +183,7 @@ impl<M: Machine> Coordinator<M> {
                 Err(error) => {
                     tracing::error!(target: LOG_TARGET, partition = %self.partition, %error, "cannot load the {} of this partition", M::KEEPS);
                     if self.partition.has_company() {
-                        // If it is damaged another replica is to lead.
+                        // If the log is corrupt, another replica should become leader.
                         self.partition.reader().doubt(loading.next, &error.to_string());
                     }
                     return self.close(&format!("its {} cannot be loaded: {error}", M::KEEPS));
@@ -192,10 +192,10 @@ impl<M: Machine> Coordinator<M> {
             let skipped = std::mem::take(&mut loading.skipped);
             if skipped > 0 {
                 tracing::error!(target: LOG_TARGET, partition = %self.partition, records = skipped, "skipped records of {} that cannot be decoded", M::KEEPS);
-                self.kind.skipped_records.fetch_add(skipped, Ordering::Relaxed);
+                self.context.skipped_records.fetch_add(skipped, Ordering::Relaxed);
             }
-            // Before the state is locked: whoever writes a checkpoint takes the two in this order.
-            *self.written.lock() = loading.written;
+            // Lock order: `last_checkpoint` before `state`, as when writing a checkpoint.
+            *self.last_checkpoint.lock() = loading.last_checkpoint;
             let mut state = self.state.lock();
             if !matches!(state.phase, Phase::Loading(_)) {
                 return;
@@ -209,11 +209,11 @@ impl<M: Machine> Coordinator<M> {
                 return;
             }
             let mut shard = loading.shard;
-            let now = self.kind.shared.now_for_expiry(&mut shard);
+            let now = self.context.shared.now_for_expiry(&mut shard);
             shard.load_finished(now);
             state.phase = Phase::Serving(Box::new(shard));
             self.was_loaded.store(true, Ordering::Release);
-            return self.act(state);
+            return self.run_effects(state);
         }
     }
 
@@ -222,49 +222,48 @@ impl<M: Machine> Coordinator<M> {
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR.
     pub fn call(&self, handle: impl FnOnce(&mut M, Token, Now)) -> Result<Answer<M::Response>, ResponseError> {
-        self.call_admitted(|_| true, handle)
+        self.call_with_limit(|_| true, handle)
     }
 
-    /// As [`Coordinator::call`], for a request that may make the shard heavier.
+    /// Like [`Coordinator::call`], for a request that may increase the shard's resource usage.
     ///
     /// # Errors
-    /// POLICY_VIOLATION as well: it is not admitted, for the node is at its limit.
-    pub(super) fn call_admitted(
+    /// Also POLICY_VIOLATION, if `is_admitted` reports that the node is at its limit.
+    pub(super) fn call_with_limit(
         &self,
         is_admitted: impl FnOnce(&M) -> bool,
         handle: impl FnOnce(&mut M, Token, Now),
     ) -> Result<Answer<M::Response>, ResponseError> {
         let mut state = self.state.lock();
         if !is_admitted(state.serving()?) {
-            self.kind.shared.limits.reached(self.kind.limit);
+            self.context.shared.limits.reached(self.context.limit);
             return Err(ResponseError::PolicyViolation);
         }
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         state.last_token += 1;
         let token = Token(state.last_token);
-        state.waiting.insert(token, tell);
-        handle(state.serving()?, token, self.kind.shared.now());
-        self.act(state);
-        Ok(told)
+        state.waiting.insert(token, sender);
+        handle(state.serving()?, token, self.context.shared.now());
+        self.run_effects(state);
+        Ok(receiver)
     }
 
-    /// Looks at the shard.
+    /// Runs a read-only function on the shard.
     ///
     /// # Errors
     /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR.
-    pub fn read<R>(&self, look: impl FnOnce(&M) -> R) -> Result<R, ResponseError> {
-        Ok(look(self.state.lock().serving()?))
+    pub fn read<R>(&self, inspect: impl FnOnce(&M) -> R) -> Result<R, ResponseError> {
+        Ok(inspect(self.state.lock().serving()?))
     }
 
-    /// Whether requests are answered.
     pub fn is_serving(&self) -> bool {
         self.state.lock().serving().is_ok()
     }
 
-    /// How it stands. One that stops still serves, by this.
+    /// Returns the status. A coordinator that is stopping still counts as serving.
     pub fn service(&self) -> Service {
         match &self.state.lock().phase {
-            Phase::Elsewhere => Service::Elsewhere,
+            Phase::NotLeader => Service::Elsewhere,
             Phase::Loading(_) => Service::Loading,
             Phase::Serving(_) => Service::Serving,
             Phase::Closed(reason) => Service::Closed(reason.clone()),
@@ -281,17 +280,15 @@ impl<M: Machine> Coordinator<M> {
         self.partition.writable()
     }
 
-    /// See [`Partition::confirm_lead`]: ask when it has answered.
+    /// Confirms leadership with [`Partition::confirm_lead`]. Call it after the shard has responded.
     pub fn confirm(&self) -> oneshot::Receiver<()> {
         self.partition.confirm_lead()
     }
 
-    /// Its partition.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
 
-    /// Index of the partition.
     pub fn index(&self) -> i32 {
         self.partition.id.partition
     }
@@ -304,106 +301,106 @@ impl<M: Machine> Coordinator<M> {
     }
 
     pub(super) fn tick(&self) {
-        let now = self.kind.shared.now();
+        let now = self.context.shared.now();
         let mut state = self.state.lock();
         if let Phase::Serving(shard) = &mut state.phase
             && shard
                 .next_deadline()
                 .is_some_and(|deadline| deadline <= now.monotonic_ms)
         {
-            let now = self.kind.shared.now_for_expiry(&mut **shard);
+            let now = self.context.shared.now_for_expiry(&mut **shard);
             shard.tick(now);
-            self.act(state);
+            self.run_effects(state);
         }
     }
 
-    /// Tells the shard some news, if it serves.
-    pub(super) fn tell(&self, news: impl FnOnce(&mut M, Now)) {
+    /// Applies `update` to the shard and executes its effects. Does nothing unless the shard is loaded.
+    pub(super) fn update_shard(&self, update: impl FnOnce(&mut M, Now)) {
         let mut state = self.state.lock();
         if let Phase::Serving(shard) = &mut state.phase {
-            news(shard, self.kind.shared.now());
-            self.act(state);
+            update(shard, self.context.shared.now());
+            self.run_effects(state);
         }
     }
 
     pub(super) fn stop(&self) {
         let mut state = self.state.lock();
         state.stopping = true;
-        self.act(state);
+        self.run_effects(state);
     }
 
-    /// The partition has failed.
-    pub(super) fn failed(&self) {
-        // Another node leads, or its replica has moved there, or is opened anew.
+    pub(super) fn on_partition_failed(&self) {
+        // Another node takes over as leader, or the replica was moved or is being reopened.
         if self.partition.has_company() {
-            return self.unload(&mut self.state.lock(), Phase::Elsewhere);
+            return self.unload(&mut self.state.lock(), Phase::NotLeader);
         }
         let reason = self.partition.out_of_service();
         self.close(reason.as_deref().unwrap_or("its partition was removed"));
     }
 
-    /// The partition has committed more, or has another leader.
-    pub(super) fn advanced(&self) {
-        self.follow_lead();
+    /// Called when the high watermark advances or the leader changes.
+    pub(super) fn on_partition_changed(&self) {
+        self.sync_leadership();
         let state = self.state.lock();
         match &state.phase {
             Phase::Loading(_) => {
                 drop(state);
                 self.load();
             }
-            _ => self.act(state),
+            _ => self.run_effects(state),
         }
     }
 
-    /// The partition is out of service, or gone: everyone who waits is told.
+    /// Fails all waiting requests, because the partition is offline or deleted.
     pub(super) fn close(&self, reason: &str) {
         self.unload(&mut self.state.lock(), Phase::Closed(reason.into()));
     }
 
     fn unload(&self, state: &mut State<M>, phase: Phase<M>) {
         if let Phase::Serving(mut shard) = std::mem::replace(&mut state.phase, phase) {
-            shard.unload(self.kind.shared.now());
+            shard.unload(self.context.shared.now());
             while let Some(effect) = shard.poll_effect() {
                 if let Effect::Respond { token, response } = effect {
                     state.respond(token, response);
                 }
             }
         }
-        state.unloaded += 1;
+        state.generation += 1;
         state.waiting.clear();
         state.uncommitted.clear();
-        self.weigh(state);
+        self.update_weight(state);
     }
 
-    /// Where other nodes have replicas: who leads serves. A new lead begins with what the log has, and all members'
-    /// sessions anew; nothing of the last one counts any more.
-    fn follow_lead(&self) {
+    /// Tracks the leadership of a replicated partition, where only the leader serves. Each new leader epoch discards
+    /// the in-memory state, reloads the log and restarts all member sessions.
+    fn sync_leadership(&self) {
         if !self.partition.has_company() {
             return;
         }
         let epoch = self.partition.established_epoch();
         let mut state = self.state.lock();
-        // One that began alone serves without an epoch.
-        let is_as_before = state.epoch == epoch && (epoch.is_some() || matches!(state.phase, Phase::Elsewhere));
-        if is_as_before || matches!(state.phase, Phase::Closed(_)) {
+        // A coordinator whose partition was unreplicated at first is serving without an epoch.
+        let is_unchanged = state.epoch == epoch && (epoch.is_some() || matches!(state.phase, Phase::NotLeader));
+        if is_unchanged || matches!(state.phase, Phase::Closed(_)) {
             return;
         }
         state.epoch = epoch;
         let phase = match epoch {
-            Some(_) => Phase::Loading(Some(Box::new(Loading::new((self.kind.new_shard)())))),
-            None => Phase::Elsewhere,
+            Some(_) => Phase::Loading(Some(Box::new(Loading::new((self.context.new_shard)())))),
+            None => Phase::NotLeader,
         };
         self.unload(&mut state, phase);
     }
 
-    /// Carries out what the shard wants, unless another thread is at it: that one sees what is new as well.
-    fn act(&self, mut state: MutexGuard<'_, State<M>>) {
-        if state.acting {
+    /// Executes the shard's effects. Returns immediately if another thread is doing so, because that thread also sees
+    /// the new ones.
+    fn run_effects(&self, mut state: MutexGuard<'_, State<M>>) {
+        if state.running_effects {
             return;
         }
-        state.acting = true;
+        state.running_effects = true;
         loop {
-            self.take_results(&mut state);
+            self.report_append_results(&mut state);
             let Phase::Serving(shard) = &mut state.phase else {
                 break;
             };
@@ -433,58 +430,59 @@ impl<M: Machine> Coordinator<M> {
                 }
             }
         }
-        self.give_orders(&mut state);
-        state.acting = false;
+        self.dispatch_orders(&mut state);
+        state.running_effects = false;
         if state.stopping && state.uncommitted.is_empty() {
             state.waiting.clear();
         }
-        self.weigh(&mut state);
+        self.update_weight(&mut state);
         if let Phase::Serving(shard) = &state.phase
             && let Some(deadline_ms) = shard.next_deadline()
         {
-            self.kind.shared.wake_at(deadline_ms);
+            self.context.shared.wake_at(deadline_ms);
         }
     }
 
-    fn give_orders(&self, state: &mut State<M>) {
+    fn dispatch_orders(&self, state: &mut State<M>) {
         let Phase::Serving(shard) = &mut state.phase else {
             return;
         };
         while let Some(order) = shard.poll_order() {
             let orderer = Orderer {
                 coordinator: self.this.clone(),
-                unloaded: state.unloaded,
+                generation: state.generation,
                 epoch: state.epoch.or_else(|| self.partition.leader_epoch()),
                 partition: self.partition.id,
             };
-            // Nobody takes orders once the broker stops.
-            let _ = self.kind.orders.send((orderer, order));
+            // The receiver is dropped at shutdown.
+            let _ = self.context.orders.send((orderer, order));
         }
     }
 
-    /// Appends without the lock, and only in the lead in which the shard was loaded: of a later one it may have missed records.
+    /// Appends with the lock released, and only in the leader epoch in which the shard was loaded: in a later one it
+    /// may be stale.
     fn append(
         &self,
         state: &mut MutexGuard<'_, State<M>>,
         id: AppendId,
         append: impl FnOnce(&Appender<'_>) -> Result<(i64, BatchEnd), ResponseError>,
     ) {
-        let (led, unloaded) = (state.epoch, state.unloaded);
+        let (leader_epoch, generation) = (state.epoch, state.generation);
         let result = MutexGuard::unlocked(state, || {
             let node = self.node.upgrade().ok_or(ResponseError::NotLeaderOrFollower)?;
             append(&Appender {
                 node: &node,
                 partition: &self.partition,
-                led,
+                leader_epoch,
             })
         });
-        if state.unloaded == unloaded {
-            self.appended(state, id, result);
+        if state.generation == generation {
+            self.track_append(state, id, result);
         }
     }
 
     /// Tells the shard which of its appends are committed.
-    fn take_results(&self, state: &mut State<M>) {
+    fn report_append_results(&self, state: &mut State<M>) {
         let State { phase, uncommitted, .. } = state;
         let Phase::Serving(shard) = phase else { return };
         while let Some(append) = uncommitted.front() {
@@ -493,18 +491,18 @@ impl<M: Machine> Coordinator<M> {
                 Fate::Committed => Ok(append.base_offset),
                 Fate::Overruled => Err(ResponseError::NotLeaderOrFollower),
             };
-            shard.appended(append.id, result, self.kind.shared.now());
+            shard.appended(append.id, result, self.context.shared.now());
             uncommitted.pop_front();
         }
     }
 
-    fn appended(&self, state: &mut State<M>, id: AppendId, result: Result<(i64, BatchEnd), ResponseError>) {
+    fn track_append(&self, state: &mut State<M>, id: AppendId, result: Result<(i64, BatchEnd), ResponseError>) {
         let Phase::Serving(shard) = &mut state.phase else {
             return;
         };
         match result {
             Ok((base_offset, end)) => {
-                // Another leader's records may have taken the place of some.
+                // Another leader may have overwritten the appends of earlier epochs.
                 let last = state.uncommitted.back().filter(|last| last.end.epoch == end.epoch);
                 let last = last.map_or(0, |last| last.end.offset);
                 assert!(
@@ -513,16 +511,16 @@ impl<M: Machine> Coordinator<M> {
                 );
                 state.uncommitted.push_back(Uncommitted { id, base_offset, end });
             }
-            Err(error) => shard.appended(id, Err(error), self.kind.shared.now()),
+            Err(error) => shard.appended(id, Err(error), self.context.shared.now()),
         }
     }
 
-    fn weigh(&self, state: &mut State<M>) {
+    fn update_weight(&self, state: &mut State<M>) {
         let weight = state.shard().map_or(0, M::weight);
-        let all = &self.kind.weight;
+        let total = &self.context.weight;
         match std::mem::replace(&mut state.weight, weight) {
-            before if before < weight => all.fetch_add(weight - before, Ordering::Relaxed),
-            before => all.fetch_sub(before - weight, Ordering::Relaxed),
+            before if before < weight => total.fetch_add(weight - before, Ordering::Relaxed),
+            before => total.fetch_sub(before - weight, Ordering::Relaxed),
         };
     }
 }
@@ -533,18 +531,18 @@ impl<M: Machine> State<M> {
             _ if self.stopping => Err(ResponseError::NotCoordinator),
             Phase::Loading(_) => Err(ResponseError::CoordinatorLoadInProgress),
             Phase::Serving(shard) => Ok(shard),
-            Phase::Elsewhere | Phase::Closed(_) => Err(ResponseError::NotCoordinator),
+            Phase::NotLeader | Phase::Closed(_) => Err(ResponseError::NotCoordinator),
         }
     }
 
     fn respond(&mut self, token: Token, response: M::Response) {
-        if let Some(tell) = self.waiting.remove(&token) {
-            // A client that is gone no longer listens.
-            let _ = tell.send(response);
+        if let Some(sender) = self.waiting.remove(&token) {
+            // The client may have disconnected.
+            let _ = sender.send(response);
         }
     }
 
-    /// The committed state, however the service stands; `None` before it is loaded and after it is lost.
+    /// Returns the shard, even while stopping; `None` if it is not loaded.
     pub(super) fn shard(&self) -> Option<&M> {
         match &self.phase {
             Phase::Serving(shard) => Some(shard),
@@ -560,15 +558,15 @@ impl<M: Machine> std::fmt::Debug for Coordinator<M> {
 }
 
 impl<M: Machine> Coordinator<M> {
-    /// Looks at the committed state even while the service ends.
-    pub(super) fn with_shard<R>(&self, look: impl FnOnce(&M) -> R) -> Option<R> {
-        self.state.lock().shard().map(look)
+    /// Reads the shard, even while the coordinator is stopping.
+    pub(super) fn with_shard<R>(&self, inspect: impl FnOnce(&M) -> R) -> Option<R> {
+        self.state.lock().shard().map(inspect)
     }
 
     /// See [`Machine::take_new_times`].
-    pub(super) fn take_new_times(&self) -> bool {
+    pub(super) fn take_clock_adjusted(&self) -> bool {
         match &mut self.state.lock().phase {
-            Phase::Serving(shard) => shard.take_new_times(self.kind.shared.now()),
+            Phase::Serving(shard) => shard.take_new_times(self.context.shared.now()),
             _ => false,
         }
     }

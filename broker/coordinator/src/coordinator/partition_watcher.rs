@@ -7,23 +7,22 @@ use super::Coordinator;
 use crate::machine::Machine;
 use node::{Errand, Follower, Node};
 
-/// See the module.
 pub(super) struct PartitionWatcher {
-    errand: Arc<Errand>,
+    task: Arc<Errand>,
     has_failed: Arc<AtomicBool>,
 }
 
 impl PartitionWatcher {
     pub(super) fn new<M: Machine>(node: &Node, coordinator: Weak<Coordinator<M>>) -> Self {
         let has_failed = Arc::new(AtomicBool::new(false));
-        let told = has_failed.clone();
-        let follow = move || match coordinator.upgrade() {
-            Some(coordinator) if told.load(Ordering::Acquire) => coordinator.failed(),
-            Some(coordinator) => coordinator.advanced(),
+        let failed = has_failed.clone();
+        let notify = move || match coordinator.upgrade() {
+            Some(coordinator) if failed.load(Ordering::Acquire) => coordinator.on_partition_failed(),
+            Some(coordinator) => coordinator.on_partition_changed(),
             None => {}
         };
         PartitionWatcher {
-            errand: node.errands().errand(follow),
+            task: node.errands().errand(notify),
             has_failed,
         }
     }
@@ -31,16 +30,16 @@ impl PartitionWatcher {
 
 impl Follower for PartitionWatcher {
     fn committed(&self, _: i64) {
-        self.errand.ask();
+        self.task.ask();
     }
 
-    /// Of a partition that is here alone, loading begins when it is opened, and ends when all that it had is committed.
+    /// An unreplicated partition starts loading when it is opened, and finishes after its whole log is committed.
     fn leads(&self, _: Option<i32>) {
-        self.errand.ask();
+        self.task.ask();
     }
 
     fn failed(&self) {
         self.has_failed.store(true, Ordering::Release);
-        self.errand.ask();
+        self.task.ask();
     }
 }

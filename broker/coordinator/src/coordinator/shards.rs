@@ -15,28 +15,28 @@ use node::metadata::topic_name::offsets_partition;
 use node::{Node, Partition};
 use weir_metrics::Limit;
 
-/// Where the orders of all shards come. A shard has no more of them under way than it has groups or transactions.
+/// Receives the orders (asynchronous work) of all shards. A shard has at most one in flight per group or transaction.
 pub type Orders<M> = mpsc::UnboundedReceiver<(Orderer<M>, <M as Machine>::Order)>;
 
-/// One coordinator for each partition of [`Machine::TOPIC`] that is held here.
+/// One coordinator for each local partition of [`Machine::TOPIC`].
 pub struct Shards<M: Machine> {
     node: Weak<Node>,
-    pub(super) kind: Arc<Kind<M>>,
-    /// By index of the partition.
+    pub(super) context: Arc<ShardContext<M>>,
+    /// Keyed by partition index.
     partitions: ArcSwap<BTreeMap<i32, Arc<Coordinator<M>>>>,
     orders: Mutex<Option<Orders<M>>>,
 }
 
-/// What they have in common.
-pub(super) struct Kind<M: Machine> {
+/// State shared by all coordinators of one internal topic.
+pub(super) struct ShardContext<M: Machine> {
     pub(super) shared: Arc<Shared>,
-    /// Makes a shard that holds nothing.
+    /// Creates an empty shard.
     pub(super) new_shard: Box<dyn Fn() -> M + Send + Sync>,
-    /// The sum of [`Machine::weight`], the most that it is to be, and the setting that says so.
+    /// The sum of [`Machine::weight`] over all shards, its maximum, and the setting that defines the maximum.
     pub(super) weight: AtomicUsize,
     pub(super) max_weight: usize,
     pub(super) limit: Limit,
-    /// Records that made no sense when they were loaded.
+    /// Number of undecodable records skipped during loading.
     pub(super) skipped_records: AtomicU64,
     pub(super) orders: mpsc::UnboundedSender<(Orderer<M>, M::Order)>,
 }
@@ -48,39 +48,40 @@ impl<M: Machine> Shards<M> {
         (limit, max_weight): (Limit, usize),
         new_shard: impl Fn() -> M + Send + Sync + 'static,
     ) -> Self {
-        let (give, take) = mpsc::unbounded_channel();
+        let (sender, receiver) = mpsc::unbounded_channel();
         Shards {
             node: Arc::downgrade(node),
-            kind: Arc::new(Kind {
+            context: Arc::new(ShardContext {
                 shared: shared.clone(),
                 new_shard: Box::new(new_shard),
                 weight: AtomicUsize::new(0),
                 max_weight,
                 limit,
                 skipped_records: AtomicU64::new(0),
-                orders: give,
+                orders: sender,
             }),
             partitions: ArcSwap::default(),
-            orders: Mutex::new(Some(take)),
+            orders: Mutex::new(Some(receiver)),
         }
     }
 
     /// The coordinator of a group, or of a transactional id.
     ///
     /// # Errors
-    /// NOT_COORDINATOR: its partition is not held here or is on a disk that hangs, or the topic is not there yet.
+    /// NOT_COORDINATOR if the id's partition is not on this node or is on a stalled disk, or the topic does not exist
+    /// yet.
     pub fn find(&self, id: &str) -> Result<Arc<Coordinator<M>>, ResponseError> {
         let index = self.partition_of(id).ok_or(ResponseError::NotCoordinator)?;
         let found = self.of_partition(index).filter(|it| !it.partition.dir().is_blocked());
         found.ok_or(ResponseError::NotCoordinator)
     }
 
-    /// The coordinator of a partition, if that is held here.
+    /// Returns the coordinator of a partition, if the partition is on this node.
     pub fn of_partition(&self, index: i32) -> Option<Arc<Coordinator<M>>> {
         self.partitions.load().get(&index).cloned()
     }
 
-    /// The partition that an id belongs to; `None` before the topic was made.
+    /// Returns the partition that an id hashes to; `None` if the topic does not exist yet.
     pub fn partition_of(&self, id: &str) -> Option<i32> {
         let count = self.node.upgrade()?.image().topic(M::TOPIC)?.partitions.len();
         Some(offsets_partition(id, i32::try_from(count).ok()?))
@@ -91,7 +92,7 @@ impl<M: Machine> Shards<M> {
         self.partitions.load().values().cloned().collect()
     }
 
-    /// How the coordinators stand that are not serving, by partition.
+    /// Returns the partition and status of each coordinator that is not serving.
     pub fn not_serving(&self) -> Vec<(i32, Service)> {
         let partitions = self.partitions.load();
         let all = partitions
@@ -100,14 +101,13 @@ impl<M: Machine> Shards<M> {
         all.filter(|(_, service)| *service != Service::Serving).collect()
     }
 
-    /// The shards' orders, for the one who carries them out; `None` for anybody after him.
+    /// Takes the receiver of the shards' orders. Returns `None` after the first call.
     pub fn take_orders(&self) -> Option<Orders<M>> {
         self.orders.lock().take()
     }
 
-    /// Does something with each coordinator.
-    pub(super) fn each(&self, mut act: impl FnMut(&Coordinator<M>)) {
-        self.partitions.load_full().values().for_each(|it| act(it));
+    pub(super) fn for_each(&self, mut visit: impl FnMut(&Coordinator<M>)) {
+        self.partitions.load_full().values().for_each(|it| visit(it));
     }
 
     pub(super) fn next_deadline(&self) -> Option<u64> {
@@ -115,31 +115,31 @@ impl<M: Machine> Shards<M> {
         partitions.values().filter_map(|it| it.next_deadline()).min()
     }
 
-    /// Writes the checkpoints, so that the next start reads little.
+    /// Stops all coordinators and writes their checkpoints, to shorten the next startup.
     pub(super) fn stop(&self) {
-        self.each(|coordinator| {
+        self.for_each(|coordinator| {
             coordinator.stop();
             coordinator.checkpoint(true);
         });
     }
 
-    /// Gives a partition its coordinator, if it is of this topic.
-    pub(super) fn opened(&self, partition: &Arc<Partition>) -> Option<Arc<Coordinator<M>>> {
+    /// Creates a coordinator for the partition, if it belongs to this internal topic.
+    pub(super) fn on_partition_opened(&self, partition: &Arc<Partition>) -> Option<Arc<Coordinator<M>>> {
         let node = self.node.upgrade().filter(|_| &*partition.topic == M::TOPIC)?;
-        let coordinator = Coordinator::new(&node, partition.clone(), self.kind.clone());
+        let coordinator = Coordinator::new(&node, partition.clone(), self.context.clone());
         self.partitions.rcu(|partitions| {
             let mut partitions = BTreeMap::clone(partitions);
             partitions.insert(partition.id.partition, coordinator.clone());
             partitions
         });
-        // Here, so that what it keeps is there before the first client is.
+        // Load synchronously, so that the state is ready before the first client connects.
         coordinator.load();
-        coordinator.follow(&node);
+        coordinator.watch_partition(&node);
         Some(coordinator)
     }
 
-    /// Closes all coordinators, if it is their topic that was deleted.
-    pub(super) fn removed(&self, topic: &str) {
+    /// Closes all coordinators if the deleted topic is their internal topic.
+    pub(super) fn on_topic_removed(&self, topic: &str) {
         if topic == M::TOPIC {
             for coordinator in self.partitions.swap(Arc::default()).values() {
                 coordinator.close("its topic was deleted");

@@ -1,4 +1,4 @@
-//! How far share groups are, by the states that are coordinated here.
+//! Start offset and lag metrics for the share-partitions that this node coordinates.
 
 use node::Node;
 
@@ -7,31 +7,31 @@ use crate::share::state::Shard;
 use crate::share::{Key, Summary};
 use weir_metrics::{Kind, TextWriter};
 
-/// The states of one moment in which delivery has begun.
+/// A snapshot of the share-partitions that have a start offset.
 #[derive(Debug, Default)]
 pub(super) struct Stats {
     states: Vec<(Key, Summary)>,
-    left_out: usize,
+    omitted: usize,
 }
 
 impl Stats {
-    /// With at most so many states one by one.
-    pub(super) fn of(shards: &Shards<Shard>, most: usize) -> Self {
-        let mut figures = Stats::default();
-        shards.each(|coordinator| {
+    /// Collects up to `max_series` share-partitions and counts the rest.
+    pub(super) fn collect(shards: &Shards<Shard>, max_series: usize) -> Self {
+        let mut stats = Stats::default();
+        shards.for_each(|coordinator| {
             coordinator.with_shard(|shard| {
                 for (key, summary) in shard.summaries().filter(|(_, it)| it.start_offset >= 0) {
-                    match figures.states.len() < most {
-                        true => figures.states.push((key.clone(), summary)),
-                        false => figures.left_out += 1,
+                    match stats.states.len() < max_series {
+                        true => stats.states.push((key.clone(), summary)),
+                        false => stats.omitted += 1,
                     }
                 }
             });
         });
-        figures
+        stats
     }
 
-    /// The lag is that of now, and known where this node has a replica of the partition.
+    /// The lag uses the current high watermark, so it is reported only for partitions with a replica on this node.
     pub(super) fn write(&self, node: &Node, out: &mut TextWriter) {
         let (image, topics) = (node.image(), node.topics());
         let mut family = |name, help, value: &dyn Fn(&str, i32, &Summary) -> Option<i64>| {
@@ -61,6 +61,6 @@ impl Stats {
             Some(end.saturating_sub(done).max(0))
         });
         let help = "Share-partitions without their own series, because of the series limit.";
-        out.single("weir_share_group_series_left_out", Kind::Gauge, help, self.left_out);
+        out.single("weir_share_group_series_left_out", Kind::Gauge, help, self.omitted);
     }
 }

@@ -1,4 +1,5 @@
-//! What only the share coordinators need of their shell: their limit, and the topics that are gone.
+//! The parts of the coordinator runtime that are specific to share state: the memory limit, and cleanup of deleted
+//! topics.
 
 use std::sync::atomic::Ordering;
 
@@ -9,34 +10,35 @@ use crate::share::Key;
 use crate::share::state::{Reply, Shard, StateRequest};
 
 impl Coordinator<Shard> {
-    /// Hands a request about a key to the shard.
+    /// Passes a request for one share-partition to the shard.
     ///
     /// # Errors
-    /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new key at `weir.max.share.state.bytes`, and at twice as
-    /// much for a write with more spans than its key has.
-    pub fn ask_about(&self, key: &Key, ask: StateRequest) -> Result<Answer<Reply>, ResponseError> {
-        let (held, most) = (self.kind.weight.load(Ordering::Relaxed), self.kind.max_weight);
-        let makes_key = matches!(ask.plain(), StateRequest::Initialize { .. });
-        let grows = match ask.plain() {
-            StateRequest::Write(write) if held / 2 >= most => Some(write.spans.len()),
+    /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new key at `weir.max.share.state.bytes`,
+    /// and at twice that limit for a write with more spans than are stored.
+    pub fn ask_about(&self, key: &Key, request: StateRequest) -> Result<Answer<Reply>, ResponseError> {
+        let (used, limit) = (self.context.weight.load(Ordering::Relaxed), self.context.max_weight);
+        let creates_key = matches!(request.plain(), StateRequest::Initialize { .. });
+        let grows = match request.plain() {
+            StateRequest::Write(write) if used / 2 >= limit => Some(write.spans.len()),
             _ => None,
         };
-        self.call_admitted(
+        self.call_with_limit(
             |shard| match shard.get(key) {
-                None => !makes_key || held < most,
+                None => !creates_key || used < limit,
                 Some(stored) => grows.is_none_or(|spans| spans <= stored.spans.len()),
             },
-            |shard, token, now| shard.ask(token, key, ask, now),
+            |shard, token, now| shard.ask(token, key, request, now),
         )
     }
 }
 
 impl Coordinators {
-    /// Only of topics whose deletion this node has seen: one that its metadata merely lacks may be newer than that.
-    pub(super) fn forget_shares_of_deleted_topics(&self) {
+    /// Covers only topics whose deletion this node has seen: a topic that is merely missing may be newer than this
+    /// node's metadata.
+    pub(super) fn purge_deleted_share_topics(&self) {
         if let Some(node) = self.node.upgrade() {
             let forget = |shard: &mut Shard, now| shard.forget_topics(|id| node.is_deleted(id), now);
-            self.shares.each(|coordinator| coordinator.tell(forget));
+            self.shares.for_each(|coordinator| coordinator.update_shard(forget));
         }
     }
 }

@@ -16,7 +16,7 @@ pub const CHECKPOINT_FILE: &str = checkpoint::FILE;
 
 /// The applied offset of the coordinator's last checkpoint, or 0 if it has none.
 pub fn checkpoint_offset(coordinator: &Coordinator) -> i64 {
-    coordinator.written.lock().applied()
+    coordinator.last_checkpoint.lock().applied()
 }
 
 /// Writes a checkpoint, as an orderly stop does.

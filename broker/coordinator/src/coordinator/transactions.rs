@@ -1,4 +1,4 @@
-//! What only the transactions' coordinators need of their shell: their limit, and their figures.
+//! The parts of the coordinator runtime that are specific to transactions: the memory limit and metrics.
 
 use std::sync::atomic::Ordering;
 
@@ -12,51 +12,52 @@ impl Coordinator<Shard> {
     /// Hands a request about a transactional id to the shard.
     ///
     /// # Errors
-    /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new id at `weir.max.transaction.memory.bytes`, and for
-    /// further partitions at a quarter more: those who have an id go on.
-    pub fn ask(&self, id: &str, ask: TransactionRequest) -> Result<Answer<Reply>, ResponseError> {
-        let (held, most) = (self.kind.weight.load(Ordering::Relaxed), self.kind.max_weight);
-        let makes_id = matches!(ask, TransactionRequest::Init { .. });
-        let has_room = match ask {
-            TransactionRequest::Init { .. } => held < most,
-            TransactionRequest::Add { .. } => held < most.saturating_add(most / 4),
+    /// COORDINATOR_LOAD_IN_PROGRESS, NOT_COORDINATOR. POLICY_VIOLATION for a new id at
+    /// `weir.max.transaction.memory.bytes`, and for added partitions only at 125% of that, so that existing producers
+    /// can continue.
+    pub fn ask(&self, id: &str, request: TransactionRequest) -> Result<Answer<Reply>, ResponseError> {
+        let (used, limit) = (self.context.weight.load(Ordering::Relaxed), self.context.max_weight);
+        let creates_id = matches!(request, TransactionRequest::Init { .. });
+        let fits = match request {
+            TransactionRequest::Init { .. } => used < limit,
+            TransactionRequest::Add { .. } => used < limit.saturating_add(limit / 4),
             TransactionRequest::Verify { .. } | TransactionRequest::End { .. } => true,
         };
-        self.call_admitted(
-            |shard| has_room || (makes_id && shard.get(id).is_some()),
-            |shard, token, now| shard.ask(token, id, ask, now),
+        self.call_with_limit(
+            |shard| fits || (creates_id && shard.get(id).is_some()),
+            |shard, token, now| shard.ask(token, id, request, now),
         )
     }
 }
 
-/// The figures of one moment.
+/// A snapshot of the transaction metrics.
 #[derive(Debug, Default)]
 pub(super) struct Stats {
-    /// By the number of the status.
+    /// Number of transactional ids, indexed by `Status`.
     ids: [usize; Status::ALL.len()],
-    /// Of the oldest transaction that is not complete.
+    /// Age of the oldest incomplete transaction.
     oldest_ms: i64,
     bytes: usize,
 }
 
 impl Stats {
-    pub(super) fn of(shards: &Shards<Shard>) -> Self {
-        let now_ms = shards.kind.shared.now().wall_ms;
-        let mut figures = Stats {
-            bytes: shards.kind.weight.load(Ordering::Relaxed),
+    pub(super) fn collect(shards: &Shards<Shard>) -> Self {
+        let now_ms = shards.context.shared.now().wall_ms;
+        let mut stats = Stats {
+            bytes: shards.context.weight.load(Ordering::Relaxed),
             ..Stats::default()
         };
-        shards.each(|coordinator| {
+        shards.for_each(|coordinator| {
             coordinator.with_shard(|shard| {
                 for (_, stored) in shard.all() {
-                    figures.ids[stored.status as usize] += 1;
+                    stats.ids[stored.status as usize] += 1;
                     if !stored.partitions.is_empty() {
-                        figures.oldest_ms = figures.oldest_ms.max(now_ms.saturating_sub(stored.started_ms));
+                        stats.oldest_ms = stats.oldest_ms.max(now_ms.saturating_sub(stored.started_ms));
                     }
                 }
             });
         });
-        figures
+        stats
     }
 
     pub(super) fn write(&self, out: &mut TextWriter) {

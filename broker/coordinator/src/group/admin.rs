@@ -20,20 +20,20 @@ use super::offset_delete::{live_offsets, tombstone};
 use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 
-/// The version from which on a missing group is an error, not a dead group.
+/// The first version that reports a missing group as an error instead of as Dead.
 const GROUP_NOT_FOUND_VERSION: i16 = 6;
-/// What a group that does not exist is described as.
+/// The state reported for a group that does not exist.
 const DEAD: &str = "Dead";
-/// Authorized operations of a group where they were not asked for, or are not known.
+/// The value of `authorized_operations` if they were not requested or are unknown.
 const NO_AUTHORIZED_OPERATIONS: i32 = i32::MIN;
 
 impl Shard {
-    /// The groups of a DescribeGroups of this version, in the order in which they were asked for.
+    /// Handles DescribeGroups. Returns the groups in request order.
     pub fn describe_groups(&self, group_ids: &[GroupId], api_version: i16) -> Vec<DescribedGroup> {
         let describe = |group_id: &GroupId| {
             let dead = || DescribedGroup::default().with_group_state(StrBytes::from_static_str(DEAD));
-            let not_found = |why: &str| {
-                let message = format!("Group {} {why}.", group_id.0);
+            let not_found = |reason: &str| {
+                let message = format!("Group {} {reason}.", group_id.0);
                 let (code, message) = GroupError::new(ResponseError::GroupIdNotFound, message).into_wire();
                 dead().with_error_code(code).with_error_message(message)
             };
@@ -50,7 +50,7 @@ impl Shard {
         group_ids.iter().map(describe).collect()
     }
 
-    /// The groups in one of these states and of one of these types; an empty filter lets all pass. Case does not matter.
+    /// Lists the groups that match both filters, ignoring case. An empty filter matches all groups.
     pub fn list_groups(&self, states: &[StrBytes], types: &[StrBytes]) -> Vec<ListedGroup> {
         let passes = |filter: &[StrBytes], name: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(name))
@@ -71,8 +71,8 @@ impl Shard {
         listed
     }
 
-    /// Handles the groups of a DeleteGroups that belong to this shard. Answered when their tombstones are committed.
-    /// Until then they take neither members nor commits.
+    /// Handles this shard's part of a DeleteGroups. Responds after the tombstones are committed; until then the groups
+    /// reject joins and offset commits.
     pub fn delete_groups(&mut self, token: Token, group_ids: &[GroupId], now: Now) {
         self.runtime.now = now;
         let mut tombstones = Vec::new();
@@ -93,11 +93,11 @@ impl Shard {
             tombstones.extend(group.tombstones());
             deleted.insert(Arc::clone(&group.id));
         }
-        let answer = Some((token, Response::DeleteGroups(results)));
-        let last = append_tombstones(&mut self.runtime, tombstones, answer);
+        let response = Some((token, Response::DeleteGroups(results)));
+        let last = append_tombstones(&mut self.runtime, tombstones, response);
         for group_id in deleted {
             if let Some(group) = self.groups.get_mut(&group_id) {
-                group.being_deleted(last, &mut self.runtime);
+                group.mark_deleting(last, &mut self.runtime);
             }
         }
     }
@@ -113,7 +113,7 @@ impl Shard {
         } else if !group.kind.is_empty() {
             Some(ResponseError::NonEmptyGroup)
         } else if matches!(&group.kind, Kind::Share(share) if share.has_states()) {
-            // That is for `delete_share_group`.
+            // A group with share state must be deleted through `delete_share_group`.
             Some(ResponseError::CoordinatorLoadInProgress)
         } else {
             None

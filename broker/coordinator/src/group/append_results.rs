@@ -1,8 +1,8 @@
 //! Handles appends that commit, fail or time out.
 //!
-//! A commit first changes the committed state, record by record, then lets groups go on, then answers who waits. A
-//! failure changes nothing. After a timeout the outcome is open: those who wait are told to retry, and the commit, if it
-//! still comes, is taken into the state then.
+//! A commit first applies the records to the committed state, then resumes the groups, then responds to waiting
+//! requests. A failure changes nothing. After a timeout the outcome is unknown: waiting requests get a retriable error,
+//! and a late commit is still applied.
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use super::appends::{AppendId, Change, Completion, InTransaction, Waiter};
 use super::classic::{ClassicGroup, PendingJoin, static_member, sync};
 use super::errors::{append_error, fetch_error};
 use super::group_entry::Group;
-use super::offset_commit::error_answer;
+use super::offset_commit::error_response;
 use super::runtime::Response;
 use super::shard::Shard;
 use super::{deletion, offset_fetch, persistence};
@@ -21,7 +21,7 @@ use super::{deletion, offset_fetch, persistence};
 const LOG_TARGET: &str = "broker::group::resolve";
 
 impl Shard {
-    /// Takes the results that have come, in the order of the appends.
+    /// Applies the available append results, in append order.
     pub(super) fn resolve_appends(&mut self) {
         while let Some((append, result)) = self.runtime.appends.pop_done() {
             self.runtime.timers.cancel(append.timer);
@@ -45,22 +45,22 @@ impl Shard {
                 }
                 Err(error) => {
                     self.runtime.counters.failed_appends += 1;
-                    // Who appends has told it.
+                    // The appender has already logged a warning.
                     tracing::debug!(target: LOG_TARGET, %error, "cannot append to the group's log");
                 }
             }
             let result = result.map(|_| ());
             self.complete(append.completion, result.map_err(append_error));
             for waiter in append.waiters {
-                self.answer(waiter, result);
+                self.complete_waiter(waiter, result);
             }
             for group_id in touched {
-                self.drop_if_vacant(&group_id);
+                self.drop_if_unused(&group_id);
             }
         }
     }
 
-    /// Those who wait for an append have waited for long enough.
+    /// Fails the requests that are waiting for an append that has timed out.
     pub(super) fn append_timed_out(&mut self, id: AppendId) {
         let Some(append) = self.runtime.appends.get_mut(id) else {
             return;
@@ -70,16 +70,17 @@ impl Shard {
         let completion = std::mem::replace(&mut append.completion, Completion::Nothing);
         let error = ResponseError::RequestTimedOut;
         match completion {
-            // The new id may be stored or not. Its join is told to retry, and that will store yet another.
-            Completion::StaticMember(stored) => self.answer_static_member(&stored, append_error(error)),
+            // The new member id may or may not be stored. The join gets a retriable error, and the retry stores another
+            // id.
+            Completion::StaticMember(stored) => self.fail_static_member_join(&stored, append_error(error)),
             completion => self.complete(completion, Err(append_error(error))),
         }
         for waiter in waiters {
-            self.answer(waiter, Err(error));
+            self.complete_waiter(waiter, Err(error));
         }
     }
 
-    /// Takes a committed change into the state; also used to replay the log.
+    /// Applies a committed change to the state; also used to replay the log.
     pub(super) fn apply(&mut self, change: Change, record_offset: i64) {
         match change {
             Change::Offset {
@@ -111,19 +112,19 @@ impl Shard {
             } => {
                 let group = self.group_or_new(&group);
                 group.stored_metadata = Some(value);
-                group.weigh();
+                group.update_charge();
             }
             Change::Metadata { group, value: None } => self.metadata_removed(&group),
             Change::Part { group, part, value } => {
                 if value.is_some() || self.groups.contains_key(&group) {
-                    self.group_or_new(&group).store(part, value);
+                    self.group_or_new(&group).apply_record(part, value);
                 }
             }
         }
     }
 
-    /// A group's tombstone was committed: the group is as if it had never had members. Its offsets have tombstones of
-    /// their own; should one of those have failed, what remains is a simple group, just as a replay would find it.
+    /// Applies a group's tombstone, resetting it to a group that never had members. Offsets have their own tombstones;
+    /// if one of those failed, a simple group remains, as it would after a replay.
     fn metadata_removed(&mut self, group_id: &Arc<str>) {
         let Some(group) = self.groups.get_mut(group_id) else {
             return;
@@ -136,7 +137,7 @@ impl Shard {
             self.runtime.timers.cancel(Some(timer));
         }
         *classic = ClassicGroup::new(Arc::clone(group_id), self.runtime.now.wall_ms);
-        group.weigh();
+        group.update_charge();
     }
 
     fn complete(&mut self, completion: Completion, result: Result<(), ResponseError>) {
@@ -153,31 +154,31 @@ impl Shard {
             }
             Completion::StaticMember(stored) => {
                 if let Some(classic) = self.groups.get_mut(&stored.group).and_then(Group::classic_mut) {
-                    static_member::stored(classic, &mut self.runtime, *stored, result);
+                    static_member::on_id_stored(classic, &mut self.runtime, *stored, result);
                 }
             }
         }
     }
 
-    fn answer_static_member(&mut self, stored: &super::appends::StaticMemberStored, error: ResponseError) {
+    fn fail_static_member_join(&mut self, stored: &super::appends::StaticMemberStored, error: ResponseError) {
         if let Some(classic) = self.groups.get_mut(&stored.group).and_then(Group::classic_mut) {
             static_member::store_timed_out(classic, &mut self.runtime, stored, error);
         }
     }
 
-    pub(super) fn answer(&mut self, waiter: Waiter, result: Result<(), ResponseError>) {
+    pub(super) fn complete_waiter(&mut self, waiter: Waiter, result: Result<(), ResponseError>) {
         match waiter {
             Waiter::OffsetCommit { token, response } => {
                 let response = match result {
                     Ok(()) => response,
-                    Err(error) => error_answer(response, append_error(error)),
+                    Err(error) => error_response(response, append_error(error)),
                 };
                 self.runtime.respond(token, Response::OffsetCommit(response));
             }
             Waiter::OffsetFetch { token, request } => {
                 let response = match result.map_err(fetch_error) {
-                    Err(error) if error.is_retriable() => offset_fetch::error_answer(&request, error),
-                    // Why another's commit was refused is nothing to who asks.
+                    Err(error) if error.is_retriable() => offset_fetch::error_response(&request, error),
+                    // A non-retriable failure of another client's commit does not affect this fetch.
                     _ => self.fetch_offsets(&request, true),
                 };
                 self.runtime.respond(token, Response::OffsetFetch(response));
@@ -185,7 +186,7 @@ impl Shard {
             Waiter::Stored { token, response } => {
                 let response = match result {
                     Ok(()) => response,
-                    Err(error) => persistence::unstored(response, error),
+                    Err(error) => persistence::failure_response(response, error),
                 };
                 self.runtime.respond(token, response);
             }
@@ -196,18 +197,20 @@ impl Shard {
                 };
                 self.runtime.respond(token, Response::LeaveGroup(response));
             }
-            Waiter::StateOrder(group) => self.order_announced(&group, result),
+            Waiter::StateOrder(group) => self.on_intent_stored(&group, result),
             Waiter::Marker(token) => self.runtime.respond(token, Response::Marker(result)),
-            Waiter::Deletion(number) => deletion::part_done(&mut self.runtime, number, result.map_err(append_error)),
+            Waiter::Deletion(number) => {
+                deletion::on_batch_done(&mut self.runtime, number, result.map_err(append_error))
+            }
         }
     }
 }
 
-/// The groups that nobody may miss after these changes, each once where they follow each other.
+/// Returns the groups that these changes may leave unused, without consecutive duplicates.
 fn touched_groups(changes: &[Change]) -> Vec<Arc<str>> {
     let mut groups: Vec<Arc<str>> = Vec::new();
     for change in changes {
-        // A group whose last offset goes stays until the next look for what is unused, as in Kafka.
+        // As in Kafka, a group that loses its last offset remains until the next expiry check.
         let (Change::Offset {
             group, offset: Some(_), ..
         }

@@ -1,7 +1,7 @@
 //! Appends that wait to be committed.
 //!
-//! Invariant: results are taken in the order of the appends, which is the order of the log. A result that comes early
-//! is kept until those before it have come.
+//! Invariant: results are processed in append order, which is log order. An early result is buffered until all previous
+//! ones have arrived.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub(crate) enum Change {
     },
     /// Sets a group's stored metadata, or removes it.
     Metadata { group: Arc<str>, value: Option<Bytes> },
-    /// Sets one of the records of a group that has changed already, or removes it.
+    /// Sets or removes one record of a group whose in-memory state already has the change.
     Part {
         group: Arc<str>,
         part: Part,
@@ -40,7 +40,7 @@ pub(crate) enum Change {
 }
 
 impl Change {
-    /// The record that stores it.
+    /// Encodes the change as a record key and value.
     pub(crate) fn record(&self) -> (Bytes, Option<Bytes>) {
         match self {
             Change::Offset {
@@ -58,27 +58,26 @@ impl Change {
     }
 }
 
-/// What an append is to a producer's transaction.
+/// An append's role in a producer's transaction.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum InTransaction {
-    /// Its changes are pending in that of this producer id.
+    /// Offsets that stay pending until this producer id's transaction ends.
     Offsets(i64),
-    /// It has no changes, and is this marker.
+    /// A transaction marker; the append has no changes.
     End(Marker),
 }
 
 /// What a group does when its append is done.
 #[derive(Debug)]
 pub(crate) enum Completion {
-    /// Nothing more than the changes.
     Nothing,
-    /// The assignment of a generation is stored: hand it out.
+    /// A generation's assignment was stored: send it to the members.
     Assignment {
         group: Arc<str>,
         generation: i32,
         assignment: BTreeMap<Arc<str>, Bytes>,
     },
-    /// A static member's new id is stored: let it in; or put the old one back.
+    /// Completes a static member's join with its new id, or restores the old id on failure.
     StaticMember(Box<StaticMemberStored>),
 }
 
@@ -92,14 +91,14 @@ pub(crate) struct StaticMemberStored {
     /// The leader before the member was replaced, for clients that cannot skip the assignment.
     pub(crate) previous_leader: Option<Arc<str>>,
     pub(crate) can_skip_assignment: bool,
-    /// The member as it was, without waiting requests.
+    /// The member before the replacement, without its pending requests.
     pub(crate) previous: super::classic::member::Member,
 }
 
-/// A request that is answered when an append is done.
+/// A request that gets its response when an append completes.
 #[derive(Debug)]
 pub(crate) enum Waiter {
-    /// An offset commit, with the answer for success.
+    /// An offset commit, with the response to send on success.
     OffsetCommit {
         token: Token,
         response: OffsetCommitResponse,
@@ -109,30 +108,29 @@ pub(crate) enum Waiter {
         token: Token,
         request: OffsetFetchRequestGroup,
     },
-    /// An answer to a member, which rests on what its group has written.
+    /// A response to a member that depends on the group's pending records.
     Stored { token: Token, response: Response },
     /// Members that left; the group became empty.
     LeaveGroup { token: Token, response: LeaveGroupResponse },
-    /// Tombstones that may take several appends, by the number of their deletion.
+    /// One of the tombstone appends of the deletion with this id.
     Deletion(u64),
-    /// No request, but the order of this share group.
+    /// This share group's pending share state operation, rather than a client request.
     StateOrder(Arc<str>),
-    /// The end of a transaction.
+    /// A request to write a transaction marker.
     Marker(Token),
 }
 
-/// Tombstones of several appends that give one answer.
+/// A delete request whose tombstones may span several appends.
 #[derive(Debug)]
 pub(crate) struct Deletion {
     pub(crate) token: Token,
-    /// The answer for success.
+    /// The response to send on success.
     pub(crate) response: Response,
-    /// How many of the appends are not done.
+    /// Number of appends still pending.
     pub(crate) remaining: usize,
     pub(crate) error: Option<ResponseError>,
 }
 
-/// An append under way.
 #[derive(Debug)]
 pub(crate) struct PendingAppend {
     pub(crate) changes: Vec<Change>,
@@ -144,7 +142,7 @@ pub(crate) struct PendingAppend {
     result: Option<Result<i64, ResponseError>>,
 }
 
-/// The appends under way, in order.
+/// The pending appends, in log order.
 #[derive(Debug, Default)]
 pub(crate) struct Appends {
     pending: BTreeMap<AppendId, PendingAppend>,
@@ -181,7 +179,6 @@ impl Appends {
         self.pending.len()
     }
 
-    /// Whether an append is still under way.
     pub(crate) fn is_pending(&self, id: Option<AppendId>) -> bool {
         id.is_some_and(|id| self.pending.contains_key(&id))
     }
@@ -190,35 +187,35 @@ impl Appends {
         self.pending.get_mut(&id)
     }
 
-    /// Notes a result; of an append that is not known, or has one, nothing is noted.
+    /// Records an append's result. Ignored if the append is unknown or already has one.
     pub(crate) fn set_result(&mut self, id: AppendId, result: Result<i64, ResponseError>) {
         if let Some(append) = self.pending.get_mut(&id) {
             append.result.get_or_insert(result);
         }
     }
 
-    /// Takes the first append, if its result has come.
+    /// Removes and returns the oldest append, if its result has arrived.
     pub(crate) fn pop_done(&mut self) -> Option<(PendingAppend, Result<i64, ResponseError>)> {
         let first = self.pending.first_entry()?;
         let result = first.get().result?;
         Some((first.remove(), result))
     }
 
-    /// Everything that is under way will change, in order.
+    /// The changes of all pending appends, in order.
     pub(crate) fn changes(&self) -> impl Iterator<Item = &Change> {
         self.pending.values().flat_map(|append| &append.changes)
     }
 
-    /// The same without the appends that are known to have failed.
-    pub(crate) fn hopeful_changes(&self) -> impl Iterator<Item = &Change> {
-        let hopeful = self
+    /// Like `changes`, without the appends that are known to have failed.
+    pub(crate) fn changes_except_failed(&self) -> impl Iterator<Item = &Change> {
+        let live = self
             .pending
             .values()
             .filter(|append| !matches!(append.result, Some(Err(_))));
-        hopeful.flat_map(|append| &append.changes)
+        live.flat_map(|append| &append.changes)
     }
 
-    /// What one append that is under way would change.
+    /// The changes of one pending append.
     pub(crate) fn changes_of(&self, id: AppendId) -> &[Change] {
         self.pending.get(&id).map_or(&[], |append| &append.changes)
     }
@@ -228,7 +225,7 @@ impl Appends {
         std::mem::take(&mut self.pending).into_values().collect()
     }
 
-    /// Remembers an answer that waits for `appends` appends, and returns its number.
+    /// Registers a response that waits for `appends` appends, and returns the deletion's id.
     pub(crate) fn new_deletion(&mut self, token: Token, response: Response, appends: usize) -> u64 {
         let number = self.next_id().0;
         self.deletions.insert(

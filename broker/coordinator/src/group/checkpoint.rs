@@ -1,5 +1,5 @@
-//! A shard's [checkpoint](crate::machine::checkpoint): a record for each group with members or a past, for each committed offset, and for
-//! each that is pending in a transaction.
+//! A shard's [checkpoint](crate::machine::checkpoint): the stored records of each group, all committed offsets, and the
+//! pending transactional offsets.
 
 use std::sync::Arc;
 
@@ -24,16 +24,16 @@ impl Shard {
                 let key = records::offset_key(&group.id, topic, partition);
                 checkpoint.put(offset.record_offset, &key, &records::offset_value(offset));
             }
-            group.pending.put_into(&group.id, &mut checkpoint);
+            group.pending.write_checkpoint(&group.id, &mut checkpoint);
         }
         checkpoint.finish()
     }
 
-    /// Takes over a checkpoint, before any record is loaded; returns the offset from which on to load. The caller
-    /// checks that the log reaches at least that far.
+    /// Restores a checkpoint, before any record is loaded. Returns the offset at which to resume loading; the caller
+    /// checks that the log reaches it.
     ///
     /// # Errors
-    /// The checkpoint is damaged or not one. The shard is empty then: load the whole log.
+    /// The checkpoint is corrupt or has the wrong format. The shard is left empty, and the whole log must be loaded.
     pub fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError> {
         self.groups.clear();
         self.pending_groups.clear();
@@ -60,8 +60,8 @@ impl Shard {
         })
     }
 
-    /// The names of the topics that groups have offsets of, so that those of topics which are gone can be removed by
-    /// [`Shard::topic_deleted`], should a stop have come between the two.
+    /// Returns the topics that have committed offsets. Used to call [`Shard::topic_deleted`] for topics whose offsets
+    /// were not removed before a shutdown.
     pub fn topics(&self) -> std::collections::BTreeSet<Arc<str>> {
         self.groups
             .values()

@@ -1,4 +1,4 @@
-//! The broker properties that the coordinator obeys, by their Kafka names.
+//! Broker properties and fixed limits of the group coordinator.
 
 use super::consumer::ConsumerConfig;
 use super::member_memory::MemberMemory;
@@ -17,7 +17,7 @@ pub struct GroupConfig {
     pub initial_rebalance_delay_ms: u64,
     /// `group.max.size`
     pub max_size: usize,
-    /// `group.share.*`, as far as they are about members.
+    /// The membership settings among `group.share.*`.
     pub share: ShareGroupConfig,
     /// `group.consumer.*`
     pub consumer: ConsumerConfig,
@@ -29,11 +29,11 @@ pub struct GroupConfig {
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: u64,
-    /// `offsets.commit.timeout.ms`: how long an answer waits for its record to be committed.
+    /// `offsets.commit.timeout.ms`: how long a request waits for its records to be committed.
     pub offset_commit_timeout_ms: u64,
-    /// What members hold, and may hold.
+    /// The memory budget for group members.
     pub member_memory: MemberMemory,
-    /// What committed offsets hold, and may hold.
+    /// The memory budget for committed offsets.
     pub offset_memory: OffsetMemory,
 }
 
@@ -58,23 +58,22 @@ impl Default for GroupConfig {
     }
 }
 
-/// How long a member that has just joined may wait in a rebalance before it counts as gone: it has no session yet that
-/// heartbeats could keep. Fixed in Kafka as well (`classicGroupNewMemberJoinTimeoutMs`).
+/// How long a new member may wait in a rebalance before it expires; it cannot send heartbeats yet. Also a constant in
+/// Kafka (`classicGroupNewMemberJoinTimeoutMs`).
 pub(crate) const NEW_MEMBER_JOIN_TIMEOUT_MS: u64 = 5 * 60 * 1_000;
 
-/// The least pause before a rebalance in which nobody joined is tried again, whatever timeout the members asked for.
+/// Minimum delay before retrying a rebalance that no member joined, regardless of the members' rebalance timeouts.
 pub(crate) const MIN_REBALANCE_RETRY_MS: u64 = 100;
 
-/// At most so many member ids of one group may be handed out and not yet used; beyond it a join is answered
-/// GROUP_MAX_SIZE_REACHED.
+/// Maximum number of issued but unused member ids per group. Further joins get GROUP_MAX_SIZE_REACHED.
 pub(crate) const MAX_PENDING_JOINS: usize = 10_000;
 
-/// At most so many appends of one shard may wait for their commit; beyond it offset commits are answered
-/// COORDINATOR_LOAD_IN_PROGRESS, which clients retry.
+/// Maximum number of uncommitted appends per shard. Further offset commits get COORDINATOR_LOAD_IN_PROGRESS, which
+/// clients retry.
 pub(crate) const MAX_PENDING_APPENDS: usize = 65_536;
 
-/// Tombstones are appended in batches of about so many bytes of keys, far below any `max.message.bytes`.
+/// Approximate key bytes per batch of tombstones, far below any `max.message.bytes`.
 pub(crate) const TOMBSTONE_BATCH_BYTES: usize = 256 * 1024;
 
-/// The longest group, member, instance, client, topic and protocol name: what a record's string can hold.
+/// Maximum length of a group, member, instance, client, topic or protocol name: the limit of a string in a record.
 pub const MAX_NAME_BYTES: usize = i16::MAX as usize;

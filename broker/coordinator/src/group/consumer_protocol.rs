@@ -1,5 +1,5 @@
-//! What the coordinator reads and writes of classic consumers' opaque bytes: the topics that they subscribe to, so that offsets of
-//! others can expire; and all of it, for members of a consumer group.
+//! The subscription and assignment formats embedded in classic consumers' requests. Classic groups need only the
+//! subscribed topics, so that other topics' offsets can expire. Consumer groups with classic members need all fields.
 //!
 //! ```text
 //! subscription  version i16 · topics [string] · user data bytes? · [v1+ owned partitions] · [v2+ generation i32] · [v3+ rack string?]
@@ -16,14 +16,14 @@ use super::classic::member::Protocol;
 use super::records::put_string;
 use crate::machine::Reader;
 
-/// Later versions only add to it.
+/// Later versions only append fields.
 const NEWEST_VERSION: i16 = 3;
 
 /// The protocol type of consumers (Kafka: `ConsumerProtocol.PROTOCOL_TYPE`).
 pub(crate) const CONSUMER: &str = "consumer";
 
-/// Adds the topics of a consumer's subscription to `topics`; `None` where it is not one. Version 0 is the prefix of
-/// every later version, so this reads them all.
+/// Adds a subscription's topics to `topics`; returns `None` if it is malformed. Works for all versions, because version
+/// 0 is a prefix of the others.
 pub(crate) fn add_subscribed_topics(subscription: &[u8], topics: &mut BTreeSet<String>) -> Option<()> {
     let mut reader = Reader::new(subscription);
     read_version(&mut reader)?;
@@ -35,21 +35,21 @@ pub(crate) fn add_subscribed_topics(subscription: &[u8], topics: &mut BTreeSet<S
     Some(())
 }
 
-/// What a consumer says when it joins.
+/// The subscription in a consumer's JoinGroup request.
 pub(crate) struct Subscription<'a> {
     pub(crate) topics: Vec<&'a str>,
-    /// What it still reads.
+    /// The partitions that the consumer currently owns.
     pub(crate) owned: Vec<(&'a str, Vec<i32>)>,
     pub(crate) rack: Option<&'a str>,
 }
 
-/// What a leader has given a consumer.
+/// The assignment that a group leader computed for a consumer.
 pub(crate) struct Assignment<'a> {
     pub(crate) partitions: Vec<(&'a str, Vec<i32>)>,
     pub(crate) has_user_data: bool,
 }
 
-/// `None` where the bytes are not a subscription.
+/// Returns `None` if the subscription is malformed.
 pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Subscription<'_>> {
     let reader = &mut Reader::new(bytes);
     let version = read_version(reader)?;
@@ -72,7 +72,7 @@ pub(crate) fn read_subscription(bytes: &[u8]) -> Option<Subscription<'_>> {
     Some(Subscription { topics, owned, rack })
 }
 
-/// `None` where the bytes are not an assignment.
+/// Returns `None` if the assignment is malformed.
 pub(crate) fn read_assignment(bytes: &[u8]) -> Option<Assignment<'_>> {
     let reader = &mut Reader::new(bytes);
     read_version(reader)?;
@@ -82,8 +82,8 @@ pub(crate) fn read_assignment(bytes: &[u8]) -> Option<Assignment<'_>> {
     })
 }
 
-/// An assignment of these partitions, in the version in which a member with these protocols subscribes.
-pub(crate) fn assignment_for<'a>(
+/// Encodes an assignment in the same version as the subscription in `protocols`.
+pub(crate) fn encode_assignment<'a>(
     protocols: &[Protocol],
     topics: impl Iterator<Item = (Uuid, &'a str, Vec<i32>)>,
 ) -> Bytes {
@@ -120,7 +120,7 @@ fn read_partitions<'a>(reader: &mut Reader<'a>) -> Option<Vec<(&'a str, Vec<i32>
     })
 }
 
-/// Null is empty.
+/// Treats null as empty.
 fn read_user_data<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     let length = reader.int32("user data").ok()?;
     reader.take("user data", usize::try_from(length).unwrap_or(0)).ok()

@@ -1,4 +1,4 @@
-//! Tombstones, in batches of a bounded size. One answer waits for all of them.
+//! Appends tombstones in batches of bounded size. The response waits for all batches.
 
 use std::sync::Arc;
 
@@ -10,17 +10,17 @@ use super::runtime::{Response, Runtime, Token};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetDeleteResponse;
 
-/// Bytes of a record beside its group's and topic's names, roughly.
+/// Approximate size of a record, excluding the group and topic names.
 const RECORD_OVERHEAD_BYTES: usize = 24;
 
 impl Group {
-    /// The tombstones of a group without members, but for those of its offsets.
+    /// Returns the tombstones that delete an empty group, excluding its offsets.
     pub(crate) fn tombstones(&self) -> Vec<Change> {
         let group = Arc::clone(&self.id);
         match self.kind {
             Kind::Classic(_) => vec![Change::Metadata { group, value: None }],
             _ => {
-                let parts = self.parts().into_iter();
+                let parts = self.record_keys().into_iter();
                 parts
                     .map(|part| Change::Part {
                         group: Arc::clone(&group),
@@ -32,25 +32,25 @@ impl Group {
         }
     }
 
-    /// They are being appended, the last of them in this append.
-    pub(crate) fn being_deleted(&mut self, last: Option<AppendId>, runtime: &mut Runtime) {
+    /// Marks the group as being deleted until the append `last`, which has its final tombstones, completes.
+    pub(crate) fn mark_deleting(&mut self, last: Option<AppendId>, runtime: &mut Runtime) {
         self.deletion_append = last;
         if !matches!(self.kind, Kind::Classic(_)) {
             let blank = ClassicGroup::new(Arc::clone(&self.id), runtime.now.wall_ms);
-            self.turn_into(Kind::Classic(blank), ResponseError::GroupIdNotFound, runtime);
+            self.replace_kind(Kind::Classic(blank), ResponseError::GroupIdNotFound, runtime);
         }
     }
 }
 
-/// Appends tombstones; the answer follows when all are committed, or tells the first error. Returns the last append,
-/// `None` where there was nothing to append (then the answer has been given).
+/// Appends tombstones, and responds after all appends complete, with the first error if any. Returns the last append,
+/// or `None` after responding immediately because there are no tombstones.
 pub(crate) fn append_tombstones(
     runtime: &mut Runtime,
     tombstones: Vec<Change>,
-    answer: Option<(Token, Response)>,
+    reply: Option<(Token, Response)>,
 ) -> Option<AppendId> {
     let batches = split(tombstones);
-    let number = answer.and_then(|(token, response)| {
+    let id = reply.and_then(|(token, response)| {
         if batches.is_empty() {
             runtime.respond(token, response);
             None
@@ -60,7 +60,7 @@ pub(crate) fn append_tombstones(
     });
     let mut last = None;
     for batch in batches {
-        let waiters = number.map(Waiter::Deletion).into_iter().collect();
+        let waiters = id.map(Waiter::Deletion).into_iter().collect();
         last = Some(runtime.append(batch, Completion::Nothing, waiters));
     }
     last
@@ -88,9 +88,9 @@ fn split(tombstones: Vec<Change>) -> Vec<Vec<Change>> {
     batches
 }
 
-/// One of the appends of a deletion is done.
-pub(crate) fn part_done(runtime: &mut Runtime, number: u64, result: Result<(), ResponseError>) {
-    let Some(deletion) = runtime.appends.deletions.get_mut(&number) else {
+/// Records the result of one of a deletion's appends, and responds after the last.
+pub(crate) fn on_batch_done(runtime: &mut Runtime, id: u64, result: Result<(), ResponseError>) {
+    let Some(deletion) = runtime.appends.deletions.get_mut(&id) else {
         return;
     };
     deletion.remaining -= 1;
@@ -98,17 +98,17 @@ pub(crate) fn part_done(runtime: &mut Runtime, number: u64, result: Result<(), R
     if deletion.remaining > 0 {
         return;
     }
-    let Some(deletion) = runtime.appends.deletions.remove(&number) else {
+    let Some(deletion) = runtime.appends.deletions.remove(&id) else {
         return;
     };
     let response = match deletion.error {
         None => deletion.response,
-        Some(error) => error_answer(deletion.response, error),
+        Some(error) => error_response(deletion.response, error),
     };
     runtime.respond(deletion.token, response);
 }
 
-fn error_answer(response: Response, error: ResponseError) -> Response {
+fn error_response(response: Response, error: ResponseError) -> Response {
     match response {
         Response::DeleteGroups(mut results) => {
             for result in results.iter_mut().filter(|result| result.error_code == 0) {
@@ -123,9 +123,9 @@ fn error_answer(response: Response, error: ResponseError) -> Response {
     }
 }
 
-/// Answers every deletion under way with an error.
+/// Fails all pending deletions with `error`.
 pub(crate) fn fail_all(runtime: &mut Runtime, error: ResponseError) {
     for deletion in std::mem::take(&mut runtime.appends.deletions).into_values() {
-        runtime.respond(deletion.token, error_answer(deletion.response, error));
+        runtime.respond(deletion.token, error_response(deletion.response, error));
     }
 }

@@ -1,10 +1,9 @@
-//! From the error of an append to the error that a client sees.
+//! Maps append errors to the errors that clients see.
 
 use kafka_protocol::ResponseError;
 
-/// What a group's member is told when the record behind its request could not be written, or not in time: errors that
-/// make it look for the coordinator again and retry. Kafka: `CoordinatorOperationExceptionHelper`,
-/// `GroupMetadataManager.appendGroupMetadataErrorToResponseError`.
+/// Maps a failed or timed-out append to the client's error, usually one that makes it rediscover the coordinator and
+/// retry. Kafka: `CoordinatorOperationExceptionHelper`, `GroupMetadataManager.appendGroupMetadataErrorToResponseError`.
 pub fn append_error(error: ResponseError) -> ResponseError {
     match error {
         ResponseError::UnknownTopicOrPartition
@@ -20,7 +19,7 @@ pub fn append_error(error: ResponseError) -> ResponseError {
     }
 }
 
-/// The same for OffsetFetch, whose clients before Kafka 3.9 do not know COORDINATOR_NOT_AVAILABLE there.
+/// Like [`append_error`], for OffsetFetch, where clients before Kafka 3.9 do not handle COORDINATOR_NOT_AVAILABLE.
 pub(crate) fn fetch_error(error: ResponseError) -> ResponseError {
     match append_error(error) {
         ResponseError::CoordinatorNotAvailable => ResponseError::NotCoordinator,

@@ -1,10 +1,11 @@
-//! Offsets and groups that nobody uses any more (Kafka: `cleanupGroupMetadata`, `offsetExpirationCondition`; KIP-211).
+//! Expires unused offsets and groups (Kafka: `cleanupGroupMetadata`, `offsetExpirationCondition`; KIP-211).
 //!
-//! Expired are: in a group without members, everything, once it has been empty for the retention; in a simple group,
-//! what was committed that long ago; in a Stable consumer group the same, of topics that no member reads. A group
-//! without members and offsets goes as well. An offset that brought its own expiry goes by that.
-//! In a group of the consumer or the streams protocol, in any state, what was committed that long ago of topics that no member reads is expired.
-//! A share group stays until it is deleted.
+//! Offsets of subscribed topics never expire. For the others, retention counts from:
+//! - the time the group became empty, in an empty classic group;
+//! - the commit, in a simple group, a Stable classic group of consumers, or a consumer or streams group in any state.
+//!
+//! An offset's own expiry time overrides the retention. A group without members and offsets is deleted, except for a
+//! share group.
 
 use std::sync::Arc;
 
@@ -19,30 +20,30 @@ use super::shard::Shard;
 use super::timers::Timer;
 
 impl Shard {
-    /// No group and no offset grows old by a jump of the clock.
-    fn follow_clock(&mut self, now: Now) {
+    /// Shifts timestamps after a forward clock jump, so that the jump expires no group or offset.
+    fn handle_clock_jump(&mut self, now: Now) {
         let jumped_ms = self.runtime.clock.jumped(now.wall_ms, now.monotonic_ms);
         if jumped_ms > 0 {
-            self.has_new_times = true;
+            self.clock_adjusted = true;
             let groups = self.groups.values_mut();
-            groups.for_each(|group| group.follow_clock(jumped_ms, now.wall_ms));
+            groups.for_each(|group| group.adjust_timestamps(jumped_ms, now.wall_ms));
         }
     }
 
-    /// Whether the clock has jumped since the last call: then the log has older times than the groups, and only a checkpoint
-    /// keeps theirs.
+    /// Returns whether a clock jump has shifted timestamps since the last call. The log keeps the old timestamps, so
+    /// only a checkpoint preserves the new ones.
     pub fn take_new_times(&mut self, now: Now) -> bool {
-        self.follow_clock(now);
-        std::mem::take(&mut self.has_new_times)
+        self.handle_clock_jump(now);
+        std::mem::take(&mut self.clock_adjusted)
     }
 }
 
-/// Writes the tombstones that are due, and sets the timer for the next time.
+/// Writes tombstones for expired offsets and groups, and schedules the next check.
 pub(crate) fn expire(shard: &mut Shard) {
     schedule(&mut shard.runtime);
     let now = shard.runtime.now;
-    shard.follow_clock(now);
-    shard.forget_missing_topics();
+    shard.handle_clock_jump(now);
+    shard.remove_missing_topics();
     let runtime = &mut shard.runtime;
     if !runtime.is_time_agreed {
         return;
@@ -51,18 +52,18 @@ pub(crate) fn expire(shard: &mut Shard) {
     let mut touched = Vec::new();
     let mut unused = Vec::new();
     for group in shard.groups.values() {
-        // What is being committed is newer than what is known here; the next round will see it.
+        // A pending commit is newer than the state seen here; leave the group to the next check.
         if runtime.appends.is_pending(group.offsets_append) || group.is_being_deleted(&runtime.appends) {
             continue;
         }
-        let (expired, is_all) = expired(group, runtime);
+        let (expired, all_expired) = expired_offsets(group, runtime);
         runtime.counters.offset_expirations += expired.len() as u64;
         if !expired.is_empty() {
             tombstones.extend(expired);
             touched.push(Arc::clone(&group.id));
         }
-        let is_awaited = matches!(&group.kind, Kind::Classic(classic) if !classic.pending_joins.is_empty());
-        if is_all && group.kind.is_empty() && !is_awaited && !matches!(group.kind, Kind::Share(_)) {
+        let has_pending_joins = matches!(&group.kind, Kind::Classic(classic) if !classic.pending_joins.is_empty());
+        if all_expired && group.kind.is_empty() && !has_pending_joins && !matches!(group.kind, Kind::Share(_)) {
             tombstones.extend(group.tombstones());
             unused.push(Arc::clone(&group.id));
         }
@@ -75,18 +76,18 @@ pub(crate) fn expire(shard: &mut Shard) {
     }
     for group_id in unused {
         if let Some(group) = shard.groups.get_mut(&group_id) {
-            group.being_deleted(last, runtime);
+            group.mark_deleting(last, runtime);
         }
     }
 }
 
-/// Sets the timer for the next round.
+/// Schedules the next expiry check.
 pub(crate) fn schedule(runtime: &mut Runtime) {
     runtime.schedule(runtime.config.offsets_retention_check_interval_ms, Timer::OffsetExpiry);
 }
 
-/// Tombstones of the expired offsets, and whether that is all that the group has.
-fn expired(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
+/// Returns tombstones for the expired offsets, and whether all of the group's offsets expired.
+fn expired_offsets(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
     let now_ms = runtime.now.wall_ms;
     let retention_ms = runtime.config.offsets_retention_ms;
     let mut tombstones = Vec::new();
@@ -100,15 +101,16 @@ fn expired(group: &Group, runtime: &Runtime) -> (Vec<Change>, bool) {
             Some(expire_ms) => now_ms >= expire_ms,
             None => now_ms.saturating_sub(base_ms) >= retention_ms,
         };
-        if is_expired && !group.kind.is_subscribed_to(topic) && !group.pending.has(topic, partition) {
+        if is_expired && !group.kind.is_subscribed_to(topic) && !group.pending.contains(topic, partition) {
             tombstones.push(tombstone(&group.id, topic, partition));
         }
     }
-    let is_all = tombstones.len() == count && group.pending.is_empty();
-    (tombstones, is_all)
+    let all_expired = tombstones.len() == count && group.pending.is_empty();
+    (tombstones, all_expired)
 }
 
-/// From when on an offset's retention counts; `None` where the group's offsets do not expire now.
+/// Returns the time from which an offset's retention counts; `None` if offsets cannot expire in the group's current
+/// state.
 fn retention_base(kind: &Kind, offset: &CommittedOffset) -> Option<i64> {
     let Kind::Classic(group) = kind else {
         return Some(offset.commit_timestamp_ms);

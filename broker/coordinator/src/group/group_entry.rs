@@ -1,4 +1,4 @@
-//! What the coordinator knows of one group id: the group, by its type, and its committed offsets.
+//! The state of one group id: the group, of any type, and its committed offsets.
 
 use std::sync::Arc;
 
@@ -11,35 +11,34 @@ use super::consumer_protocol::CONSUMER;
 use super::member_memory::Charge;
 use super::offset_memory::OffsetMemory;
 use super::offsets::Offsets;
-use super::persistence::Stored;
+use super::persistence::StoredRecords;
 use super::records::GroupMetadata;
 use super::share::{SHARE, ShareGroup};
 use super::streams::{STREAMS, StreamsGroup};
 use super::txn_offsets::PendingOffsets;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Group {
     pub(crate) id: Arc<str>,
     pub(crate) kind: Kind,
     pub(crate) offsets: Offsets,
     pub(crate) pending: PendingOffsets,
-    /// The last committed metadata record: what a restart would find. The group itself may be ahead of it.
+    /// The last committed metadata record, which a restart would load. The in-memory group may be ahead of it.
     pub(crate) stored_metadata: Option<Bytes>,
-    /// The same for a group that is stored in parts.
-    pub(crate) stored: Stored,
-    /// The last append of parts.
-    pub(crate) parts_append: Option<AppendId>,
+    /// The committed records of a consumer, share or streams group.
+    pub(crate) stored: StoredRecords,
+    /// The last append of consumer, share or streams group records.
+    pub(crate) records_append: Option<AppendId>,
     /// The last append that changes offsets.
     pub(crate) offsets_append: Option<AppendId>,
-    /// The last append of the group's deletion. Until it is done the group takes no members and no commits.
+    /// The last append of the group's deletion. While it is pending, the group rejects joins and offset commits.
     pub(crate) deletion_append: Option<AppendId>,
-    /// What its names hold, with or without members: they stay as long as its offsets, and count with them.
-    names: Charge,
+    /// Memory of the group id and protocol type. Charged to the offset budget, because they live as long as the
+    /// offsets.
+    names_charge: Charge,
 }
 
-/// What the names of a group take: its own and its protocol's, in memory more than once. How many groups there are has
-/// a limit of its own.
+/// Memory used by the copies of a group's id and protocol type. The number of groups is limited separately.
 pub(crate) fn names_bytes(id: &str, protocol_type: &str) -> usize {
     2 * (id.len() + protocol_type.len())
 }
@@ -51,14 +50,14 @@ pub(crate) enum Kind {
     Classic(ClassicGroup),
     /// Its members share partitions (KIP-932).
     Share(ShareGroup),
-    /// Is assigned by the coordinator (KIP-848).
+    /// Uses server-side assignment (KIP-848).
     Consumer(ConsumerGroup),
-    /// Is an application of Kafka Streams, whose tasks the coordinator assigns (KIP-1071).
+    /// A Kafka Streams application, whose tasks the coordinator assigns (KIP-1071).
     Streams(StreamsGroup),
 }
 
 impl Kind {
-    /// As ListGroups says it, and as its filter is compared (without case).
+    /// The group type in ListGroups responses and filters.
     pub(crate) fn name(&self) -> &'static str {
         match self {
             Kind::Classic(_) => "classic",
@@ -68,7 +67,7 @@ impl Kind {
         }
     }
 
-    /// As ListGroups says it.
+    /// The state in ListGroups responses.
     pub(crate) fn state_name(&self) -> &'static str {
         match self {
             Kind::Classic(classic) => classic.state().name(),
@@ -78,7 +77,7 @@ impl Kind {
         }
     }
 
-    /// Empty where it has never had a member.
+    /// Empty for a classic group that has never had a member.
     pub(crate) fn protocol_type(&self) -> &str {
         match self {
             Kind::Classic(classic) => classic.protocol_type.as_deref().unwrap_or_default(),
@@ -88,7 +87,6 @@ impl Kind {
         }
     }
 
-    /// Whether it is in the state Empty.
     pub(crate) fn is_empty(&self) -> bool {
         match self {
             Kind::Classic(classic) => classic.state() == State::Empty,
@@ -98,7 +96,7 @@ impl Kind {
         }
     }
 
-    /// Whether members read this topic, or may.
+    /// Whether any member subscribes, or might subscribe, to the topic.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match self {
             Kind::Classic(classic) => classic.is_subscribed_to(topic),
@@ -119,37 +117,37 @@ impl Group {
 
     /// A classic group without members.
     pub(crate) fn new(id: Arc<str>, wall_ms: i64, memory: &OffsetMemory) -> Self {
-        let mut names = memory.charge();
-        names.set(names_bytes(&id, ""));
+        let mut names_charge = memory.charge();
+        names_charge.set(names_bytes(&id, ""));
         Self {
-            names,
+            names_charge,
             kind: Kind::Classic(ClassicGroup::new(Arc::clone(&id), wall_ms)),
             id,
             offsets: Offsets::default(),
             pending: PendingOffsets::default(),
             stored_metadata: None,
-            stored: Stored::new(),
-            parts_append: None,
+            stored: StoredRecords::new(),
+            records_append: None,
             offsets_append: None,
             deletion_append: None,
         }
     }
 
-    /// Counts what its names hold now: the protocol's has come or gone.
-    pub(crate) fn weigh(&mut self) {
-        self.names.set(names_bytes(&self.id, self.kind.protocol_type()));
+    /// Recomputes the memory charged for names, after the protocol type has changed.
+    pub(crate) fn update_charge(&mut self) {
+        self.names_charge.set(names_bytes(&self.id, self.kind.protocol_type()));
     }
 
-    /// The clock jumped forward by so much, and is at `wall_ms`: nothing of the group is older by that. What lies ahead of a clock
-    /// that was set back stays so, for that clock may be the wrong one, and put right while the broker is stopped.
-    pub(crate) fn follow_clock(&mut self, jumped_ms: i64, wall_ms: i64) {
-        let follow = |since: i64| since.saturating_add(jumped_ms).min(wall_ms).max(since);
+    /// Shifts the group's timestamps after the clock jumped forward by `jumped_ms` to `wall_ms`. Timestamps never move
+    /// back: a clock that was set back may be wrong, and be corrected while the broker is stopped.
+    pub(crate) fn adjust_timestamps(&mut self, jumped_ms: i64, wall_ms: i64) {
+        let adjust = |since: i64| since.saturating_add(jumped_ms).min(wall_ms).max(since);
         if let Kind::Classic(classic) = &mut self.kind {
-            classic.follow_clock(follow);
+            classic.adjust_timestamps(adjust);
         }
-        self.offsets.follow_clock(follow);
+        self.offsets.adjust_timestamps(adjust);
         if let Some(Ok(mut stored)) = self.stored_metadata.as_deref().map(GroupMetadata::decode) {
-            stored.state_timestamp_ms = stored.state_timestamp_ms.map(follow);
+            stored.state_timestamp_ms = stored.state_timestamp_ms.map(adjust);
             self.stored_metadata = Some(stored.encode());
         }
     }
@@ -158,9 +156,8 @@ impl Group {
         appends.is_pending(self.deletion_append)
     }
 
-    /// Whether nothing would be lost with the group: it was never stored, has no offsets, and nobody is in it or about
-    /// to be.
-    pub(crate) fn is_vacant(&self, appends: &Appends) -> bool {
+    /// Whether the group can be dropped without losing state: it has no records, offsets, members or pending joins.
+    pub(crate) fn is_unused(&self, appends: &Appends) -> bool {
         let Kind::Classic(classic) = &self.kind else {
             return false;
         };
@@ -169,7 +166,7 @@ impl Group {
             && classic.pending_joins.is_empty()
             && self.stored_metadata.is_none()
             && self.stored.is_empty()
-            && !appends.is_pending(self.parts_append)
+            && !appends.is_pending(self.records_append)
             && self.offsets.is_empty()
             && self.pending.is_empty()
             && !appends.is_pending(self.offsets_append)

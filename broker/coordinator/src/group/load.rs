@@ -1,4 +1,4 @@
-//! A shard's beginning and end (Kafka: `GroupMetadataManager.onLoaded`, `onUnloaded`, `replay`).
+//! Loads and unloads a shard (Kafka: `GroupMetadataManager.onLoaded`, `onUnloaded`, `replay`).
 
 use std::sync::Arc;
 
@@ -16,11 +16,11 @@ use super::{expiry, share};
 use crate::machine::{RecordError, replay_once};
 
 impl Shard {
-    /// Replays one committed record of the log. Records that the state contains already (below
-    /// [`Shard::applied_offset`]) and kinds that only later Kafkas know are skipped.
+    /// Replays one committed record. Skips records below [`Shard::applied_offset`] and record types of newer Kafka
+    /// versions.
     ///
     /// # Errors
-    /// The record is of a known kind but damaged; the state is as before.
+    /// The record has a known type but is corrupt. The state is unchanged.
     pub fn load_record(&mut self, key: &[u8], value: Option<&[u8]>, offset: i64) -> Result<(), RecordError> {
         self.applied = replay_once(self.applied, offset, || self.replay(key, value, offset))?;
         Ok(())
@@ -45,7 +45,7 @@ impl Shard {
                 };
                 self.apply(change, offset);
             }
-            // The group is made of its parts when all are there: compaction leaves them in any order.
+            // The group is built only after all its records are loaded, because compaction can leave them in any order.
             Some(Key::Part { group, part }) => {
                 value.map(|value| ConsumerValue::decode(&part, value)).transpose()?;
                 if let (Part::Share(part), Some(value)) = (&part, value) {
@@ -68,23 +68,23 @@ impl Shard {
                         ClassicGroup::from_metadata(Arc::clone(&id), &stored, &self.runtime.config.member_memory);
                     let group = self.group_or_new(&id);
                     group.kind = Kind::Classic(classic);
-                    group.weigh();
+                    group.update_charge();
                 }
             }
         }
         Ok(())
     }
 
-    /// Every committed record has been replayed: the shard takes requests from now on. All sessions start anew, so that
-    /// nobody is expired for a silence in which nobody listened.
+    /// Starts serving after all committed records are replayed. All sessions restart, so that no member expires because
+    /// the coordinator was unavailable.
     pub fn load_finished(&mut self, now: Now) {
         self.runtime.now = now;
         let runtime = &mut self.runtime;
-        self.groups.retain(|_, group| !group.is_vacant(&runtime.appends));
+        self.groups.retain(|_, group| !group.is_unused(&runtime.appends));
         for group in self.groups.values_mut() {
-            if let Some(kind) = Kind::of_parts(&group.id, &group.stored, &runtime.config) {
+            if let Some(kind) = Kind::from_records(&group.id, &group.stored, &runtime.config) {
                 group.kind = kind;
-                group.weigh();
+                group.update_charge();
             }
             group.kind.resume(runtime, None);
         }
@@ -92,8 +92,8 @@ impl Shard {
         expiry::schedule(runtime);
     }
 
-    /// The partition has gone to another broker: everyone who waits is told NOT_COORDINATOR, and the shard is empty
-    /// again, as new. Results of appends that come later are ignored.
+    /// Resets the shard after leadership has moved. Waiting requests get NOT_COORDINATOR, and later append results are
+    /// ignored.
     pub fn unload(&mut self, now: Now) {
         self.runtime.now = now;
         let error = ResponseError::NotCoordinator;
@@ -101,7 +101,7 @@ impl Shard {
             for waiter in append.waiters {
                 match waiter {
                     Waiter::Deletion(_) => {}
-                    waiter => self.answer(waiter, Err(error)),
+                    waiter => self.complete_waiter(waiter, Err(error)),
                 }
             }
         }
@@ -109,7 +109,7 @@ impl Shard {
         super::deletion::fail_all(&mut self.runtime, error);
         for mut group in std::mem::take(&mut self.groups).into_values() {
             if let Kind::Classic(classic) = &mut group.kind {
-                rebalance::dissolve(classic, &mut self.runtime, error);
+                rebalance::shut_down(classic, &mut self.runtime, error);
             }
         }
         self.pending_groups.clear();

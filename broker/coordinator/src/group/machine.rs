@@ -1,4 +1,4 @@
-//! A shard of groups, as the coordinators' shell sees it.
+//! Implements [`Machine`] for the group shard.
 
 use kafka_protocol::ResponseError;
 use storage::record_batch::Marker;
@@ -36,7 +36,8 @@ impl Machine for Shard {
         Shard::appended(self, id, result, now);
     }
 
-    /// A member's step does not wait for company where there is none yet: the next member's may wait for it.
+    /// A membership change is flushed immediately if there is nothing to batch it with, because other members'
+    /// reconciliation may depend on it.
     fn is_urgent(&self, id: AppendId) -> bool {
         let appends = &self.runtime.appends;
         appends.len() == 1 && matches!(appends.changes_of(id).first(), Some(Change::Part { .. }))

@@ -1,6 +1,6 @@
-//! What the members of all groups hold in memory: names, what they tell their leaders, what they are assigned.
+//! The memory budget for the members of all groups: names, subscriptions and assignments.
 //!
-//! Invariant: every member counts, from when it is made until it is dropped, wherever it is kept.
+//! Invariant: every member is charged from creation until it is dropped, wherever it is stored.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,10 +9,10 @@ use kafka_protocol::ResponseError;
 
 use weir_metrics::{Limit, LimitCounters};
 
-/// The limits, and what is in use; clones are of the same memory.
+/// Limits and usage of member memory. Clones share the usage counter.
 #[derive(Debug, Clone)]
 pub struct MemberMemory {
-    max_of_member: usize,
+    max_per_member: usize,
     max: usize,
     used: Arc<AtomicUsize>,
     limits: Arc<LimitCounters>,
@@ -26,17 +26,17 @@ impl Default for MemberMemory {
 }
 
 impl MemberMemory {
-    /// `max_of_member` is `weir.max.member.metadata.bytes`, `max` is `weir.max.group.memory.bytes`.
-    pub fn new(max_of_member: usize, max: usize) -> Self {
+    /// `max_per_member` is `weir.max.member.metadata.bytes`, `max` is `weir.max.group.memory.bytes`.
+    pub fn new(max_per_member: usize, max: usize) -> Self {
         Self {
-            max_of_member,
+            max_per_member,
             max,
             used: Arc::default(),
             limits: Arc::default(),
         }
     }
 
-    /// The same, with its refusals counted here.
+    /// Returns this budget with rejections counted in `limits`.
     #[must_use]
     pub fn counted_in(self, limits: Arc<LimitCounters>) -> Self {
         Self { limits, ..self }
@@ -47,48 +47,48 @@ impl MemberMemory {
         self.used.load(Ordering::Relaxed)
     }
 
-    /// Whether a member may bring this much in its join, instead of what it has.
+    /// Checks that a member may grow from `before` to `bytes`.
     ///
     /// # Errors
-    /// POLICY_VIOLATION. A member that brings no more than it has is always let in again.
-    pub(crate) fn admit(&self, bytes: usize, before: usize) -> Result<(), ResponseError> {
+    /// POLICY_VIOLATION. A member that does not grow is always accepted.
+    pub(crate) fn check_growth(&self, bytes: usize, before: usize) -> Result<(), ResponseError> {
         if bytes <= before {
             return Ok(());
         }
-        self.admit_size(bytes)?;
-        self.has_room(bytes - before)
+        self.check_size(bytes)?;
+        self.fits(bytes - before)
             .then_some(())
             .ok_or(ResponseError::PolicyViolation)
     }
 
-    /// Whether one member may be this large.
+    /// Checks the per-member size limit.
     ///
     /// # Errors
     /// POLICY_VIOLATION.
-    pub(crate) fn admit_size(&self, bytes: usize) -> Result<(), ResponseError> {
-        if bytes > self.max_of_member {
+    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ResponseError> {
+        if bytes > self.max_per_member {
             self.limits.reached(Limit::MaxMemberMetadataBytes);
             return Err(ResponseError::PolicyViolation);
         }
         Ok(())
     }
 
-    /// Whether so much more may be held. Where not, that is counted: it is to be refused.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
-        let has_room = self.used().saturating_add(bytes) <= self.max;
-        if !has_room {
+    /// Whether `bytes` more fit in the budget. If not, counts a rejection.
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        let fits = self.used().saturating_add(bytes) <= self.max;
+        if !fits {
             self.limits.reached(Limit::MaxGroupMemoryBytes);
         }
-        has_room
+        fits
     }
 
-    /// Counts nothing yet.
+    /// Creates an empty charge against this budget.
     pub(crate) fn charge(&self) -> Charge {
-        Charge::of(&self.used)
+        Charge::new(&self.used)
     }
 }
 
-/// What one member, or one group's offsets, hold.
+/// Memory accounted to one member or one group's offsets, and released on drop.
 #[derive(Debug)]
 pub(crate) struct Charge {
     used: Arc<AtomicUsize>,
@@ -96,8 +96,8 @@ pub(crate) struct Charge {
 }
 
 impl Charge {
-    /// Of nothing yet, in this sum.
-    pub(super) fn of(used: &Arc<AtomicUsize>) -> Self {
+    /// Creates an empty charge against the counter `used`.
+    pub(super) fn new(used: &Arc<AtomicUsize>) -> Self {
         Charge {
             used: Arc::clone(used),
             bytes: 0,

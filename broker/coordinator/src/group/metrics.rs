@@ -1,11 +1,11 @@
-//! What a shard counts.
+//! Metrics of a group shard.
 
 use super::assigned;
 use super::classic::State;
 use super::group_entry::Kind;
 use super::shard::Shard;
 
-/// Kept up to date as things happen.
+/// Counters that are updated incrementally.
 #[derive(Debug, Default)]
 pub(crate) struct Counters {
     /// Committed offsets, in all groups.
@@ -25,7 +25,7 @@ pub(crate) struct Counters {
 pub struct StateCounts {
     /// Without members.
     pub empty: usize,
-    /// Gathering members.
+    /// Waiting for members to join.
     pub preparing_rebalance: usize,
     /// Waiting for the leader's assignment.
     pub completing_rebalance: usize,
@@ -33,14 +33,14 @@ pub struct StateCounts {
     pub not_ready: usize,
     /// Waiting for the coordinator's assignment.
     pub assigning: usize,
-    /// Members are on the way to what they are assigned.
+    /// Some members have not reached their target assignment.
     pub reconciling: usize,
-    /// At work.
+    /// All members have their assignment.
     pub stable: usize,
 }
 
 impl StateCounts {
-    fn of(&mut self, state: assigned::State) -> &mut usize {
+    fn count_mut(&mut self, state: assigned::State) -> &mut usize {
         match state {
             assigned::State::Empty => &mut self.empty,
             assigned::State::NotReady => &mut self.not_ready,
@@ -50,7 +50,7 @@ impl StateCounts {
         }
     }
 
-    /// In any state.
+    /// The total over all states.
     pub fn all(&self) -> usize {
         self.empty
             + self.preparing_rebalance
@@ -62,28 +62,27 @@ impl StateCounts {
     }
 }
 
-/// A snapshot of a shard's figures. Those ending in `_total` only grow.
+/// A snapshot of a shard's metrics. Fields ending in `_total` are monotonic counters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct GroupMetrics {
     /// Groups by state.
     pub groups: StateCounts,
-    /// Those of them that speak the consumer protocol.
+    /// Groups that use the consumer protocol.
     pub consumer_groups: usize,
-    /// Epochs that those have begun.
+    /// Epoch bumps of consumer groups.
     pub consumer_epochs_total: u64,
-    /// Share groups, by state. They count among `groups`.
+    /// Share groups by state; also included in `groups`.
     pub share_groups: StateCounts,
-    /// Epochs that those have begun.
+    /// Epoch bumps of share groups.
     pub share_epochs_total: u64,
-    /// Those that speak the streams protocol.
+    /// Groups that use the streams protocol.
     pub streams_groups: usize,
-    /// Epochs that those have begun.
+    /// Epoch bumps of streams groups.
     pub streams_epochs_total: u64,
     /// Members of all groups.
     pub members: usize,
     /// Committed offsets of all groups.
     pub offsets: usize,
-    /// Appends whose result has not come.
     pub pending_appends: usize,
     /// Rebalances that led to a Stable group.
     pub completed_rebalances_total: u64,
@@ -91,14 +90,13 @@ pub struct GroupMetrics {
     pub offset_commits_total: u64,
     /// Offsets that expired.
     pub offset_expirations_total: u64,
-    /// Offsets that clients deleted, by themselves or with their group.
+    /// Offsets deleted by OffsetDelete or DeleteGroups.
     pub offset_deletions_total: u64,
-    /// Appends that failed.
     pub failed_appends_total: u64,
 }
 
 impl Shard {
-    /// The figures of now. Takes time in the number of groups and members: for a scrape, not for each request.
+    /// Returns the current metrics. Linear in groups and members, so do not call it per request.
     pub fn metrics(&self) -> GroupMetrics {
         let counters = &self.runtime.counters;
         let mut metrics = GroupMetrics {
@@ -116,36 +114,36 @@ impl Shard {
         };
         for group in self.groups.values() {
             let states = &mut metrics.groups;
-            let (members, of_state) = match &group.kind {
+            let (members, count) = match &group.kind {
                 Kind::Classic(classic) => {
-                    let of_state = match classic.state() {
+                    let count = match classic.state() {
                         State::Empty => &mut states.empty,
                         State::PreparingRebalance => &mut states.preparing_rebalance,
                         State::CompletingRebalance => &mut states.completing_rebalance,
                         State::Stable => &mut states.stable,
                     };
-                    (classic.size(), of_state)
+                    (classic.size(), count)
                 }
                 Kind::Share(share) => {
-                    *metrics.share_groups.of(share.state()) += 1;
-                    (share.size(), states.of(share.state()))
+                    *metrics.share_groups.count_mut(share.state()) += 1;
+                    (share.size(), states.count_mut(share.state()))
                 }
                 Kind::Streams(streams) => {
                     metrics.streams_groups += 1;
-                    (streams.size(), states.of(streams.state()))
+                    (streams.size(), states.count_mut(streams.state()))
                 }
                 Kind::Consumer(consumer) => {
                     metrics.consumer_groups += 1;
-                    (consumer.size(), states.of(consumer.state()))
+                    (consumer.size(), states.count_mut(consumer.state()))
                 }
             };
-            *of_state += 1;
+            *count += 1;
             metrics.members += members;
         }
         metrics
     }
 
-    /// Every committed offset: group, topic, partition, offset. For the lag, with the partitions' ends.
+    /// Returns every committed offset as (group, topic, partition, offset), for the lag metrics.
     pub fn committed_offsets(&self) -> impl Iterator<Item = (&str, &str, i32, i64)> {
         self.groups.values().flat_map(|group| {
             group

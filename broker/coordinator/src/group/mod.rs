@@ -5,16 +5,17 @@
 //! are none. It never waits, never looks at a clock, and the same calls always give the same effects.
 //!
 //! Invariants:
-//! - An offset is shown, and its commit answered, only once its record is committed (below the high watermark).
-//! - The results of appends take effect in the order of the appends, so of two commits to a partition the one that is
-//!   later in the log wins, whenever the answers come.
+//! - An offset becomes visible, and its commit is acknowledged, only after its record is below the high watermark.
+//! - Append results are applied in append order, so of two commits to a partition the later one in the log wins, in
+//!   whatever order the results arrive.
 //! - Every token gets exactly one response.
-//! - What a new shard learns by replaying the committed records is what this one would write into a checkpoint.
+//! - Replaying the committed records yields the same state as this shard's checkpoint.
 //!
-//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. In the last three the coordinator assigns, and what is
-//! the same in them is in `assigned`; they rest on `persistence` (records, and what a failed append takes back), `topics` and
-//! `group_error`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` deal with offsets, `admin` with describing, listing
-//! and deleting groups. `append_results` takes the results of appends, `load` and `checkpoint` bring a shard up.
+//! Each protocol has a folder: `classic`, `consumer`, `share`, `streams`. The last three use server-side assignment and
+//! share the code in `assigned`, `persistence` (records, and rollback after a failed append), `topics` and
+//! `group_error`. `offset_commit`, `offset_fetch`, `offset_delete` and `expiry` handle offsets; `admin` describes,
+//! lists and deletes groups. `append_results` applies the results of appends, and `load` and `checkpoint` restore a
+//! shard.
 
 mod admin;
 mod append_results;
@@ -69,5 +70,5 @@ pub use shard::Shard;
 pub use share::{CheckedShareHeartbeat, ShareGroupConfig, ShareGroupSeed, StateChange, StateOrder};
 pub use streams::{CheckedStreamsHeartbeat, StreamsConfig};
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use GroupError as Refusal;

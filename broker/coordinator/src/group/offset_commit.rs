@@ -1,13 +1,13 @@
 //! OffsetCommit, versions 2–10 (Kafka: `OffsetMetadataManager.commitOffset`).
 //!
-//! Members commit with their generation; anyone may commit to a group that is empty, with generation −1, and makes a
-//! simple group by it. The answer waits until the records are committed; before, nobody is shown the offsets. A commit
-//! keeps the member's session.
+//! Members commit with their generation. Any client may commit to an empty group with generation −1, which creates a
+//! simple group if necessary. The response is sent, and the offsets become visible, only after the records are
+//! committed. A commit renews the member's session.
 //!
-//! In a transaction (TxnOffsetCommit) a producer that names no member may commit to any group, also while it rebalances, and no session
-//! is kept by it. The offsets are [pending](super::pending).
+//! With TxnOffsetCommit, a producer that names no member may commit to any group, even during a rebalance, and no
+//! session is renewed. The offsets stay [pending](super::txn_offsets) until the transaction ends.
 //!
-//! Topics come with their names; in version 10 whoever calls adds them to the ids.
+//! Requests must include topic names; for version 10 the caller resolves them from the topic ids.
 
 use std::sync::Arc;
 
@@ -28,22 +28,22 @@ use super::shard::{Shard, are_storable};
 use super::{consumer, streams};
 use crate::machine::VerifiedProducer;
 
-/// The version from which on a missing group is said to be missing.
+/// The first version that returns GROUP_ID_NOT_FOUND for a missing group.
 const GROUP_NOT_FOUND_VERSION: i16 = 9;
 const NEWEST_VERSION: i16 = 10;
-/// From this version of TxnOffsetCommit on, producers know GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
+/// The first TxnOffsetCommit version that supports GROUP_ID_NOT_FOUND and STALE_MEMBER_EPOCH (KIP-1319).
 const TXN_MEMBER_ERRORS_VERSION: i16 = 6;
 const NO_LEADER_EPOCH: i32 = -1;
-/// OffsetCommit without a retention of its own.
+/// The `retention_time_ms` that selects the broker's retention.
 const DEFAULT_RETENTION: i64 = -1;
 
 impl Shard {
-    /// Handles an OffsetCommit that came in this version of the API.
+    /// Handles an OffsetCommit.
     pub fn offset_commit(&mut self, token: Token, api_version: i16, request: &OffsetCommitRequest, now: Now) {
         self.runtime.now = now;
         let (changes, response) = match self.check_commit(api_version, request, false) {
-            Ok(()) => self.changes(request, false),
-            Err(error) => (Vec::new(), error_answer(empty_answer(request), error)),
+            Ok(()) => self.plan_commit(request, false),
+            Err(error) => (Vec::new(), error_response(success_response(request), error)),
         };
         if changes.is_empty() {
             return self.runtime.respond(token, Response::OffsetCommit(response));
@@ -59,7 +59,7 @@ impl Shard {
         self.group_or_new(&request.group_id).offsets_append = Some(append);
     }
 
-    /// Handles a TxnOffsetCommit of this version, which is given, and answered, as an OffsetCommit.
+    /// Handles a TxnOffsetCommit of `api_version`. The request and response use the OffsetCommit types.
     pub fn offset_commit_in(
         &mut self,
         producer: VerifiedProducer,
@@ -70,15 +70,15 @@ impl Shard {
     ) {
         self.runtime.now = now;
         let (changes, response) = match self.check_commit(NEWEST_VERSION, request, true) {
-            Ok(()) => self.changes(request, true),
-            // Earlier producers know one error for a member that is out of date.
+            Ok(()) => self.plan_commit(request, true),
+            // Older producers recognize only ILLEGAL_GENERATION for a stale member.
             Err(ResponseError::GroupIdNotFound | ResponseError::StaleMemberEpoch)
                 if api_version < TXN_MEMBER_ERRORS_VERSION && !self.is_share_group(&request.group_id) =>
             {
                 let error = ResponseError::IllegalGeneration;
-                (Vec::new(), error_answer(empty_answer(request), error))
+                (Vec::new(), error_response(success_response(request), error))
             }
-            Err(error) => (Vec::new(), error_answer(empty_answer(request), error)),
+            Err(error) => (Vec::new(), error_response(success_response(request), error)),
         };
         if changes.is_empty() {
             return self.runtime.respond(token, Response::OffsetCommit(response));
@@ -87,7 +87,7 @@ impl Shard {
         let records = changes.iter().map(Change::record).collect();
         let part = InTransaction::Offsets(producer.id);
         let waiter = Waiter::OffsetCommit { token, response };
-        let id = self.runtime.await_in_transaction(changes, part, waiter);
+        let id = self.runtime.track_txn_append(changes, part, waiter);
         let append = Effect::AppendInTransaction { id, records, producer };
         self.runtime.effects.push_back(append);
         self.group_or_new(&request.group_id).offsets_append = Some(id);
@@ -129,34 +129,39 @@ impl Shard {
         };
         check_member(classic, request, is_transactional)?;
         if !is_transactional && matches!(classic.state(), State::Stable | State::PreparingRebalance) {
-            heartbeat::keep_session(classic, &mut self.runtime, &request.member_id);
+            heartbeat::renew_session(classic, &mut self.runtime, &request.member_id);
         }
         Ok(())
     }
 
-    fn changes(&self, request: &OffsetCommitRequest, is_transactional: bool) -> (Vec<Change>, OffsetCommitResponse) {
+    fn plan_commit(
+        &self,
+        request: &OffsetCommitRequest,
+        is_transactional: bool,
+    ) -> (Vec<Change>, OffsetCommitResponse) {
         let now_ms = self.runtime.now.wall_ms;
         let expire_timestamp_ms = match request.retention_time_ms {
             DEFAULT_RETENTION => None,
             retention_ms => Some(now_ms.saturating_add(retention_ms)),
         };
-        let known = self.groups.get(request.group_id.as_str());
-        let group: Arc<str> = known.map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
+        let existing = self.groups.get(request.group_id.as_str());
+        let group: Arc<str> = existing.map_or_else(|| request.group_id.as_str().into(), |group| Arc::clone(&group.id));
         let has_expiry = expire_timestamp_ms.is_some();
-        let mut changes = Vec::new();
-        let mut response = empty_answer(request);
+        let mut plan_commit = Vec::new();
+        let mut response = success_response(request);
 
-        let mut more = if known.is_some() { 0 } else { names_bytes(&group, "") };
-        for (topic, answered) in request.topics.iter().zip(&mut response.topics) {
+        let mut added = if existing.is_some() { 0 } else { names_bytes(&group, "") };
+        for (topic, result) in request.topics.iter().zip(&mut response.topics) {
             let name: Arc<str> = topic.name.as_str().into();
-            for (partition, answered) in topic.partitions.iter().zip(&mut answered.partitions) {
+            for (partition, result) in topic.partitions.iter().zip(&mut result.partitions) {
                 if is_metadata_too_large(&self.runtime, partition, has_expiry) {
-                    answered.error_code = ResponseError::OffsetMetadataTooLarge.code();
+                    result.error_code = ResponseError::OffsetMetadataTooLarge.code();
                     continue;
                 }
                 let offset = CommittedOffset {
                     offset: partition.committed_offset,
-                    // A record with an expiry has no room for these two; nor have the requests that bring one.
+                    // A record with an expiry has no leader epoch or topic id, and neither do the request versions that
+                    // set one.
                     leader_epoch: if has_expiry {
                         NO_LEADER_EPOCH
                     } else {
@@ -168,20 +173,21 @@ impl Shard {
                     topic_id: if has_expiry { Uuid::nil() } else { topic.topic_id },
                     record_offset: -1,
                 };
-                let additional = known.map_or_else(
+                let additional = existing.map_or_else(
                     || topic_bytes(&name) + offset.bytes(),
-                    |group| match is_transactional && group.pending.has(&name, partition.partition_index) {
-                        // One that is pending is about to replace the committed one; any further is more.
+                    |group| match is_transactional && group.pending.contains(&name, partition.partition_index) {
+                        // The first pending offset will replace the committed one; each further one needs additional
+                        // memory.
                         true => offset.bytes(),
-                        false => group.offsets.more_with(&name, partition.partition_index, &offset),
+                        false => group.offsets.added_bytes(&name, partition.partition_index, &offset),
                     },
                 );
-                if additional > 0 && !self.runtime.config.offset_memory.has_room(more + additional) {
-                    answered.error_code = ResponseError::PolicyViolation.code();
+                if additional > 0 && !self.runtime.config.offset_memory.fits(added + additional) {
+                    result.error_code = ResponseError::PolicyViolation.code();
                     continue;
                 }
-                more += additional;
-                changes.push(Change::Offset {
+                added += additional;
+                plan_commit.push(Change::Offset {
                     group: Arc::clone(&group),
                     topic: Arc::clone(&name),
                     partition: partition.partition_index,
@@ -189,7 +195,7 @@ impl Shard {
                 });
             }
         }
-        (changes, response)
+        (plan_commit, response)
     }
 }
 
@@ -220,13 +226,12 @@ fn is_metadata_too_large(runtime: &Runtime, partition: &OffsetCommitRequestParti
     let Some(metadata) = &partition.committed_metadata else {
         return false;
     };
-    // A record with an expiry is of version 1, whose strings are shorter.
+    // A record with an expiry uses version 1, whose strings have an i16 length.
     metadata.encode_utf16().count() > runtime.config.offset_metadata_max_size
         || (has_expiry && metadata.len() > MAX_NAME_BYTES)
 }
 
-/// The answer for success.
-fn empty_answer(request: &OffsetCommitRequest) -> OffsetCommitResponse {
+fn success_response(request: &OffsetCommitRequest) -> OffsetCommitResponse {
     let topics = request.topics.iter().map(|topic| {
         let partitions = topic
             .partitions
@@ -240,8 +245,8 @@ fn empty_answer(request: &OffsetCommitRequest) -> OffsetCommitResponse {
     OffsetCommitResponse::default().with_topics(topics.collect())
 }
 
-/// The same answer, with every partition failed.
-pub(crate) fn error_answer(mut response: OffsetCommitResponse, error: ResponseError) -> OffsetCommitResponse {
+/// Sets `error` on every partition of the response.
+pub(crate) fn error_response(mut response: OffsetCommitResponse, error: ResponseError) -> OffsetCommitResponse {
     for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         partition.error_code = error.code();
     }

@@ -1,4 +1,5 @@
-//! OffsetDelete, version 0 (KIP-496; Kafka: `OffsetMetadataManager.deleteOffsets`), and the end of topics.
+//! OffsetDelete, version 0 (KIP-496; Kafka: `OffsetMetadataManager.deleteOffsets`), and removal of deleted topics'
+//! offsets.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,11 +17,12 @@ use super::shard::Shard;
 use super::streams::STREAMS;
 
 impl Shard {
-    /// Handles an OffsetDelete: topics that a member reads are refused, a group that is no consumer group must be empty.
+    /// Handles an OffsetDelete. Rejects subscribed topics, and non-empty groups whose protocol type is neither consumer
+    /// nor streams.
     pub fn offset_delete(&mut self, token: Token, request: &OffsetDeleteRequest, now: Now) {
         self.runtime.now = now;
         let group_id: &str = &request.group_id;
-        let group = match check(self.groups.get(group_id), &self.runtime.appends, group_id) {
+        let group = match validate(self.groups.get(group_id), &self.runtime.appends, group_id) {
             Ok(group) => group,
             Err(error) => {
                 let response = OffsetDeleteResponse::default().with_error_code(error.code());
@@ -31,8 +33,8 @@ impl Shard {
         let mut tombstones = Vec::new();
         let mut topics = Vec::with_capacity(request.topics.len());
         for topic in &request.topics {
-            let is_read = group.kind.is_subscribed_to(&topic.name);
-            let error_code = if is_read {
+            let is_subscribed = group.kind.is_subscribed_to(&topic.name);
+            let error_code = if is_subscribed {
                 ResponseError::GroupSubscribedToTopic.code()
             } else {
                 0
@@ -40,7 +42,7 @@ impl Shard {
             let mut partitions = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
                 let key = (Arc::<str>::from(topic.name.as_str()), partition.partition_index);
-                if !is_read && live.contains(&key) {
+                if !is_subscribed && live.contains(&key) {
                     tombstones.push(tombstone(&group.id, &key.0, key.1));
                 }
                 partitions.push(
@@ -63,8 +65,7 @@ impl Shard {
         }
     }
 
-    /// A topic was deleted: its offsets go, in every group, whatever members are doing. Offsets that are being
-    /// committed go as well.
+    /// Removes a deleted topic's offsets from every group, including pending commits, regardless of subscriptions.
     pub fn topic_deleted(&mut self, topic: &str, now: Now) {
         self.runtime.now = now;
         let mut tombstones = Vec::new();
@@ -87,7 +88,7 @@ impl Shard {
     }
 }
 
-fn check<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> Result<&'a Group, ResponseError> {
+fn validate<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> Result<&'a Group, ResponseError> {
     if group_id.is_empty() {
         return Err(ResponseError::InvalidGroupId);
     }
@@ -103,8 +104,7 @@ fn check<'a>(group: Option<&'a Group>, appends: &Appends, group_id: &str) -> Res
     }
 }
 
-/// The partitions that have an offset or will have one once the appends under way are committed: those of which a
-/// deletion has to write a tombstone.
+/// Returns the partitions that need a tombstone: those with a committed or pending offset.
 pub(crate) fn live_offsets(
     group: &Group,
     appends: &Appends,

@@ -1,11 +1,11 @@
 //! OffsetFetch, versions 1–10, one group at a time (Kafka: `OffsetMetadataManager.fetchOffsets`, `fetchAllOffsets`).
 //!
-//! Shows what is committed. With `require_stable` the answer waits for the commits under way, so that it cannot miss
-//! one that came before, and a partition with an offset that is pending in a transaction is UNSTABLE_OFFSET_COMMIT.
-//! No group and no offset are no errors: offset −1.
+//! Returns committed offsets. With `require_stable`, the response waits for pending commits, so that it reflects all
+//! earlier ones, and a partition with a pending transactional offset gets UNSTABLE_OFFSET_COMMIT. A missing group or
+//! offset is not an error and returns offset −1.
 //!
-//! Member id and epoch (version 9) matter to consumer and streams groups only. An offset that was committed for another
-//! topic of the same name, by its id, is not shown.
+//! Member id and epoch (version 9) apply only to consumer and streams groups. An offset committed for a different topic
+//! id with the same name is not returned.
 
 use std::sync::Arc;
 
@@ -23,13 +23,13 @@ use super::runtime::{Now, Response, Token, str_bytes};
 use super::shard::Shard;
 use super::{consumer, streams};
 
-/// About the bytes of a partition, or of a topic without its name, in an answer that is sent.
+/// Approximate encoded size of a partition, or of a topic excluding its name, in a response.
 const PARTITION_BYTES: usize = 24;
 const NO_OFFSET: i64 = -1;
 const NO_LEADER_EPOCH: i32 = -1;
 
 impl Shard {
-    /// Handles one group of an OffsetFetch. No topics at all (`None`) means all that the group has offsets of.
+    /// Handles one group of an OffsetFetch. If `topics` is `None`, returns all of the group's offsets.
     pub fn offset_fetch(&mut self, token: Token, request: &OffsetFetchRequestGroup, require_stable: bool, now: Now) {
         self.runtime.now = now;
         let group = self.groups.get(&*request.group_id.0);
@@ -41,7 +41,7 @@ impl Shard {
         if let Err(error) = checked {
             return self
                 .runtime
-                .respond(token, Response::OffsetFetch(error_answer(request, error)));
+                .respond(token, Response::OffsetFetch(error_response(request, error)));
         }
         if let Some(append) = group.and_then(|group| group.offsets_append).filter(|_| require_stable)
             && let Some(append) = self.runtime.appends.get_mut(append)
@@ -53,43 +53,46 @@ impl Shard {
             });
             return;
         }
-        let is_open =
+        let is_pending =
             require_stable && group.is_some_and(|group| self.runtime.appends.is_pending(group.offsets_append));
-        let response = if is_open {
-            // The commit has timed out already, and nobody knows how it will end.
-            error_answer(request, ResponseError::NotCoordinator)
+        let response = if is_pending {
+            // The pending commit has already timed out, and its outcome is unknown.
+            error_response(request, ResponseError::NotCoordinator)
         } else {
             self.fetch_offsets(request, require_stable)
         };
         self.runtime.respond(token, Response::OffsetFetch(response));
     }
 
-    /// About the bytes that the answer for one group takes, as it is built and as it is sent.
+    /// Estimates the memory needed to build and encode one group's response.
     pub fn offset_fetch_bytes(&self, request: &OffsetFetchRequestGroup) -> usize {
         const PARTITION: usize = size_of::<OffsetFetchResponsePartitions>() + PARTITION_BYTES;
         const TOPIC: usize = size_of::<OffsetFetchResponseTopics>() + PARTITION_BYTES;
         let offsets = self.groups.get(&*request.group_id.0).map(|group| &group.offsets);
-        // The metadata stand twice: in the answer, and in its bytes.
+        // The metadata exists twice: in the response struct and in its encoding.
         let metadata = |offset: &CommittedOffset| 2 * offset.metadata.len();
-        let of_named = |topic: &OffsetFetchRequestTopics| {
+        let named_topic_bytes = |topic: &OffsetFetchRequestTopics| {
             let partitions = topic.partition_indexes.iter().map(|&partition| {
                 let offset = offsets.and_then(|offsets| offsets.get(&topic.name, partition));
                 PARTITION + offset.map_or(0, metadata)
             });
             TOPIC + topic.name.len() + partitions.sum::<usize>()
         };
-        let of_whole = |(name, partitions): (&Arc<str>, &Partitions)| {
+        let whole_topic_bytes = |(name, partitions): (&Arc<str>, &Partitions)| {
             let metadata: usize = partitions.iter().map(|(_, offset)| metadata(offset)).sum();
             TOPIC + 2 * name.len() + partitions.len() * PARTITION + metadata
         };
         let topics: usize = match &request.topics {
-            Some(topics) => topics.iter().map(of_named).sum(),
-            None => offsets.into_iter().flat_map(|it| it.topics()).map(of_whole).sum(),
+            Some(topics) => topics.iter().map(named_topic_bytes).sum(),
+            None => offsets
+                .into_iter()
+                .flat_map(|it| it.topics())
+                .map(whole_topic_bytes)
+                .sum(),
         };
         size_of::<OffsetFetchResponseGroup>() + request.group_id.len() + topics
     }
 
-    /// The committed offsets.
     pub(super) fn fetch_offsets(
         &self,
         request: &OffsetFetchRequestGroup,
@@ -100,32 +103,32 @@ impl Shard {
             Some(topics) => topics
                 .iter()
                 .map(|topic| {
-                    let shown = |partition: &i32| {
+                    let fetch = |partition: &i32| {
                         let offset = offsets.and_then(|offsets| offsets.get(&topic.name, *partition));
                         let is_other = |offset: &&CommittedOffset| {
                             !offset.topic_id.is_nil() && !topic.topic_id.is_nil() && offset.topic_id != topic.topic_id
                         };
-                        answer(*partition, offset.filter(|offset| !is_other(offset)))
+                        partition_response(*partition, offset.filter(|offset| !is_other(offset)))
                     };
                     OffsetFetchResponseTopics::default()
                         .with_name(topic.name.clone())
                         .with_topic_id(topic.topic_id)
-                        .with_partitions(topic.partition_indexes.iter().map(shown).collect())
+                        .with_partitions(topic.partition_indexes.iter().map(fetch).collect())
                 })
                 .collect(),
             None => offsets
                 .into_iter()
                 .flat_map(|offsets| offsets.topics())
-                .map(|(name, all)| all_of(name, all))
+                .map(|(name, all)| topic_response(name, all))
                 .collect(),
         };
         let pending = self.groups.get(&*request.group_id.0).map(|group| &group.pending);
         if let Some(pending) = pending.filter(|pending| require_stable && !pending.is_empty()) {
             for topic in &mut topics {
                 let partitions = topic.partitions.iter_mut();
-                for unstable in partitions.filter(|it| pending.has(&topic.name, it.partition_index)) {
+                for unstable in partitions.filter(|it| pending.contains(&topic.name, it.partition_index)) {
                     let error = ResponseError::UnstableOffsetCommit;
-                    *unstable = answer(unstable.partition_index, None).with_error_code(error.code());
+                    *unstable = partition_response(unstable.partition_index, None).with_error_code(error.code());
                 }
             }
         }
@@ -135,16 +138,16 @@ impl Shard {
     }
 }
 
-fn all_of(topic: &str, partitions: &Partitions) -> OffsetFetchResponseTopics {
+fn topic_response(topic: &str, partitions: &Partitions) -> OffsetFetchResponseTopics {
     let partitions = partitions
         .iter()
-        .map(|(partition, offset)| answer(*partition, Some(offset)));
+        .map(|(partition, offset)| partition_response(*partition, Some(offset)));
     OffsetFetchResponseTopics::default()
         .with_name(str_bytes(topic).into())
         .with_partitions(partitions.collect())
 }
 
-fn answer(partition: i32, offset: Option<&CommittedOffset>) -> OffsetFetchResponsePartitions {
+fn partition_response(partition: i32, offset: Option<&CommittedOffset>) -> OffsetFetchResponsePartitions {
     let metadata = offset.map_or_else(StrBytes::new, |offset| str_bytes(&offset.metadata));
     OffsetFetchResponsePartitions::default()
         .with_partition_index(partition)
@@ -153,8 +156,8 @@ fn answer(partition: i32, offset: Option<&CommittedOffset>) -> OffsetFetchRespon
         .with_metadata(Some(metadata))
 }
 
-/// The answer for a group that failed as a whole.
-pub(crate) fn error_answer(request: &OffsetFetchRequestGroup, error: ResponseError) -> OffsetFetchResponseGroup {
+/// Builds a response with a group-level error.
+pub(crate) fn error_response(request: &OffsetFetchRequestGroup, error: ResponseError) -> OffsetFetchResponseGroup {
     OffsetFetchResponseGroup::default()
         .with_group_id(request.group_id.clone())
         .with_error_code(error.code())

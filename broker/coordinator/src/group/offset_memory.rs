@@ -1,7 +1,7 @@
-//! What the committed offsets of all groups, and the names of these groups, hold in memory, for as long as they are retained.
+//! The memory budget for the committed offsets and names of all groups.
 //!
-//! Invariant: every committed offset and every group counts. At the limit only those are committed that need no more than what they
-//! replace, so that who has committed before goes on.
+//! Invariant: every committed offset and every group is charged. At the limit, a commit is accepted only if it is no
+//! larger than the offset it replaces, so that existing consumers can continue.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::member_memory::Charge;
 use weir_metrics::{Limit, LimitCounters};
 
-/// The limit, and what is in use; clones are of the same memory.
+/// Limit and usage of offset memory. Clones share the usage counter.
 #[derive(Debug, Clone)]
 pub struct OffsetMemory {
     max: usize,
@@ -34,23 +34,23 @@ impl OffsetMemory {
         }
     }
 
-    /// The same, with its refusals counted here.
+    /// Returns this budget with rejections counted in `limits`.
     #[must_use]
     pub fn counted_in(self, limits: Arc<LimitCounters>) -> Self {
         Self { limits, ..self }
     }
 
-    /// Whether so much more may be held. Where not, that is counted: it is to be refused.
-    pub(crate) fn has_room(&self, more: usize) -> bool {
-        let has_room = more == 0 || self.used.load(Ordering::Relaxed).saturating_add(more) <= self.max;
-        if !has_room {
+    /// Whether `bytes` more fit in the budget. If not, counts a rejection.
+    pub(crate) fn fits(&self, bytes: usize) -> bool {
+        let fits = bytes == 0 || self.used.load(Ordering::Relaxed).saturating_add(bytes) <= self.max;
+        if !fits {
             self.limits.reached(Limit::MaxOffsetsBytes);
         }
-        has_room
+        fits
     }
 
-    /// Counts nothing yet.
+    /// Creates an empty charge against this budget.
     pub(crate) fn charge(&self) -> Charge {
-        Charge::of(&self.used)
+        Charge::new(&self.used)
     }
 }

@@ -1,6 +1,6 @@
 //! The committed offsets of one group.
 //!
-//! Invariant: what is in here was committed to the log, and of two records for a partition the later one in the log.
+//! Invariant: each entry is the latest committed record in the log for its partition.
 
 use std::sync::Arc;
 
@@ -9,42 +9,43 @@ use uuid::Uuid;
 use super::member_memory::Charge;
 use super::offset_memory::OffsetMemory;
 
-/// What an offset takes beside its text, with its part of the lists, about.
+/// Approximate memory per offset, excluding its metadata string.
 const ENTRY_BYTES: usize = 200;
-/// The same for a topic beside its name.
+/// Approximate memory per topic, excluding its name.
 const TOPIC_BYTES: usize = 100;
 
-/// The offsets of one topic, ordered by partition. No maps: most groups have a few of each, and a map's least is much.
+/// The offsets of one topic, sorted by partition. Not a map, because most groups have few entries and a map's minimum
+/// allocation is large.
 pub(crate) type Partitions = Vec<(i32, CommittedOffset)>;
 
 /// One committed offset (Kafka: `OffsetAndMetadata`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     pub(crate) offset: i64,
-    /// −1 where the client did not say.
+    /// −1 if the client sent none.
     pub(crate) leader_epoch: i32,
     pub(crate) metadata: Box<str>,
     /// Wall clock.
     pub(crate) commit_timestamp_ms: i64,
-    /// Wall clock; only of commits that brought their own retention.
+    /// Wall clock; set only if the commit specified its own retention.
     pub(crate) expire_timestamp_ms: Option<i64>,
-    /// Nil where the client did not say.
+    /// Nil if the client sent none.
     pub(crate) topic_id: Uuid,
-    /// Where the record stands in the log.
+    /// The record's offset in `__consumer_offsets`.
     pub(crate) record_offset: i64,
 }
 
 /// Committed offsets by topic and partition.
 #[derive(Debug, Default)]
 pub(crate) struct Offsets {
-    /// Ordered by name; none is empty.
+    /// Sorted by name; every topic has at least one offset.
     topics: Vec<(Arc<str>, Partitions)>,
     bytes: usize,
     charge: Option<Charge>,
 }
 
 impl CommittedOffset {
-    /// What it takes in memory, about.
+    /// Approximate memory usage.
     pub(crate) fn bytes(&self) -> usize {
         ENTRY_BYTES + self.metadata.len()
     }
@@ -55,21 +56,21 @@ impl Offsets {
         self.topics.is_empty()
     }
 
-    fn place(&self, topic: &str) -> Result<usize, usize> {
+    fn search_topic(&self, topic: &str) -> Result<usize, usize> {
         self.topics.binary_search_by(|(name, _)| (**name).cmp(topic))
     }
 
     fn partitions(&self, topic: &str) -> Option<&Partitions> {
-        let place = self.place(topic).ok()?;
-        Some(&self.topics[place].1)
+        let at = self.search_topic(topic).ok()?;
+        Some(&self.topics[at].1)
     }
 
     pub(crate) fn get(&self, topic: &str, partition: i32) -> Option<&CommittedOffset> {
         find(self.partitions(topic)?, partition)
     }
 
-    /// How much more is held with this offset than without.
-    pub(crate) fn more_with(&self, topic: &str, partition: i32, offset: &CommittedOffset) -> usize {
+    /// Returns how much memory usage would grow by storing this offset.
+    pub(crate) fn added_bytes(&self, topic: &str, partition: i32, offset: &CommittedOffset) -> usize {
         match self.partitions(topic) {
             None => topic_bytes(topic) + offset.bytes(),
             Some(partitions) => {
@@ -79,7 +80,7 @@ impl Offsets {
         }
     }
 
-    /// Sets an offset, which counts in `memory`; true where the partition had none.
+    /// Sets an offset and charges it to `memory`. Returns true if the partition had none.
     pub(crate) fn put(
         &mut self,
         topic: &Arc<str>,
@@ -88,20 +89,20 @@ impl Offsets {
         memory: &OffsetMemory,
     ) -> bool {
         self.bytes += offset.bytes();
-        let place = self.place(topic).unwrap_or_else(|place| {
+        let at = self.search_topic(topic).unwrap_or_else(|at| {
             self.bytes += topic_bytes(topic);
-            insert(&mut self.topics, place, (Arc::clone(topic), Partitions::new()));
-            place
+            insert(&mut self.topics, at, (Arc::clone(topic), Partitions::new()));
+            at
         });
-        let partitions = &mut self.topics[place].1;
+        let partitions = &mut self.topics[at].1;
         let is_new = match partitions.binary_search_by_key(&partition, |(index, _)| *index) {
-            Ok(place) => {
-                self.bytes -= partitions[place].1.bytes();
-                partitions[place].1 = offset;
+            Ok(at) => {
+                self.bytes -= partitions[at].1.bytes();
+                partitions[at].1 = offset;
                 false
             }
-            Err(place) => {
-                insert(partitions, place, (partition, offset));
+            Err(at) => {
+                insert(partitions, at, (partition, offset));
                 true
             }
         };
@@ -110,19 +111,19 @@ impl Offsets {
         is_new
     }
 
-    /// Removes an offset; true where the partition had one.
+    /// Removes an offset. Returns true if the partition had one.
     pub(crate) fn remove(&mut self, topic: &str, partition: i32) -> bool {
-        let Ok(place) = self.place(topic) else {
+        let Ok(topic_at) = self.search_topic(topic) else {
             return false;
         };
-        let partitions = &mut self.topics[place].1;
+        let partitions = &mut self.topics[topic_at].1;
         let Ok(at) = partitions.binary_search_by_key(&partition, |(index, _)| *index) else {
             return false;
         };
         let (_, removed) = partitions.remove(at);
         self.bytes -= removed.bytes();
         if partitions.is_empty() {
-            self.topics.remove(place);
+            self.topics.remove(topic_at);
             self.bytes -= topic_bytes(topic);
         }
         if let Some(charge) = &mut self.charge {
@@ -131,13 +132,13 @@ impl Offsets {
         true
     }
 
-    /// The clock was set: what `follow` makes of a time.
-    pub(crate) fn follow_clock(&mut self, follow: impl Fn(i64) -> i64) {
+    /// Adjusts the commit and expiry timestamps after a wall-clock jump.
+    pub(crate) fn adjust_timestamps(&mut self, adjust: impl Fn(i64) -> i64) {
         for (_, offset) in self.topics.iter_mut().flat_map(|(_, partitions)| partitions) {
             let before = offset.commit_timestamp_ms;
-            offset.commit_timestamp_ms = follow(before);
-            let later = offset.commit_timestamp_ms.saturating_sub(before);
-            offset.expire_timestamp_ms = offset.expire_timestamp_ms.map(|expire| expire.saturating_add(later));
+            offset.commit_timestamp_ms = adjust(before);
+            let shift_ms = offset.commit_timestamp_ms.saturating_sub(before);
+            offset.expire_timestamp_ms = offset.expire_timestamp_ms.map(|expire| expire.saturating_add(shift_ms));
         }
     }
 
@@ -156,20 +157,20 @@ impl Offsets {
     }
 }
 
-/// What a topic takes beside its offsets.
+/// Approximate memory of a topic, excluding its offsets.
 pub(crate) fn topic_bytes(topic: &str) -> usize {
     TOPIC_BYTES + topic.len()
 }
 
 fn find(partitions: &Partitions, partition: i32) -> Option<&CommittedOffset> {
-    let place = partitions.binary_search_by_key(&partition, |(index, _)| *index).ok()?;
-    Some(&partitions[place].1)
+    let at = partitions.binary_search_by_key(&partition, |(index, _)| *index).ok()?;
+    Some(&partitions[at].1)
 }
 
-/// Inserts into a list that begins with room for one.
-fn insert<T>(list: &mut Vec<T>, place: usize, item: T) {
+/// Like `Vec::insert`, but the first allocation holds exactly one element.
+fn insert<T>(list: &mut Vec<T>, index: usize, item: T) {
     if list.is_empty() {
         list.reserve_exact(1);
     }
-    list.insert(place, item);
+    list.insert(index, item);
 }

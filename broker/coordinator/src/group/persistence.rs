@@ -1,8 +1,9 @@
 //! Persists groups that are stored in many records, a [`Part`] each, and whose state in memory is ahead of the log.
 //!
-//! Such a group changes at once, and its records follow in one batch. Invariants:
-//! - No member is told of a change before that is committed, with all the group's changes before it.
-//! - When a batch fails, the group's later ones are not written either, and the group is again what the log has and will have.
+//! Such a group changes in memory first, and its records follow in one batch. Invariants:
+//! - No member sees a change until it and all of the group's earlier changes are committed.
+//! - If a batch fails, the group's later batches are discarded, and the group is rolled back to its committed and still
+//!   pending records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,10 +27,10 @@ use super::share::{self, ShareGroup};
 use super::streams::{self, StreamsGroup};
 
 /// The values of a group's records.
-pub(crate) type Stored = BTreeMap<Part, Bytes>;
+pub(crate) type StoredRecords = BTreeMap<Part, Bytes>;
 
 impl Group {
-    /// Appends these records and what has changed in the group, as one batch.
+    /// Appends `records` and the group's unwritten changes as one batch.
     pub(crate) fn write(&mut self, mut records: Vec<(Part, Option<Bytes>)>, runtime: &mut Runtime) {
         let changes = match &mut self.kind {
             Kind::Classic(_) => Vec::new(),
@@ -37,7 +38,7 @@ impl Group {
             Kind::Consumer(consumer) => consumer.take_changes(),
             Kind::Streams(streams) => streams.take_changes(),
         };
-        // Kafka replays tombstones in the order of their parts, and values in the opposite one.
+        // Kafka's replay expects tombstones in `Part` order, and values in reverse order.
         let (tombstones, values): (Vec<_>, Vec<_>) = changes.into_iter().partition(|(_, value)| value.is_none());
         records.extend(tombstones.into_iter().chain(values.into_iter().rev()));
         if records.is_empty() {
@@ -49,51 +50,51 @@ impl Group {
             value,
         };
         let changes = records.into_iter().map(change).collect();
-        self.parts_append = Some(runtime.append(changes, Completion::Nothing, Vec::new()));
+        self.records_append = Some(runtime.append(changes, Completion::Nothing, Vec::new()));
     }
 
-    /// Gives an answer once all that the group has written is committed.
-    pub(crate) fn answer_when_stored(&self, token: Token, response: Response, runtime: &mut Runtime) {
-        match self.parts_append.and_then(|id| runtime.appends.get_mut(id)) {
+    /// Sends the response after all of the group's pending records are committed.
+    pub(crate) fn respond_after_commit(&self, token: Token, response: Response, runtime: &mut Runtime) {
+        match self.records_append.and_then(|id| runtime.appends.get_mut(id)) {
             None => runtime.respond(token, response),
             Some(_) if is_planted(Bug::MemberToldEarly) => runtime.respond(token, response),
             Some(append) if append.timer.is_some() => append.waiters.push(Waiter::Stored { token, response }),
-            Some(_) => runtime.respond(token, unstored(response, ResponseError::RequestTimedOut)),
+            Some(_) => runtime.respond(token, failure_response(response, ResponseError::RequestTimedOut)),
         }
     }
 
-    /// Every part that the log may have of the group, in the order in which they are to be removed.
-    pub(crate) fn parts(&self) -> BTreeSet<Part> {
-        let mut parts: BTreeSet<Part> = self.stored.keys().cloned().collect();
+    /// Returns the keys of all records that the log may have for the group, in tombstone order.
+    pub(crate) fn record_keys(&self) -> BTreeSet<Part> {
+        let mut record_keys: BTreeSet<Part> = self.stored.keys().cloned().collect();
         match &self.kind {
             Kind::Classic(_) => {}
-            Kind::Share(share) => parts.extend(share.parts()),
-            Kind::Consumer(consumer) => parts.extend(consumer.parts()),
-            Kind::Streams(streams) => parts.extend(streams.parts()),
+            Kind::Share(share) => record_keys.extend(share.record_keys()),
+            Kind::Consumer(consumer) => record_keys.extend(consumer.record_keys()),
+            Kind::Streams(streams) => record_keys.extend(streams.record_keys()),
         }
-        parts
+        record_keys
     }
 
-    /// Takes in a record that is committed.
-    pub(crate) fn store(&mut self, part: Part, value: Option<Bytes>) {
+    /// Applies a committed record.
+    pub(crate) fn apply_record(&mut self, part: Part, value: Option<Bytes>) {
         put(&mut self.stored, &mut self.stored_metadata, part, value);
     }
 
-    /// The group is of another kind from now on. Nobody waits for what it was any more.
-    pub(crate) fn turn_into(&mut self, kind: Kind, error: ResponseError, runtime: &mut Runtime) {
+    /// Replaces the group's state, cancelling the old timers and failing the old waiting requests with `error`.
+    pub(crate) fn replace_kind(&mut self, kind: Kind, error: ResponseError, runtime: &mut Runtime) {
         match &mut std::mem::replace(&mut self.kind, kind) {
-            Kind::Classic(classic) => rebalance::dissolve(classic, runtime, error),
-            Kind::Share(share) => share.dissolve(runtime),
-            Kind::Consumer(consumer) => consumer.dissolve(runtime),
-            Kind::Streams(streams) => streams.dissolve(runtime),
+            Kind::Classic(classic) => rebalance::shut_down(classic, runtime, error),
+            Kind::Share(share) => share.shut_down(runtime),
+            Kind::Consumer(consumer) => consumer.shut_down(runtime),
+            Kind::Streams(streams) => streams.shut_down(runtime),
         }
-        self.weigh();
+        self.update_charge();
     }
 
-    /// Makes the group what the log has, with the appends that are under way and have not failed.
+    /// Rebuilds the group from its committed records and the pending appends that have not failed.
     fn roll_back(&mut self, runtime: &mut Runtime) {
         let (mut stored, mut metadata) = (self.stored.clone(), self.stored_metadata.clone());
-        for change in runtime.appends.hopeful_changes() {
+        for change in runtime.appends.changes_except_failed() {
             match change {
                 Change::Part { group, part, value } if *group == self.id => {
                     put(&mut stored, &mut metadata, part.clone(), value.clone());
@@ -104,7 +105,7 @@ impl Group {
         }
         let memory = &runtime.config.member_memory;
         let id = Arc::clone(&self.id);
-        let mut kind = if let Some(kind) = Kind::of_parts(&id, &stored, &runtime.config) {
+        let mut kind = if let Some(kind) = Kind::from_records(&id, &stored, &runtime.config) {
             kind
         } else if let Some(Ok(metadata)) = metadata.as_deref().map(GroupMetadata::decode) {
             Kind::Classic(ClassicGroup::from_metadata(id, &metadata, memory))
@@ -112,19 +113,19 @@ impl Group {
             Kind::Classic(ClassicGroup::new(id, runtime.now.wall_ms))
         };
         match (&mut kind, &mut self.kind) {
-            (Kind::Share(share), Kind::Share(before)) => share.take_deadlines(before),
-            (Kind::Consumer(consumer), Kind::Consumer(before)) => consumer.take_deadlines(before),
-            (Kind::Streams(streams), Kind::Streams(before)) => streams.go_on_from(before),
+            (Kind::Share(share), Kind::Share(before)) => share.carry_over_from(before),
+            (Kind::Consumer(consumer), Kind::Consumer(before)) => consumer.carry_over_from(before),
+            (Kind::Streams(streams), Kind::Streams(before)) => streams.carry_over_from(before),
             _ => {}
         }
-        self.turn_into(kind, ResponseError::CoordinatorNotAvailable, runtime);
+        self.replace_kind(kind, ResponseError::CoordinatorNotAvailable, runtime);
         self.kind.resume(runtime, Some("cannot store a group change"));
     }
 }
 
 impl Kind {
-    /// The group that these records make; `None` where there are none.
-    pub(super) fn of_parts(id: &Arc<str>, stored: &Stored, config: &GroupConfig) -> Option<Self> {
+    /// Builds a consumer, share or streams group from its records; `None` if there are none.
+    pub(super) fn from_records(id: &Arc<str>, stored: &StoredRecords, config: &GroupConfig) -> Option<Self> {
         if stored.is_empty() {
             None
         } else if let Some(share) = ShareGroup::from_records(id, stored, config) {
@@ -137,7 +138,7 @@ impl Kind {
         }
     }
 
-    /// The group was made of its records, and goes on. A classic one rebalances where there is a reason.
+    /// Starts the timers of a group that was rebuilt from its records. A classic group rebalances if `reason` is set.
     pub(super) fn resume(&mut self, runtime: &mut Runtime, reason: Option<&str>) {
         match self {
             Kind::Classic(classic) => rebalance::resume(classic, runtime, reason),
@@ -149,11 +150,11 @@ impl Kind {
 }
 
 impl Shard {
-    /// An append has failed, and that is noted: takes back what groups have made of it. Their appends that still wait among the
-    /// effects rest on it, and fail as well.
-    pub(super) fn take_back(&mut self, failed: AppendId, error: ResponseError) {
+    /// Rolls back the groups changed by a failed append, whose result must already be recorded. Their appends still in
+    /// the effect queue depend on it, and fail too.
+    pub(super) fn roll_back_append(&mut self, failed: AppendId, error: ResponseError) {
         let Runtime { appends, effects, .. } = &mut self.runtime;
-        let mut groups: BTreeSet<Arc<str>> = groups_with_parts(appends.changes_of(failed)).collect();
+        let mut groups: BTreeSet<Arc<str>> = changed_groups(appends.changes_of(failed)).collect();
         if groups.is_empty() {
             return;
         }
@@ -162,14 +163,14 @@ impl Shard {
                 return true;
             };
             let changes = appends.changes_of(*id);
-            let rests_on_it = changes.iter().any(|change| {
+            let is_dependent = changes.iter().any(|change| {
                 matches!(change, Change::Part { group, .. } | Change::Metadata { group, .. } if groups.contains(group))
             });
-            if rests_on_it {
-                groups.extend(groups_with_parts(changes));
+            if is_dependent {
+                groups.extend(changed_groups(changes));
                 appends.set_result(*id, Err(error));
             }
-            !rests_on_it
+            !is_dependent
         });
         for group_id in groups {
             if let Some(group) = self.groups.get_mut(&group_id) {
@@ -179,8 +180,8 @@ impl Shard {
     }
 }
 
-/// What is answered instead, where the append that an answer waited for has ended with this error.
-pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
+/// Converts a response into an error response, because the append that it waited for has failed.
+pub(crate) fn failure_response(response: Response, error: ResponseError) -> Response {
     let error = append_error(error);
     let code = error.code();
     match response {
@@ -201,7 +202,7 @@ pub(crate) fn unstored(response: Response, error: ResponseError) -> Response {
     }
 }
 
-fn put(stored: &mut Stored, metadata: &mut Option<Bytes>, part: Part, value: Option<Bytes>) {
+fn put(stored: &mut StoredRecords, metadata: &mut Option<Bytes>, part: Part, value: Option<Bytes>) {
     match (part, value) {
         (Part::Classic, value) => *metadata = value,
         (part, Some(value)) => drop(stored.insert(part, value)),
@@ -209,7 +210,7 @@ fn put(stored: &mut Stored, metadata: &mut Option<Bytes>, part: Part, value: Opt
     }
 }
 
-fn groups_with_parts(changes: &[Change]) -> impl Iterator<Item = Arc<str>> {
+fn changed_groups(changes: &[Change]) -> impl Iterator<Item = Arc<str>> {
     changes.iter().filter_map(|change| match change {
         Change::Part { group, .. } => Some(Arc::clone(group)),
         _ => None,

@@ -1,4 +1,4 @@
-//! What a shard's decisions act on besides its groups: the time, the timers, the appends under way, the effects.
+//! A shard's state other than its groups: the time, timers, pending appends and effects.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -30,7 +30,7 @@ use node::metadata::image::Image;
 
 pub use crate::machine::{Now, Token};
 
-/// Who sends a request, and in which version of its API.
+/// The sender and API version of a request.
 #[derive(Debug, Clone, Copy)]
 pub struct Client<'a> {
     /// The client id of the request header.
@@ -44,46 +44,34 @@ pub struct Client<'a> {
 /// Makes the unique part of member ids. Injected, so that a simulation can replay.
 pub type UuidSource = Box<dyn FnMut() -> Uuid + Send>;
 
-/// Gives the cluster's metadata as it is now: topics, and what is set for groups. `None` is as good as empty.
+/// Returns the current cluster metadata, for topics and group configuration. `None` is treated as empty metadata.
 pub type MetadataSource = Box<dyn Fn() -> Option<Arc<Image>> + Send>;
 
-/// What the shard wants done.
+/// A response or append for the caller to execute.
 pub type Effect = crate::machine::Effect<Response>;
 
-/// An answer.
+/// The response to a group request.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Response {
-    /// To JoinGroup.
     JoinGroup(JoinGroupResponse),
-    /// To SyncGroup.
     SyncGroup(SyncGroupResponse),
-    /// To Heartbeat.
     Heartbeat(HeartbeatResponse),
-    /// To LeaveGroup.
     LeaveGroup(LeaveGroupResponse),
-    /// To ConsumerGroupHeartbeat.
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// To StreamsGroupHeartbeat.
     StreamsGroupHeartbeat(StreamsGroupHeartbeatResponse),
-    /// To OffsetCommit.
     OffsetCommit(OffsetCommitResponse),
-    /// To one group of an OffsetFetch.
+    /// The result for one group of an OffsetFetch.
     OffsetFetch(OffsetFetchResponseGroup),
-    /// To ShareGroupHeartbeat.
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
-    /// To AlterShareGroupOffsets.
     AlterShareGroupOffsets(AlterShareGroupOffsetsResponse),
-    /// To DeleteShareGroupOffsets.
     DeleteShareGroupOffsets(DeleteShareGroupOffsetsResponse),
-    /// To OffsetDelete.
     OffsetDelete(OffsetDeleteResponse),
-    /// To those groups of a DeleteGroups that this shard was asked to delete.
+    /// The results for this shard's groups of a DeleteGroups.
     DeleteGroups(Vec<DeletableGroupResult>),
-    /// To the marker of a transaction: whether it is committed.
+    /// The result of writing a transaction marker.
     Marker(Result<(), ResponseError>),
 }
 
-/// See the module.
 pub(crate) struct Runtime {
     pub(crate) config: GroupConfig,
     pub(crate) now: Now,
@@ -115,7 +103,6 @@ impl Runtime {
         }
     }
 
-    /// Answers a request.
     pub(crate) fn respond(&mut self, token: Token, response: Response) {
         self.effects.push_back(Effect::Respond { token, response });
     }
@@ -126,7 +113,7 @@ impl Runtime {
             .schedule(self.now.monotonic_ms.saturating_add(delay_ms), timer)
     }
 
-    /// Asks for an append; `completion` and `waiters` learn its result.
+    /// Queues an append. `completion` and `waiters` receive its result.
     pub(crate) fn append(&mut self, changes: Vec<Change>, completion: Completion, waiters: Vec<Waiter>) -> AppendId {
         let id = self.appends.next_id();
         let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
@@ -136,26 +123,22 @@ impl Runtime {
         id
     }
 
-    /// Notes an append of a transaction, whose effect the caller gives.
-    pub(crate) fn await_in_transaction(
-        &mut self,
-        changes: Vec<Change>,
-        part: InTransaction,
-        waiter: Waiter,
-    ) -> AppendId {
+    /// Registers a pending transactional append. The caller queues the effect.
+    pub(crate) fn track_txn_append(&mut self, changes: Vec<Change>, role: InTransaction, waiter: Waiter) -> AppendId {
         let id = self.appends.next_id();
         let timer = self.schedule(self.config.offset_commit_timeout_ms, Timer::AppendTimeout(id));
         self.appends.push(id, changes, Completion::Nothing, vec![waiter], timer);
-        self.appends.get_mut(id).expect("just pushed").transaction = Some(part);
+        self.appends.get_mut(id).expect("just pushed").transaction = Some(role);
         id
     }
 
-    /// A member id that nobody has: what the member is known by, and a UUID (Kafka: `ClassicGroup.generateMemberId`).
+    /// Generates a classic member id from the client or instance id and a UUID (Kafka:
+    /// `ClassicGroup.generateMemberId`).
     pub(crate) fn new_member_id(&mut self, prefix: &str) -> String {
         format!("{prefix}-{}", (self.uuids)())
     }
 
-    /// The same in a consumer group: a UUID alone, as Kafka writes them.
+    /// Generates a consumer group member id: a base64 UUID, as in Kafka.
     pub(crate) fn new_plain_member_id(&mut self) -> Arc<str> {
         URL_SAFE_NO_PAD.encode((self.uuids)().as_bytes()).into()
     }
@@ -181,7 +164,7 @@ pub(crate) fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
-/// A timeout that a client set, which is not negative where it is used.
+/// Converts a client's timeout, treating negative values as 0.
 pub(crate) fn millis(timeout_ms: i32) -> u64 {
     u64::try_from(timeout_ms).unwrap_or(0)
 }

@@ -21,13 +21,13 @@ use super::{consumer, expiry, share, streams};
 #[derive(Debug)]
 pub struct Shard {
     pub(super) groups: BTreeMap<Arc<str>, Group>,
-    /// By producer id: the groups in which it may have pending offsets.
+    /// The groups in which each producer id may have pending transactional offsets.
     pub(super) pending_groups: BTreeMap<i64, BTreeSet<Arc<str>>>,
     pub(super) runtime: Runtime,
-    /// The end of the committed records that the state contains.
+    /// The offset after the last applied record.
     pub(super) applied: i64,
     /// See [`Shard::take_new_times`].
-    pub(super) has_new_times: bool,
+    pub(super) clock_adjusted: bool,
 }
 
 impl Shard {
@@ -38,18 +38,18 @@ impl Shard {
             pending_groups: BTreeMap::new(),
             runtime: Runtime::new(config, uuids),
             applied: 0,
-            has_new_times: false,
+            clock_adjusted: false,
         }
     }
 
-    /// The same, which learns of topics from this source. Without one there are none.
+    /// Sets the source of cluster metadata. Without one, the shard sees no topics.
     #[must_use]
     pub fn with_metadata(mut self, source: MetadataSource) -> Self {
         self.runtime.metadata = source;
         self
     }
 
-    /// The next thing that the shard wants done.
+    /// Returns the next effect to execute.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.runtime.effects.pop_front()
     }
@@ -84,14 +84,14 @@ impl Shard {
         };
         if let Kind::Share(_) = group.kind {
             return match &timer {
-                Timer::Member { member, .. } => share::deadline_passed(group, member, &mut self.runtime),
-                Timer::ShareStates { .. } => share::state_requests::pause_ended(group, &mut self.runtime),
+                Timer::Member { member, .. } => share::on_member_timer(group, member, &mut self.runtime),
+                Timer::ShareStates { .. } => share::state_requests::on_backoff_elapsed(group, &mut self.runtime),
                 _ => {}
             };
         }
         if let Timer::Member { member, .. } = timer {
-            streams::deadline_passed(group, &member, &mut self.runtime);
-            return consumer::deadline_passed(group, member, &mut self.runtime);
+            streams::on_member_timer(group, &member, &mut self.runtime);
+            return consumer::on_member_timer(group, member, &mut self.runtime);
         }
         let Kind::Classic(classic) = &mut group.kind else {
             return;
@@ -112,45 +112,42 @@ impl Shard {
             }
             Timer::Member { .. } | Timer::ShareStates { .. } | Timer::AppendTimeout(_) | Timer::OffsetExpiry => {}
         }
-        self.drop_if_vacant(&group_id);
+        self.drop_if_unused(&group_id);
     }
 
-    /// Tells what became of an append: the offset of its first record once all of it is committed, or the error with
-    /// which it failed, in which case nothing of it is or will be in the log. Every append needs one call, in any order;
-    /// results take effect in the order of the appends. An unknown id is ignored.
+    /// Reports an append's result: its base offset after it is committed, or an error if none of it is or will be in
+    /// the log. Call once per append, in any order; results are applied in append order. Unknown ids are ignored.
     ///
-    /// A failure is to be told before the next effect is polled, or the appends that were polled in between have to fail as well:
-    /// they may rest on this one.
+    /// Report a failure before polling the next effect. Otherwise the appends polled in between must fail too, because
+    /// they may depend on this one.
     pub fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
         self.runtime.now = now;
         self.runtime.appends.set_result(id, result);
         if let Err(error) = result {
-            self.take_back(id, error);
+            self.roll_back_append(id, error);
         }
         self.resolve_appends();
     }
 
-    /// The offset from which on the log's records are not in the state yet.
+    /// The offset after the last applied record.
     pub fn applied_offset(&self) -> i64 {
         self.applied
     }
 
-    /// How many groups there are.
     pub fn group_count(&self) -> usize {
         self.groups.len()
     }
 
-    /// Whether there is a group of this id.
     pub fn has_group(&self, group_id: &str) -> bool {
         self.groups.contains_key(group_id)
     }
 
-    /// Takes over changed settings (they apply to what happens from now on).
+    /// Replaces the settings. They apply only to future events.
     pub fn set_config(&mut self, config: GroupConfig) {
         self.runtime.config = config;
     }
 
-    /// The group, made if it is not there.
+    /// Returns the group, creating it if necessary.
     pub(super) fn group_or_new(&mut self, group_id: &str) -> &mut Group {
         // Two look-ups, so that the usual case copies no string.
         if !self.groups.contains_key(group_id) {
@@ -167,19 +164,19 @@ impl Shard {
             .expect("it was there or has just been inserted")
     }
 
-    /// Forgets a group that nobody would miss, so that ids tried once do not pile up.
-    pub(super) fn drop_if_vacant(&mut self, group_id: &str) {
+    /// Drops a group that has no state, so that failed joins do not accumulate groups.
+    pub(super) fn drop_if_unused(&mut self, group_id: &str) {
         if self
             .groups
             .get(group_id)
-            .is_some_and(|group| group.is_vacant(&self.runtime.appends))
+            .is_some_and(|group| group.is_unused(&self.runtime.appends))
         {
             self.groups.remove(group_id);
         }
     }
 }
 
-/// Whether names can be stored.
+/// Whether all names are short enough for a record.
 pub(super) fn are_storable<'a>(names: impl IntoIterator<Item = &'a str>) -> bool {
     names.into_iter().all(|name| name.len() <= MAX_NAME_BYTES)
 }

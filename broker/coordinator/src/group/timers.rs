@@ -1,13 +1,13 @@
-//! Everything that happens because time passes, ordered by when.
+//! A group shard's timer queue, ordered by deadline.
 //!
-//! Invariant: a timer that was cancelled or has fired is not in the queue; its key never comes back.
+//! Invariant: cancelled and fired timers are removed from the queue, and keys are never reused.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::appends::AppendId;
 
-/// Names one scheduled timer. Its owner keeps it, to cancel the timer in O(log n).
+/// Identifies a scheduled timer. Its owner keeps it, to cancel the timer in O(log n).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TimerKey {
     deadline_ms: u64,
@@ -18,9 +18,9 @@ pub(crate) struct TimerKey {
 /// What to do at a deadline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Timer {
-    /// A member (or one that was given its id and has not yet joined) was silent for its session timeout.
+    /// The session of a classic member, or of a pending member id, has timed out.
     Session { group: Arc<str>, member: Arc<str> },
-    /// An empty group has waited for its first members; `remaining_ms` is what the wait may still be extended by.
+    /// The initial rebalance delay has elapsed; it can be extended by up to `remaining_ms`.
     InitialDelay {
         group: Arc<str>,
         delay_ms: u64,
@@ -30,11 +30,11 @@ pub(crate) enum Timer {
     JoinPhase { group: Arc<str> },
     /// The rebalance timeout has passed in the sync phase of this generation.
     SyncPhase { group: Arc<str>, generation: i32 },
-    /// A member of a consumer group may have missed one of its deadlines.
+    /// A member of a consumer, share or streams group may have missed a deadline.
     Member { group: Arc<str>, member: Arc<str> },
-    /// A share group may ask again for the states that it lacks.
+    /// The backoff for a share group's state requests has elapsed.
     ShareStates { group: Arc<str> },
-    /// The answers that wait for this append have waited long enough.
+    /// The append was not committed within `offsets.commit.timeout.ms`.
     AppendTimeout(AppendId),
     /// Time to look for expired offsets and groups.
     OffsetExpiry,
@@ -59,7 +59,7 @@ impl Timers {
         key
     }
 
-    /// Takes a timer out, if it is still there.
+    /// Does nothing if the timer has already fired or been cancelled.
     pub(crate) fn cancel(&mut self, key: Option<TimerKey>) {
         if let Some(key) = key {
             self.queue.remove(&key);
@@ -71,13 +71,13 @@ impl Timers {
         self.queue.keys().next().map(|key| key.deadline_ms)
     }
 
-    /// A bound for [`Timers::pop_due`]: timers set from now on are not below it.
+    /// Returns a bound that makes [`Timers::pop_due`] skip the timers scheduled after this call.
     pub(crate) fn mark(&self) -> u64 {
         self.next_sequence
     }
 
-    /// Takes out the next timer that is due. Timers set after `mark` wait for the next round, so that a timer which
-    /// sets itself again cannot keep the caller busy.
+    /// Removes the next due timer. Timers scheduled after `mark` wait for the next tick, so that a timer that
+    /// reschedules itself cannot loop forever.
     pub(crate) fn pop_due(&mut self, now_ms: u64, mark: u64) -> Option<Timer> {
         let end = TimerKey {
             deadline_ms: now_ms,
@@ -87,7 +87,6 @@ impl Timers {
         self.queue.remove(&key)
     }
 
-    /// Drops every timer.
     pub(crate) fn clear(&mut self) {
         self.queue.clear();
     }

@@ -1,4 +1,5 @@
-//! What groups need of the cluster's topics: partitions by id, and whether anything has changed that an assignment rests on.
+//! Topic metadata helpers for groups: converting between names and ids, and detecting changes that affect an
+//! assignment.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use uuid::Uuid;
 /// A topic's id and the index of a partition.
 pub(crate) type TopicPartition = (Uuid, i32);
 
-/// Ordered partitions, topic by topic.
+/// Groups sorted partitions by topic id.
 pub(crate) fn by_topic(partitions: impl IntoIterator<Item = TopicPartition>) -> Vec<(Uuid, Vec<i32>)> {
     let mut topics: Vec<(Uuid, Vec<i32>)> = Vec::new();
     for (topic, partition) in partitions {
@@ -21,7 +22,7 @@ pub(crate) fn by_topic(partitions: impl IntoIterator<Item = TopicPartition>) -> 
     topics
 }
 
-/// The same with the topics' names; topics that are gone are left out.
+/// Like [`by_topic`], with topic names. Omits deleted topics.
 pub(crate) fn by_name(
     partitions: impl IntoIterator<Item = TopicPartition>,
     image: &Image,
@@ -30,7 +31,7 @@ pub(crate) fn by_name(
     topics.filter_map(|(id, partitions)| Some((id, &*image.topic_by_id(id)?.name, partitions)))
 }
 
-/// Partitions that are given with their topics' names, by id and in order; topics that are gone are left out.
+/// Converts topic names to ids and sorts the partitions. Omits deleted topics.
 pub(crate) fn by_id(topics: &[(&str, Vec<i32>)], image: &Image) -> Vec<TopicPartition> {
     let mut found = Vec::new();
     for (name, partitions) in topics {
@@ -43,30 +44,30 @@ pub(crate) fn by_id(topics: &[(&str, Vec<i32>)], image: &Image) -> Vec<TopicPart
     found
 }
 
-/// Sums up those of these topics that exist: their ids, their partitions, and the racks of their replicas. 0 where none does.
+/// Hashes the ids, partition counts and replica racks of the named topics that exist. Returns 0 if none does.
 ///
-/// Kafka's number for the same topics is another, so a group that moves between the two is assigned once more.
+/// Kafka computes a different hash, so a group that migrates between Kafka and Weir is reassigned once.
 pub(crate) fn metadata_hash<'a>(names: impl Iterator<Item = &'a Arc<str>>, image: &Image) -> i64 {
     let has_racks = image.brokers().any(|broker| broker.rack.is_some());
-    let mut summed = Vec::new();
+    let mut input = Vec::new();
     let mut racks = Vec::new();
     for topic in names.filter_map(|name| image.topic(name)) {
-        summed.extend(topic.id.as_bytes());
-        summed.extend((topic.partitions.len() as u64).to_be_bytes());
+        input.extend(topic.id.as_bytes());
+        input.extend((topic.partitions.len() as u64).to_be_bytes());
         for partition in topic.partitions.iter().filter(|_| has_racks) {
             let replicas = partition.replicas.iter();
             racks.extend(replicas.filter_map(|&replica| image.broker(replica)?.rack.as_deref()));
             racks.sort_unstable();
             for rack in racks.drain(..) {
-                summed.extend(rack.as_bytes());
-                summed.push(0);
+                input.extend(rack.as_bytes());
+                input.push(0);
             }
-            summed.push(1);
+            input.push(1);
         }
     }
-    if summed.is_empty() {
+    if input.is_empty() {
         return 0;
     }
-    let digest = Sha256::digest(&summed);
+    let digest = Sha256::digest(&input);
     i64::from_be_bytes(*digest.first_chunk().expect("a digest has 32 bytes"))
 }

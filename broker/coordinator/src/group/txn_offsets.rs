@@ -1,7 +1,8 @@
-//! Transactional offset commits (KIP-98, KIP-447): they are pending until its marker is in the log.
+//! Transactional offset commits (KIP-98, KIP-447), which stay pending until the transaction's marker is in the log.
 //!
-//! Invariants: nobody is shown a pending offset. Of two offsets for a partition the one whose record is later in the log counts,
-//! whenever their transactions end: so a replay of the compacted log finds the same. A tombstone removes pending offsets, too.
+//! Invariants: pending offsets are never visible. Of two offsets for a partition, the later record in the log wins
+//! regardless of when their transactions end, so that replaying the compacted log gives the same result. A tombstone
+//! also removes pending offsets.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,8 @@ use super::runtime::{Effect, Now, Response, Token};
 use super::shard::Shard;
 use crate::machine::{RecordError, checkpoint, replay_once};
 
-/// In a checkpoint the key of a pending offset has this kind, which no record of a log has, and the producer id before it.
+/// In a checkpoint, a pending offset's key is prefixed with this record type, which no log record uses, and the
+/// producer id.
 const PENDING_KEY: [u8; 2] = (-1_i16).to_be_bytes();
 
 /// The pending offsets of one group, by producer id.
@@ -30,13 +32,13 @@ impl PendingOffsets {
         self.0.is_empty()
     }
 
-    /// Whether a transaction may yet change this partition's offset.
-    pub(crate) fn has(&self, topic: &str, partition: i32) -> bool {
+    /// Whether an open transaction has an offset for this partition.
+    pub(crate) fn contains(&self, topic: &str, partition: i32) -> bool {
         self.0.values().any(|offsets| offsets.get(topic, partition).is_some())
             && !is_planted(Bug::PendingTakenForStable)
     }
 
-    /// The partitions of which that is so.
+    /// The partitions with pending offsets.
     pub(crate) fn partitions(&self) -> impl Iterator<Item = (&Arc<str>, i32)> {
         let all = self.0.values().flat_map(Offsets::iter);
         all.map(|(topic, partition, _)| (topic, partition))
@@ -49,7 +51,7 @@ impl PendingOffsets {
         });
     }
 
-    pub(super) fn put_into(&self, group_id: &str, checkpoint: &mut checkpoint::Writer) {
+    pub(super) fn write_checkpoint(&self, group_id: &str, checkpoint: &mut checkpoint::Writer) {
         for (producer_id, offsets) in self.0.iter().filter(|_| !is_planted(Bug::PendingNotInCheckpoint)) {
             for (topic, partition, offset) in offsets.iter() {
                 let key = records::offset_key(group_id, topic, partition);
@@ -60,29 +62,29 @@ impl PendingOffsets {
     }
 }
 
-/// The producer id and the record's key, of a checkpoint's key that is of a pending offset.
+/// Splits a pending offset's checkpoint key into the producer id and the record key. Returns `None` for other keys.
 pub(super) fn split_key(key: &[u8]) -> Option<(i64, &[u8])> {
     let (producer_id, key) = key.strip_prefix(&PENDING_KEY)?.split_first_chunk()?;
     Some((i64::from_be_bytes(*producer_id), key))
 }
 
 impl Shard {
-    /// Ends a producer's transaction in this partition. It is answered when the marker is committed.
+    /// Appends a transaction marker to this partition. Responds after the marker is committed.
     pub fn write_marker(&mut self, token: Token, marker: Marker, bumps_epoch: bool, decided_ms: i64, now: Now) {
         self.runtime.now = now;
         if self.runtime.appends.len() >= MAX_PENDING_APPENDS {
-            let refusal = Response::Marker(Err(ResponseError::CoordinatorLoadInProgress));
-            return self.runtime.respond(token, refusal);
+            let response = Response::Marker(Err(ResponseError::CoordinatorLoadInProgress));
+            return self.runtime.respond(token, response);
         }
-        let (part, waiter) = (InTransaction::End(marker), Waiter::Marker(token));
-        let id = self.runtime.await_in_transaction(Vec::new(), part, waiter);
+        let (role, waiter) = (InTransaction::End(marker), Waiter::Marker(token));
+        let id = self.runtime.track_txn_append(Vec::new(), role, waiter);
         self.runtime.effects.push_back(Effect::AppendMarker {
             id,
             marker,
             bumps_epoch,
             decided_ms,
         });
-        // Who asks for stable offsets waits for it, and need not ask again.
+        // Fetches with `require_stable` then wait for the marker instead of having to retry.
         for group_id in self.pending_groups.get(&marker.producer_id).into_iter().flatten() {
             if let Some(group) = self.groups.get_mut(group_id) {
                 group.offsets_append = Some(id);
@@ -90,7 +92,7 @@ impl Shard {
         }
     }
 
-    /// Takes a committed record of a transaction into the state.
+    /// Applies a committed log record of an open transaction as a pending offset.
     pub(super) fn apply_pending(&mut self, producer_id: i64, change: Change, record_offset: i64) {
         let Change::Offset {
             group,
@@ -108,7 +110,7 @@ impl Shard {
         self.pending_groups.entry(producer_id).or_default().insert(group);
     }
 
-    /// Takes a committed marker into the state.
+    /// Commits or discards the producer's pending offsets.
     pub(super) fn apply_marker(&mut self, marker: Marker, record_offset: i64) {
         self.applied = self.applied.max(record_offset.saturating_add(1));
         for group_id in self.pending_groups.remove(&marker.producer_id).unwrap_or_default() {

@@ -1,4 +1,4 @@
-//! A machine's committed state as one piece of bytes, so that a start replays only what came after it.
+//! A snapshot of a state machine's committed state, so that startup replays only the later records.
 //!
 //! ```text
 //! "WGCP" · version u16 1 · applied offset i64 · record count u64
@@ -6,8 +6,8 @@
 //! CRC32C u32 of all the above
 //! ```
 //!
-//! The records are those of the log: what a perfect compaction would leave. All numbers are big-endian. Anything that is not exactly this
-//! is refused, and the whole log is replayed instead.
+//! The records are those that a full compaction of the log would leave. All numbers are big-endian. A malformed
+//! checkpoint is rejected, and the whole log is replayed instead.
 
 use bytes::BufMut;
 use thiserror::Error;
@@ -16,19 +16,19 @@ use super::{Reader, RecordError};
 
 const MAGIC: &[u8; 4] = b"WGCP";
 const VERSION: i16 = 1;
-/// Where the count of records stands.
+/// Byte position of the record count.
 const COUNT_AT: usize = 14;
 const CRC_BYTES: usize = 4;
 
 /// Why a checkpoint cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum CheckpointError {
-    /// The checksum does not fit the bytes.
+    /// The checksum does not match.
     #[error("checkpoint checksum is {found:#010x}, expected {expected:#010x}")]
     Checksum {
-        /// What the bytes say.
+        /// The stored checksum.
         found: u32,
-        /// What the bytes give.
+        /// The computed checksum.
         expected: u32,
     },
     /// Too short, or not a checkpoint.
@@ -37,12 +37,12 @@ pub enum CheckpointError {
     /// Written by another version of this program.
     #[error("unknown checkpoint version {0}")]
     Version(i16),
-    /// A record in it cannot be read.
+    /// A record cannot be decoded.
     #[error(transparent)]
     Record(#[from] RecordError),
 }
 
-/// A checkpoint that is being made.
+/// Encodes a checkpoint.
 #[derive(Debug)]
 pub(crate) struct Writer {
     bytes: Vec<u8>,
@@ -50,7 +50,7 @@ pub(crate) struct Writer {
 }
 
 impl Writer {
-    /// Of the state as of this offset.
+    /// Starts a checkpoint of the state at this applied offset.
     pub(crate) fn new(applied: i64) -> Self {
         let mut bytes = Vec::new();
         bytes.put_slice(MAGIC);
@@ -60,7 +60,7 @@ impl Writer {
         Writer { bytes, count: 0 }
     }
 
-    /// Adds a record; its offset is −1 where that does not matter.
+    /// Adds a record. Pass −1 if its offset is irrelevant.
     pub(crate) fn put(&mut self, record_offset: i64, key: &[u8], value: &[u8]) {
         self.count += 1;
         self.bytes.put_i64(record_offset);

@@ -1,4 +1,4 @@
-//! What the coordinators' state machines have in common, and what their shell, [`crate::coordinator`], asks of each.
+//! The interface between the coordinators' state machines and their runtime, [`crate::coordinator`].
 //!
 //! A machine is pure: requests, the results of its appends, and the time go in; [`Effect`]s and orders come out, to be polled until there
 //! are none. It never waits, never looks at a clock, and the same calls always give the same effects.
@@ -14,8 +14,8 @@ use checkpoint::CheckpointError;
 pub(crate) use reader::Reader;
 pub use reader::RecordError;
 
-/// A coordinator's batch may be this large whatever `max.message.bytes` says, which limits producers. A change of a group is one batch,
-/// so that it is atomic, and a group whose change is refused can never make progress.
+/// Coordinator batches may be this large regardless of `max.message.bytes`, which is meant for producers. A group
+/// change must be one atomic batch, and a group whose change is rejected can never make progress.
 pub(crate) const MAX_BATCH_BYTES: usize = 32 << 20;
 
 /// The time of a call.
@@ -27,50 +27,42 @@ pub struct Now {
     pub wall_ms: i64,
 }
 
-/// Names a request that waits for its response. The machine only hands it back.
+/// Identifies a request that waits for its response. Opaque to the state machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Token(pub u64);
 
-/// Names one append of a machine; later ones are larger.
+/// Identifies an append of a state machine; ids increase.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AppendId(pub u64);
 
-/// What a machine wants done.
+/// An action that a state machine asks its runtime to perform.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect<R> {
-    /// Answer the request that waits under this token.
+    /// Send the response to the request with this token.
     Respond {
-        /// The request.
         token: Token,
-        /// Its answer, in the newest version of its API.
+        /// The response, in the latest version of its API.
         response: R,
     },
     /// Write these records (key, value; no value is a tombstone) to the machine's partition as one batch,
     /// in the order of the effects, and report the result to [`Machine::appended`].
     Append {
-        /// Names the append in its result.
         id: AppendId,
-        /// The records of the batch.
         records: Vec<(Bytes, Option<Bytes>)>,
     },
-    /// The same as a part of a producer's transaction.
+    /// Like `Append`, as part of a producer's transaction.
     AppendInTransaction {
-        /// Names the append in its result.
         id: AppendId,
-        /// The records of the batch.
         records: Vec<(Bytes, Option<Bytes>)>,
-        /// Whose they are.
         producer: VerifiedProducer,
     },
-    /// The same for the marker that ends such a transaction.
+    /// Like `Append`, for a transaction marker.
     AppendMarker {
-        /// Names the append in its result.
         id: AppendId,
-        /// The marker.
         marker: Marker,
-        /// Whether its epoch is above that of the transaction.
+        /// Whether the marker's producer epoch is higher than the transaction's.
         bumps_epoch: bool,
-        /// Its timestamp.
+        /// The marker's timestamp.
         decided_ms: i64,
     },
 }
@@ -78,11 +70,9 @@ pub enum Effect<R> {
 /// A producer whose transaction is verified to include the machine's partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VerifiedProducer {
-    /// Its id.
     pub id: i64,
-    /// Its epoch.
     pub epoch: i16,
-    /// Who says so.
+    /// The verification result, which the append checks again.
     pub admitted: Admitted,
 }
 
@@ -91,20 +81,19 @@ pub struct VerifiedProducer {
 /// It starts out loading: [`Machine::restore`] (optional), then [`Machine::load_record`] for every committed record from
 /// [`Machine::applied_offset`] on, then [`Machine::load_finished`]; only then does it take requests.
 pub trait Machine: Send + 'static {
-    /// Where its records are.
+    /// The internal topic that stores the state.
     const TOPIC: &'static str;
-    /// What it keeps, in the words of the log: "groups".
+    /// The name of the state in log messages, such as "groups".
     const KEEPS: &'static str;
 
-    /// What requests are answered.
     type Response: Send + 'static;
-    /// Work that takes long, or needs other nodes. Who carries it out tells the machine what came of it.
+    /// Work that is slow or involves other nodes. The service executes it and reports the result to the state machine.
     type Order: Send + 'static;
 
-    /// The next thing that it wants done.
+    /// Returns the next effect to execute.
     fn poll_effect(&mut self) -> Option<Effect<Self::Response>>;
 
-    /// The next thing that it wants done by somebody else.
+    /// Returns the next piece of asynchronous work for the service.
     fn poll_order(&mut self) -> Option<Self::Order>;
 
     /// When [`Machine::tick`] is to be called next, on the monotonic clock.
@@ -113,28 +102,29 @@ pub trait Machine: Send + 'static {
     /// Fires the timers that are due.
     fn tick(&mut self, now: Now);
 
-    /// Tells what became of an append: the offset of its first record once all of it is committed, or the error with
-    /// which it failed, in which case nothing of it is or will be in the log.
+    /// Reports an append's result: its base offset after it is committed, or an error if none of it is or will be in
+    /// the log.
     fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now);
 
-    /// Whether the flush of an append is to begin at once. Others wait some milliseconds for company.
+    /// Whether to flush the append immediately. Other appends wait a few milliseconds to share a flush.
     fn is_urgent(&self, id: AppendId) -> bool;
 
-    /// Whether nothing waits for an append and a load repairs its loss, so that it needs no flush of its own.
+    /// Whether the append needs no flush of its own, because no request waits for it and loading recovers from its
+    /// loss.
     fn is_deferrable(&self, _id: AppendId) -> bool {
         false
     }
 
-    /// How much it holds, in the unit of the limit that the node has for its kind.
+    /// The shard's resource usage, in the unit of its node-wide limit: groups or bytes.
     fn weight(&self) -> usize;
 
-    /// The offset from which on the log's records are not in the state yet.
+    /// The offset after the last applied record.
     fn applied_offset(&self) -> i64;
 
-    /// Replays one committed record of the log; `producer_id` is there where it is part of a transaction.
+    /// Replays one committed record. `producer_id` is set if the record is transactional.
     ///
     /// # Errors
-    /// The record is of a known kind but damaged; the state is as before.
+    /// The record has a known type but is corrupt. The state is unchanged.
     fn load_record(
         &mut self,
         key: &[u8],
@@ -143,37 +133,37 @@ pub trait Machine: Send + 'static {
         producer_id: Option<i64>,
     ) -> Result<(), RecordError>;
 
-    /// Replays the end of a transaction. Nothing to do where nobody writes in one.
+    /// Replays a transaction marker. Needed only for topics with transactional writes.
     fn load_marker(&mut self, _marker: Marker, _offset: i64) {}
 
-    /// Every committed record has been replayed.
+    /// Called after all committed records have been replayed.
     fn load_finished(&mut self, now: Now);
 
-    /// The partition has gone to another broker: everyone who waits is told so, and the machine is as new.
+    /// Fails all waiting requests and resets the state, after leadership has moved.
     fn unload(&mut self, now: Now);
 
     /// The committed state, as of [`Machine::applied_offset`].
     fn checkpoint(&self) -> Vec<u8>;
 
-    /// Takes over a checkpoint, before any record is loaded; returns the offset from which on to load.
+    /// Restores a checkpoint, before any record is loaded. Returns the offset at which to resume loading.
     ///
     /// # Errors
-    /// The checkpoint is damaged or not one. The machine is as new then.
+    /// The checkpoint is corrupt or has the wrong format. The state is left empty.
     fn restore(&mut self, checkpoint: &[u8]) -> Result<i64, CheckpointError>;
 
-    /// Tells it before each tick, and before a load finishes, whether the cluster agrees on the time. If not, nothing may expire by
-    /// the wall clock.
+    /// Reports whether the cluster agrees on the wall clock; if not, nothing may expire by it. Called before each tick
+    /// and before a load finishes.
     #[doc(hidden)]
     fn set_time_agreed(&mut self, _is_agreed: bool) {}
 
-    /// Whether its times have changed since the last call, so that only a new checkpoint keeps them. Never, unless it
-    /// follows jumps of the wall clock.
+    /// Returns whether a wall-clock jump has shifted timestamps since the last call, which only a new checkpoint
+    /// preserves.
     fn take_new_times(&mut self, _now: Now) -> bool {
         false
     }
 }
 
-/// Replays the record at `offset`, unless a state that is applied so far has it already. Returns how far that is applied then.
+/// Replays the record at `offset` unless it is below `applied`. Returns the new applied offset.
 pub(crate) fn replay_once(
     applied: i64,
     offset: i64,
@@ -186,5 +176,5 @@ pub(crate) fn replay_once(
     Ok(offset.saturating_add(1))
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use VerifiedProducer as Enlisted;

@@ -2,39 +2,27 @@
 
 use thiserror::Error;
 
-/// Why bytes are not the record they claim to be.
+/// Why a record cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum RecordError {
     /// The record ends inside a field.
     #[error("{field}: {needed} bytes needed, {left} left")]
     Truncated {
-        /// The field that was read.
         field: &'static str,
-        /// How many bytes it needs.
         needed: usize,
-        /// How many bytes there are.
         left: usize,
     },
-    /// A length or count that cannot be.
+    /// A length or count is out of range.
     #[error("{field}: invalid length {length}")]
-    Length {
-        /// The field that was read.
-        field: &'static str,
-        /// The length found.
-        length: i64,
-    },
+    Length { field: &'static str, length: i64 },
     /// A string that is not UTF-8.
     #[error("{field}: not UTF-8")]
-    Utf8 {
-        /// The field that was read.
-        field: &'static str,
-    },
+    Utf8 { field: &'static str },
     /// A value in a schema version that is not known.
     #[error("{record}: unknown version {version}")]
     Version {
         /// The kind of record.
         record: &'static str,
-        /// The version found.
         version: i16,
     },
 }
@@ -123,7 +111,7 @@ impl<'a> Reader<'a> {
         self.take(field, length)
     }
 
-    /// A string of a flexible version: its length plus one as a varint; 0 is null.
+    /// Reads a compact string: its length plus one as a varint, with 0 for null.
     pub(crate) fn nullable_compact_string(&mut self, field: &'static str) -> Result<Option<&'a str>, RecordError> {
         match self.unsigned_varint(field)?.checked_sub(1) {
             None => Ok(None),
@@ -131,13 +119,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A string of a flexible version that is not null.
     pub(crate) fn compact_string(&mut self, field: &'static str) -> Result<&'a str, RecordError> {
         self.nullable_compact_string(field)?
             .ok_or(RecordError::Length { field, length: -1 })
     }
 
-    /// Bytes of a flexible version.
     pub(crate) fn compact_bytes(&mut self, field: &'static str) -> Result<&'a [u8], RecordError> {
         let length = self
             .unsigned_varint(field)?
@@ -165,7 +151,7 @@ impl<'a> Reader<'a> {
         })
     }
 
-    /// The tagged fields at the end of a flexible structure, each given to `visit`, which ignores what it does not know.
+    /// Passes each tagged field at the end of a flexible structure to `visit`, which should ignore unknown tags.
     pub(crate) fn tagged_fields(
         &mut self,
         mut visit: impl FnMut(u32, &'a [u8]) -> Result<(), RecordError>,
@@ -178,7 +164,7 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
-    /// Skips the tagged fields; returns that of tag 0, if it is there.
+    /// Consumes the tagged fields, and returns tag 0 if present.
     pub(crate) fn first_tag(&mut self) -> Result<Option<Reader<'a>>, RecordError> {
         let mut first = None;
         self.tagged_fields(|tag, field| {
@@ -190,7 +176,8 @@ impl<'a> Reader<'a> {
         Ok(first)
     }
 
-    /// An array of a flexible version; null is empty. Each item takes a byte at least, which bounds it.
+    /// Reads a compact array, treating null as empty. Each item consumes at least one byte, so the input bounds the
+    /// length.
     pub(crate) fn compact_array<T>(
         &mut self,
         field: &'static str,

@@ -12,7 +12,7 @@ use weir_wire::{RequestHeader, schema, versions};
 
 use super::{Broker, timeout};
 
-/// Longer than the other node waits for a commit.
+/// Longer than the remote node's commit timeout.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// How often a pending request checks that its node is still the leader.
 const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -20,7 +20,6 @@ const LEADER_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// An encoded request of a flexible version.
 #[derive(Debug, Clone)]
 pub struct PeerRequest {
-    /// The API.
     pub key: ApiKey,
     version: i16,
     /// The header and the body, without the size.
@@ -53,12 +52,12 @@ impl PeerRequest {
         }
     }
 
-    /// Decodes the response frame, which lacks its size. `layout` is the version of the codec that has its fields.
+    /// Decodes a response frame without its size prefix. `layout` is the codec version to decode it as.
     pub fn read<R: Decodable>(&self, frame: Bytes, layout: i16) -> Option<R> {
         R::decode(&mut self.body(frame)?, layout).ok()
     }
 
-    /// The body of such a frame, if it has the fields of its version.
+    /// Returns the body of a response frame, if it matches the version's schema.
     pub(super) fn body(&self, mut frame: Bytes) -> Option<Bytes> {
         let mut header = Reader::new(&mut frame, true);
         header.i32().and_then(|_| header.skip_tagged_fields()).ok()?;

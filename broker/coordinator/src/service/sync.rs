@@ -7,10 +7,10 @@ use kafka_protocol::ResponseError;
 
 use node::Partition;
 
-/// Waits until what is committed below `end` is synced on this node.
+/// Waits until the committed records below `end` are synced on this node.
 ///
 /// # Errors
-/// NOT_LEADER_OR_FOLLOWER: it does not lead in that epoch any more.
+/// NOT_LEADER_OR_FOLLOWER if this node is no longer the leader in `end.epoch`.
 pub(super) async fn until_synced(partition: &Arc<Partition>, end: BatchEnd) -> Result<(), ResponseError> {
     let caches = partition.settings().durability != Durability::Synced;
     while caches && !partition.is_synced_to(end.offset) {

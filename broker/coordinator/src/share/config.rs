@@ -1,17 +1,17 @@
-//! How records are delivered: what the broker sets, and what a group makes of it.
+//! Delivery settings of share groups: broker defaults and per-group overrides.
 
 use node::Isolation;
 use node::metadata::image::Overrides;
 
-/// Where a group begins in a partition that it has not read yet.
+/// The group setting for the start offset in a partition that the group has not consumed yet.
 pub const OFFSET_RESET: &str = "share.auto.offset.reset";
-/// Where a group's records go that are given up (KIP-1191).
+/// The group setting that names the dead-letter topic (KIP-1191).
 pub const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
-/// What all share groups of a node obey; fixed while it runs.
+/// Node-wide share group settings; fixed at startup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareConfig {
-    /// For groups that set nothing.
+    /// The defaults for groups without overrides.
     pub rules: Rules,
     /// `group.share.max.share.sessions`.
     pub max_sessions: usize,
@@ -21,14 +21,14 @@ pub struct ShareConfig {
     pub topic_replication_factor: i16,
 }
 
-/// What is in force for one group.
+/// The effective delivery settings of one share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
     /// `share.record.lock.duration.ms`.
     pub lock_ms: i32,
     /// `share.delivery.count.limit`.
     pub delivery_limit: i16,
-    /// `share.partition.max.record.locks`: how far deliveries go beyond the first record that is not settled.
+    /// `share.partition.max.record.locks`: how far delivery may run ahead of the start offset.
     pub max_locks: i64,
     /// `share.renew.acknowledge.enable`.
     pub may_renew: bool,
@@ -43,7 +43,7 @@ pub struct Rules {
 }
 
 impl Default for Rules {
-    /// As the table of properties has it.
+    /// The defaults in `properties.tsv`.
     fn default() -> Self {
         Rules {
             lock_ms: 30_000,
@@ -59,12 +59,12 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// After so many deliveries a record may be what ends its consumers.
+    /// The delivery count from which a record is suspected of crashing its consumers (a poison record).
     pub fn suspect_from(&self) -> i16 {
         ((self.delivery_limit + 1) / 2).max(2)
     }
 
-    /// These, with what a group has set. That was checked when it was set.
+    /// Applies a group's overrides, which were validated when they were set.
     #[must_use]
     pub fn with(&self, overrides: &Overrides) -> Self {
         let text = |name: &str| overrides.get(name).map(|text| text.trim());
@@ -91,19 +91,19 @@ impl Rules {
     }
 }
 
-/// Where a group begins.
+/// The values of `share.auto.offset.reset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// With the first record that is there.
+    /// Start at the log start offset.
     Earliest,
-    /// With the next one that comes.
+    /// Start at the high watermark.
     Latest,
-    /// With the first that is no older than so many milliseconds.
+    /// Start at the first record that is at most this many milliseconds old.
     Since(i64),
 }
 
 impl OffsetReset {
-    /// `earliest`, `latest`, or `by_duration:` with days, hours, minutes and seconds as ISO 8601 writes them.
+    /// Parses `earliest`, `latest`, or `by_duration:` with an ISO 8601 duration in days, hours, minutes and seconds.
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "earliest" => Some(OffsetReset::Earliest),
@@ -140,7 +140,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_are_read_as_java_writes_them() {
+    fn parses_iso_8601_durations() {
         let since = |text: &str| OffsetReset::parse(&format!("by_duration:{text}"));
         assert_eq!(since("PT1.5S"), Some(OffsetReset::Since(1_500)));
         assert_eq!(since("P2DT3H4M"), Some(OffsetReset::Since(183_840_000)));

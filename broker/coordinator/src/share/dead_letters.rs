@@ -1,4 +1,5 @@
-//! Builds dead letters (KIP-1191): one record for each that a share group has given up on, with headers for its origin and the cause.
+//! Builds dead letters (KIP-1191): one for each record that was rejected or reached the delivery limit, with headers
+//! for its origin and the cause.
 
 use std::task::Waker;
 
@@ -14,29 +15,28 @@ use node::{Isolation, Node, Partition};
 /// How dead letters are built.
 #[derive(Debug, Clone, Copy)]
 pub struct DeadLetterOptions<'a> {
-    /// The group that has given up.
     pub group: &'a str,
-    /// Whether they have the key and the value of their records.
+    /// Whether to copy the original key and value.
     pub copies: bool,
-    /// No further letter is begun in a batch of more bytes.
+    /// No more dead letters are added after the batch exceeds this size.
     pub max_bytes: usize,
     /// `weir.max.decompressed.batch.bytes`.
     pub max_decompressed_bytes: usize,
-    /// Their time.
+    /// The timestamp of the dead letters.
     pub now_ms: i64,
 }
 
 /// One batch of dead letters.
 #[derive(Debug)]
 pub struct DeadLetterBatch {
-    /// `None` where the offsets had no records, or only markers.
+    /// `None` if the offsets had no records, or only markers.
     pub batch: Option<Bytes>,
-    /// The dead below this offset need no more.
+    /// The batch covers all dead records below this offset.
     pub end: i64,
 }
 
-/// Makes the letters of the first of these dead, which are in order. One whose record was deleted meanwhile has headers only.
-/// `None` while the first record is being downloaded; the waker is woken when that ends.
+/// Builds a batch of dead letters for a prefix of `dead`, which must be sorted. A deleted record gets headers only.
+/// Returns `None` while the first record is being downloaded, and wakes `waker` afterwards.
 ///
 /// # Errors
 /// The log cannot be read.
@@ -69,7 +69,7 @@ pub fn write(
         while records.next_if(|record: &Record| record.offset < offset).is_some() {}
         let record = records.next_if(|record| record.offset == offset);
         if record.is_some() || is_deleted {
-            push(
+            push_dead_letter(
                 &mut batch,
                 partition,
                 (offset, dead),
@@ -83,10 +83,11 @@ pub fn write(
     Ok(Some(DeadLetterBatch { batch, end }))
 }
 
-/// So many offsets are looked at for one batch.
+/// Maximum number of offsets examined for one batch.
 const MAX_OFFSETS: usize = 20_000;
 
-/// The records for consumers of the first batch that ends behind an offset, and its end. `None` while it is being downloaded.
+/// Returns the data records and the end offset of the first batch that ends after `offset`; `None` while it is being
+/// downloaded.
 fn read_batch(
     (node, partition): (&Node, &Partition),
     offset: i64,
@@ -110,7 +111,7 @@ fn read_batch(
     parse().map(Some).map_err(|_| ReadError::Damaged(offset))
 }
 
-fn push(
+fn push_dead_letter(
     batch: &mut BatchBuilder,
     from: &Partition,
     (offset, dead): (i64, &DeadRecords),
@@ -119,8 +120,8 @@ fn push(
 ) {
     let [partition, offset, count] =
         [from.id.partition.into(), offset, dead.deliveries.into()].map(|it: i64| it.to_string());
-    // Programs compare these words with Kafka's.
-    let why = match dead.cause {
+    // Must match Kafka's text exactly, because applications compare it.
+    let message = match dead.cause {
         Cause::Rejected => "Offset rejected by client.",
         Cause::Exhausted => "Offset delivery count exceeded the threshold.",
     };
@@ -130,12 +131,12 @@ fn push(
         ("__dlq.errors.offset", &offset),
         ("__dlq.errors.group", options.group),
         ("__dlq.errors.delivery.count", &count),
-        ("__dlq.errors.message", why),
+        ("__dlq.errors.message", message),
     ];
     let (key, value) = copy.map(|record| (record.key, record.value)).unwrap_or_default();
     let headers = headers.map(|(name, text)| (name, Some(text.as_bytes())));
     batch.push(options.now_ms, key.as_deref(), value.as_deref(), &headers);
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use {DeadLetterBatch as Letters, DeadLetterOptions as Form};

@@ -1,10 +1,11 @@
-//! What makes a topic a queue for a share group (KIP-932): who holds which record, and what has become of it.
+//! Queue semantics for share groups (KIP-932): record locks and delivery state.
 //!
-//! A partition's leader keeps a [`Queue`] for each group that reads it: records are locked for one consumer at a time, and accepted,
-//! released or rejected. What is settled goes to the coordinator of `__share_group_state` ([`state`]), where the next leader finds it.
-//! Locks are not stored: a new leader delivers again whatever was held. Who is in a group is the affair of [`crate::group`].
+//! A partition's leader keeps a [`Queue`] for each group that reads it. A record is locked for one consumer at a time,
+//! which accepts, releases or rejects it. Outcomes are saved to the share coordinator ([`state`]), from which the next
+//! leader loads them. Locks are not saved, so a new leader redelivers acquired records. Group membership is in
+//! [`crate::group`].
 //!
-//! All decisions are pure. [`read`] and [`dead_letters`] look into both tiers of a log, and wait for nothing but the disk.
+//! All decisions are pure. [`read`] and [`dead_letters`] read the local and remote log, and block only on the disk.
 
 mod config;
 pub mod dead_letters;
@@ -22,18 +23,15 @@ pub use config::{DEAD_LETTER_TOPIC, OFFSET_RESET, OffsetReset, Rules, ShareConfi
 pub use queue::Queue;
 pub use state::Summary;
 
-/// One partition, as one group reads it.
+/// Identifies a share-partition: one partition as consumed by one share group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key {
-    /// The share group.
     pub group: Arc<str>,
-    /// The topic.
     pub topic_id: Uuid,
-    /// The partition's index.
     pub partition: i32,
 }
 
-/// As FindCoordinator names it. Its hash chooses the partition of `__share_group_state`.
+/// The FindCoordinator key. Its hash selects the partition of `__share_group_state`.
 impl std::fmt::Display for Key {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let topic_id = node::topic_id::encode(self.topic_id);
@@ -42,7 +40,7 @@ impl std::fmt::Display for Key {
 }
 
 impl Key {
-    /// Reads what [`Key`] prints. The group's name may have colons.
+    /// Parses the `Display` form. The group id may contain colons.
     pub fn parse(text: &str) -> Option<Self> {
         let (rest, partition) = text.rsplit_once(':')?;
         let (group, topic_id) = rest.rsplit_once(':').filter(|(group, _)| !group.trim().is_empty())?;
@@ -54,17 +52,15 @@ impl Key {
     }
 }
 
-/// Why something was not done, for a client.
+/// An error code and message for a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refused {
-    /// The code.
     pub error: ResponseError,
-    /// In words.
     pub message: String,
 }
 
 impl Refused {
-    /// With words of its own.
+    /// Creates an error with a custom message.
     pub fn new(error: ResponseError, message: impl Into<String>) -> Self {
         let message = message.into();
         Refused { error, message }
@@ -87,5 +83,5 @@ impl From<ResponseError> for Refused {
     }
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use dead_letters as letters;

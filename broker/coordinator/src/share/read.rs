@@ -1,5 +1,5 @@
-//! Finds in a log the batches that a queue wants to deliver. Only their headers are read: they go to the socket from the file,
-//! or from the cache of the remote store.
+//! Locates the batches that a queue will deliver. Only batch headers are read; the data is sent directly from the file
+//! or the remote store's cache.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -18,21 +18,20 @@ use node::tiering::remote::Batches;
 use node::tiering::{self, TieredRead};
 use node::{Isolation, Node, Partition, Visible};
 
-/// The log is asked for so many bytes at first, then for twice as many each time: in a cluster it verifies all that it gives.
-const FIRST_STEP: u64 = 32 << 10;
-/// Behind a batch that is much smaller, so much is read for the headers that follow.
-const BLOCK: usize = 8 << 10;
+/// Size of the first read, doubled for each further one. It starts small because in a cluster every byte read is
+/// verified.
+const INITIAL_READ_BYTES: u64 = 32 << 10;
+/// Read-ahead for the following headers, used after a small batch.
+const READ_AHEAD_BYTES: usize = 8 << 10;
 
-/// Why nothing was found.
+/// Why batches cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The log says so.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// A read failed.
     #[error("cannot read the log: {0}")]
     Io(#[from] std::io::Error),
-    /// What stands there is no batch, or not the one that was to come.
+    /// The batch at this offset is malformed or has unexpected offsets.
     #[error("the batch at offset {0} is corrupt")]
     Damaged(i64),
     /// The remote store cannot be read now.
@@ -40,20 +39,19 @@ pub enum ReadError {
     Remote(String),
 }
 
-/// Batches that follow each other.
+/// Consecutive batches found in the log.
 #[derive(Debug, Default)]
 pub struct Found {
-    /// For the queue.
     pub batches: Vec<Batch>,
-    /// Where each lies.
-    places: Vec<Part>,
+    /// The file range or bytes of each batch.
+    parts: Vec<Part>,
 }
 
 impl Found {
-    /// Those of the batches that have these offsets, in as few pieces as can be.
+    /// Returns the data of the batches that overlap `acquired`, merging adjacent file ranges.
     pub fn slices(self, acquired: &[Acquired]) -> Vec<Part> {
         let mut slices: Vec<Part> = Vec::new();
-        for (batch, place) in self.batches.into_iter().zip(self.places) {
+        for (batch, part) in self.batches.into_iter().zip(self.parts) {
             let next = acquired.partition_point(|it| it.offsets.end <= batch.offsets.start);
             if acquired
                 .get(next)
@@ -61,7 +59,7 @@ impl Found {
             {
                 continue;
             }
-            match (slices.last_mut(), &place) {
+            match (slices.last_mut(), &part) {
                 (
                     Some(Part::File { file, position, len }),
                     Part::File {
@@ -70,9 +68,9 @@ impl Found {
                         ..
                     },
                 ) if Arc::ptr_eq(file, next) && *position + *len == *at => {
-                    *len += place.len();
+                    *len += part.len();
                 }
-                _ => slices.push(place),
+                _ => slices.push(part),
             }
         }
         slices
@@ -87,7 +85,8 @@ pub(crate) fn log_start(partition: &Partition) -> i64 {
     }
 }
 
-/// [`Node::fetch_tiered`]. While a failed download is repeated, the result is that failure, so that it does not come and go.
+/// Wraps [`Node::fetch_tiered`]. While a failed download is retried, keeps returning its error, so that the result does
+/// not flap.
 pub(super) fn fetch(
     (node, partition): (&Node, &Partition),
     from: i64,
@@ -106,12 +105,12 @@ pub(super) fn fetch(
     }
 }
 
-/// Whether [`find`] or [`bytes_from`] may have to wait for the disk: then they are not for a thread that serves others.
+/// Whether [`find`] or [`bytes_from`] may block on the disk, and so must not run on an I/O thread.
 pub fn may_wait(partition: &Partition, from: i64, isolation: Isolation) -> bool {
     partition.fetch_may_wait(from) || isolation == Isolation::Committed && partition.reader().aborted_may_wait(from)
 }
 
-/// About how many bytes a reader sees from an offset on; as many as can be where they fill more than a segment.
+/// Estimates the bytes visible from an offset; `u64::MAX` if they span several segments.
 pub fn bytes_from(partition: &Partition, from: i64, isolation: Isolation) -> u64 {
     let limit = Visible::of(partition.reader()).end(isolation);
     match (from < limit.offset).then(|| partition.reader().fetch(from, limit, 0)) {
@@ -121,11 +120,11 @@ pub fn bytes_from(partition: &Partition, from: i64, isolation: Isolation) -> u64
     }
 }
 
-/// The batches that hold the offsets that are `wanted`, as far as a reader sees them and they fit into `max_bytes`; the first in any case.
-/// They end before a remote batch that is not downloaded yet. The waker is woken when that download ends.
+/// Returns the visible batches that contain the `wanted` offsets, up to `max_bytes` but at least one. Stops before a
+/// remote batch that is not downloaded yet, and wakes `waker` when that download ends.
 ///
 /// # Errors
-/// Not even the first can be read.
+/// The first batch cannot be read.
 pub fn find(
     (node, partition): (&Node, &Partition),
     wanted: Range<i64>,
@@ -144,16 +143,16 @@ pub fn find(
         wanted: wanted.start..wanted.end.min(limit.offset),
         bytes_left: max_bytes,
     };
-    let mut step = FIRST_STEP;
+    let mut step = INITIAL_READ_BYTES;
     while !search.wanted.is_empty() {
         let (from, bytes) = (search.wanted.start, step.min(search.bytes_left));
-        let taken = match fetch((node, partition), from, (limit, isolation), bytes, waker) {
+        let scanned = match fetch((node, partition), from, (limit, isolation), bytes, waker) {
             Ok(TieredRead::Local(None) | TieredRead::Pending) => break,
-            Ok(TieredRead::Local(Some(fetched))) => search.take(partition, &fetched),
-            Ok(TieredRead::Remote(batches)) => search.take_remote(&batches, isolation),
+            Ok(TieredRead::Local(Some(fetched))) => search.scan_local(partition, &fetched),
+            Ok(TieredRead::Remote(batches)) => search.scan_remote(&batches, isolation),
             Err(error) => Err(error),
         };
-        match taken {
+        match scanned {
             Ok(()) => step = step.saturating_mul(2),
             Err(error) if search.found.batches.is_empty() => return Err(error),
             Err(_) => break,
@@ -164,12 +163,12 @@ pub fn find(
 
 struct Search {
     found: Found,
-    /// What is still to be found.
+    /// The offsets not found yet.
     wanted: Range<i64>,
     bytes_left: u64,
 }
 
-/// By producer and marker: where an aborted transaction began.
+/// The first offset of each aborted transaction, keyed by producer id and marker offset.
 type AbortedByMarker = BTreeMap<(i64, i64), i64>;
 
 fn by_marker(aborted: &[Aborted]) -> AbortedByMarker {
@@ -178,20 +177,25 @@ fn by_marker(aborted: &[Aborted]) -> AbortedByMarker {
 }
 
 impl Search {
-    fn take(&mut self, partition: &Partition, Fetched { slice, aborted, .. }: &Fetched) -> Result<(), ReadError> {
+    fn scan_local(&mut self, partition: &Partition, Fetched { slice, aborted, .. }: &Fetched) -> Result<(), ReadError> {
         let aborted = by_marker(aborted);
         let file = partition.reader().watched(slice.file.clone());
         let (mut position, end) = (slice.position, slice.position + slice.len);
-        let (mut block, mut block_at, mut last_size) = (Vec::new(), position, BLOCK);
+        let (mut block, mut block_at, mut last_size) = (Vec::new(), position, READ_AHEAD_BYTES);
         while position < end && !self.wanted.is_empty() {
             if (position - block_at) as usize + HEADER_LEN > block.len() {
-                let ahead = if last_size < BLOCK / 4 { BLOCK } else { HEADER_LEN };
+                let ahead = if last_size < READ_AHEAD_BYTES / 4 {
+                    READ_AHEAD_BYTES
+                } else {
+                    HEADER_LEN
+                };
                 block.resize(ahead.min((end - position) as usize), 0);
                 read_exact_at(&*slice.file, &mut block, position)?;
                 block_at = position;
             }
             let header = BatchHeader::parse(&block[(position - block_at) as usize..]).ok();
-            let Some(header) = header.filter(|it| self.follows(partition, it) && position + it.size() as u64 <= end)
+            let Some(header) =
+                header.filter(|it| self.is_valid_next(partition, it) && position + it.size() as u64 <= end)
             else {
                 partition.reader().doubt(self.wanted.start, "invalid batch header");
                 return Err(ReadError::Damaged(self.wanted.start));
@@ -205,8 +209,8 @@ impl Search {
         Ok(())
     }
 
-    /// The checksums of remote blocks cover the offsets too.
-    fn take_remote(&mut self, batches: &Batches, isolation: Isolation) -> Result<(), ReadError> {
+    /// Offsets need no validation here, because the checksums of remote blocks cover them.
+    fn scan_remote(&mut self, batches: &Batches, isolation: Isolation) -> Result<(), ReadError> {
         let aborted = match isolation {
             Isolation::Committed => by_marker(&batches.aborted),
             Isolation::Uncommitted => AbortedByMarker::new(),
@@ -222,8 +226,8 @@ impl Search {
     }
 
     /// Adds the next batch, or ends the search if it does not fit.
-    fn push(&mut self, header: &BatchHeader, place: Part, aborted: &AbortedByMarker) {
-        if place.len() > self.bytes_left && !self.found.batches.is_empty() {
+    fn push(&mut self, header: &BatchHeader, part: Part, aborted: &AbortedByMarker) {
+        if part.len() > self.bytes_left && !self.found.batches.is_empty() {
             self.wanted.end = self.wanted.start;
             return;
         }
@@ -235,21 +239,23 @@ impl Search {
             && next_abort.is_some_and(|(_, first)| *first <= header.last_offset());
         self.found.batches.push(Batch {
             offsets: base..header.next_offset(),
-            // Millions of skipped offsets would be handed out a lot at a time.
+            // A batch that only skips offsets counts as aborted; otherwise millions of empty offsets could be delivered
+            // range by range.
             is_aborted: is_aborted || header.is_skipping(),
         });
-        self.bytes_left = self.bytes_left.saturating_sub(place.len());
-        self.found.places.push(place);
+        self.bytes_left = self.bytes_left.saturating_sub(part.len());
+        self.found.parts.push(part);
         self.wanted.start = header.next_offset();
     }
 
-    /// Whether a batch can be the next. What it leaves out is given up for good, and no checksum covers its offset.
-    fn follows(&self, partition: &Partition, header: &BatchHeader) -> bool {
+    /// Checks that a batch's offsets are plausible. The CRC does not cover the base offset, and a gap would be archived
+    /// permanently.
+    fn is_valid_next(&self, partition: &Partition, header: &BatchHeader) -> bool {
         let (reader, next) = (partition.reader(), self.wanted.start);
         // Compaction may have emptied the end of the remote log.
         let compacted_end = reader.first_uncleaned().max(partition.first_local_read());
-        let is_behind_last = self.found.batches.is_empty() || header.base_offset >= next;
-        is_behind_last
+        let is_after_last = self.found.batches.is_empty() || header.base_offset >= next;
+        is_after_last
             && (0..=next.max(compacted_end)).contains(&header.base_offset)
             && (next + 1..=reader.end_offset()).contains(&header.next_offset())
     }

@@ -1,10 +1,12 @@
-//! What a request makes of a transactional id. No markers are owed for it, and no change is under way.
+//! State transitions of a transactional id. Called only if the id has no pending markers and no change in flight.
 //!
-//! Deviations from Kafka, which its clients cannot tell from a retry of their own:
-//! - InitProducerId aborts what is open and is answered afterwards, not with CONCURRENT_TRANSACTIONS.
-//! - One that names an epoch which is over is fenced at once, and leaves its successor's transaction alone.
-//! - An end of version 2 is no repeat of one that took no epoch: its sender is fenced, and does not learn its successor's epoch.
-//! - The coordinator's own aborts are those of version 2 at any `transaction.version`: after a time-out a producer may ask for its next epoch.
+//! Deviations from Kafka, which clients cannot distinguish from their own retries:
+//! - InitProducerId aborts an open transaction and responds afterwards, instead of returning CONCURRENT_TRANSACTIONS.
+//! - InitProducerId with a stale epoch is fenced immediately, without aborting the newer producer's transaction.
+//! - A version 2 EndTxn never counts as a retry of one that did not bump the epoch: its sender is fenced, and does not
+//!   learn the new epoch.
+//! - The coordinator's own aborts follow version 2 at any `transaction.version`, so a producer can request its next
+//!   epoch after a timeout.
 
 use kafka_protocol::ResponseError;
 use storage::planted::{Bug, is_planted};
@@ -14,36 +16,28 @@ use super::state::{Partitions, Producer, Status, Transaction};
 /// A request about one transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TransactionRequest {
-    /// InitProducerId: a new epoch, which fences all before it.
+    /// InitProducerId: starts a new epoch, which fences all earlier ones.
     Init {
         /// `transaction.timeout.ms`.
         timeout_ms: i32,
-        /// Who the client was, if it goes on after an error.
+        /// The client's previous producer id and epoch, if it is recovering from an error.
         known: Option<Producer>,
     },
-    /// These partitions are part of the transaction, which begins with that.
+    /// AddPartitionsToTxn: adds partitions, and starts a transaction if none is open.
     Add {
-        /// Who asks.
         producer: Producer,
-        /// The partitions.
         partitions: Partitions,
-        /// Whether he speaks version 2.
+        /// Whether the producer uses transaction version 2.
         bumps_epoch: bool,
     },
-    /// Whether these partitions are part of an open transaction.
-    Verify {
-        /// Who wants to write.
-        producer: Producer,
-        /// The partitions.
-        partitions: Partitions,
-    },
+    /// Checks that these partitions are part of an open transaction.
+    Verify { producer: Producer, partitions: Partitions },
     /// EndTxn.
     End {
-        /// Who asks.
         producer: Producer,
-        /// Commit, or abort.
+        /// True to commit, false to abort.
         commits: bool,
-        /// Whether he speaks version 2: the end takes an epoch, so that nothing of this transaction reaches the next.
+        /// Transaction version 2: EndTxn bumps the epoch, so that late requests cannot affect the next transaction.
         bumps_epoch: bool,
     },
 }
@@ -51,9 +45,9 @@ pub enum TransactionRequest {
 /// The response to a successful request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionResponse {
-    /// Who the client is from now on.
+    /// The producer id and epoch that the client must use from now on.
     pub producer: Producer,
-    /// Of [`TransactionRequest::Verify`]: the partitions that are not part of the transaction.
+    /// For [`TransactionRequest::Verify`]: the partitions that are not part of the transaction.
     pub unlisted: Partitions,
 }
 
@@ -66,16 +60,16 @@ impl From<Producer> for TransactionResponse {
     }
 }
 
-/// What is to be done.
+/// The action that a request leads to.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Step {
-    /// Nothing changes.
-    Answer(Result<TransactionResponse, ResponseError>),
-    /// This is stored, and then its [successor](Transaction::successor) granted.
+pub(super) enum Decision {
+    /// Respond without changing the state.
+    Respond(Result<TransactionResponse, ResponseError>),
+    /// Store this state, then respond with its [next producer](Transaction::next_producer).
     Write(Transaction),
-    /// This is stored and completed; then the request is decided again.
+    /// Store and complete this abort, then evaluate the request again.
     AbortFirst(Transaction),
-    /// It is decided again when there is a new producer id.
+    /// Allocate a producer id, then evaluate the request again.
     NeedsId,
 }
 
@@ -84,21 +78,21 @@ pub(super) enum Step {
 pub(super) struct DecisionInput {
     /// The wall clock.
     pub(super) now_ms: i64,
-    /// A producer id that nobody has had.
+    /// An unused producer id, if one has been allocated.
     pub(super) new_id: Option<i64>,
 }
 
-fn refuse(error: ResponseError) -> Step {
-    Step::Answer(Err(error))
+fn reject(error: ResponseError) -> Decision {
+    Decision::Respond(Err(error))
 }
 
-/// Decides a request about an id, of which `known` is stored.
-pub(super) fn decide(known: Option<&Transaction>, ask: &TransactionRequest, given: DecisionInput) -> Step {
+/// Evaluates a request against the id's stored state, `known`.
+pub(super) fn decide(known: Option<&Transaction>, request: &TransactionRequest, input: DecisionInput) -> Decision {
     assert!(known.is_none_or(|known| !known.status.is_prepared()));
-    match (known, ask) {
-        (None, TransactionRequest::Init { timeout_ms, .. }) => with_new_id(None, *timeout_ms, given),
-        (None, _) => refuse(ResponseError::InvalidProducerIdMapping),
-        (Some(stored), TransactionRequest::Init { timeout_ms, known }) => init(stored, *known, *timeout_ms, given),
+    match (known, request) {
+        (None, TransactionRequest::Init { timeout_ms, .. }) => with_new_id(None, *timeout_ms, input),
+        (None, _) => reject(ResponseError::InvalidProducerIdMapping),
+        (Some(stored), TransactionRequest::Init { timeout_ms, known }) => init(stored, *known, *timeout_ms, input),
         (
             Some(stored),
             TransactionRequest::Add {
@@ -106,9 +100,9 @@ pub(super) fn decide(known: Option<&Transaction>, ask: &TransactionRequest, give
                 partitions,
                 bumps_epoch,
             },
-        ) => check(stored, *producer).map_or_else(refuse, |()| add(stored, partitions, *bumps_epoch, given)),
+        ) => check_producer(stored, *producer).map_or_else(reject, |()| add(stored, partitions, *bumps_epoch, input)),
         (Some(stored), TransactionRequest::Verify { producer, partitions }) => {
-            Step::Answer(check(stored, *producer).map(|()| {
+            Decision::Respond(check_producer(stored, *producer).map(|()| {
                 TransactionResponse {
                     producer: *producer,
                     unlisted: (partitions.difference(&stored.partitions))
@@ -126,22 +120,22 @@ pub(super) fn decide(known: Option<&Transaction>, ask: &TransactionRequest, give
                 bumps_epoch,
             },
         ) => match bumps_epoch {
-            true => end_with_epoch(stored, producer, commits, given),
-            false => check(stored, producer).map_or_else(refuse, |()| end_in_epoch(stored, commits, given)),
+            true => end_txn_v2(stored, producer, commits, input),
+            false => check_producer(stored, producer).map_or_else(reject, |()| end_txn_v1(stored, commits, input)),
         },
     }
 }
 
-/// The coordinator's own end of an open transaction: its producer is fenced.
-pub(super) fn abort(open: &Transaction, given: DecisionInput) -> Step {
+/// Aborts an open transaction on the coordinator's initiative, fencing its producer.
+pub(super) fn abort(open: &Transaction, input: DecisionInput) -> Decision {
     if is_planted(Bug::TimeOutKeepsEpoch) {
-        return Step::AbortFirst(prepare(open, false, given));
+        return Decision::AbortFirst(prepare(open, false, input));
     }
-    prepare_with_epoch(open, false, given).map_or(Step::NeedsId, Step::AbortFirst)
+    prepare_with_bump(open, false, input).map_or(Decision::NeedsId, Decision::AbortFirst)
 }
 
-/// Whether it is the producer of this id.
-fn check(stored: &Transaction, producer: Producer) -> Result<(), ResponseError> {
+/// Checks that the producer id and epoch are the current ones.
+fn check_producer(stored: &Transaction, producer: Producer) -> Result<(), ResponseError> {
     if stored.producer.id != producer.id {
         Err(ResponseError::InvalidProducerIdMapping)
     } else if stored.producer.epoch != producer.epoch {
@@ -151,86 +145,88 @@ fn check(stored: &Transaction, producer: Producer) -> Result<(), ResponseError> 
     }
 }
 
-fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, given: DecisionInput) -> Step {
+fn init(stored: &Transaction, known: Option<Producer>, timeout_ms: i32, input: DecisionInput) -> Decision {
     let current = stored.producer;
     let is_open = stored.status == Status::Ongoing;
-    let empty = |producer| Step::Write(Transaction::empty(producer, known, timeout_ms, given.now_ms));
+    let empty = |producer| Decision::Write(Transaction::empty(producer, known, timeout_ms, input.now_ms));
     match known {
-        // It has missed an answer.
+        // A retry after a lost response.
         Some(known) if Some(known) == stored.previous && !is_open => empty(current),
-        Some(known) if known != current => refuse(ResponseError::ProducerFenced),
-        _ if is_open && !is_planted(Bug::SuccessorLeavesOpen) => abort(stored, given),
+        Some(known) if known != current => reject(ResponseError::ProducerFenced),
+        _ if is_open && !is_planted(Bug::SuccessorLeavesOpen) => abort(stored, input),
         _ if is_planted(Bug::SuccessorSharesEpoch) => empty(current),
-        _ if current.is_exhausted() => with_new_id(known, timeout_ms, given),
+        _ if current.is_exhausted() => with_new_id(known, timeout_ms, input),
         _ => empty(current.bumped()),
     }
 }
 
-fn with_new_id(previous: Option<Producer>, timeout_ms: i32, given: DecisionInput) -> Step {
-    given.new_id.map_or(Step::NeedsId, |id| {
-        Step::Write(Transaction::empty(
+fn with_new_id(previous: Option<Producer>, timeout_ms: i32, input: DecisionInput) -> Decision {
+    input.new_id.map_or(Decision::NeedsId, |id| {
+        Decision::Write(Transaction::empty(
             Producer::first(id),
             previous,
             timeout_ms,
-            given.now_ms,
+            input.now_ms,
         ))
     })
 }
 
-fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, given: DecisionInput) -> Step {
+fn add(stored: &Transaction, partitions: &Partitions, bumps_epoch: bool, input: DecisionInput) -> Decision {
     let is_open = stored.status == Status::Ongoing;
     if is_open && partitions.is_subset(&stored.partitions) {
-        return Step::Answer(Ok(stored.producer.into()));
+        return Decision::Respond(Ok(stored.producer.into()));
     }
-    Step::Write(Transaction {
-        // Who adds has heard of its epoch.
+    Decision::Write(Transaction {
+        // Adding partitions proves that the producer has received its current epoch.
         previous: None,
         status: Status::Ongoing,
         partitions: match is_planted(Bug::AddForgetsPartitions) {
             true => partitions.clone(),
             false => stored.partitions.union(partitions).cloned().collect(),
         },
-        started_ms: if is_open { stored.started_ms } else { given.now_ms },
-        updated_ms: given.now_ms,
+        started_ms: if is_open { stored.started_ms } else { input.now_ms },
+        updated_ms: input.now_ms,
         bumps_epoch,
         ..*stored
     })
 }
 
-/// Before version 2 a repeat is told from the next transaction's end only by whether one is open.
-fn end_in_epoch(stored: &Transaction, commits: bool, given: DecisionInput) -> Step {
+/// Before version 2, a retried EndTxn differs from the next transaction's only in that no transaction is open.
+fn end_txn_v1(stored: &Transaction, commits: bool, input: DecisionInput) -> Decision {
     match (stored.status, commits) {
-        (Status::Ongoing, _) => Step::Write(prepare(stored, commits, given)),
-        (Status::CompleteCommit, true) | (Status::CompleteAbort, false) => Step::Answer(Ok(stored.producer.into())),
-        _ => refuse(ResponseError::InvalidTxnState),
+        (Status::Ongoing, _) => Decision::Write(prepare(stored, commits, input)),
+        (Status::CompleteCommit, true) | (Status::CompleteAbort, false) => {
+            Decision::Respond(Ok(stored.producer.into()))
+        }
+        _ => reject(ResponseError::InvalidTxnState),
     }
 }
 
-fn end_with_epoch(stored: &Transaction, producer: Producer, commits: bool, given: DecisionInput) -> Step {
+fn end_txn_v2(stored: &Transaction, producer: Producer, commits: bool, input: DecisionInput) -> Decision {
     let is_complete = matches!(stored.status, Status::CompleteCommit | Status::CompleteAbort);
     if is_complete
-        && (stored.previous == Some(producer) || (stored.bumps_epoch && is_before(producer, stored.producer)))
+        && (stored.previous == Some(producer) || (stored.bumps_epoch && is_previous_epoch(producer, stored.producer)))
     {
         return match (stored.status == Status::CompleteCommit) == commits || is_planted(Bug::AbortTakenForRepeat) {
-            true => Step::Answer(Ok(stored.producer.into())),
-            false => refuse(ResponseError::InvalidTxnState),
+            true => Decision::Respond(Ok(stored.producer.into())),
+            false => reject(ResponseError::InvalidTxnState),
         };
     }
-    let is_let_in = is_planted(Bug::LateEndHitsNext) && is_before(producer, stored.producer);
-    match check(stored, if is_let_in { stored.producer } else { producer }) {
-        Err(error) => refuse(error),
-        // An abort takes an epoch even where nothing is open: a batch may be on its way.
-        Ok(()) if commits && stored.status != Status::Ongoing => refuse(ResponseError::InvalidTxnState),
-        Ok(()) => prepare_with_epoch(stored, commits, given).map_or(Step::NeedsId, Step::Write),
+    let is_accepted = is_planted(Bug::LateEndHitsNext) && is_previous_epoch(producer, stored.producer);
+    match check_producer(stored, if is_accepted { stored.producer } else { producer }) {
+        Err(error) => reject(error),
+        // An abort bumps the epoch even without an open transaction, because a batch may be in flight.
+        Ok(()) if commits && stored.status != Status::Ongoing => reject(ResponseError::InvalidTxnState),
+        Ok(()) => prepare_with_bump(stored, commits, input).map_or(Decision::NeedsId, Decision::Write),
     }
 }
 
-/// Whether one is the other's id, an epoch earlier.
-fn is_before(one: Producer, other: Producer) -> bool {
+/// Whether `one` has the same id as `other` and the preceding epoch.
+fn is_previous_epoch(one: Producer, other: Producer) -> bool {
     one.id == other.id && one.epoch.checked_add(1) == Some(other.epoch)
 }
 
-fn prepare(stored: &Transaction, commits: bool, given: DecisionInput) -> Transaction {
+fn prepare(stored: &Transaction, commits: bool, input: DecisionInput) -> Transaction {
     let is_open = stored.status == Status::Ongoing;
     Transaction {
         status: if commits {
@@ -238,17 +234,17 @@ fn prepare(stored: &Transaction, commits: bool, given: DecisionInput) -> Transac
         } else {
             Status::PrepareAbort
         },
-        started_ms: if is_open { stored.started_ms } else { given.now_ms },
-        updated_ms: given.now_ms,
+        started_ms: if is_open { stored.started_ms } else { input.now_ms },
+        updated_ms: input.now_ms,
         bumps_epoch: false,
         ..stored.clone()
     }
 }
 
-/// `None`: the epochs are used up, and there is no new id.
-fn prepare_with_epoch(stored: &Transaction, commits: bool, given: DecisionInput) -> Option<Transaction> {
+/// Returns `None` if the epochs are exhausted and no new producer id is available.
+fn prepare_with_bump(stored: &Transaction, commits: bool, input: DecisionInput) -> Option<Transaction> {
     let next_id = match stored.producer.is_exhausted() {
-        true => Some(given.new_id?),
+        true => Some(input.new_id?),
         false => None,
     };
     Some(Transaction {
@@ -256,6 +252,6 @@ fn prepare_with_epoch(stored: &Transaction, commits: bool, given: DecisionInput)
         previous: Some(stored.producer),
         next_id,
         bumps_epoch: true,
-        ..prepare(stored, commits, given)
+        ..prepare(stored, commits, input)
     })
 }

@@ -1,4 +1,4 @@
-//! One transactional id in its shard: what is stored, what is under way, and who waits.
+//! One transactional id in a shard: its stored state, the operation in flight, and the queued requests.
 
 use std::collections::VecDeque;
 
@@ -9,55 +9,51 @@ use super::decide::TransactionRequest;
 use super::state::{Partitions, Status, Transaction};
 use crate::machine::{Now, Token};
 
-/// What an id takes in memory beside its name and its partitions, about.
+/// Approximate memory per transactional id, excluding its name and partitions.
 const ENTRY_BYTES: usize = 400;
-/// The same for a partition beside its topic's name.
+/// Approximate memory per partition, excluding the topic name.
 const PARTITION_BYTES: usize = 48;
 
-/// Until markers were ordered so often in vain, requests wait for them.
-const PATIENT_TRIES: u32 = 3;
+/// After this many failed attempts to write markers, new requests are rejected instead of queued.
+const STUCK_AFTER_TRIES: u32 = 3;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Entry {
-    /// As the log has committed it, or complete where the log says prepared.
+    /// The committed state, except that it may be Complete while the log still has Prepare.
     pub(super) stored: Option<Transaction>,
-    pub(super) busy: Option<Busy>,
-    pub(super) waiting: VecDeque<Waiting>,
-    /// When the coordinator acts by itself: aborts what is open, orders markers, or forgets the id. On the monotonic clock.
+    pub(super) in_flight: Option<InFlight>,
+    pub(super) waiting: VecDeque<QueuedRequest>,
+    /// Monotonic time of the next automatic action: aborting an open transaction, sending markers, or expiring the id.
     pub(super) due_ms: u64,
-    /// While it is prepared: the partitions that may lack their marker.
-    pub(super) unmarked: Partitions,
-    /// How often the coordinator has acted in vain in this state.
+    /// In a Prepare state, the partitions that may still lack their marker.
+    pub(super) pending_markers: Partitions,
+    /// Number of failed automatic actions in the current state.
     pub(super) tries: u32,
-    /// A producer id that was ordered for it.
+    /// A producer id allocated for this entry and not used yet.
     pub(super) new_id: Option<i64>,
-    /// As the shard has them noted.
+    /// The deadline and memory size currently registered with the shard.
     pub(super) timer_ms: Option<u64>,
     pub(super) bytes: usize,
 }
 
-/// What is under way for an id.
+/// The operation in flight for a transactional id.
 #[derive(Debug)]
-pub(super) enum Busy {
-    /// A record is appended; none for a tombstone.
+pub(super) enum InFlight {
+    /// A record is being appended; `next` is `None` for a tombstone.
     Writing {
         next: Option<Box<Transaction>>,
         token: Option<Token>,
     },
-    /// Markers are ordered.
     WritingMarkers,
-    /// A producer id is.
     AllocatingProducerId,
 }
 
-/// A request that waits for its turn.
 #[derive(Debug)]
-pub(super) struct Waiting {
+pub(super) struct QueuedRequest {
     pub(super) token: Token,
-    pub(super) ask: TransactionRequest,
+    pub(super) request: TransactionRequest,
     /// On the monotonic clock.
-    pub(super) until_ms: u64,
+    pub(super) deadline_ms: u64,
 }
 
 impl Entry {
@@ -65,68 +61,72 @@ impl Entry {
         self.stored.as_ref().map(|stored| stored.status)
     }
 
-    /// Takes a change into the state.
+    /// Applies a new state, and resets the deadline unless the transaction stays open.
     pub(super) fn set(&mut self, next: Option<Transaction>, config: &TransactionConfig, now: Now) {
         let was_open = self.status() == Some(Status::Ongoing);
         self.stored = next;
         if !(was_open && self.status() == Some(Status::Ongoing)) {
-            self.begin_state(config, now, |_, whole_ms, _| whole_ms);
+            self.reset_deadline(config, now, |_, full_ms, _| full_ms);
         }
     }
 
-    /// What is stored was loaded: the time that has passed since it was written counts. From here on no clock that is set does.
+    /// Sets the deadline after a load, subtracting the wall-clock time since the state was written. Later clock changes
+    /// have no effect.
     pub(super) fn resume(&mut self, config: &TransactionConfig, now: Now, is_time_agreed: bool) {
-        self.begin_state(config, now, |since_ms, whole_ms, least_ms| {
+        self.reset_deadline(config, now, |since_ms, full_ms, grace_ms| {
             if !is_time_agreed {
-                return whole_ms;
+                return full_ms;
             }
-            let passed_ms = u64::try_from(now.wall_ms.saturating_sub(since_ms)).unwrap_or(0);
-            whole_ms.saturating_sub(passed_ms).max(least_ms.min(whole_ms))
+            let elapsed_ms = u64::try_from(now.wall_ms.saturating_sub(since_ms)).unwrap_or(0);
+            full_ms.saturating_sub(elapsed_ms).max(grace_ms.min(full_ms))
         });
         if is_planted(Bug::MarkersNotResumed) {
-            self.unmarked.clear();
+            self.pending_markers.clear();
         }
         if is_planted(Bug::LoadedNeverTimesOut) && self.status() == Some(Status::Ongoing) {
             self.due_ms = u64::MAX;
         }
     }
 
-    /// `left` says how long a state lasts yet, of: since when on the wall clock, how long in all, and how long after a load.
-    fn begin_state(&mut self, config: &TransactionConfig, now: Now, left: impl FnOnce(i64, u64, u64) -> u64) {
+    /// Sets the deadline of a new state. `remaining` receives the wall-clock start, the full timeout and the grace
+    /// period after a load.
+    fn reset_deadline(&mut self, config: &TransactionConfig, now: Now, remaining: impl FnOnce(i64, u64, u64) -> u64) {
         let Some(stored) = &self.stored else { return };
         self.tries = 0;
         let left_ms = match stored.status {
             Status::Ongoing => {
                 let timeout_ms = u64::try_from(stored.timeout_ms).unwrap_or(0);
-                left(stored.started_ms, timeout_ms, config.grace_ms)
+                remaining(stored.started_ms, timeout_ms, config.grace_ms)
             }
             Status::PrepareCommit | Status::PrepareAbort => {
-                self.unmarked = stored.partitions.clone();
+                self.pending_markers = stored.partitions.clone();
                 0
             }
-            _ => left(stored.updated_ms, config.id_expiration_ms, config.grace_ms),
+            _ => remaining(stored.updated_ms, config.id_expiration_ms, config.grace_ms),
         };
         self.due_ms = now.monotonic_ms.saturating_add(left_ms);
     }
 
-    /// Whether its markers will take a while: who would wait for them holds a connection between brokers meanwhile.
+    /// Whether marker delivery keeps failing. A request that waited for it would tie up an inter-broker connection.
     pub(super) fn is_stuck(&self) -> bool {
-        self.tries >= PATIENT_TRIES
+        self.tries >= STUCK_AFTER_TRIES
     }
 
-    /// When it is to be looked at next.
+    /// The earliest of the next automatic action and the first queued request's timeout.
     pub(super) fn deadline_ms(&self) -> Option<u64> {
-        let own = (self.busy.is_none() && self.stored.is_some()).then_some(self.due_ms);
-        own.into_iter().chain(self.waiting.front().map(|it| it.until_ms)).min()
+        let own = (self.in_flight.is_none() && self.stored.is_some()).then_some(self.due_ms);
+        own.into_iter()
+            .chain(self.waiting.front().map(|it| it.deadline_ms))
+            .min()
     }
 
-    /// Whether nothing would be lost with it.
-    pub(super) fn is_vacant(&self) -> bool {
-        self.stored.is_none() && self.busy.is_none() && self.waiting.is_empty()
+    /// Whether the entry can be dropped without losing state.
+    pub(super) fn is_unused(&self) -> bool {
+        self.stored.is_none() && self.in_flight.is_none() && self.waiting.is_empty()
     }
 
-    /// What it takes in memory, about.
-    pub(super) fn weigh(&self, id: &str) -> usize {
+    /// Approximate memory usage.
+    pub(super) fn memory_bytes(&self, id: &str) -> usize {
         let partitions = self.stored.iter().flat_map(|stored| &stored.partitions);
         let bytes = partitions.map(|(topic, _)| PARTITION_BYTES + topic.len());
         ENTRY_BYTES + id.len() + bytes.sum::<usize>()

@@ -1,10 +1,10 @@
-//! A shard's beginning and end, and all else that the coordinators' shell asks of it.
+//! Implements [`Machine`] for the transaction shard: loading, unloading and checkpoints.
 //!
 //! A checkpoint has the last record of each id.
 
 use kafka_protocol::ResponseError;
 
-use super::entry::Busy;
+use super::entry::InFlight;
 use super::record;
 use super::shard::{Order, Reply, Shard};
 use crate::machine::checkpoint::{self, CheckpointError};
@@ -46,19 +46,19 @@ impl Machine for Shard {
     fn tick(&mut self, now: Now) {
         let due = self.timers.iter().take_while(|(at, _)| *at <= now.monotonic_ms);
         for id in due.map(|(_, id)| id.clone()).collect::<Vec<_>>() {
-            self.change(&id, now, |_, _| {});
+            self.update_entry(&id, now, |_, _| {});
         }
     }
 
     fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
-        self.take_result(id, result, now);
+        self.on_append_result(id, result, now);
     }
 
     fn is_urgent(&self, id: AppendId) -> bool {
         matches!(self.runtime.appends.get(&id), Some(Some(_)))
     }
 
-    /// A Complete record: see the invariants of the [module](super).
+    /// True for Complete records: see the invariants of the [module](super).
     fn is_deferrable(&self, id: AppendId) -> bool {
         matches!(self.runtime.appends.get(&id), Some(None))
     }
@@ -82,10 +82,10 @@ impl Machine for Shard {
         Ok(())
     }
 
-    /// What is decided gets its markers, and what is open its time-out.
+    /// Resumes marker delivery for prepared transactions, and starts the timeouts of open ones.
     fn load_finished(&mut self, now: Now) {
         for id in self.entries.keys().cloned().collect::<Vec<_>>() {
-            self.change(&id, now, |entry, runtime| {
+            self.update_entry(&id, now, |entry, runtime| {
                 entry.resume(&runtime.config, now, runtime.is_time_agreed)
             });
         }
@@ -97,10 +97,10 @@ impl Machine for Shard {
 
     fn unload(&mut self, _: Now) {
         for mut entry in std::mem::take(&mut self.entries).into_values() {
-            if let Some(Busy::Writing { token: Some(token), .. }) = entry.busy {
-                self.runtime.refuse(token, ResponseError::NotCoordinator);
+            if let Some(InFlight::Writing { token: Some(token), .. }) = entry.in_flight {
+                self.runtime.reject(token, ResponseError::NotCoordinator);
             }
-            self.runtime.failed(&mut entry, ResponseError::NotCoordinator);
+            self.runtime.on_failure(&mut entry, ResponseError::NotCoordinator);
         }
         self.timers.clear();
         self.runtime.appends.clear();

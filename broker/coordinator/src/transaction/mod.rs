@@ -8,15 +8,17 @@
 //! ```
 //!
 //! Invariants:
-//! - A transaction is decided when its Prepare record is committed. No marker is ordered before, and no client told.
-//! - A partition is in the committed record before it takes a batch of the transaction: so whoever decides knows it.
-//! - An id has one change under way. What is asked meanwhile waits for it, in its order, where Kafka has the client ask again.
-//! - Nobody waits for a Complete record: the next record of the id lies behind it, and if it is lost the markers are written again.
-//!   The sync that opens the next transaction covers it, so those repeated markers cannot end a later transaction.
+//! - A transaction is decided when its Prepare record is committed. No marker or response is sent before that.
+//! - A partition is in the committed record before it accepts a batch of the transaction, so the deciding coordinator
+//!   knows it.
+//! - An id has one change in flight. Later requests are queued in order, where Kafka would make the client retry.
+//! - No request waits for a Complete record: the id's next record follows it in the log, and if it is lost the markers
+//!   are written again. The sync that opens the next transaction covers it, so those repeated markers cannot end a
+//!   later transaction.
 //! - Every token gets exactly one reply.
 //!
-//! `state` is what is known of an id, and `record` how it is stored. `decide` says what a request makes of it; `shard` carries that
-//! out, one `entry` for each id. `load` brings a shard up.
+//! `state` defines a transactional id's state, and `record` its stored format. `decide` computes state transitions, and
+//! `shard` executes them, with one `entry` per id. `load` restores a shard.
 
 mod decide;
 mod entry;
@@ -32,22 +34,22 @@ pub use decide::{TransactionRequest, TransactionResponse};
 pub use shard::{Order, Reply, Shard};
 pub use state::{Partitions, Producer, Status, Transaction, by_topic};
 
-/// What all shards of a node obey; fixed while it runs.
+/// Node-wide transaction settings; fixed at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransactionConfig {
     /// `transaction.max.timeout.ms`.
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`.
     pub id_expiration_ms: u64,
-    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: the least time that an open transaction has left when it is
-    /// loaded, unless its whole time-out is shorter. Its producer could reach nobody before.
+    /// `transaction.abort.timed.out.transaction.cleanup.interval.ms`: the minimum time left to an open transaction
+    /// after a load, capped by its timeout, because its producer had no coordinator until then.
     pub grace_ms: u64,
     /// `weir.max.transaction.memory.bytes`.
     pub max_memory_bytes: usize,
 }
 
 impl Default for TransactionConfig {
-    /// As the table of properties has it.
+    /// The defaults in `properties.tsv`.
     fn default() -> Self {
         TransactionConfig {
             max_timeout_ms: 900_000,
@@ -58,5 +60,5 @@ impl Default for TransactionConfig {
     }
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use {TransactionRequest as Ask, TransactionResponse as Granted};

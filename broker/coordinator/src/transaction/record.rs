@@ -7,8 +7,8 @@
 //! tags:  0 previous producer id i64 · 1 next producer id i64 · 2 the client's transaction version i16 · 10000 previous epoch i16
 //! ```
 //!
-//! Version 1, which is flexible, is written; version 0 is read, too. The last tag is Weir's own, and Kafka skips it: with it a producer
-//! that has missed an answer is known to the next coordinator as well.
+//! Version 1, which is flexible, is written; version 0 can also be read. The last tag is Weir's own, and Kafka skips
+//! it. It lets the next coordinator recognize a producer that missed a response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use super::state::{Partitions, Producer, Status, Transaction};
 use crate::machine::{Reader, RecordError};
 use weir_wire::Writer;
 
-/// The longest id that a key has room for.
+/// The maximum length of a transactional id in a key.
 pub(super) const MAX_ID_BYTES: usize = i16::MAX as usize;
 
 const KEY_VERSION: i16 = 0;
@@ -30,8 +30,8 @@ const NEXT_ID: u32 = 1;
 const CLIENT_VERSION: u32 = 2;
 const PREVIOUS_EPOCH: u32 = 10_000;
 
-/// The version of transactions whose ends take an epoch.
-const BUMPING_VERSION: i16 = 2;
+/// The transaction version in which EndTxn bumps the producer epoch.
+const TRANSACTION_V2: i16 = 2;
 /// The status of an id that has expired.
 const DEAD: u8 = 6;
 
@@ -65,13 +65,13 @@ pub(super) fn value(stored: &Transaction) -> Bytes {
         tag(NEXT_ID, &next_id.to_be_bytes());
     }
     if stored.bumps_epoch {
-        tag(CLIENT_VERSION, &BUMPING_VERSION.to_be_bytes());
+        tag(CLIENT_VERSION, &TRANSACTION_V2.to_be_bytes());
     }
     out.tagged_fields(&tags);
     out.bytes.freeze()
 }
 
-/// Topics with their partitions, as requests have them too.
+/// Encodes partitions by topic, in the format shared by records and requests.
 pub(crate) fn put_partitions(out: &mut Writer, partitions: &Partitions) {
     let topics = super::by_topic(partitions);
     out.length(topics.len());
@@ -83,7 +83,7 @@ pub(crate) fn put_partitions(out: &mut Writer, partitions: &Partitions) {
     }
 }
 
-/// The transactional id; `None` for a kind of key that only a later Kafka knows.
+/// Returns the transactional id; `None` for a record type of a newer Kafka version.
 pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<&str>, RecordError> {
     let mut reader = Reader::new(bytes);
     match reader.int16("key version")? {
@@ -92,7 +92,7 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<&str>, RecordError> {
     }
 }
 
-/// `None`: it says that the id has expired.
+/// Returns `None` if the record marks the id as expired.
 pub(crate) fn read_value(bytes: &[u8]) -> Result<Option<Transaction>, RecordError> {
     let mut reader = Reader::new(bytes);
     let version = reader.int16("value version")?;
@@ -152,7 +152,7 @@ fn read_tags(reader: &mut Reader<'_>, stored: &mut Transaction) -> Result<(), Re
             PREVIOUS_ID => previous_id = given(field.int64("previous producer id")?),
             PREVIOUS_EPOCH => previous_epoch = Some(field.int16("previous epoch")?),
             NEXT_ID => stored.next_id = given(field.int64("next producer id")?),
-            CLIENT_VERSION => stored.bumps_epoch = field.int16("client's version")? >= BUMPING_VERSION,
+            CLIENT_VERSION => stored.bumps_epoch = field.int16("client's version")? >= TRANSACTION_V2,
             _ => {}
         }
         Ok(())

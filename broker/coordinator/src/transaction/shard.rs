@@ -6,8 +6,8 @@ use std::sync::Arc;
 use kafka_protocol::ResponseError;
 use storage::planted::{Bug, is_planted};
 
-use super::decide::{self, DecisionInput, Step, TransactionRequest, TransactionResponse};
-use super::entry::{Busy, Entry, Waiting};
+use super::decide::{self, Decision, DecisionInput, TransactionRequest, TransactionResponse};
+use super::entry::{Entry, InFlight, QueuedRequest};
 use super::state::{Partitions, Producer, Status, Transaction};
 use super::{TransactionConfig, record};
 use crate::group::append_error;
@@ -15,43 +15,42 @@ use crate::machine::{AppendId, Effect, Now, Token};
 
 const LOG_TARGET: &str = "broker::transaction::shard";
 
-/// So long a request waits for what is under way for its id; then its client is told to ask again.
-const PATIENCE_MS: u64 = 1_000;
-/// So many wait for one id. A producer has a request for each broker.
+/// How long a request waits for the id's operation in flight before it gets CONCURRENT_TRANSACTIONS.
+const QUEUE_TIMEOUT_MS: u64 = 1_000;
+/// Maximum number of queued requests per id. A producer can cause one from each broker.
 const MAX_WAITING: usize = 64;
-/// Before markers are ordered again: at first, and at most. The latter also after anything else that failed.
-const FIRST_PAUSE_MS: u64 = 10;
-const LONGEST_PAUSE_MS: u64 = 320;
+/// Initial and maximum backoff for resending markers. Other failures use the maximum.
+const INITIAL_BACKOFF_MS: u64 = 10;
+const MAX_BACKOFF_MS: u64 = 320;
 
-/// The answer to a [`TransactionRequest`].
+/// The response to a [`TransactionRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// What it says.
     pub result: Result<TransactionResponse, ResponseError>,
-    /// Whether a record was committed for it. Else the coordinator may be none any more, and is to
-    /// [confirm](crate::coordinator::Coordinator::confirm) it.
+    /// Whether the request committed a record. If not, the coordinator may have been deposed, and the caller must
+    /// [confirm](crate::coordinator::Coordinator::confirm) its leadership.
     pub is_written: bool,
 }
 
-/// What a shard cannot do itself.
+/// Asynchronous work that the shard delegates to the service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Order {
-    /// Have a marker committed in each of these partitions, and tell [`Shard::markers_written`].
+    /// Write a marker to each of these partitions, and report to [`Shard::markers_written`].
     Markers {
         /// The transactional id.
         id: Arc<str>,
-        /// Whom they name.
+        /// The producer id and epoch in the markers.
         producer: Producer,
-        /// Commit, or abort.
+        /// True to commit, false to abort.
         commits: bool,
-        /// Whether their epoch is above that of the transaction's batches.
+        /// Whether the markers' epoch is higher than that of the transaction's batches.
         bumps_epoch: bool,
-        /// When it was decided, on the wall clock. All its markers have that time: by it a backup knows them for one transaction's.
+        /// Wall-clock time of the decision. All markers carry this timestamp, which lets a backup match them to one
+        /// transaction.
         decided_ms: i64,
-        /// Where.
         partitions: Partitions,
     },
-    /// Get a producer id that nobody has had, and tell [`Shard::producer_id_came`].
+    /// Allocate an unused producer id, and report to [`Shard::producer_id_came`].
     ProducerId {
         /// The transactional id.
         id: Arc<str>,
@@ -63,20 +62,20 @@ pub enum Order {
 pub struct Shard {
     pub(super) entries: BTreeMap<Arc<str>, Entry>,
     pub(super) timers: BTreeSet<(u64, Arc<str>)>,
-    /// The sum of the entries'.
+    /// Approximate memory of all entries.
     pub(super) bytes: usize,
-    /// The end of the committed records that the state contains.
+    /// The offset after the last applied record.
     pub(super) applied: i64,
     pub(super) runtime: Runtime,
 }
 
-/// What the work on an entry acts on.
+/// A shard's state other than its entries: settings, the time, pending appends and effects.
 #[derive(Debug)]
 pub(super) struct Runtime {
     pub(super) config: TransactionConfig,
     pub(super) now: Now,
     pub(super) is_time_agreed: bool,
-    /// The appends under way, and the id that waits for each, if one does.
+    /// The pending appends, each with the transactional id that waits for it, if any.
     pub(super) appends: BTreeMap<AppendId, Option<Arc<str>>>,
     last_append: u64,
     pub(super) effects: VecDeque<Effect<Reply>>,
@@ -84,7 +83,6 @@ pub(super) struct Runtime {
 }
 
 impl Shard {
-    /// A shard without ids.
     pub fn new(config: TransactionConfig) -> Self {
         Shard {
             entries: BTreeMap::new(),
@@ -104,55 +102,59 @@ impl Shard {
     }
 
     /// Handles a request about a transactional id.
-    pub fn ask(&mut self, token: Token, id: &str, ask: TransactionRequest, now: Now) {
-        if let Err(error) = self.runtime.config.check(id, &ask) {
-            return self.runtime.refuse(token, error);
+    pub fn ask(&mut self, token: Token, id: &str, request: TransactionRequest, now: Now) {
+        if let Err(error) = self.runtime.config.check(id, &request) {
+            return self.runtime.reject(token, error);
         }
         if !self.entries.contains_key(id) {
             self.entries.insert(id.into(), Entry::default());
         }
-        self.change(id, now, |entry, runtime| match entry.waiting.len() {
+        self.update_entry(id, now, |entry, runtime| match entry.waiting.len() {
             waiting if waiting >= MAX_WAITING || entry.is_stuck() => {
-                runtime.refuse(token, ResponseError::ConcurrentTransactions)
+                runtime.reject(token, ResponseError::ConcurrentTransactions)
             }
-            _ => entry.waiting.push_back(Waiting {
+            _ => entry.waiting.push_back(QueuedRequest {
                 token,
-                ask,
-                until_ms: now.monotonic_ms.saturating_add(PATIENCE_MS),
+                request,
+                deadline_ms: now.monotonic_ms.saturating_add(QUEUE_TIMEOUT_MS),
             }),
         });
     }
 
-    /// What has come of [`Order::Markers`]: these partitions have theirs, committed, or need none. The others are ordered again.
+    /// Reports the result of [`Order::Markers`]. `written` has the partitions that committed their marker or need none;
+    /// the others are retried.
     pub fn markers_written(&mut self, id: &str, written: &Partitions, now: Now) {
-        self.change(id, now, |entry, _| {
-            assert!(matches!(entry.busy, Some(Busy::WritingMarkers)), "not ordered");
-            entry.busy = None;
+        self.update_entry(id, now, |entry, _| {
+            assert!(matches!(entry.in_flight, Some(InFlight::WritingMarkers)), "not ordered");
+            entry.in_flight = None;
             entry
-                .unmarked
+                .pending_markers
                 .retain(|partition| !written.contains(partition) && !is_planted(Bug::FailedMarkerCounts));
-            if !entry.unmarked.is_empty() {
-                let pause_ms = FIRST_PAUSE_MS << entry.tries.min(16);
-                entry.due_ms = now.monotonic_ms.saturating_add(pause_ms.min(LONGEST_PAUSE_MS));
+            if !entry.pending_markers.is_empty() {
+                let backoff_ms = INITIAL_BACKOFF_MS << entry.tries.min(16);
+                entry.due_ms = now.monotonic_ms.saturating_add(backoff_ms.min(MAX_BACKOFF_MS));
                 entry.tries = entry.tries.saturating_add(1);
             }
         });
     }
 
-    /// What has come of [`Order::ProducerId`].
+    /// Reports the result of [`Order::ProducerId`].
     pub fn producer_id_came(&mut self, id: &str, new_id: Result<i64, ResponseError>, now: Now) {
-        self.change(id, now, |entry, runtime| {
-            assert!(matches!(entry.busy, Some(Busy::AllocatingProducerId)), "not ordered");
-            entry.busy = None;
+        self.update_entry(id, now, |entry, runtime| {
+            assert!(
+                matches!(entry.in_flight, Some(InFlight::AllocatingProducerId)),
+                "not ordered"
+            );
+            entry.in_flight = None;
             match new_id {
                 Ok(new_id) => entry.new_id = Some(new_id),
-                Err(error) => runtime.failed(entry, error),
+                Err(error) => runtime.on_failure(entry, error),
             }
         });
     }
 
     /// See [`Machine::appended`](crate::machine::Machine::appended).
-    pub(super) fn take_result(&mut self, append: AppendId, result: Result<i64, ResponseError>, now: Now) {
+    pub(super) fn on_append_result(&mut self, append: AppendId, result: Result<i64, ResponseError>, now: Now) {
         let Some(id) = self.runtime.appends.remove(&append) else {
             return;
         };
@@ -160,46 +162,47 @@ impl Shard {
             self.applied = self.applied.max(offset + 1);
         }
         let Some(id) = id else { return };
-        self.change(&id, now, |entry, runtime| {
-            let Some(Busy::Writing { next, token }) = entry.busy.take() else {
+        self.update_entry(&id, now, |entry, runtime| {
+            let Some(InFlight::Writing { next, token }) = entry.in_flight.take() else {
                 unreachable!("an id waits for its append");
             };
             let result = result.map_err(append_error);
             if let Some((token, next)) = token.zip(next.as_ref()) {
-                runtime.reply(token, result.map(|_| next.successor().into()), true);
+                runtime.reply(token, result.map(|_| next.next_producer().into()), true);
             }
             match result {
                 Ok(_) => entry.set(next.map(|next| *next), &runtime.config, now),
-                Err(error) => runtime.failed(entry, error),
+                Err(error) => runtime.on_failure(entry, error),
             }
         });
     }
 
-    /// What is stored of an id.
+    /// Returns the state of a transactional id.
     pub fn get(&self, id: &str) -> Option<&Transaction> {
         self.entries.get(id)?.stored.as_ref()
     }
 
-    /// What is stored of all, ordered by id.
+    /// Returns the state of all transactional ids, sorted by id.
     pub fn all(&self) -> impl Iterator<Item = (&Arc<str>, &Transaction)> {
         let entries = self.entries.iter();
         entries.filter_map(|(id, entry)| Some((id, entry.stored.as_ref()?)))
     }
 
-    /// Changes an id, and lets it go on as far as it can.
-    pub(super) fn change(&mut self, id: &str, now: Now, change: impl FnOnce(&mut Entry, &mut Runtime)) {
+    /// Applies `change` to an entry, advances it as far as possible, and updates its timer and memory usage.
+    pub(super) fn update_entry(&mut self, id: &str, now: Now, update_entry: impl FnOnce(&mut Entry, &mut Runtime)) {
         let Some(id) = self.entries.get_key_value(id).map(|(id, _)| id.clone()) else {
             return;
         };
         let entry = self.entries.get_mut(&id).expect("just seen");
         self.runtime.now = now;
-        change(entry, &mut self.runtime);
-        while entry.busy.is_none() && self.runtime.go_on(&id, entry) {}
-        while let Some(tired) = entry.waiting.pop_front_if(|it| it.until_ms <= now.monotonic_ms) {
-            self.runtime.refuse(tired.token, ResponseError::ConcurrentTransactions);
+        update_entry(entry, &mut self.runtime);
+        while entry.in_flight.is_none() && self.runtime.advance(&id, entry) {}
+        while let Some(expired) = entry.waiting.pop_front_if(|it| it.deadline_ms <= now.monotonic_ms) {
+            self.runtime
+                .reject(expired.token, ResponseError::ConcurrentTransactions);
         }
         if entry.waiting.is_empty() {
-            // Most ids are idle.
+            // Free the allocation, because most ids are idle.
             entry.waiting = VecDeque::new();
         }
         let deadline_ms = entry.deadline_ms();
@@ -209,19 +212,19 @@ impl Shard {
             }
             self.timers.extend(deadline_ms.map(|at| (at, id.clone())));
         }
-        let bytes = if entry.is_vacant() { 0 } else { entry.weigh(&id) };
+        let bytes = if entry.is_unused() { 0 } else { entry.memory_bytes(&id) };
         self.bytes = self.bytes + bytes - std::mem::replace(&mut entry.bytes, bytes);
-        if entry.is_vacant() {
+        if entry.is_unused() {
             self.entries.remove(&id);
         }
     }
 }
 
 impl Runtime {
-    /// Does the next thing for an id that has nothing under way. Whether there was one.
-    fn go_on(&mut self, id: &Arc<str>, entry: &mut Entry) -> bool {
+    /// Performs the next action for an id with nothing in flight. Returns whether there was one.
+    fn advance(&mut self, id: &Arc<str>, entry: &mut Entry) -> bool {
         let is_due = entry.due_ms <= self.now.monotonic_ms;
-        let given = DecisionInput {
+        let input = DecisionInput {
             now_ms: self.now.wall_ms,
             new_id: entry.new_id,
         };
@@ -236,12 +239,12 @@ impl Runtime {
                 if std::mem::replace(&mut entry.tries, 1) == 0 {
                     tracing::info!(target: LOG_TARGET, transactional_id = &**id, "transaction timed out");
                 }
-                let step = decide::abort(stored, given);
-                self.take_step(id, entry, step);
+                let decision = decide::abort(stored, input);
+                self.apply_decision(id, entry, decision);
             }
             (stored, Some(first)) => {
-                let step = decide::decide(stored.as_ref(), &first.ask, given);
-                self.take_step(id, entry, step);
+                let decision = decide::decide(stored.as_ref(), &first.request, input);
+                self.apply_decision(id, entry, decision);
             }
             (Some(_), None) if is_due => self.write(id, entry, None, None),
             (_, None) => return false,
@@ -249,26 +252,26 @@ impl Runtime {
         true
     }
 
-    fn take_step(&mut self, id: &Arc<str>, entry: &mut Entry, step: Step) {
+    fn apply_decision(&mut self, id: &Arc<str>, entry: &mut Entry, decision: Decision) {
         let mut first = || entry.waiting.pop_front().expect("a request was decided").token;
-        match step {
-            Step::Answer(result) => self.reply(first(), result, false),
-            Step::Write(next) => {
+        match decision {
+            Decision::Respond(result) => self.reply(first(), result, false),
+            Decision::Write(next) => {
                 let token = first();
                 self.write(id, entry, Some(next), Some(token));
             }
-            Step::AbortFirst(next) => self.write(id, entry, Some(next), None),
-            Step::NeedsId => {
-                entry.busy = Some(Busy::AllocatingProducerId);
+            Decision::AbortFirst(next) => self.write(id, entry, Some(next), None),
+            Decision::NeedsId => {
+                entry.in_flight = Some(InFlight::AllocatingProducerId);
                 self.orders.push_back(Order::ProducerId { id: id.clone() });
             }
         }
     }
 
-    /// Orders the markers that a decided transaction lacks, or completes it.
+    /// Requests the missing markers of a prepared transaction, or completes it if there are none.
     fn finish(&mut self, id: &Arc<str>, entry: &mut Entry) {
         let decided = entry.stored.as_ref().expect("it is prepared");
-        if entry.unmarked.is_empty() {
+        if entry.pending_markers.is_empty() {
             let complete = decided.completed(self.now.wall_ms);
             self.append(id, Some(&complete), None);
             return entry.set(Some(complete), &self.config, self.now);
@@ -276,22 +279,22 @@ impl Runtime {
         self.orders.push_back(Order::Markers {
             id: id.clone(),
             producer: match is_planted(Bug::MarkersNameNextId) {
-                true => decided.successor(),
+                true => decided.next_producer(),
                 false => decided.producer,
             },
             commits: decided.status == Status::PrepareCommit,
             bumps_epoch: decided.bumps_epoch,
             decided_ms: decided.updated_ms,
-            partitions: entry.unmarked.clone(),
+            partitions: entry.pending_markers.clone(),
         });
-        entry.busy = Some(Busy::WritingMarkers);
+        entry.in_flight = Some(InFlight::WritingMarkers);
     }
 
     fn write(&mut self, id: &Arc<str>, entry: &mut Entry, next: Option<Transaction>, token: Option<Token>) {
-        // It may be in the record, and serves once.
+        // The record may use the allocated producer id, which must never be reused.
         entry.new_id = None;
         self.append(id, next.as_ref(), Some(id.clone()));
-        entry.busy = Some(Busy::Writing {
+        entry.in_flight = Some(InFlight::Writing {
             next: next.map(Box::new),
             token,
         });
@@ -307,15 +310,15 @@ impl Runtime {
         });
     }
 
-    /// What was under way has failed: who waits is told, and the coordinator's own act is put off.
-    pub(super) fn failed(&mut self, entry: &mut Entry, error: ResponseError) {
+    /// After a failed operation, rejects the queued requests and delays the next automatic action.
+    pub(super) fn on_failure(&mut self, entry: &mut Entry, error: ResponseError) {
         for waiting in entry.waiting.drain(..) {
-            self.refuse(waiting.token, error);
+            self.reject(waiting.token, error);
         }
-        entry.due_ms = entry.due_ms.max(self.now.monotonic_ms.saturating_add(LONGEST_PAUSE_MS));
+        entry.due_ms = entry.due_ms.max(self.now.monotonic_ms.saturating_add(MAX_BACKOFF_MS));
     }
 
-    pub(super) fn refuse(&mut self, token: Token, error: ResponseError) {
+    pub(super) fn reject(&mut self, token: Token, error: ResponseError) {
         self.reply(token, Err(error), false);
     }
 
@@ -326,12 +329,12 @@ impl Runtime {
 }
 
 impl TransactionConfig {
-    /// What is wrong with a request whatever its id has stored, and wherever.
+    /// Validates a request independently of any stored state.
     ///
     /// # Errors
     /// INVALID_REQUEST for the id, INVALID_TRANSACTION_TIMEOUT.
-    pub fn check(&self, id: &str, ask: &TransactionRequest) -> Result<(), ResponseError> {
-        match ask {
+    pub fn check(&self, id: &str, request: &TransactionRequest) -> Result<(), ResponseError> {
+        match request {
             _ if id.is_empty() || id.len() > record::MAX_ID_BYTES => Err(ResponseError::InvalidRequest),
             TransactionRequest::Init { timeout_ms, .. } if !(1..=self.max_timeout_ms).contains(timeout_ms) => {
                 Err(ResponseError::InvalidTransactionTimeout)

@@ -1,12 +1,12 @@
-//! What is known of one transactional id.
+//! The state of one transactional id.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Partitions, by the names of their topics.
+/// A set of (topic name, partition index) pairs.
 pub type Partitions = BTreeSet<(Arc<str>, i32)>;
 
-/// The same, each topic once with its partitions.
+/// Groups partitions by topic.
 pub fn by_topic(partitions: &Partitions) -> Vec<(&Arc<str>, Vec<i32>)> {
     let mut topics: Vec<(&Arc<str>, Vec<i32>)> = Vec::new();
     for (topic, index) in partitions {
@@ -18,17 +18,15 @@ pub fn by_topic(partitions: &Partitions) -> Vec<(&Arc<str>, Vec<i32>)> {
     topics
 }
 
-/// Who may write under a transactional id.
+/// A producer id and epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
-    /// The producer id.
     pub id: i64,
-    /// Its epoch.
     pub epoch: i16,
 }
 
 impl Producer {
-    /// The last epoch that a client is given. The one after it is kept for the markers that fence it.
+    /// The highest epoch given to a client. The next one is reserved for the markers that fence it.
     pub const LAST_EPOCH: i16 = i16::MAX - 1;
 
     /// A producer id in its first epoch.
@@ -36,7 +34,7 @@ impl Producer {
         Producer { id, epoch: 0 }
     }
 
-    /// Whether the next producer needs another id.
+    /// Whether the epochs are used up, so that a new producer id is needed.
     pub(super) fn is_exhausted(self) -> bool {
         self.epoch >= Self::LAST_EPOCH
     }
@@ -50,25 +48,25 @@ impl Producer {
     }
 }
 
-/// How far the last transaction of an id has come. The numbers are those of the records.
+/// The state of an id's latest transaction. The discriminants are the values stored in records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Status {
-    /// The producer has begun none.
+    /// The producer has not started a transaction.
     Empty = 0,
-    /// It is open.
+    /// The transaction is open.
     Ongoing = 1,
-    /// It is committed, and markers are being written.
+    /// The commit is decided, and markers are being written.
     PrepareCommit = 2,
-    /// It is aborted, and markers are being written.
+    /// The abort is decided, and markers are being written.
     PrepareAbort = 3,
-    /// It is committed in all its partitions.
+    /// All partitions have the commit marker.
     CompleteCommit = 4,
-    /// It is aborted in all its partitions.
+    /// All partitions have the abort marker.
     CompleteAbort = 5,
 }
 
 impl Status {
-    /// All of them, by their numbers.
+    /// All states, indexed by discriminant.
     pub const ALL: [Status; 6] = [
         Status::Empty,
         Status::Ongoing,
@@ -78,7 +76,7 @@ impl Status {
         Status::CompleteAbort,
     ];
 
-    /// As Kafka calls it.
+    /// Kafka's name for the state.
     pub fn name(self) -> &'static str {
         match self {
             Status::Empty => "Empty",
@@ -90,7 +88,7 @@ impl Status {
         }
     }
 
-    /// Whether it is decided, and markers are owed.
+    /// Whether the outcome is decided but markers are still pending.
     pub(super) fn is_prepared(self) -> bool {
         matches!(self, Status::PrepareCommit | Status::PrepareAbort)
     }
@@ -99,28 +97,28 @@ impl Status {
 /// A transactional id's producer and last transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
-    /// The producer; while markers are owed, the one that they name.
+    /// The current producer. In a Prepare state, the id and epoch that the markers carry.
     pub producer: Producer,
-    /// The producer that it was made of by its own request, or by a time-out: if that one asks, it has missed an answer, and is no zombie.
+    /// The producer before an epoch bump caused by its own request or a timeout. A request from it means a missed
+    /// response, not a zombie.
     pub(super) previous: Option<Producer>,
-    /// The producer id that takes over when the markers are written, for the epochs are used up.
+    /// The producer id to use after the markers are written, if the epochs are exhausted.
     pub(super) next_id: Option<i64>,
     /// `transaction.timeout.ms`.
     pub timeout_ms: i32,
-    /// How far it has come.
     pub status: Status,
-    /// Where it may have written; none once it is complete.
+    /// The partitions in the transaction; empty after it completes.
     pub partitions: Partitions,
-    /// When it began, on the wall clock; −1 where none has.
+    /// Wall-clock start of the transaction; −1 if there is none.
     pub started_ms: i64,
-    /// When it was changed last, on the wall clock.
+    /// Wall-clock time of the last change.
     pub updated_ms: i64,
-    /// Whether its end takes an epoch (version 2 of transactions).
+    /// Whether EndTxn bumps the epoch (transaction version 2).
     pub(super) bumps_epoch: bool,
 }
 
 impl Transaction {
-    /// A producer that has begun nothing.
+    /// The state of a producer that has not started a transaction.
     pub(super) fn empty(producer: Producer, previous: Option<Producer>, timeout_ms: i32, now_ms: i64) -> Self {
         Transaction {
             producer,
@@ -135,12 +133,12 @@ impl Transaction {
         }
     }
 
-    /// Who goes on once the markers are written.
-    pub(super) fn successor(&self) -> Producer {
+    /// The producer id and epoch to use after the markers are written.
+    pub(super) fn next_producer(&self) -> Producer {
         self.next_id.map_or(self.producer, Producer::first)
     }
 
-    /// The same when all its markers are written.
+    /// Returns the state after all markers are written.
     pub(super) fn completed(&self, now_ms: i64) -> Self {
         let status = match self.status {
             Status::PrepareCommit => Status::CompleteCommit,
@@ -148,7 +146,7 @@ impl Transaction {
             other => unreachable!("a transaction is completed in the state {other:?}"),
         };
         Transaction {
-            producer: self.successor(),
+            producer: self.next_producer(),
             next_id: None,
             status,
             partitions: Partitions::new(),

@@ -19,14 +19,14 @@ fn with_open_transaction(bumps_epoch: bool) -> (Rig, Producer) {
 }
 
 #[test]
-fn no_marker_is_ordered_and_no_client_told_before_the_decision_is_committed() {
+fn markers_and_response_wait_for_prepare_record_commit() {
     let (mut rig, producer) = with_open_transaction(true);
     let token = rig.ask(end(producer, true, true));
     assert!(rig.orders.is_empty() && rig.reply(token).is_none());
     rig.commit();
     assert_eq!(rig.reply(token), Some(Ok(producer.bumped())));
     assert_eq!((rig.status(), rig.orders.len()), (Status::PrepareCommit, 1));
-    rig.settle();
+    rig.run_until_idle();
     assert_eq!(
         rig.markers,
         [(producer.bumped(), true, 0), (producer.bumped(), true, 1)]
@@ -35,27 +35,27 @@ fn no_marker_is_ordered_and_no_client_told_before_the_decision_is_committed() {
 }
 
 #[test]
-fn the_next_transaction_waits_for_the_markers_and_not_for_the_record_of_their_end() {
+fn next_transaction_waits_for_markers_but_not_complete_record() {
     let (mut rig, producer) = with_open_transaction(true);
     rig.ask(end(producer, true, true));
     rig.commit();
     let next = rig.ask(add(producer.bumped(), &[2], true));
     assert!(rig.appends.is_empty());
-    rig.carry_out(|_| true);
+    rig.execute_order(|_| true);
     assert_eq!(rig.appends.len(), 2, "one flush takes both");
-    rig.settle();
+    rig.run_until_idle();
     assert_eq!(rig.reply(next), Some(Ok(producer.bumped())));
 }
 
 #[test]
-fn a_marker_is_ordered_until_it_is_written_and_who_waits_is_told_to_ask_again() {
+fn markers_are_retried_while_requests_get_concurrent_transactions() {
     let (mut rig, producer) = with_open_transaction(false);
     rig.ask(end(producer, false, false));
     rig.commit();
     let next = rig.ask(add(producer, &[2], false));
     for _ in 0..10 {
-        rig.carry_out(|index| index == 0);
-        rig.pass(320);
+        rig.execute_order(|index| index == 0);
+        rig.advance(320);
     }
     assert_eq!(rig.markers, [(producer, false, 0)]);
     let later = rig.ask(add(producer, &[2], false));
@@ -64,12 +64,12 @@ fn a_marker_is_ordered_until_it_is_written_and_who_waits_is_told_to_ask_again() 
         (rig.status(), rig.reply(next)),
         (Status::PrepareAbort, Some(Err(ConcurrentTransactions)))
     );
-    rig.settle();
+    rig.run_until_idle();
     assert_eq!((rig.status(), rig.markers.len()), (Status::CompleteAbort, 2));
 }
 
 #[test]
-fn a_late_end_of_version_2_does_not_reach_the_next_transaction() {
+fn late_v2_end_txn_does_not_end_next_transaction() {
     let (mut rig, first) = with_open_transaction(true);
     let second = rig.call(end(first, true, true)).unwrap();
     assert_eq!(rig.call(end(first, true, true)), Ok(second), "a repeat");
@@ -80,25 +80,25 @@ fn a_late_end_of_version_2_does_not_reach_the_next_transaction() {
 }
 
 #[test]
-fn a_new_producer_aborts_what_is_open_and_the_old_one_cannot_return() {
+fn init_producer_id_aborts_open_transaction_and_fences_old_producer() {
     let (mut rig, zombie) = with_open_transaction(false);
     let successor = rig.call(init(None)).unwrap();
     assert_eq!(successor, zombie.bumped().bumped());
     assert_eq!(rig.markers, [(zombie.bumped(), false, 0), (zombie.bumped(), false, 1)]);
     rig.call(add(successor, &[0], false)).unwrap();
-    for ask in [
+    for request in [
         init(Some(zombie)),
         add(zombie, &[0], false),
         end(zombie, true, false),
         end(zombie, false, true),
     ] {
-        assert_eq!(rig.call(ask), Err(ProducerFenced));
+        assert_eq!(rig.call(request), Err(ProducerFenced));
     }
     assert_eq!(rig.status(), Status::Ongoing);
 }
 
 #[test]
-fn an_idle_zombie_does_not_learn_the_epoch_of_an_older_client() {
+fn zombie_v2_end_txn_is_not_treated_as_retry_of_v1_end_txn() {
     let mut rig = Rig::new();
     let (zombie, successor) = (rig.call(init(None)).unwrap(), rig.call(init(None)).unwrap());
     rig.call(add(successor, &[0], false)).unwrap();
@@ -107,14 +107,14 @@ fn an_idle_zombie_does_not_learn_the_epoch_of_an_older_client() {
 }
 
 #[test]
-fn a_transaction_times_out_from_its_beginning_and_its_producer_can_go_on() {
+fn timeout_counts_from_transaction_start_and_producer_can_reinitialize() {
     let (mut rig, producer) = with_open_transaction(false);
-    rig.pass(TIMEOUT_MS - 1);
+    rig.advance(TIMEOUT_MS - 1);
     rig.call(add(producer, &[2], false)).unwrap();
-    // The wall clock has no say.
+    // The timeout does not depend on the wall clock.
     rig.now.wall_ms -= 3_600_000;
-    rig.pass(1);
-    rig.settle();
+    rig.advance(1);
+    rig.run_until_idle();
     assert_eq!((rig.status(), rig.markers.len()), (Status::CompleteAbort, 3));
     assert_eq!(rig.call(end(producer, true, false)), Err(ProducerFenced));
     rig.reload(false);
@@ -122,22 +122,22 @@ fn a_transaction_times_out_from_its_beginning_and_its_producer_can_go_on() {
 }
 
 #[test]
-fn a_loaded_transaction_keeps_its_time_but_for_a_grace() {
+fn loaded_transaction_keeps_remaining_timeout_with_minimum_grace() {
     let grace_ms = TransactionConfig::default().grace_ms;
     for (away_ms, left_ms) in [(1_000, TIMEOUT_MS - 1_000), (10 * TIMEOUT_MS, grace_ms)] {
         let (mut rig, _) = with_open_transaction(true);
         rig.now.wall_ms += away_ms as i64;
         rig.reload(true);
-        rig.pass(left_ms - 1);
+        rig.advance(left_ms - 1);
         assert!(rig.appends.is_empty());
-        rig.pass(1);
-        rig.settle();
+        rig.advance(1);
+        rig.run_until_idle();
         assert_eq!(rig.status(), Status::CompleteAbort);
     }
 }
 
 #[test]
-fn a_transaction_loaded_without_an_agreed_time_gets_its_whole_timeout() {
+fn loaded_transaction_gets_full_timeout_without_clock_agreement() {
     let (mut rig, _) = with_open_transaction(true);
     rig.now.wall_ms += 10 * TIMEOUT_MS as i64;
     rig.shard.set_time_agreed(false);
@@ -146,7 +146,7 @@ fn a_transaction_loaded_without_an_agreed_time_gets_its_whole_timeout() {
 }
 
 #[test]
-fn the_last_epoch_ends_in_a_new_producer_id() {
+fn epoch_exhaustion_allocates_new_producer_id() {
     let last = Producer {
         id: 7,
         epoch: Producer::LAST_EPOCH,
@@ -155,11 +155,11 @@ fn the_last_epoch_ends_in_a_new_producer_id() {
     let mut rig = at_last_epoch();
     rig.call(add(last, &[0], true)).unwrap();
     let ended = rig.ask(end(last, true, true));
-    rig.carry_out(|_| true);
+    rig.execute_order(|_| true);
     rig.commit();
     let next = rig.reply(ended).unwrap().unwrap();
     assert_eq!(next, Producer::first(rig::FIRST_ID));
-    // Another coordinator goes on with the same one.
+    // A new coordinator returns the same new producer id.
     rig.reload(false);
     assert_eq!(rig.call(end(last, true, true)), Ok(next));
     assert_eq!(rig.markers, [(last.bumped(), true, 0)]);
@@ -175,13 +175,13 @@ fn the_last_epoch_ends_in_a_new_producer_id() {
 }
 
 #[test]
-fn an_idle_id_expires_and_holds_nothing_then() {
+fn idle_transactional_id_expires_and_frees_memory() {
     let (mut rig, producer) = with_open_transaction(false);
     rig.call(end(producer, true, false)).unwrap();
-    rig.pass(TransactionConfig::default().id_expiration_ms - 1);
+    rig.advance(TransactionConfig::default().id_expiration_ms - 1);
     assert!(rig.appends.is_empty() && rig.shard.weight() > 0);
-    rig.pass(1);
-    rig.settle();
+    rig.advance(1);
+    rig.run_until_idle();
     assert_eq!((rig.shard.weight(), rig.shard.next_deadline()), (0, None));
     assert_eq!(rig.call(add(producer, &[0], false)), Err(InvalidProducerIdMapping));
     rig.reload(false);
@@ -189,12 +189,12 @@ fn an_idle_id_expires_and_holds_nothing_then() {
 }
 
 #[test]
-fn a_record_that_is_not_written_changes_nothing() {
+fn failed_append_leaves_state_unchanged() {
     let (mut rig, producer) = with_open_transaction(true);
-    let (ended, behind) = (rig.ask(end(producer, true, true)), rig.ask(init(None)));
+    let (ended, queued) = (rig.ask(end(producer, true, true)), rig.ask(init(None)));
     rig.fail(NotEnoughReplicas);
     let refused = Some(Err(CoordinatorNotAvailable));
-    assert_eq!((rig.reply(ended), rig.reply(behind)), (refused, refused));
+    assert_eq!((rig.reply(ended), rig.reply(queued)), (refused, refused));
     assert_eq!(rig.status(), Status::Ongoing);
     let lost = rig.ask(end(producer, true, true));
     rig.reload(false);
@@ -205,7 +205,7 @@ fn a_record_that_is_not_written_changes_nothing() {
 }
 
 #[test]
-fn only_listed_partitions_of_an_open_transaction_are_vouched_for() {
+fn verifies_only_partitions_added_to_open_transaction() {
     let (mut rig, producer) = with_open_transaction(false);
     let unlisted = |rig: &mut Rig| {
         let partitions = partitions(&[1, 2]);
@@ -220,22 +220,22 @@ fn only_listed_partitions_of_an_open_transaction_are_vouched_for() {
 }
 
 #[test]
-fn what_no_record_could_hold_is_refused() {
+fn rejects_invalid_transactional_id_and_timeout() {
     let config = TransactionConfig::default();
     for id in [String::new(), "x".repeat(32_768)] {
         assert_eq!(config.check(&id, &init(None)), Err(InvalidRequest));
     }
     for timeout_ms in [0, -1, config.max_timeout_ms + 1] {
-        let ask = TransactionRequest::Init {
+        let request = TransactionRequest::Init {
             timeout_ms,
             known: None,
         };
-        assert_eq!(config.check(ID, &ask), Err(InvalidTransactionTimeout));
+        assert_eq!(config.check(ID, &request), Err(InvalidTransactionTimeout));
     }
 }
 
 #[test]
-fn records_are_read_back_and_those_of_version_0_too() {
+fn records_round_trip_and_version_0_decodes() {
     let producer = Producer { id: 1, epoch: 2 };
     let mut stored = Transaction::empty(producer, None, 3, 4);
     (stored.status, stored.started_ms) = (Status::PrepareAbort, 5);

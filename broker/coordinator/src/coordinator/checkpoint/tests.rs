@@ -1,26 +1,26 @@
 use super::*;
 
-const WRITTEN: LastCheckpoint = LastCheckpoint {
+const LAST_CHECKPOINT: LastCheckpoint = LastCheckpoint {
     applied: 50_000,
     bytes: 1 << 20,
     log_bytes: 500 << 20,
     is_outdated: false,
 };
 
-fn is_due(written: LastCheckpoint, applied: i64, log_bytes: u64, first_uncleaned: i64) -> bool {
-    let mut written = written;
-    written.heed(log_bytes, first_uncleaned);
-    written.is_due(applied, log_bytes)
+fn is_due(last: LastCheckpoint, applied: i64, log_bytes: u64, first_uncleaned: i64) -> bool {
+    let mut last = last;
+    last.adjust_for_compaction(log_bytes, first_uncleaned);
+    last.is_due(applied, log_bytes)
 }
 
 #[test]
-fn a_checkpoint_that_the_cleaner_has_passed_is_replaced() {
-    assert!(!is_due(WRITTEN, 50_100, 500 << 20, 0));
+fn checkpoint_is_rewritten_after_compaction_passes_it() {
+    assert!(!is_due(LAST_CHECKPOINT, 50_100, 500 << 20, 0));
     assert!(
-        !is_due(WRITTEN, 50_100, 500 << 20, 50_000),
+        !is_due(LAST_CHECKPOINT, 50_100, 500 << 20, 50_000),
         "what was cleaned lies below"
     );
-    assert!(is_due(WRITTEN, 50_100, 10 << 20, 50_001));
+    assert!(is_due(LAST_CHECKPOINT, 50_100, 10 << 20, 50_001));
     assert!(
         !is_due(LastCheckpoint::default(), 60, 31 << 20, 50),
         "there is too little for one"
@@ -30,19 +30,19 @@ fn a_checkpoint_that_the_cleaner_has_passed_is_replaced() {
 }
 
 #[test]
-fn bytes_count_from_the_least_that_the_cleaner_has_left() {
-    let mut written = WRITTEN;
-    written.heed(10 << 20, 40_000);
-    assert!(!written.is_due(50_100, 10 << 20));
-    written.heed(41 << 20, 40_000);
-    assert!(!written.is_due(50_100, 41 << 20));
-    written.heed(42 << 20, 40_000);
-    assert!(written.is_due(50_100, 42 << 20));
+fn log_growth_is_measured_from_size_after_compaction() {
+    let mut last = LAST_CHECKPOINT;
+    last.adjust_for_compaction(10 << 20, 40_000);
+    assert!(!last.is_due(50_100, 10 << 20));
+    last.adjust_for_compaction(41 << 20, 40_000);
+    assert!(!last.is_due(50_100, 41 << 20));
+    last.adjust_for_compaction(42 << 20, 40_000);
+    assert!(last.is_due(50_100, 42 << 20));
 }
 
 #[test]
-fn groups_whose_times_have_changed_are_written_anew() {
-    let mut written = WRITTEN;
-    written.is_outdated = true;
-    assert!(written.is_due(50_000, 500 << 20));
+fn outdated_checkpoint_is_due_without_new_records() {
+    let mut last = LAST_CHECKPOINT;
+    last.is_outdated = true;
+    assert!(last.is_due(50_000, 500 << 20));
 }

@@ -1,7 +1,7 @@
-//! What a member has to do in time.
+//! Session and rebalance deadlines of group members.
 //!
-//! Invariant: a member has one timer, which fires at or before the first of its deadlines. A deadline that is put off
-//! leaves the timer alone, so a heartbeat does not touch the queue of timers.
+//! Invariant: a member has one timer, which fires at or before its earliest deadline. Extending a deadline does not
+//! reschedule the timer, so a heartbeat does not touch the timer queue.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,17 +14,17 @@ const LOG_TARGET: &str = "broker::group::assigned::deadlines";
 /// What a member must do before a deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DeadlineKind {
-    /// Any sign of life.
+    /// Send any request that keeps the session alive.
     Heartbeat,
-    /// That it gives up partitions.
+    /// Acknowledge the revocation of partitions.
     Revoke,
-    /// Of a classic member: its JoinGroup.
+    /// Send JoinGroup (classic members only).
     Join,
-    /// Of a classic member: its SyncGroup.
+    /// Send SyncGroup (classic members only).
     Sync,
 }
 
-const DUTIES: [DeadlineKind; 4] = [
+const DEADLINE_KINDS: [DeadlineKind; 4] = [
     DeadlineKind::Heartbeat,
     DeadlineKind::Revoke,
     DeadlineKind::Join,
@@ -36,64 +36,62 @@ const DUTIES: [DeadlineKind; 4] = [
 pub(crate) struct Deadlines {
     group: Arc<str>,
     member: Arc<str>,
-    due_ms: [Option<u64>; DUTIES.len()],
+    due_ms: [Option<u64>; DEADLINE_KINDS.len()],
     timer: Option<(u64, TimerKey)>,
 }
 
 impl Deadlines {
-    /// None yet.
     pub(crate) fn new(group: &Arc<str>, member: &Arc<str>) -> Self {
         Self {
             group: Arc::clone(group),
             member: Arc::clone(member),
-            due_ms: [None; DUTIES.len()],
+            due_ms: [None; DEADLINE_KINDS.len()],
             timer: None,
         }
     }
 
-    /// The member has so long from now.
-    pub(crate) fn set(&mut self, duty: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
+    /// Sets a deadline `within_ms` from now.
+    pub(crate) fn set(&mut self, kind: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
         let due_ms = runtime.now.monotonic_ms.saturating_add(within_ms);
-        self.due_ms[duty as usize] = Some(due_ms);
-        self.ring_by(due_ms, runtime);
+        self.due_ms[kind as usize] = Some(due_ms);
+        self.arm_timer(due_ms, runtime);
     }
 
-    /// The same, unless it has been given a time already.
-    pub(crate) fn set_once(&mut self, duty: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
-        if self.due_ms[duty as usize].is_none() {
-            self.set(duty, within_ms, runtime);
+    /// Like `set`, but keeps an existing deadline.
+    pub(crate) fn set_once(&mut self, kind: DeadlineKind, within_ms: u64, runtime: &mut Runtime) {
+        if self.due_ms[kind as usize].is_none() {
+            self.set(kind, within_ms, runtime);
         }
     }
 
-    /// It is done, or not needed any more.
-    pub(crate) fn clear(&mut self, duty: DeadlineKind) {
-        self.due_ms[duty as usize] = None;
+    pub(crate) fn clear(&mut self, kind: DeadlineKind) {
+        self.due_ms[kind as usize] = None;
     }
 
-    /// The timer has fired: whether the member has failed to do something, which is logged. Where not, the timer is set again.
-    pub(crate) fn has_missed_one(&mut self, runtime: &mut Runtime) -> bool {
+    /// Called when the timer fires. Logs and returns true if a deadline has passed; otherwise reschedules the timer.
+    pub(crate) fn check_expired(&mut self, runtime: &mut Runtime) -> bool {
         self.timer = None;
-        let set = DUTIES
+        let set = DEADLINE_KINDS
             .iter()
-            .filter_map(|&duty| Some((self.due_ms[duty as usize]?, duty)));
-        let Some((due_ms, duty)) = set.min_by_key(|(due_ms, _)| *due_ms) else {
+            .filter_map(|&kind| Some((self.due_ms[kind as usize]?, kind)));
+        let Some((due_ms, kind)) = set.min_by_key(|(due_ms, _)| *due_ms) else {
             return false;
         };
         if due_ms > runtime.now.monotonic_ms {
-            self.ring_by(due_ms, runtime);
+            self.arm_timer(due_ms, runtime);
             return false;
         }
-        tracing::info!(target: LOG_TARGET, group = &*self.group, member = &*self.member, missed = ?duty, "member timed out");
+        tracing::info!(target: LOG_TARGET, group = &*self.group, member = &*self.member, missed = ?kind, "member timed out");
         true
     }
 
-    /// The member is gone.
+    /// Cancels the member's timer.
     pub(crate) fn cancel(&mut self, runtime: &mut Runtime) {
         runtime.timers.cancel(self.timer.take().map(|(_, key)| key));
     }
 
-    fn ring_by(&mut self, due_ms: u64, runtime: &mut Runtime) {
-        if self.timer.is_some_and(|(rings_ms, _)| rings_ms <= due_ms) {
+    fn arm_timer(&mut self, due_ms: u64, runtime: &mut Runtime) {
+        if self.timer.is_some_and(|(fires_ms, _)| fires_ms <= due_ms) {
             return;
         }
         self.cancel(runtime);
@@ -105,15 +103,15 @@ impl Deadlines {
     }
 }
 
-/// A group was made anew: those of its members that it had `before`, too, go on with the time that they had.
-pub(crate) fn take_over<M>(
+/// Moves the deadlines from the `previous` members to the same members of a rebuilt group.
+pub(crate) fn carry_over<M>(
     members: &mut BTreeMap<Arc<str>, M>,
-    before: &mut BTreeMap<Arc<str>, M>,
+    previous: &mut BTreeMap<Arc<str>, M>,
     deadlines: fn(&mut M) -> &mut Deadlines,
 ) {
     for (id, member) in members {
-        if let Some(before) = before.get_mut(id) {
-            std::mem::swap(deadlines(member), deadlines(before));
+        if let Some(previous) = previous.get_mut(id) {
+            std::mem::swap(deadlines(member), deadlines(previous));
         }
     }
 }

@@ -1,6 +1,6 @@
-//! The epochs of a group, of its targets and of its members, and how far a member has come in one.
+//! Group, target assignment and member epochs, and a member's reconciliation state.
 //!
-//! Invariant: the epoch that follows another is positive, for members join and leave with the others.
+//! Invariant: a bumped epoch is always positive, because zero and negative epochs mean joining and leaving.
 
 use std::fmt;
 
@@ -8,96 +8,98 @@ use kafka_protocol::ResponseError;
 
 use crate::group::group_error::GroupError;
 
-/// The epoch of a group in which nothing has happened yet.
+/// The epoch of a new group.
 pub(crate) const FIRST_EPOCH: i32 = 1;
 /// The epoch with which a member joins.
 pub(crate) const JOINING_EPOCH: i32 = 0;
 /// The epoch with which a member leaves.
 pub(crate) const LEAVING_EPOCH: i32 = -1;
-/// The epoch of a static member that has left, and will come back.
-pub(crate) const AWAY_EPOCH: i32 = -2;
+/// The epoch of a static member that has left temporarily.
+pub(crate) const STATIC_LEAVE_EPOCH: i32 = -2;
 
-/// For which of a group's epochs its targets were made, and when.
+/// The group epoch for which the target assignment was computed, and when.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct TargetEpoch {
     pub(crate) number: i32,
-    /// Wall clock; 0 where nobody knows.
-    pub(crate) made_ms: i64,
+    /// Wall clock; 0 if unknown.
+    pub(crate) computed_ms: i64,
 }
 
-/// Where a member stands on the way to its target, in a group whose members hold things alone.
+/// A member's reconciliation state, in group types that assign partitions or tasks exclusively.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Progress {
-    /// It holds the target of its epoch.
+pub(crate) enum MemberState {
+    /// The member owns the target assignment of its epoch.
     #[default]
     Stable,
-    /// It stays in its epoch until it has given up what is not its any more.
+    /// The member stays in its epoch until it acknowledges the revocation.
     Revoking,
-    /// Others still hold some of its target.
+    /// Other members still own part of this member's target assignment.
     Waiting,
 }
 
-/// The group's epoch that follows this one.
+/// Returns the next group epoch, wrapping around to `FIRST_EPOCH`.
 pub(crate) fn epoch_after(epoch: i32) -> i32 {
     epoch.checked_add(1).filter(|next| *next > 0).unwrap_or(FIRST_EPOCH)
 }
 
-/// Lets a member through that says its epoch. So is one that says the previous one, for it may have missed an answer, if it
-/// `claims_only_its_own`.
+/// Accepts the member's current epoch. Also accepts the previous epoch, because a response may have been lost, if the
+/// member `owns_only_assigned`.
 ///
 /// # Errors
-/// FENCED_MEMBER_EPOCH, which says that the member has to do `remedy`.
+/// FENCED_MEMBER_EPOCH, with a message that tells the member to do `remedy`.
 pub(crate) fn check_member_epoch(
-    said: i32,
+    received: i32,
     (own, previous): (i32, i32),
-    claims_only_its_own: impl FnOnce() -> bool,
+    owns_only_assigned: impl FnOnce() -> bool,
     remedy: &str,
 ) -> Result<(), GroupError> {
-    if said == own || (said < own && said == previous && claims_only_its_own()) {
+    if received == own || (received < own && received == previous && owns_only_assigned()) {
         return Ok(());
     }
-    let message = format!("The member epoch is {own}, but the request has {said}. The member must {remedy}.");
+    let message = format!("The member epoch is {own}, but the request has {received}. The member must {remedy}.");
     Err(GroupError::new(ResponseError::FencedMemberEpoch, message))
 }
 
 impl TargetEpoch {
-    /// Of a group in which nothing has happened yet.
+    /// The target epoch of a new group.
     pub(crate) const FIRST: Self = Self {
         number: FIRST_EPOCH,
-        made_ms: 0,
+        computed_ms: 0,
     };
 
-    /// Of targets that are made at this time.
     pub(crate) fn new(number: i32, wall_ms: i64) -> Self {
-        let made_ms = wall_ms.max(0);
-        Self { number, made_ms }
+        let computed_ms = wall_ms.max(0);
+        Self { number, computed_ms }
     }
 
-    /// Of a group that has become empty: there is nothing to assign, and its next member does not wait for the assignment interval.
-    pub(crate) fn of_empty_group(number: i32) -> Self {
-        Self { number, made_ms: 0 }
+    /// For a group that has become empty. Has no timestamp, so that the next member does not wait for the assignment
+    /// interval.
+    pub(crate) fn for_empty_group(number: i32) -> Self {
+        Self { number, computed_ms: 0 }
     }
 
-    /// Whether it is too early for the next targets. Targets from the future tell of a clock that was set back, and hold nothing up.
+    /// Whether it is too early for a new target assignment. A future timestamp means that the clock was set back, and
+    /// causes no delay.
     pub(crate) fn is_younger_than(self, interval_ms: i32, wall_ms: i64) -> bool {
-        self.made_ms != 0 && (0..interval_ms.into()).contains(&wall_ms.saturating_sub(self.made_ms))
+        self.computed_ms != 0 && (0..interval_ms.into()).contains(&wall_ms.saturating_sub(self.computed_ms))
     }
 }
 
 impl fmt::Display for TargetEpoch {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "epoch {}, made {}", self.number, self.made_ms)
+        write!(out, "epoch {}, made {}", self.number, self.computed_ms)
     }
 }
 
-impl Progress {
-    /// Whether the member's next answer is likely to tell it something; for one that holds its target, whether it `expects_another`.
-    pub(crate) fn is_settling(self, expects_another: bool) -> bool {
+impl MemberState {
+    /// Whether the next heartbeat response is likely to carry a new assignment. For a stable member that is
+    /// `expects_target`.
+    pub(crate) fn expects_assignment(self, expects_target: bool) -> bool {
         match self {
-            Progress::Stable => expects_another,
-            // It comes back by itself when it is done.
-            Progress::Revoking => false,
-            Progress::Waiting => true,
+            MemberState::Stable => expects_target,
+            // The member sends a heartbeat on its own after revoking.
+            MemberState::Revoking => false,
+            MemberState::Waiting => true,
         }
     }
 }

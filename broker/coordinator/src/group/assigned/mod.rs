@@ -1,11 +1,12 @@
-//! What is the same in all groups that the coordinator assigns for: consumer groups, share groups and streams groups.
+//! Code shared by the group types with server-side assignment: consumer, share and streams groups.
 //!
 //! ```text
 //! something changes ─▶ group epoch ─assignor─▶ targets, of that epoch ─heartbeats─▶ members, each with an epoch of its own
 //! ```
 //!
-//! `epochs` has those epochs, `timing` the intervals that can be set, `deadlines` what a member has to do in time. `heartbeat` has the
-//! steps that all heartbeats take, `offsets` says who may commit. Nothing here knows what is assigned, or how: that is each protocol's.
+//! `epochs` defines these epochs, `timing` the configurable intervals and `deadlines` the member timeouts. `heartbeat`
+//! has the steps common to all heartbeats, and `offsets` validates commits and fetches. The assignment itself is left
+//! to each protocol.
 
 pub(super) mod deadlines;
 pub(super) mod epochs;
@@ -18,7 +19,7 @@ mod tests;
 
 use std::fmt;
 
-/// The kinds of groups that the coordinator assigns for.
+/// The group types with server-side assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Family {
     /// KIP-848.
@@ -30,7 +31,7 @@ pub enum Family {
 }
 
 impl fmt::Display for Family {
-    /// As it stands in the names of properties.
+    /// Formats the group type as it appears in property names.
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         out.write_str(match self {
             Family::Consumer => "consumer",
@@ -46,9 +47,9 @@ pub(crate) enum State {
     Empty,
     /// Topics are missing, or have the wrong number of partitions.
     NotReady,
-    /// The targets are older than the group's epoch.
+    /// The target assignment is older than the group epoch.
     Assigning,
-    /// Members are on the way to their targets.
+    /// Some members have not reached their target assignment.
     Reconciling,
     Stable,
 }

@@ -7,7 +7,7 @@ use super::timing::Timing;
 const FAMILIES: [Family; 3] = [Family::Consumer, Family::Share, Family::Streams];
 
 #[test]
-fn a_family_obeys_the_properties_of_its_own_name_and_no_others() {
+fn timing_overrides_apply_only_to_their_group_type() {
     for set_for in FAMILIES {
         let empty = Image::empty("test");
         let mut builder = ImageBuilder::after(&empty);
@@ -35,7 +35,7 @@ fn a_family_obeys_the_properties_of_its_own_name_and_no_others() {
         );
         let image = builder.finish(1, 0);
         for family in FAMILIES {
-            let timing = Timing::default_of(family);
+            let timing = Timing::default_for(family);
             let found = [
                 timing.session_timeout_ms("g", &image),
                 timing.heartbeat_interval_ms("g", &image),

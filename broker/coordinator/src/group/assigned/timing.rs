@@ -1,41 +1,38 @@
-//! The intervals that each family of groups has, and what a group sets of them for itself.
+//! Timeouts and intervals of each group type, with per-group overrides.
 
 use node::metadata::image::{Image, ResourceType};
 
 use super::Family;
 
-/// The times of one family's groups, in milliseconds.
+/// The timeouts and intervals of one group type, in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
-    /// Whose they are: what stands for `<family>` below.
+    /// The group type: `<family>` in the property names below.
     pub family: Family,
     /// `group.<family>.session.timeout.ms`
     pub session_timeout: Bounded,
     /// `group.<family>.heartbeat.interval.ms`
     pub heartbeat_interval: Bounded,
-    /// `group.<family>.assignment.interval.ms`: the least time between two assignments of a group. It alone can be changed while the
-    /// broker runs.
+    /// `group.<family>.assignment.interval.ms`: the minimum time between two assignments of a group. The only setting
+    /// here that is dynamic.
     pub assignment_interval: Bounded,
     /// `weir.group.settling.heartbeat.interval.ms`: the interval of a member that has just joined, or waits for its assignment.
     pub settling_heartbeat_interval_ms: i32,
-    /// `node.id`, under which the metadata has what was set for this broker while it runs.
+    /// `node.id`, used to look up this broker's dynamic configuration.
     pub node_id: String,
 }
 
-/// A time that a group may set for itself, within the broker's bounds.
+/// A duration that a group may override, within the broker's bounds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounded {
-    /// For groups that do not.
     pub default_ms: i32,
-    /// The least.
     pub min_ms: i32,
-    /// The most.
     pub max_ms: i32,
 }
 
 impl Timing {
-    /// Kafka 4.4's defaults, which are the same for all families.
-    pub(crate) fn default_of(family: Family) -> Self {
+    /// Kafka 4.4's defaults, which are the same for all group types.
+    pub(crate) fn default_for(family: Family) -> Self {
         let bounded = |default_ms, min_ms, max_ms| Bounded {
             default_ms,
             min_ms,
@@ -57,7 +54,7 @@ impl Timing {
             Family::Share => "share.session.timeout.ms",
             Family::Streams => "streams.session.timeout.ms",
         };
-        self.session_timeout.or_default(of_group(image, group, name))
+        self.session_timeout.resolve(group_override(image, group, name))
     }
 
     pub(crate) fn heartbeat_interval_ms(&self, group: &str, image: &Image) -> i32 {
@@ -66,10 +63,10 @@ impl Timing {
             Family::Share => "share.heartbeat.interval.ms",
             Family::Streams => "streams.heartbeat.interval.ms",
         };
-        self.heartbeat_interval.or_default(of_group(image, group, name))
+        self.heartbeat_interval.resolve(group_override(image, group, name))
     }
 
-    /// What is set for the group, else for this broker, else for all brokers.
+    /// Precedence: the group's override, this broker's, then the cluster-wide default.
     pub(crate) fn assignment_interval_ms(&self, group: &str, image: &Image) -> i32 {
         let (name, brokers_name) = match self.family {
             Family::Consumer => (
@@ -79,26 +76,26 @@ impl Timing {
             Family::Share => ("share.assignment.interval.ms", "group.share.assignment.interval.ms"),
             Family::Streams => ("streams.assignment.interval.ms", "group.streams.assignment.interval.ms"),
         };
-        let of_broker = |id: &str| number(image, ResourceType::Broker, id, brokers_name);
-        let set = of_group(image, group, name)
+        let of_broker = |id: &str| int_override(image, ResourceType::Broker, id, brokers_name);
+        let set = group_override(image, group, name)
             .or_else(|| of_broker(&self.node_id))
             .or_else(|| of_broker(""));
-        self.assignment_interval.or_default(set)
+        self.assignment_interval.resolve(set)
     }
 }
 
 impl Bounded {
-    /// What was set may be older than the bounds.
-    fn or_default(self, set_ms: Option<i32>) -> i32 {
+    /// Clamps an override, which may predate the current bounds. Returns the default if there is none.
+    fn resolve(self, set_ms: Option<i32>) -> i32 {
         set_ms.map_or(self.default_ms, |set_ms| set_ms.max(self.min_ms).min(self.max_ms))
     }
 }
 
-/// A number that a group has set for itself.
-pub(crate) fn of_group(image: &Image, group: &str, name: &str) -> Option<i32> {
-    number(image, ResourceType::Group, group, name)
+/// Returns an integer from the group's dynamic configuration.
+pub(crate) fn group_override(image: &Image, group: &str, name: &str) -> Option<i32> {
+    int_override(image, ResourceType::Group, group, name)
 }
 
-fn number(image: &Image, kind: ResourceType, resource: &str, name: &str) -> Option<i32> {
+fn int_override(image: &Image, kind: ResourceType, resource: &str, name: &str) -> Option<i32> {
     image.overrides(kind, resource).get(name)?.trim().parse().ok()
 }

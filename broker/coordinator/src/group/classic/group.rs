@@ -6,8 +6,9 @@
 //!   └────nobody left──┘        └──── a member joins, leaves, is lost, or changes its metadata ───────┘
 //! ```
 //!
-//! Invariants: `awaiting_join` counts the members with a join request waiting; `protocol_support` how many members know
-//! each protocol; the leader is a member, except while the group is Empty; a static member's instance id leads to it.
+//! Invariants: `awaiting_join` counts the members with a pending JoinGroup; `protocol_support` counts the members that
+//! support each protocol; the leader is a member unless the group is Empty; `static_members` maps each instance id to
+//! its member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +24,7 @@ use crate::group::records::{GroupMetadata, MemberMetadata};
 use crate::group::runtime::Token;
 use crate::group::timers::TimerKey;
 
-/// The states of a classic group that exists. Dead is what a group that does not is described as.
+/// The states of an existing classic group. Kafka's Dead state is only reported, for groups that do not exist.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum State {
     Empty,
@@ -33,7 +34,7 @@ pub(crate) enum State {
 }
 
 impl State {
-    /// As ListGroups and DescribeGroups say it.
+    /// The name in ListGroups and DescribeGroups responses.
     pub(crate) fn name(self) -> &'static str {
         match self {
             State::Empty => "Empty",
@@ -44,13 +45,12 @@ impl State {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct ClassicGroup {
     pub(crate) id: Arc<str>,
     state: State,
     previous_state: State,
-    /// When the group came into its state, wall clock. Absent where an old record did not say.
+    /// Wall-clock time of the last state change. `None` if loaded from an old record version.
     state_timestamp_ms: Option<i64>,
     pub(crate) generation: i32,
     pub(crate) protocol_type: Option<Arc<str>>,
@@ -58,37 +58,37 @@ pub(crate) struct ClassicGroup {
     pub(crate) leader: Option<Arc<str>>,
     members: BTreeMap<Arc<str>, Member>,
     static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// Ids that were handed out (KIP-394) and are not used yet.
+    /// Member ids issued with MEMBER_ID_REQUIRED (KIP-394) that have not joined yet.
     pub(crate) pending_joins: BTreeMap<Arc<str>, PendingJoin>,
-    /// Members of this generation that have not asked for their assignment yet.
+    /// Members of this generation that have not sent SyncGroup yet.
     pub(crate) pending_syncs: BTreeSet<Arc<str>>,
     awaiting_join: usize,
     protocol_support: BTreeMap<Arc<str>, usize>,
-    /// Absent where the members' metadata do not say.
+    /// `None` if the topics cannot be read from the members' metadata.
     subscribed_topics: Option<BTreeSet<String>>,
-    /// A member came while the initial delay ran, so that it may be extended.
+    /// A member joined during the initial rebalance delay, so the delay may be extended.
     pub(crate) new_member_added: bool,
     pub(crate) join_timer: Option<TimerKey>,
     pub(crate) sync_timer: Option<TimerKey>,
-    /// Stores the assignment of this generation.
+    /// The append that stores this generation's assignment.
     pub(crate) assignment_append: Option<AppendId>,
-    /// The last assignment could not be stored: until one is, the group rebalances again and again, which is no news.
-    pub(crate) is_unstored: bool,
-    /// Its record has members and no leader: it is of a consumer group whose members had not reached their targets.
-    pub(crate) was_stored_unsettled: bool,
+    /// The last assignment could not be stored. The group keeps rebalancing until one is, and those rebalances are not
+    /// logged.
+    pub(crate) store_failed: bool,
+    /// The stored record has members but no leader, which marks a consumer group that was downgraded during
+    /// reconciliation.
+    pub(crate) stored_mid_rebalance: bool,
 }
 
-/// An id that was handed out.
+/// A member id that was issued but has not joined yet.
 #[derive(Debug)]
 pub(crate) struct PendingJoin {
-    /// Its session.
+    /// The session timer.
     pub(crate) timer: TimerKey,
-    /// What it holds.
     _charge: Charge,
 }
 
 impl PendingJoin {
-    /// For an id of so many bytes.
     pub(crate) fn new(timer: TimerKey, id_bytes: usize, memory: &MemberMemory) -> Self {
         let mut charge = memory.charge();
         charge.set(size_of::<Self>() + id_bytes);
@@ -97,7 +97,7 @@ impl PendingJoin {
 }
 
 impl ClassicGroup {
-    /// An empty group that came to be at this time.
+    /// Creates an empty group.
     pub(crate) fn new(id: Arc<str>, wall_ms: i64) -> Self {
         Self {
             id,
@@ -119,12 +119,12 @@ impl ClassicGroup {
             join_timer: None,
             sync_timer: None,
             assignment_append: None,
-            is_unstored: false,
-            was_stored_unsettled: false,
+            store_failed: false,
+            stored_mid_rebalance: false,
         }
     }
 
-    /// A group as it was stored: Stable where it has members.
+    /// Restores a group from its record. It is Stable if it has members.
     pub(crate) fn from_metadata(id: Arc<str>, stored: &GroupMetadata, memory: &MemberMemory) -> Self {
         let mut group = Self::new(id, 0);
         group.generation = stored.generation;
@@ -140,8 +140,8 @@ impl ClassicGroup {
         }
         if !group.members.is_empty() {
             group.state = State::Stable;
-            group.was_stored_unsettled = stored.leader.is_none();
-            // A leader that is no member would never be replaced.
+            group.stored_mid_rebalance = stored.leader.is_none();
+            // A leader that is not a member would never be replaced.
             if group
                 .leader
                 .as_ref()
@@ -154,8 +154,9 @@ impl ClassicGroup {
         group
     }
 
-    /// A Stable group of consumers that have their assignments; `None` where there is no protocol that all know.
-    pub(crate) fn of_consumers(
+    /// Creates a Stable group from consumers that already have assignments. Returns `None` if they have no protocol in
+    /// common.
+    pub(crate) fn from_consumers(
         id: Arc<str>,
         generation: i32,
         members: impl Iterator<Item = Member>,
@@ -171,7 +172,7 @@ impl ClassicGroup {
         Some(group)
     }
 
-    /// The group as it is to be stored, with this assignment.
+    /// Builds the group's metadata record with this assignment.
     pub(crate) fn to_metadata(&self, assignment: &BTreeMap<Arc<str>, Bytes>) -> GroupMetadata {
         let protocol = self.protocol_name.as_deref();
         let members = self.members.values().map(|member| MemberMetadata {
@@ -224,9 +225,9 @@ impl ClassicGroup {
         self.state_timestamp_ms = Some(wall_ms);
     }
 
-    /// The clock was set: what `follow` makes of a time.
-    pub(crate) fn follow_clock(&mut self, follow: impl Fn(i64) -> i64) {
-        self.state_timestamp_ms = self.state_timestamp_ms.map(follow);
+    /// Adjusts the state timestamp after a wall-clock jump.
+    pub(crate) fn adjust_timestamps(&mut self, adjust: impl Fn(i64) -> i64) {
+        self.state_timestamp_ms = self.state_timestamp_ms.map(adjust);
     }
 
     pub(crate) fn state_timestamp_ms(&self) -> Option<i64> {
@@ -245,7 +246,7 @@ impl ClassicGroup {
         self.members.get(member_id)
     }
 
-    /// For everything but the fields that the group keeps count of: the join request and the protocols.
+    /// Do not change `awaiting_join` or `protocols` through this reference: the group keeps counts of them.
     pub(crate) fn member_mut(&mut self, member_id: &str) -> Option<&mut Member> {
         self.members.get_mut(member_id)
     }
@@ -280,10 +281,10 @@ impl ClassicGroup {
         longest.and_then(|timeout| u64::try_from(timeout).ok()).unwrap_or(0)
     }
 
-    /// Checks that a member is who it says (KIP-345).
+    /// Checks that the member exists and owns the instance id (KIP-345).
     ///
     /// # Errors
-    /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID where another one has taken its instance id.
+    /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has taken over the instance id.
     pub(crate) fn validate_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<(), ResponseError> {
         if let Some(instance_id) = instance_id {
             match self.static_members.get(instance_id) {
@@ -299,25 +300,25 @@ impl ClassicGroup {
         }
     }
 
-    /// Adds a member that the group can take; the first one sets its protocol type before.
+    /// Adds a validated member. The caller sets the group's protocol type before adding the first.
     pub(crate) fn add(&mut self, mut member: Member) {
-        member.recharge();
+        member.update_charge();
         if let Some(instance_id) = &member.instance_id {
             self.static_members
                 .insert(Arc::clone(instance_id), Arc::clone(&member.id));
         }
         self.leader.get_or_insert_with(|| Arc::clone(&member.id));
-        self.count_protocols(&member.protocols);
+        self.add_protocol_support(&member.protocols);
         self.awaiting_join += usize::from(member.awaiting_join.is_some());
         self.members.insert(Arc::clone(&member.id), member);
     }
 
-    /// Removes a member, or an id that was handed out. Whoever takes the member out cancels its timer and answers its
-    /// requests. A leader that goes is followed by the first of the others.
+    /// Removes a member. The caller cancels its timer and responds to its pending requests. If it was the leader, the
+    /// first remaining member becomes leader.
     pub(crate) fn remove(&mut self, member_id: &str) -> Option<Member> {
         let member = self.members.remove(member_id);
         if let Some(member) = &member {
-            self.discount_protocols(&member.protocols);
+            self.remove_protocol_support(&member.protocols);
             self.awaiting_join -= usize::from(member.awaiting_join.is_some());
             if let Some(instance_id) = &member.instance_id {
                 self.static_members.remove(instance_id);
@@ -330,7 +331,7 @@ impl ClassicGroup {
         member
     }
 
-    /// Gives a static member another id and leaves everything else as it is; false where it is not there.
+    /// Changes only a static member's id. Returns false if the member does not exist.
     pub(crate) fn rename_member(&mut self, old_id: &str, new_id: &Arc<str>) -> bool {
         let Some(mut member) = self.members.remove(old_id) else {
             return false;
@@ -349,7 +350,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Sets or takes the join request that a member waits with; returns the one before.
+    /// Sets or clears a member's pending JoinGroup; returns the previous one.
     pub(crate) fn set_awaiting_join(&mut self, member_id: &str, token: Option<Token>) -> Option<Token> {
         let member = self.members.get_mut(member_id)?;
         let before = std::mem::replace(&mut member.awaiting_join, token);
@@ -358,36 +359,38 @@ impl ClassicGroup {
         before
     }
 
-    /// Replaces what a member knows; returns what it knew.
+    /// Replaces a member's protocols; returns the previous ones.
     pub(crate) fn set_protocols(&mut self, member_id: &str, protocols: Vec<Protocol>) -> Option<Vec<Protocol>> {
-        self.count_protocols(&protocols);
+        self.add_protocol_support(&protocols);
         let Some(member) = self.members.get_mut(member_id) else {
-            self.discount_protocols(&protocols);
+            self.remove_protocol_support(&protocols);
             return None;
         };
         let before = std::mem::replace(&mut member.protocols, protocols);
-        member.recharge();
-        self.discount_protocols(&before);
+        member.update_charge();
+        self.remove_protocol_support(&before);
         Some(before)
     }
 
-    /// Whether a member of this protocol type, knowing these protocols, fits the others.
+    /// Whether a member with this protocol type and these protocols is compatible with the group.
     pub(crate) fn supports(&self, protocol_type: &str, protocols: &[Protocol]) -> bool {
         if self.state == State::Empty {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
         self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|protocol| self.is_known_by_all(&protocol.name))
+            && protocols
+                .iter()
+                .any(|protocol| self.is_supported_by_all(&protocol.name))
     }
 
-    /// The protocol that most members prefer among those that all know; of equals the first by name.
+    /// Selects the protocol with the most votes among those that all members support. Ties go to the first by name.
     pub(crate) fn select_protocol(&self) -> Option<Arc<str>> {
         let mut votes: BTreeMap<&Arc<str>, usize> = BTreeMap::new();
         for member in self.members.values() {
             let choice = member
                 .protocols
                 .iter()
-                .find(|protocol| self.is_known_by_all(&protocol.name));
+                .find(|protocol| self.is_supported_by_all(&protocol.name));
             *votes.entry(&choice?.name).or_default() += 1;
         }
         votes
@@ -397,17 +400,17 @@ impl ClassicGroup {
             .map(|(name, _)| Arc::clone(name))
     }
 
-    fn is_known_by_all(&self, protocol: &str) -> bool {
+    fn is_supported_by_all(&self, protocol: &str) -> bool {
         self.protocol_support.get(protocol).copied().unwrap_or(0) == self.members.len()
     }
 
-    fn count_protocols(&mut self, protocols: &[Protocol]) {
+    fn add_protocol_support(&mut self, protocols: &[Protocol]) {
         for protocol in protocols {
             *self.protocol_support.entry(Arc::clone(&protocol.name)).or_default() += 1;
         }
     }
 
-    fn discount_protocols(&mut self, protocols: &[Protocol]) {
+    fn remove_protocol_support(&mut self, protocols: &[Protocol]) {
         for protocol in protocols {
             if let Some(count) = self.protocol_support.get_mut(&protocol.name) {
                 *count -= 1;
@@ -418,7 +421,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Makes sure that the leader is a member that has joined; false where none has.
+    /// Ensures that the leader is a member that has rejoined. Returns false if none has.
     pub(crate) fn elect_joined_leader(&mut self) -> bool {
         let Some(leader) = self.leader.as_ref().and_then(|leader| self.members.get(leader)) else {
             return false;
@@ -432,7 +435,7 @@ impl ClassicGroup {
         true
     }
 
-    /// Begins the next generation, with the members there are.
+    /// Begins the next generation with the current members.
     pub(crate) fn begin_generation(&mut self, wall_ms: i64) {
         // Kafka's generation would turn negative, which no client could use.
         self.generation = self.generation.checked_add(1).unwrap_or(0);
@@ -470,7 +473,7 @@ impl ClassicGroup {
         self.subscribed_topics.is_some()
     }
 
-    /// Whether members read this topic; where a consumer group's topics are not known, it may.
+    /// Whether any member subscribes to the topic. True if a consumer group's subscriptions are unknown.
     pub(crate) fn is_subscribed_to(&self, topic: &str) -> bool {
         match &self.subscribed_topics {
             Some(topics) => topics.contains(topic),

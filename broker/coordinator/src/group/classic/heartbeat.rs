@@ -1,5 +1,4 @@
-//! Heartbeat, versions 0–4, and what happens without (Kafka: `classicGroupHeartbeat`,
-//! `expireClassicGroupMemberHeartbeat`).
+//! Heartbeat, versions 0–4, and session expiry (Kafka: `classicGroupHeartbeat`, `expireClassicGroupMemberHeartbeat`).
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::{HeartbeatRequest, HeartbeatResponse};
@@ -13,7 +12,7 @@ use crate::group::shard::Shard;
 const LOG_TARGET: &str = "broker::group::classic::heartbeat";
 
 impl Shard {
-    /// Handles a Heartbeat; answered at once.
+    /// Handles a Heartbeat and responds immediately.
     pub fn heartbeat(&mut self, token: Token, request: &HeartbeatRequest, now: Now) {
         self.runtime.now = now;
         let error_code = self.heartbeat_result(request).err().map_or(0, |error| error.code());
@@ -37,7 +36,7 @@ impl Shard {
         if request.generation_id != classic.generation {
             return Err(ResponseError::IllegalGeneration);
         }
-        keep_session(classic, &mut self.runtime, &request.member_id);
+        renew_session(classic, &mut self.runtime, &request.member_id);
         match classic.state() {
             State::Empty => Err(ResponseError::UnknownMemberId),
             State::PreparingRebalance => Err(ResponseError::RebalanceInProgress),
@@ -46,15 +45,14 @@ impl Shard {
     }
 }
 
-/// A member has shown that it lives.
-pub(crate) fn keep_session(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
+pub(crate) fn renew_session(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
     if let Some(member) = group.member(member_id) {
         let timeout_ms = millis(member.session_timeout_ms);
         rebalance::restart_session(group, runtime, member_id, timeout_ms);
     }
 }
 
-/// A member was silent for too long. One that waits for us is excused: its session starts anew with its answer.
+/// Removes a member whose session timed out, unless it is waiting for a response, which will restart its session.
 pub(crate) fn session_expired(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
     if group.pending_joins.remove(member_id).is_some() {
         if group.state() == State::PreparingRebalance && group.all_joined() {
@@ -66,7 +64,7 @@ pub(crate) fn session_expired(group: &mut ClassicGroup, runtime: &mut Runtime, m
         return;
     };
     member.session_timer = None;
-    if member.is_excused() {
+    if member.is_exempt_from_expiry() {
         return;
     }
     tracing::info!(target: LOG_TARGET, group = &*group.id, member = member_id, "session expired");

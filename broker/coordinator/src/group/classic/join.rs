@@ -1,12 +1,12 @@
 //! JoinGroup, versions 0–9 (Kafka: `GroupMetadataManager.classicGroupJoin`).
 //!
-//! A member without an id gets one: from version 4 on it is told the id first and has to come back with it (KIP-394),
-//! unless it is static. Whoever joins or comes back with other metadata starts a rebalance; a member of a running
-//! generation that only missed its answer gets it again.
+//! A member without an id is given one. From version 4, a dynamic member must then rejoin with that id (KIP-394). A new
+//! member, or one with changed metadata, triggers a rebalance. A member of the current generation that only missed its
+//! response receives it again.
 //!
-//! Deviations: a join that is repeated while it still waits replaces the waiting one, and that one is answered
-//! REBALANCE_IN_PROGRESS (Kafka leaves it without an answer). A new group is not written to the log before it has
-//! something to be kept. Names longer than a record can hold: INVALID_REQUEST.
+//! Deviations from Kafka: a retried join replaces the pending one, which gets REBALANCE_IN_PROGRESS (Kafka never
+//! responds to it). A new group is not written to the log until it has state to persist. Names too long for a record
+//! get INVALID_REQUEST.
 
 use std::sync::Arc;
 
@@ -24,9 +24,9 @@ use crate::group::runtime::{Client, Now, Response, Runtime, Token, millis, str_b
 use crate::group::shard::{Shard, are_storable};
 use crate::group::timers::Timer;
 
-/// The version from which on a member has to come with an id (KIP-394).
+/// The first version in which a dynamic member must join with a member id (KIP-394).
 pub(crate) const MEMBER_ID_REQUIRED_VERSION: i16 = 4;
-/// Room in a member id for what follows the client id.
+/// Length of the `-<uuid>` that follows the client id in a member id.
 const MEMBER_ID_SUFFIX_BYTES: usize = 37;
 
 /// A join request, copied out of its frame.
@@ -43,23 +43,23 @@ pub(crate) struct Join<'a> {
 }
 
 impl Shard {
-    /// Handles a JoinGroup. Answered when the group's next generation begins, or at once.
+    /// Handles a JoinGroup. Responds immediately, or when the group's next generation begins.
     pub fn join_group(&mut self, token: Token, client: Client<'_>, request: &JoinGroupRequest, now: Now) {
         self.runtime.now = now;
-        if let Some(error) = check(&self.runtime, client, request) {
-            return refuse(&mut self.runtime, token, &request.member_id, error);
+        if let Some(error) = validate(&self.runtime, client, request) {
+            return reject(&mut self.runtime, token, &request.member_id, error);
         }
         let group_id: &str = &request.group_id;
         if !request.member_id.is_empty() && !self.groups.contains_key(group_id) {
-            return refuse(
+            return reject(
                 &mut self.runtime,
                 token,
                 &request.member_id,
                 ResponseError::UnknownMemberId,
             );
         }
-        if let Err(error) = self.admit(request) {
-            return refuse(&mut self.runtime, token, &request.member_id, error);
+        if let Err(error) = self.check_join_memory(request) {
+            return reject(&mut self.runtime, token, &request.member_id, error);
         }
         let join = Join {
             token,
@@ -67,7 +67,7 @@ impl Shard {
             member_id: &request.member_id,
             instance_id: request.group_instance_id.as_deref(),
             session_timeout_ms: request.session_timeout_ms,
-            // Version 0 has none (−1): the session timeout stands for it.
+            // Version 0 has no rebalance timeout (−1) and uses the session timeout instead.
             rebalance_timeout_ms: match request.rebalance_timeout_ms {
                 timeout if timeout < 0 => request.session_timeout_ms,
                 timeout => timeout,
@@ -78,7 +78,7 @@ impl Shard {
         self.group_or_new(group_id);
         let group = self.groups.get_mut(group_id).expect("it has just been made sure of");
         if group.is_being_deleted(&self.runtime.appends) {
-            return refuse(
+            return reject(
                 &mut self.runtime,
                 token,
                 join.member_id,
@@ -87,42 +87,42 @@ impl Shard {
         }
         let runtime = &mut self.runtime;
         if matches!(&group.kind, Kind::Streams(streams) if streams.size() > 0) || matches!(group.kind, Kind::Share(_)) {
-            return refuse(runtime, token, "", ResponseError::InconsistentGroupProtocol);
+            return reject(runtime, token, "", ResponseError::InconsistentGroupProtocol);
         }
         if let Kind::Consumer(_) | Kind::Streams(_) = group.kind {
             if !group.kind.is_empty() {
                 return classic_members::join(group, &join, runtime);
             } else if !join.member_id.is_empty() {
-                return refuse(runtime, token, join.member_id, ResponseError::UnknownMemberId);
+                return reject(runtime, token, join.member_id, ResponseError::UnknownMemberId);
             }
-            migration::give_way(group, runtime);
+            migration::replace_with_classic(group, runtime);
         }
         let classic = group.classic_mut().expect("it was one, or has become one");
-        if !has_room(classic, runtime, join.member_id) {
+        if !has_capacity(classic, runtime, join.member_id) {
             rebalance::remove_member(classic, runtime, join.member_id);
-            refuse(runtime, token, "", ResponseError::GroupMaxSizeReached);
+            reject(runtime, token, "", ResponseError::GroupMaxSizeReached);
             rebalance::maybe_complete_join(classic, runtime);
         } else if !classic.supports(join.protocol_type, &join.protocols) {
-            refuse(runtime, token, join.member_id, ResponseError::InconsistentGroupProtocol);
+            reject(runtime, token, join.member_id, ResponseError::InconsistentGroupProtocol);
         } else if join.member_id.is_empty() {
-            new_member(classic, runtime, join);
+            join_new_member(classic, runtime, join);
         } else {
-            known_member(classic, runtime, join);
+            join_existing_member(classic, runtime, join);
         }
-        self.drop_if_vacant(group_id);
+        self.drop_if_unused(group_id);
     }
 }
 
 impl Shard {
-    /// Whether what a member brings fits into the memory that there is for all.
-    fn admit(&self, request: &JoinGroupRequest) -> Result<(), ResponseError> {
+    /// Checks that the joining member fits within the memory limits.
+    fn check_join_memory(&self, request: &JoinGroupRequest) -> Result<(), ResponseError> {
         let protocols = request.protocols.iter();
         let bytes: usize = protocols
             .map(|protocol| protocol.name.len() + protocol.metadata.len())
             .sum();
         let kind = self.groups.get(&*request.group_id.0).map(|group| &group.kind);
         if matches!(kind, Some(Kind::Consumer(consumer)) if consumer.size() > 0) {
-            // It weighs its members itself.
+            // A consumer group does its own memory accounting.
             return Ok(());
         }
         let before = kind.and_then(|kind| {
@@ -134,14 +134,14 @@ impl Shard {
         let before = before.map_or(0, Member::protocol_bytes);
         let config = &self.runtime.config;
         let names = names_bytes(&request.group_id, &request.protocol_type);
-        if !self.groups.contains_key(&*request.group_id.0) && !config.offset_memory.has_room(names) {
+        if !self.groups.contains_key(&*request.group_id.0) && !config.offset_memory.fits(names) {
             return Err(ResponseError::PolicyViolation);
         }
-        config.member_memory.admit(bytes, before)
+        config.member_memory.check_growth(bytes, before)
     }
 }
 
-fn check(runtime: &Runtime, client: Client<'_>, request: &JoinGroupRequest) -> Option<ResponseError> {
+fn validate(runtime: &Runtime, client: Client<'_>, request: &JoinGroupRequest) -> Option<ResponseError> {
     let sessions = runtime.config.min_session_timeout_ms..=runtime.config.max_session_timeout_ms;
     let names = [
         &*request.group_id.0,
@@ -171,9 +171,9 @@ fn check(runtime: &Runtime, client: Client<'_>, request: &JoinGroupRequest) -> O
     }
 }
 
-/// Whether the group can take the member (`group.max.size`). While it gathers, those who are waiting count, so that the
-/// last to come back are left out where the limit was lowered.
-fn has_room(group: &ClassicGroup, runtime: &Runtime, member_id: &str) -> bool {
+/// Whether `group.max.size` allows the member. During the join phase only rejoined members count, so that the last to
+/// rejoin are rejected if the limit was lowered.
+fn has_capacity(group: &ClassicGroup, runtime: &Runtime, member_id: &str) -> bool {
     let max_size = runtime.config.max_size;
     match group.state() {
         State::Empty => true,
@@ -187,7 +187,7 @@ fn has_room(group: &ClassicGroup, runtime: &Runtime, member_id: &str) -> bool {
     }
 }
 
-fn new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>) {
+fn join_new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>) {
     let member_id = runtime.new_member_id(join.instance_id.unwrap_or(join.client.id));
     if let Some(instance_id) = join.instance_id {
         match group.static_member_id(instance_id).cloned() {
@@ -197,11 +197,11 @@ fn new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>) {
     } else if join.client.api_version < MEMBER_ID_REQUIRED_VERSION {
         add(group, runtime, join, member_id.into());
     } else if group.pending_joins.len() >= MAX_PENDING_JOINS {
-        refuse(runtime, join.token, "", ResponseError::GroupMaxSizeReached);
-    } else if !runtime.config.member_memory.has_room(member_id.len()) {
-        refuse(runtime, join.token, "", ResponseError::PolicyViolation);
+        reject(runtime, join.token, "", ResponseError::GroupMaxSizeReached);
+    } else if !runtime.config.member_memory.fits(member_id.len()) {
+        reject(runtime, join.token, "", ResponseError::PolicyViolation);
     } else {
-        refuse(runtime, join.token, &member_id, ResponseError::MemberIdRequired);
+        reject(runtime, join.token, &member_id, ResponseError::MemberIdRequired);
         let member: Arc<str> = member_id.into();
         let timer = Timer::Session {
             group: Arc::clone(&group.id),
@@ -213,17 +213,17 @@ fn new_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>) {
     }
 }
 
-fn known_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>) {
+fn join_existing_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>) {
     if group.pending_joins.contains_key(join.member_id) && join.instance_id.is_some() {
-        // Only dynamic members are given an id to come back with.
-        return refuse(runtime, join.token, join.member_id, ResponseError::InvalidRequest);
+        // Only dynamic members are issued a pending member id.
+        return reject(runtime, join.token, join.member_id, ResponseError::InvalidRequest);
     }
     if let Some((member_id, pending)) = group.pending_joins.remove_entry(join.member_id) {
         runtime.timers.cancel(Some(pending.timer));
         return add(group, runtime, join, member_id);
     }
     if let Err(error) = group.validate_member(join.member_id, join.instance_id) {
-        return refuse(runtime, join.token, join.member_id, error);
+        return reject(runtime, join.token, join.member_id, error);
     }
     let is_leader = group.is_leader(join.member_id);
     let is_unchanged = group
@@ -231,18 +231,18 @@ fn known_member(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>)
         .is_some_and(|member| member.protocols == join.protocols);
     match group.state() {
         State::PreparingRebalance => rejoin(group, runtime, join, "a member rejoined"),
-        // The member missed the answer to its join.
-        State::CompletingRebalance if is_unchanged => repeat_answer(group, runtime, &join, is_leader),
+        // The member missed its JoinGroup response.
+        State::CompletingRebalance if is_unchanged => resend_response(group, runtime, &join, is_leader),
         State::CompletingRebalance => rejoin(group, runtime, join, "a member's metadata changed"),
-        // The leader asks for a rebalance that way, when topics change, say.
+        // The leader rejoins to trigger a rebalance, for example after topics change.
         State::Stable if is_leader => rejoin(group, runtime, join, "the leader rejoined"),
-        State::Stable if is_unchanged => repeat_answer(group, runtime, &join, false),
+        State::Stable if is_unchanged => resend_response(group, runtime, &join, false),
         State::Stable => rejoin(group, runtime, join, "a member's metadata changed"),
-        State::Empty => refuse(runtime, join.token, join.member_id, ResponseError::UnknownMemberId),
+        State::Empty => reject(runtime, join.token, join.member_id, ResponseError::UnknownMemberId),
     }
 }
 
-/// Takes in a member that is not in the group, and has it wait for the next generation.
+/// Adds a new member, whose join waits for the next generation.
 fn add(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, member_id: Arc<str>) {
     if group.size() == 0 {
         group.protocol_type = Some(join.protocol_type.into());
@@ -265,12 +265,12 @@ fn add(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, member_i
         session_timer: None,
         charge: runtime.config.member_memory.charge(),
     });
-    // It cannot send heartbeats before its answer; but a client that went away must not stay for ever either.
+    // The member cannot heartbeat until it gets its response, but must still expire if the client has died.
     rebalance::restart_session(group, runtime, &member_id, NEW_MEMBER_JOIN_TIMEOUT_MS);
     rebalance::prepare_or_complete(group, runtime, "a member joined");
 }
 
-/// Has a member wait for the next generation.
+/// Updates an existing member, whose join waits for the next generation.
 fn rejoin(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, reason: &str) {
     let member_id = join.member_id;
     update(
@@ -285,7 +285,7 @@ fn rejoin(group: &mut ClassicGroup, runtime: &mut Runtime, join: Join<'_>, reaso
     rebalance::prepare_or_complete(group, runtime, reason);
 }
 
-/// Takes over what a join request of a member says.
+/// Updates a member from its JoinGroup request.
 pub(crate) fn update(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
@@ -301,17 +301,17 @@ pub(crate) fn update(
         member.session_timeout_ms = session_timeout_ms;
     }
     if let Some(replaced) = group.set_awaiting_join(member_id, Some(token)) {
-        refuse(runtime, replaced, member_id, ResponseError::RebalanceInProgress);
+        reject(runtime, replaced, member_id, ResponseError::RebalanceInProgress);
     }
 }
 
-fn repeat_answer(group: &ClassicGroup, runtime: &mut Runtime, join: &Join<'_>, with_members: bool) {
-    let response = generation_answer(group, join.member_id, with_members);
+fn resend_response(group: &ClassicGroup, runtime: &mut Runtime, join: &Join<'_>, with_members: bool) {
+    let response = join_response(group, join.member_id, with_members);
     runtime.respond(join.token, Response::JoinGroup(response));
 }
 
-/// The answer that a member of the running generation gets.
-pub(crate) fn generation_answer(group: &ClassicGroup, member_id: &str, with_members: bool) -> JoinGroupResponse {
+/// Builds the JoinGroup response for a member of the current generation.
+pub(crate) fn join_response(group: &ClassicGroup, member_id: &str, with_members: bool) -> JoinGroupResponse {
     JoinGroupResponse::default()
         .with_generation_id(group.generation)
         .with_protocol_type(group.protocol_type.as_deref().map(str_bytes))
@@ -331,8 +331,8 @@ fn member_list(group: &ClassicGroup) -> Vec<JoinGroupResponseMember> {
     group.members().map(describe).collect()
 }
 
-/// Answers a join with an error.
-pub(crate) fn refuse(runtime: &mut Runtime, token: Token, member_id: &str, error: ResponseError) {
+/// Responds to a JoinGroup with an error.
+pub(crate) fn reject(runtime: &mut Runtime, token: Token, member_id: &str, error: ResponseError) {
     let response = JoinGroupResponse::default()
         .with_member_id(str_bytes(member_id))
         .with_error_code(error.code());

@@ -1,8 +1,8 @@
 //! LeaveGroup, versions 0–5 (Kafka: `classicGroupLeave`).
 //!
-//! Versions 0–2 name one member at the top; its result is the answer's error, and the answer lists no members. Later
-//! ones list members, by id or, for static ones, by instance id, each with its own result. Reasons are ignored. If
-//! nobody is left, the answer waits until that is stored.
+//! Versions 0–2 name a single member, whose result is the top-level error. Later versions list members by member id or
+//! instance id, each with its own result. Reasons are ignored. If the group becomes empty, the response waits until
+//! that is committed.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Now, Response, Runtime, Token};
 use crate::group::shard::Shard;
 
-/// From this version on members are listed.
-const MEMBERS_FROM: i16 = 3;
+/// The first version with a list of members.
+const MEMBER_LIST_VERSION: i16 = 3;
 
 impl Shard {
     /// Handles a LeaveGroup of this version.
@@ -29,7 +29,7 @@ impl Shard {
             let response = LeaveGroupResponse::default().with_error_code(ResponseError::InvalidGroupId.code());
             return self.runtime.respond(token, Response::LeaveGroup(response));
         }
-        let is_single = version < MEMBERS_FROM;
+        let is_single = version < MEMBER_LIST_VERSION;
         let single = [MemberIdentity::default().with_member_id(request.member_id.clone())];
         let identities = if is_single { &single[..] } else { &request.members[..] };
 
@@ -48,9 +48,9 @@ impl Shard {
                 results
             }
             Some(group) if matches!(group.kind, Kind::Consumer(_)) => {
-                let before = group.parts_append;
+                let before = group.records_append;
                 let results = classic_members::leave(group, identities, runtime);
-                append = group.parts_append.filter(|id| Some(*id) != before);
+                append = group.records_append.filter(|id| Some(*id) != before);
                 results
             }
             _ => vec![Err(ResponseError::UnknownMemberId); identities.len()],
@@ -58,7 +58,7 @@ impl Shard {
         let members: Vec<_> = identities
             .iter()
             .zip(results)
-            .map(|(it, end)| answer(it, end))
+            .map(|(it, end)| member_response(it, end))
             .collect();
         let response = if is_single {
             LeaveGroupResponse::default().with_error_code(members.first().map_or(0, |member| member.error_code))
@@ -69,7 +69,7 @@ impl Shard {
             Some(append) => append.waiters.push(Waiter::LeaveGroup { token, response }),
             None => runtime.respond(token, Response::LeaveGroup(response)),
         }
-        self.drop_if_vacant(group_id);
+        self.drop_if_unused(group_id);
     }
 }
 
@@ -88,7 +88,7 @@ fn remove(group: &mut ClassicGroup, runtime: &mut Runtime, identity: &MemberIden
     Ok(())
 }
 
-fn answer(identity: &MemberIdentity, result: Result<(), ResponseError>) -> MemberResponse {
+fn member_response(identity: &MemberIdentity, result: Result<(), ResponseError>) -> MemberResponse {
     MemberResponse::default()
         .with_member_id(identity.member_id.clone())
         .with_group_instance_id(identity.group_instance_id.clone())

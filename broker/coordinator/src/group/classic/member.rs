@@ -13,14 +13,13 @@ use crate::group::records::MemberMetadata;
 use crate::group::runtime::{Token, str_bytes};
 use crate::group::timers::TimerKey;
 
-/// One way in which a member could take part, and what it wants to tell the leader then.
+/// A protocol (assignor) that a member supports, with the member's metadata for the leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Protocol {
     pub(crate) name: Arc<str>,
     pub(crate) metadata: Bytes,
 }
 
-/// See the module.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
@@ -38,12 +37,12 @@ pub(crate) struct Member {
     /// Has not been in a generation yet.
     pub(crate) is_new: bool,
     pub(crate) session_timer: Option<TimerKey>,
-    /// See [`Member::recharge`].
+    /// See [`Member::update_charge`].
     pub(crate) charge: Charge,
 }
 
 impl Member {
-    /// A member as it was stored.
+    /// Restores a member from the group's record.
     pub(crate) fn from_metadata(stored: &MemberMetadata, protocol: &Arc<str>, memory: &MemberMemory) -> Self {
         Self {
             id: stored.member_id.as_str().into(),
@@ -65,15 +64,15 @@ impl Member {
         }
     }
 
-    /// Counts anew what the member holds, after it has changed.
-    pub(crate) fn recharge(&mut self) {
+    /// Recomputes the member's memory usage. Call after changing the member.
+    pub(crate) fn update_charge(&mut self) {
         let names = [&self.id, &self.client_id, &self.client_host];
         let names = names.into_iter().chain(&self.instance_id).map(|name| name.len());
         let bytes = size_of::<Self>() + names.sum::<usize>() + self.protocol_bytes() + self.assignment.len();
         self.charge.set(bytes);
     }
 
-    /// Bytes that its join request brought.
+    /// Total size of the member's protocol names and metadata.
     pub(crate) fn protocol_bytes(&self) -> usize {
         let protocols = self.protocols.iter();
         protocols
@@ -85,12 +84,12 @@ impl Member {
         self.instance_id.is_some()
     }
 
-    /// Whether silence is fine: the member waits for us. A new one may still be given up while it waits.
-    pub(crate) fn is_excused(&self) -> bool {
+    /// A member that is waiting for a JoinGroup or SyncGroup response does not expire, unless it is new.
+    pub(crate) fn is_exempt_from_expiry(&self) -> bool {
         !self.is_new && (self.awaiting_join.is_some() || self.awaiting_sync.is_some())
     }
 
-    /// What the member says in this protocol; empty where it does not know it.
+    /// Returns the member's metadata for the protocol; empty if the member does not support it.
     pub(crate) fn metadata(&self, protocol: Option<&str>) -> Bytes {
         self.protocols
             .iter()
@@ -104,7 +103,7 @@ impl Member {
     }
 }
 
-/// The protocols of a join request, the first of each name.
+/// Copies the protocols of a join request, keeping the first of duplicate names.
 pub(crate) fn protocols_of(request: &[JoinGroupRequestProtocol]) -> Vec<Protocol> {
     let mut seen = std::collections::BTreeSet::new();
     request

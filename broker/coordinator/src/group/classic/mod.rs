@@ -1,7 +1,7 @@
-//! Classic groups: the members gather in a generation, and one of them, the leader, assigns.
+//! Classic groups: the members join a generation, and the group leader computes the assignment.
 //!
-//! How a group's life runs through the files: `join` lets members in, `rebalance` gathers them into a generation, `sync`
-//! hands out the leader's assignment, `heartbeat` keeps and expires sessions, `leave` lets them go.
+//! `join` admits members, `rebalance` forms a generation, `sync` distributes the leader's assignment, `heartbeat`
+//! renews and expires sessions, and `leave` removes members.
 
 mod group;
 pub(super) mod heartbeat;

@@ -1,14 +1,14 @@
-//! From one generation to the next (Kafka: `prepareRebalance`, `completeClassicGroupJoin`, `expirePendingSync`).
+//! Rebalances of a classic group (Kafka: `prepareRebalance`, `completeClassicGroupJoin`, `expirePendingSync`).
 //!
-//! Join phase: every member comes back within the rebalance timeout or is removed (a static one stays until its session
-//! ends). Sync phase: every member asks for its assignment within the rebalance timeout or is removed.
+//! Join phase: a member that does not rejoin within the rebalance timeout is removed (a static member stays until its
+//! session expires). Sync phase: a member that does not send SyncGroup within the rebalance timeout is removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::join::{generation_answer, refuse};
+use super::join::{join_response, reject};
 use super::member::Member;
 use super::{ClassicGroup, State, heartbeat, sync};
 use crate::group::appends::{AppendId, Change, Completion};
@@ -18,8 +18,8 @@ use crate::group::timers::Timer;
 
 const LOG_TARGET: &str = "broker::group::classic::rebalance";
 
-/// Starts a rebalance, or, where one is running, ends its join phase if nobody is missing. Returns the append that
-/// stores the group where it became empty.
+/// Starts a rebalance, or completes the current join phase if all members have joined. If the group became empty,
+/// returns the append that stores it.
 pub(crate) fn prepare_or_complete(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &str) -> Option<AppendId> {
     if group.state() == State::PreparingRebalance {
         maybe_complete_join(group, runtime)
@@ -28,7 +28,7 @@ pub(crate) fn prepare_or_complete(group: &mut ClassicGroup, runtime: &mut Runtim
     }
 }
 
-/// Starts a rebalance in a group that has none running.
+/// Starts a rebalance. The group must not be in PreparingRebalance.
 pub(crate) fn prepare(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &str) -> Option<AppendId> {
     if group.state() == State::CompletingRebalance {
         sync::reset_assignment(group, runtime, ResponseError::RebalanceInProgress);
@@ -36,7 +36,7 @@ pub(crate) fn prepare(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &
     group.pending_syncs.clear();
     group.assignment_append = None;
     runtime.timers.cancel(group.sync_timer.take());
-    if !group.is_unstored {
+    if !group.store_failed {
         tracing::info!(
             target: LOG_TARGET,
             group = &*group.id,
@@ -63,7 +63,7 @@ pub(crate) fn prepare(group: &mut ClassicGroup, runtime: &mut Runtime, reason: &
     }
 }
 
-/// Ends the join phase if nobody is missing; the first rebalance always runs its delay.
+/// Completes the join phase if all members have joined. The initial rebalance always waits for its full delay.
 pub(crate) fn maybe_complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> Option<AppendId> {
     let is_complete = group.state() == State::PreparingRebalance && !group.is_initial_rebalance() && group.all_joined();
     if is_complete {
@@ -73,7 +73,8 @@ pub(crate) fn maybe_complete_join(group: &mut ClassicGroup, runtime: &mut Runtim
     }
 }
 
-/// Ends the join phase with those who have come. Returns the append that stores the group where nobody is left.
+/// Completes the join phase with the members that have joined. If the group became empty, returns the append that
+/// stores it.
 pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> Option<AppendId> {
     runtime.timers.cancel(group.join_timer.take());
     if group.state() != State::PreparingRebalance {
@@ -89,13 +90,13 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
         remove_member(group, runtime, member_id);
     }
     if !group.elect_joined_leader() && group.size() > 0 {
-        // Only static members, and none came back: wait until one does or their sessions end.
+        // Only static members remain and none has rejoined: wait until one does or their sessions expire.
         let timeout_ms = group.rebalance_timeout_ms().max(MIN_REBALANCE_RETRY_MS);
         schedule_join_phase(group, runtime, timeout_ms);
         return None;
     }
     group.begin_generation(runtime.now.wall_ms);
-    if !group.is_unstored {
+    if !group.store_failed {
         tracing::info!(
             target: LOG_TARGET,
             group = &*group.id,
@@ -109,9 +110,9 @@ pub(crate) fn complete_join(group: &mut ClassicGroup, runtime: &mut Runtime) -> 
         return Some(store(group, runtime, &BTreeMap::new(), Completion::Nothing));
     }
     for member_id in group.member_ids() {
-        let answer = generation_answer(group, &member_id, group.is_leader(&member_id));
+        let response = join_response(group, &member_id, group.is_leader(&member_id));
         if let Some(token) = group.set_awaiting_join(&member_id, None) {
-            runtime.respond(token, Response::JoinGroup(answer));
+            runtime.respond(token, Response::JoinGroup(response));
         }
         if let Some(member) = group.member_mut(&member_id) {
             member.is_new = false;
@@ -146,7 +147,8 @@ pub(crate) fn store(
     )
 }
 
-/// The initial delay is over: it is extended while members keep coming, up to the rebalance timeout.
+/// Extends the initial rebalance delay while new members keep joining, up to the rebalance timeout; then completes the
+/// join phase.
 pub(crate) fn initial_delay_passed(group: &mut ClassicGroup, runtime: &mut Runtime, delay_ms: u64, remaining_ms: u64) {
     group.join_timer = None;
     if group.new_member_added && remaining_ms > 0 {
@@ -159,7 +161,7 @@ pub(crate) fn initial_delay_passed(group: &mut ClassicGroup, runtime: &mut Runti
     }
 }
 
-/// Members that did not ask for their assignment in time go, and the others rebalance.
+/// Removes the members that did not send SyncGroup in time, and starts a rebalance.
 pub(crate) fn sync_phase_expired(group: &mut ClassicGroup, runtime: &mut Runtime, generation: i32) {
     group.sync_timer = None;
     let is_running = matches!(group.state(), State::CompletingRebalance | State::Stable);
@@ -172,46 +174,46 @@ pub(crate) fn sync_phase_expired(group: &mut ClassicGroup, runtime: &mut Runtime
     prepare(group, runtime, "members did not sync in time");
 }
 
-/// Takes a member out of the group, or an id that was handed out. Requests that it waits with are answered
-/// UNKNOWN_MEMBER_ID, so that a client that is still there joins anew. The caller decides on a rebalance.
+/// Removes a member or a pending member id. Its pending requests get UNKNOWN_MEMBER_ID, so that a live client rejoins.
+/// The caller decides whether to rebalance.
 pub(crate) fn remove_member(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
     let pending = group.pending_joins.remove(member_id);
     runtime.timers.cancel(pending.map(|pending| pending.timer));
     let Some(member) = group.remove(member_id) else { return };
     runtime.timers.cancel(member.session_timer);
     if let Some(token) = member.awaiting_join {
-        refuse(runtime, token, "", ResponseError::UnknownMemberId);
+        reject(runtime, token, "", ResponseError::UnknownMemberId);
     }
     if let Some(token) = member.awaiting_sync {
-        sync::refuse(runtime, token, ResponseError::UnknownMemberId);
+        sync::reject(runtime, token, ResponseError::UnknownMemberId);
     }
 }
 
-/// The group was made of a record, or of another group: all sessions begin, and a rebalance if there is a reason.
+/// Starts all sessions of a loaded or downgraded group, and a rebalance if one is needed.
 pub(crate) fn resume(group: &mut ClassicGroup, runtime: &mut Runtime, reason: Option<&str>) {
     for member_id in group.member_ids() {
-        heartbeat::keep_session(group, runtime, &member_id);
+        heartbeat::renew_session(group, runtime, &member_id);
     }
-    // Where the limit was lowered, the last ones to come back will not be let in.
+    // If the limit was lowered, the last members to rejoin will be rejected.
     let reason = reason
         .or((group.size() > runtime.config.max_size).then_some("the loaded group exceeds group.max.size"))
         .or(group
-            .was_stored_unsettled
+            .stored_mid_rebalance
             .then_some("the group was stored with a rebalance pending"));
     if let Some(reason) = reason.filter(|_| group.state() == State::Stable) {
         prepare(group, runtime, reason);
     }
 }
 
-/// The group is about to be dropped: its timers go, and who waits is told this error.
-pub(crate) fn dissolve(group: &mut ClassicGroup, runtime: &mut Runtime, error: ResponseError) {
+/// Cancels the group's timers and fails its pending requests with `error`, before the group is dropped.
+pub(crate) fn shut_down(group: &mut ClassicGroup, runtime: &mut Runtime, error: ResponseError) {
     for member in group.members() {
         runtime.timers.cancel(member.session_timer);
         if let Some(token) = member.awaiting_join {
-            refuse(runtime, token, &member.id, error);
+            reject(runtime, token, &member.id, error);
         }
         if let Some(token) = member.awaiting_sync {
-            sync::refuse(runtime, token, error);
+            sync::reject(runtime, token, error);
         }
     }
     let pending = group.pending_joins.values().map(|pending| Some(pending.timer));
@@ -220,7 +222,6 @@ pub(crate) fn dissolve(group: &mut ClassicGroup, runtime: &mut Runtime, error: R
     }
 }
 
-/// Starts a member's session anew.
 pub(crate) fn restart_session(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str, timeout_ms: u64) {
     let group_id = Arc::clone(&group.id);
     let Some(member) = group.member_mut(member_id) else {

@@ -1,23 +1,23 @@
-//! Static members that come back (KIP-345; Kafka: `updateStaticMemberThenRebalanceOrCompleteJoin`).
+//! Rejoining static members (KIP-345; Kafka: `updateStaticMemberThenRebalanceOrCompleteJoin`).
 //!
-//! A static member joins without an id after a restart. It gets a new id in its old place, and the old id is fenced: a
-//! client that still uses it is answered FENCED_INSTANCE_ID. In a Stable group whose protocol does not change there is
-//! no rebalance: the new id is stored and the member goes on with its old assignment. From version 9 on a leader that
-//! came back so is told not to assign anew (KIP-814).
+//! After a restart, a static member joins without a member id. It gets a new id, and a client that still uses the old
+//! one gets FENCED_INSTANCE_ID. A Stable group whose protocol does not change skips the rebalance: the new id is stored
+//! and the member keeps its assignment. From version 9, a leader that rejoins this way is told to skip the assignment
+//! (KIP-814).
 
 use std::sync::Arc;
 
 use kafka_protocol::ResponseError;
 
-use super::join::{self, Join, generation_answer};
+use super::join::{self, Join, join_response};
 use super::{ClassicGroup, State, rebalance, sync};
 use crate::group::appends::{Completion, StaticMemberStored};
 use crate::group::runtime::{Response, Runtime, millis, str_bytes};
 
-/// The version from which on a leader can be told to skip the assignment (KIP-814).
+/// The first JoinGroup version with `SkipAssignment` (KIP-814).
 const SKIP_ASSIGNMENT_VERSION: i16 = 9;
 
-/// Puts a joining static member into the place of `old_id`.
+/// Replaces the member `old_id` with the rejoining static member.
 pub(crate) fn replace(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
@@ -59,7 +59,8 @@ pub(crate) fn replace(
             }));
             rebalance::store(group, runtime, &assignment, completion);
         }
-        // Also while the leader assigns: it may have been given the old id, and what it assigns to that would be lost.
+        // CompletingRebalance too: the leader may have received the old id, and partitions assigned to that id would be
+        // lost.
         State::Stable | State::CompletingRebalance => {
             rebalance::prepare(group, runtime, "a static member rejoined");
         }
@@ -69,72 +70,86 @@ pub(crate) fn replace(
     }
 }
 
-/// Answers the requests that the old id waits with; it will get no others.
+/// Fails the old member id's pending requests with FENCED_INSTANCE_ID.
 fn fence(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
     if let Some(token) = group.set_awaiting_join(member_id, None) {
-        join::refuse(runtime, token, member_id, ResponseError::FencedInstanceId);
+        join::reject(runtime, token, member_id, ResponseError::FencedInstanceId);
     }
     if let Some(token) = group
         .member_mut(member_id)
         .and_then(|member| member.awaiting_sync.take())
     {
-        sync::refuse(runtime, token, ResponseError::FencedInstanceId);
+        sync::reject(runtime, token, ResponseError::FencedInstanceId);
     }
 }
 
-/// The new id was stored: let the member in. Or it was not: the old one is put back, since the log knows only that.
-pub(crate) fn stored(
+/// Completes the join after the new member id is stored. If the append failed, restores the old id, which the log still
+/// has.
+pub(crate) fn on_id_stored(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
-    stored: StaticMemberStored,
+    on_id_stored: StaticMemberStored,
     result: Result<(), ResponseError>,
 ) {
-    let member_id = &*stored.new_member_id;
+    let member_id = &*on_id_stored.new_member_id;
     let is_waiting = group
         .member(member_id)
-        .is_some_and(|member| member.awaiting_join == Some(stored.token));
-    let is_current = group.state() == State::Stable && group.generation == stored.generation;
+        .is_some_and(|member| member.awaiting_join == Some(on_id_stored.token));
+    let is_current = group.state() == State::Stable && group.generation == on_id_stored.generation;
     if !is_waiting || !is_current {
-        // Fenced or removed, and answered, since; or a rebalance began, whose end will answer the join.
+        // Either the member was fenced or removed and already has its response, or a new rebalance will respond to the
+        // join.
         return;
     }
     group.set_awaiting_join(member_id, None);
-    let previous_id = Arc::clone(&stored.previous.id);
+    let previous_id = Arc::clone(&on_id_stored.previous.id);
     let response = match result {
         Ok(()) => {
             let is_leader = group.is_leader(member_id);
-            let answer = generation_answer(group, member_id, is_leader && stored.can_skip_assignment);
-            if stored.can_skip_assignment {
-                answer.with_skip_assignment(is_leader)
+            let response = join_response(group, member_id, is_leader && on_id_stored.can_skip_assignment);
+            if on_id_stored.can_skip_assignment {
+                response.with_skip_assignment(is_leader)
             } else {
-                // Names the leader of before, so that this member does not take itself for one and assign.
-                answer.with_leader(stored.previous_leader.as_deref().map(str_bytes).unwrap_or_default())
+                // Report the previous leader, so that this member does not act as leader and compute an assignment.
+                response.with_leader(
+                    on_id_stored
+                        .previous_leader
+                        .as_deref()
+                        .map(str_bytes)
+                        .unwrap_or_default(),
+                )
             }
         }
         Err(error) => {
-            let previous = stored.previous;
+            let previous = on_id_stored.previous;
             group.set_protocols(member_id, previous.protocols);
             if let Some(member) = group.member_mut(member_id) {
                 member.rebalance_timeout_ms = previous.rebalance_timeout_ms;
                 member.session_timeout_ms = previous.session_timeout_ms;
             }
             group.rename_member(member_id, &previous.id);
-            generation_answer(group, "", false)
-                .with_leader(stored.previous_leader.as_deref().map(str_bytes).unwrap_or_default())
+            join_response(group, "", false)
+                .with_leader(
+                    on_id_stored
+                        .previous_leader
+                        .as_deref()
+                        .map(str_bytes)
+                        .unwrap_or_default(),
+                )
                 .with_error_code(error.code())
         }
     };
-    runtime.respond(stored.token, Response::JoinGroup(response));
+    runtime.respond(on_id_stored.token, Response::JoinGroup(response));
     let current_id = if result.is_ok() {
-        stored.new_member_id
+        on_id_stored.new_member_id
     } else {
         previous_id
     };
-    super::heartbeat::keep_session(group, runtime, &current_id);
+    super::heartbeat::renew_session(group, runtime, &current_id);
 }
 
-/// Nobody knows yet whether the new id was stored. The member keeps it; its join is answered with the error, and the
-/// client's next one replaces the id again.
+/// Fails the join when it is unknown whether the new id was stored. The member keeps that id until the client's retry
+/// replaces it.
 pub(crate) fn store_timed_out(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
@@ -147,7 +162,7 @@ pub(crate) fn store_timed_out(
         .is_some_and(|member| member.awaiting_join == Some(stored.token));
     if is_waiting && group.state() == State::Stable && group.generation == stored.generation {
         group.set_awaiting_join(member_id, None);
-        join::refuse(runtime, stored.token, "", error);
-        super::heartbeat::keep_session(group, runtime, member_id);
+        join::reject(runtime, stored.token, "", error);
+        super::heartbeat::renew_session(group, runtime, member_id);
     }
 }

@@ -1,10 +1,10 @@
 //! SyncGroup, versions 0–5 (Kafka: `GroupMetadataManager.classicGroupSync`).
 //!
-//! The leader brings the assignment; it is stored, and only when that is committed does everyone get theirs. If it
-//! cannot be stored, they are told so and rebalance.
+//! The leader sends the assignment, and members receive their part only after it is committed. If the append fails,
+//! they get an error and rebalance.
 //!
-//! Deviation: while the leader's assignment is being stored, a second one of the same generation is not stored as well,
-//! so that the log never holds an assignment other than the one handed out.
+//! Deviation from Kafka: while the leader's assignment is being stored, a second one for the same generation is
+//! ignored, so that the log always matches what the members received.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,65 +22,67 @@ use crate::group::runtime::{Now, Response, Runtime, Token, millis, str_bytes};
 use crate::group::shard::Shard;
 
 impl Shard {
-    /// Handles a SyncGroup. Answered when the generation's assignment is stored, or at once.
+    /// Handles a SyncGroup. Responds immediately, or after the generation's assignment is committed.
     pub fn sync_group(&mut self, token: Token, request: &SyncGroupRequest, now: Now) {
         self.runtime.now = now;
         let runtime = &mut self.runtime;
         if request.group_id.is_empty() {
-            return refuse(runtime, token, ResponseError::InvalidGroupId);
+            return reject(runtime, token, ResponseError::InvalidGroupId);
         }
         let group_id: &str = &request.group_id;
         let Some(group) = self.groups.get_mut(group_id) else {
-            return refuse(runtime, token, ResponseError::UnknownMemberId);
+            return reject(runtime, token, ResponseError::UnknownMemberId);
         };
         let classic = match &mut group.kind {
             Kind::Classic(classic) => classic,
-            Kind::Share(_) | Kind::Streams(_) => return refuse(runtime, token, ResponseError::UnknownMemberId),
+            Kind::Share(_) | Kind::Streams(_) => return reject(runtime, token, ResponseError::UnknownMemberId),
             Kind::Consumer(consumer) => {
                 return match classic_members::sync(consumer, request, runtime) {
-                    Ok(response) => group.answer_when_stored(token, Response::SyncGroup(response), runtime),
-                    Err(error) => refuse(runtime, token, error),
+                    Ok(response) => group.respond_after_commit(token, Response::SyncGroup(response), runtime),
+                    Err(error) => reject(runtime, token, error),
                 };
             }
         };
-        if let Err(error) = check(classic, request) {
-            return refuse(runtime, token, error);
+        if let Err(error) = validate(classic, request) {
+            return reject(runtime, token, error);
         }
         let member_id: &str = &request.member_id;
         match classic.state() {
-            State::Empty => refuse(runtime, token, ResponseError::UnknownMemberId),
-            State::PreparingRebalance => refuse(runtime, token, ResponseError::RebalanceInProgress),
-            State::CompletingRebalance if !has_room(classic, runtime, request) => {
-                refuse(runtime, token, ResponseError::PolicyViolation);
+            State::Empty => reject(runtime, token, ResponseError::UnknownMemberId),
+            State::PreparingRebalance => reject(runtime, token, ResponseError::RebalanceInProgress),
+            State::CompletingRebalance if !assignment_fits(classic, runtime, request) => {
+                reject(runtime, token, ResponseError::PolicyViolation);
             }
             State::CompletingRebalance => {
-                synced(classic, runtime, member_id);
-                if let Some(replaced) = wait(classic, member_id, token) {
-                    refuse(runtime, replaced, ResponseError::RebalanceInProgress);
+                mark_synced(classic, runtime, member_id);
+                if let Some(replaced) = set_awaiting_sync(classic, member_id, token) {
+                    reject(runtime, replaced, ResponseError::RebalanceInProgress);
                 }
                 if classic.is_leader(member_id) && classic.assignment_append.is_none() {
                     store_assignment(classic, runtime, &request.assignments);
                 }
             }
             State::Stable => {
-                synced(classic, runtime, member_id);
+                mark_synced(classic, runtime, member_id);
                 let assignment = classic.member(member_id).map(|member| member.assignment.clone());
-                let response = answer(classic, assignment.unwrap_or_default());
+                let response = sync_response(classic, assignment.unwrap_or_default());
                 runtime.respond(token, Response::SyncGroup(response));
             }
         }
     }
 }
 
-/// Whether the assignment that a leader brings can be kept (`weir.max.group.memory.bytes`).
-fn has_room(group: &ClassicGroup, runtime: &Runtime, request: &SyncGroupRequest) -> bool {
+/// Whether the leader's assignment fits within `weir.max.group.memory.bytes`.
+fn assignment_fits(group: &ClassicGroup, runtime: &Runtime, request: &SyncGroupRequest) -> bool {
     let bytes = request.assignments.iter().map(|part| part.assignment.len()).sum();
-    !group.is_leader(&request.member_id) || runtime.config.member_memory.has_room(bytes)
+    !group.is_leader(&request.member_id) || runtime.config.member_memory.fits(bytes)
 }
 
-fn check(group: &ClassicGroup, request: &SyncGroupRequest) -> Result<(), ResponseError> {
+fn validate(group: &ClassicGroup, request: &SyncGroupRequest) -> Result<(), ResponseError> {
     group.validate_member(&request.member_id, request.group_instance_id.as_deref())?;
-    let differs = |asked: Option<&str>, current: Option<&str>| asked.is_some() && current.is_some() && asked != current;
+    let differs = |requested: Option<&str>, current: Option<&str>| {
+        requested.is_some() && current.is_some() && requested != current
+    };
     if request.generation_id != group.generation {
         Err(ResponseError::IllegalGeneration)
     } else if differs(request.protocol_type.as_deref(), group.protocol_type.as_deref())
@@ -92,14 +94,14 @@ fn check(group: &ClassicGroup, request: &SyncGroupRequest) -> Result<(), Respons
     }
 }
 
-fn synced(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
+fn mark_synced(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str) {
     group.pending_syncs.remove(member_id);
     if group.pending_syncs.is_empty() {
         runtime.timers.cancel(group.sync_timer.take());
     }
 }
 
-fn wait(group: &mut ClassicGroup, member_id: &str, token: Token) -> Option<Token> {
+fn set_awaiting_sync(group: &mut ClassicGroup, member_id: &str, token: Token) -> Option<Token> {
     group.member_mut(member_id)?.awaiting_sync.replace(token)
 }
 
@@ -121,7 +123,7 @@ fn store_assignment(group: &mut ClassicGroup, runtime: &mut Runtime, given: &[Sy
     group.assignment_append = Some(rebalance::store(group, runtime, &assignment, completion));
 }
 
-/// The assignment of a generation was stored, or not. If the group has moved on since, neither matters.
+/// Handles the result of storing a generation's assignment. Ignored if another rebalance has started since.
 pub(crate) fn assignment_stored(
     group: &mut ClassicGroup,
     runtime: &mut Runtime,
@@ -136,18 +138,18 @@ pub(crate) fn assignment_stored(
         Err(error) => {
             reset_assignment(group, runtime, error);
             rebalance::prepare(group, runtime, "the assignment could not be stored");
-            group.is_unstored = true;
+            group.store_failed = true;
         }
         Ok(()) => {
-            group.is_unstored = false;
+            group.store_failed = false;
             for member_id in group.member_ids() {
                 if let Some(member) = group.member_mut(&member_id) {
                     member.assignment = assignment.remove(&member_id).unwrap_or_default();
-                    member.recharge();
+                    member.update_charge();
                 }
                 let assigned = group.member(&member_id).map(|member| member.assignment.clone());
-                let response = answer(group, assigned.unwrap_or_default());
-                answer_waiting(group, runtime, &member_id, response);
+                let response = sync_response(group, assigned.unwrap_or_default());
+                complete_sync(group, runtime, &member_id, response);
             }
             group.transition(State::Stable, runtime.now.wall_ms);
             runtime.counters.completed_rebalances += 1;
@@ -155,19 +157,20 @@ pub(crate) fn assignment_stored(
     }
 }
 
-/// Takes the assignment back, and tells the members that wait for it why.
+/// Clears the assignment, and fails the pending SyncGroup requests with `error`.
 pub(crate) fn reset_assignment(group: &mut ClassicGroup, runtime: &mut Runtime, error: ResponseError) {
     for member_id in group.member_ids() {
         if let Some(member) = group.member_mut(&member_id) {
             member.assignment = Bytes::new();
-            member.recharge();
+            member.update_charge();
         }
-        answer_waiting(group, runtime, &member_id, error_answer(error));
+        complete_sync(group, runtime, &member_id, error_response(error));
     }
 }
 
-/// Answers a member's sync, if it waits with one. Its session starts anew: what expired while it waited was ignored.
-fn answer_waiting(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str, response: SyncGroupResponse) {
+/// Responds to the member's pending SyncGroup, if any. Restarts its session, because expiry was suppressed while it
+/// waited.
+fn complete_sync(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &str, response: SyncGroupResponse) {
     let Some(member) = group.member_mut(member_id) else {
         return;
     };
@@ -179,18 +182,18 @@ fn answer_waiting(group: &mut ClassicGroup, runtime: &mut Runtime, member_id: &s
     rebalance::restart_session(group, runtime, member_id, timeout_ms);
 }
 
-fn answer(group: &ClassicGroup, assignment: Bytes) -> SyncGroupResponse {
+fn sync_response(group: &ClassicGroup, assignment: Bytes) -> SyncGroupResponse {
     SyncGroupResponse::default()
         .with_protocol_type(group.protocol_type.as_deref().map(str_bytes))
         .with_protocol_name(group.protocol_name.as_deref().map(str_bytes))
         .with_assignment(assignment)
 }
 
-fn error_answer(error: ResponseError) -> SyncGroupResponse {
+fn error_response(error: ResponseError) -> SyncGroupResponse {
     SyncGroupResponse::default().with_error_code(error.code())
 }
 
-/// Answers a sync with an error.
-pub(crate) fn refuse(runtime: &mut Runtime, token: Token, error: ResponseError) {
-    runtime.respond(token, Response::SyncGroup(error_answer(error)));
+/// Responds to a SyncGroup with an error.
+pub(crate) fn reject(runtime: &mut Runtime, token: Token, error: ResponseError) {
+    runtime.respond(token, Response::SyncGroup(error_response(error)));
 }

@@ -1,7 +1,9 @@
-//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup in a consumer group (Kafka: `classicGroupJoinToConsumerGroup` and its kin).
+//! JoinGroup, SyncGroup, Heartbeat and LeaveGroup in a consumer group (Kafka: `classicGroupJoinToConsumerGroup` and
+//! related methods).
 //!
-//! A classic member sees a group in which it is never the leader. Its join is a heartbeat of the new protocol, and is answered with
-//! its epoch as the generation; its sync brings its partitions; its heartbeats tell it to join again when it has a step to take.
+//! A classic member is never the leader. Its JoinGroup acts as a consumer-protocol heartbeat and returns the member
+//! epoch as the generation. Its SyncGroup returns its partitions, and its Heartbeat asks it to rejoin whenever it has
+//! to reconcile.
 
 use std::sync::Arc;
 
@@ -14,10 +16,10 @@ use super::member::{ClassicProfile, Member, Profile};
 use super::subscriptions::Subscription;
 use super::{migration, rebalance, reconcile};
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::Progress;
-use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, refuse};
+use crate::group::assigned::epochs::MemberState;
+use crate::group::classic::join::{Join, MEMBER_ID_REQUIRED_VERSION, reject};
 use crate::group::config::MAX_PENDING_APPENDS;
-use crate::group::consumer_protocol::{CONSUMER, assignment_for, read_subscription};
+use crate::group::consumer_protocol::{CONSUMER, encode_assignment, read_subscription};
 use crate::group::group_entry::{Group, Kind};
 use crate::group::runtime::{Response, Runtime, millis, str_bytes};
 use crate::group::topics::{by_id, by_name};
@@ -28,14 +30,14 @@ pub(crate) fn join(group: &mut Group, join: &Join<'_>, runtime: &mut Runtime) {
         "" => runtime.new_plain_member_id(),
         own => own.into(),
     };
-    match joined(group, join, &member_id, runtime) {
-        Ok(response) => group.answer_when_stored(join.token, Response::JoinGroup(response), runtime),
-        Err(error @ ResponseError::MemberIdRequired) => refuse(runtime, join.token, &member_id, error),
-        Err(error) => refuse(runtime, join.token, "", error),
+    match try_join(group, join, &member_id, runtime) {
+        Ok(response) => group.respond_after_commit(join.token, Response::JoinGroup(response), runtime),
+        Err(error @ ResponseError::MemberIdRequired) => reject(runtime, join.token, &member_id, error),
+        Err(error) => reject(runtime, join.token, "", error),
     }
 }
 
-fn joined(
+fn try_join(
     group: &mut Group,
     join: &Join<'_>,
     member_id: &Arc<str>,
@@ -44,10 +46,10 @@ fn joined(
     let Kind::Consumer(consumer) = &mut group.kind else {
         unreachable!("only joins of consumer groups come here");
     };
-    let before = admit(consumer, join, member_id, runtime)?;
+    let before = validate_join(consumer, join, member_id, runtime)?;
     let protocol = &join.protocols[0];
-    // Its lists take several times their bytes once they are read.
-    runtime.config.member_memory.admit_size(protocol.metadata.len())?;
+    // Check before parsing: the parsed lists take several times the encoded size.
+    runtime.config.member_memory.check_size(protocol.metadata.len())?;
     let subscription = read_subscription(&protocol.metadata).ok_or(ResponseError::InconsistentGroupProtocol)?;
     let old = before.map(|before| before.profile.clone()).unwrap_or_default();
     let profile = Profile {
@@ -67,22 +69,22 @@ fn joined(
     let was_classic = before.is_none_or(Member::is_classic);
     let replaced = before.filter(|before| before.id != *member_id);
     let replaced = replaced.map(|replaced| Arc::clone(&replaced.id));
-    let news = if replaced.is_none() && before.is_some_and(|before| before.profile == profile) {
+    let change = if replaced.is_none() && before.is_some_and(|before| before.profile == profile) {
         rebalance::ProfileChange::default()
     } else {
-        rebalance::enter(consumer, member_id, profile, replaced.as_deref(), runtime)
+        rebalance::upsert_member(consumer, member_id, profile, replaced.as_deref(), runtime)
     };
 
     let image = runtime.image();
-    rebalance::follow_topics(consumer, news.has_resubscribed, &image, runtime);
-    // The last member of the new protocol has come back with the old one.
-    let is_last = !was_classic && migration::is_to_downgrade(consumer, &runtime.config);
+    rebalance::maybe_bump_epoch(consumer, change.has_resubscribed, &image, runtime);
+    // The last consumer-protocol member has rejoined with the classic protocol.
+    let is_last = !was_classic && migration::should_downgrade(consumer, &runtime.config);
     if !is_last {
-        rebalance::assign(consumer, &image, runtime);
+        rebalance::update_targets(consumer, &image, runtime);
     }
     if !is_last || consumer.epoch() == consumer.target_epoch() {
         let owned = by_id(&subscription.owned, &image);
-        rebalance::step(consumer, member_id, Some(&owned), news, &image, runtime);
+        rebalance::reconcile_member(consumer, member_id, Some(&owned), change, &image, runtime);
     }
     let member = consumer.member_mut(member_id).expect("it was there, or has entered");
     let deadlines = &mut member.deadlines;
@@ -101,8 +103,8 @@ fn joined(
     Ok(response)
 }
 
-/// The member that joins again, or whose place is taken.
-fn admit<'a>(
+/// Validates a join. Returns the existing member that rejoins or is replaced, if any.
+fn validate_join<'a>(
     group: &'a ConsumerGroup,
     join: &Join<'_>,
     member_id: &str,
@@ -120,7 +122,7 @@ fn admit<'a>(
         ("", None) if join.client.api_version >= MEMBER_ID_REQUIRED_VERSION => Err(ResponseError::MemberIdRequired),
         (_, None) => Ok(group.member(member_id)),
         ("", Some(instance_id)) => Ok(group.static_member(instance_id)),
-        (_, instance_id) => Ok(Some(group.identify(member_id, instance_id)?)),
+        (_, instance_id) => Ok(Some(group.find_member(member_id, instance_id)?)),
     }
 }
 
@@ -131,18 +133,18 @@ pub(crate) fn sync(
     runtime: &mut Runtime,
 ) -> Result<SyncGroupResponse, ResponseError> {
     let instance_id = request.group_instance_id.as_deref();
-    let (member, classic) = identify(group, &request.member_id, instance_id, request.generation_id)?;
-    let differs = |asked: Option<&str>, own: &str| asked.is_some_and(|asked| asked != own);
+    let (member, classic) = find_classic_member(group, &request.member_id, instance_id, request.generation_id)?;
+    let differs = |sent: Option<&str>, own: &str| sent.is_some_and(|sent| sent != own);
     let own_protocol = classic.protocols.first().map_or("", |protocol| &protocol.name);
     if differs(request.protocol_type.as_deref(), CONSUMER) || differs(request.protocol_name.as_deref(), own_protocol) {
         return Err(ResponseError::InconsistentGroupProtocol);
     }
-    // One that has to revoke learns from the answer what it keeps.
-    if member.current.epoch != group.target_epoch() && member.current.progress != Progress::Revoking {
-        return Err(ask_to_join(group, &request.member_id, runtime));
+    // A revoking member needs the response to learn which partitions it keeps.
+    if member.current.epoch != group.target_epoch() && member.current.state != MemberState::Revoking {
+        return Err(request_rejoin(group, &request.member_id, runtime));
     }
     let image = runtime.image();
-    let assignment = assignment_for(
+    let assignment = encode_assignment(
         &classic.protocols,
         by_name(member.current.assigned.partitions(), &image),
     );
@@ -159,8 +161,9 @@ pub(crate) fn sync(
 
 /// Handles a Heartbeat.
 ///
-/// Deviation: the group is assigned here, too, if it is due. Kafka does that only in joins and in heartbeats of the new protocol, so
-/// a group of classic members alone, which may not turn into a classic one, would leave the partitions of one that left unread.
+/// Deviation from Kafka: this also updates the target assignment if it is due. Kafka does so only in joins and
+/// consumer-protocol heartbeats, so in a group of only classic members that cannot be downgraded, a departed member's
+/// partitions would stay unassigned.
 pub(crate) fn heartbeat(
     group: &mut Group,
     request: &HeartbeatRequest,
@@ -170,31 +173,31 @@ pub(crate) fn heartbeat(
         unreachable!("only heartbeats of consumer groups come here");
     };
     let (member_id, instance_id) = (request.member_id.as_str(), request.group_instance_id.as_deref());
-    let (_, classic) = identify(consumer, member_id, instance_id, request.generation_id)?;
+    let (_, classic) = find_classic_member(consumer, member_id, instance_id, request.generation_id)?;
     let session_ms = millis(classic.session_timeout_ms);
     if consumer.classic_members() == consumer.size() {
         let image = runtime.image();
-        rebalance::follow_topics(consumer, false, &image, runtime);
-        rebalance::assign(consumer, &image, runtime);
+        rebalance::maybe_bump_epoch(consumer, false, &image, runtime);
+        rebalance::update_targets(consumer, &image, runtime);
     }
     let member = consumer.member_mut(member_id).expect("it has just been identified");
     member.deadlines.set(DeadlineKind::Heartbeat, session_ms, runtime);
     let member = consumer.member(member_id).expect("it has just been identified");
-    let has_step = member.current.epoch != consumer.target_epoch()
-        || match member.current.progress {
-            Progress::Stable => false,
-            Progress::Revoking => true,
-            Progress::Waiting => !reconcile::waits_for_others(consumer, member),
+    let must_rejoin = member.current.epoch != consumer.target_epoch()
+        || match member.current.state {
+            MemberState::Stable => false,
+            MemberState::Revoking => true,
+            MemberState::Waiting => !reconcile::has_unreleased_partitions(consumer, member),
         };
-    let result = match has_step {
-        true => Err(ask_to_join(consumer, member_id, runtime)),
+    let result = match must_rejoin {
+        true => Err(request_rejoin(consumer, member_id, runtime)),
         false => Ok(()),
     };
     group.write(Vec::new(), runtime);
     result
 }
 
-/// Handles a LeaveGroup, by which members of both protocols can be removed: the result for each.
+/// Handles a LeaveGroup, which can remove members of either protocol. Returns one result per member.
 pub(crate) fn leave(
     group: &mut Group,
     identities: &[MemberIdentity],
@@ -209,7 +212,7 @@ pub(crate) fn leave(
             ("", Some(instance_id)) => consumer
                 .static_member(instance_id)
                 .ok_or(ResponseError::UnknownMemberId)?,
-            (member_id, instance_id) => consumer.identify(member_id, instance_id)?,
+            (member_id, instance_id) => consumer.find_member(member_id, instance_id)?,
         };
         leaving.push(Arc::clone(&member.id));
         Ok(())
@@ -221,13 +224,13 @@ pub(crate) fn leave(
     results
 }
 
-fn identify<'a>(
+fn find_classic_member<'a>(
     group: &'a ConsumerGroup,
     member_id: &str,
     instance_id: Option<&str>,
     generation: i32,
 ) -> Result<(&'a Member, &'a ClassicProfile), ResponseError> {
-    let member = group.identify(member_id, instance_id)?;
+    let member = group.find_member(member_id, instance_id)?;
     let classic = member.profile.classic.as_ref().ok_or(ResponseError::UnknownMemberId)?;
     if generation != member.current.epoch {
         return Err(ResponseError::IllegalGeneration);
@@ -235,8 +238,8 @@ fn identify<'a>(
     Ok((member, classic))
 }
 
-/// The member has its rebalance timeout to join again, from when it is first told.
-fn ask_to_join(group: &mut ConsumerGroup, member_id: &str, runtime: &mut Runtime) -> ResponseError {
+/// Returns REBALANCE_IN_PROGRESS. The first call starts the member's rebalance timeout.
+fn request_rejoin(group: &mut ConsumerGroup, member_id: &str, runtime: &mut Runtime) -> ResponseError {
     if let Some(member) = group.member_mut(member_id) {
         let timeout_ms = millis(member.profile.rebalance_timeout_ms);
         member.deadlines.set_once(DeadlineKind::Join, timeout_ms, runtime);

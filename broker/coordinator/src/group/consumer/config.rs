@@ -7,17 +7,17 @@ use crate::group::assigned::timing::Timing;
 /// Settings of consumer groups. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConsumerConfig {
-    /// `group.coordinator.rebalance.protocols` names `consumer`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `consumer`.
     pub is_enabled: bool,
-    /// Sessions, heartbeats and assignments.
+    /// Session timeout, heartbeat interval and assignment interval.
     pub timing: Timing,
     /// `group.consumer.max.size`
     pub max_size: usize,
-    /// `group.consumer.assignors`; the first is for groups whose members name none.
+    /// `group.consumer.assignors`; the first is the default.
     pub assignors: Vec<Assignor>,
-    /// `group.consumer.migration.policy`: a classic group with members may turn into a consumer group.
+    /// `group.consumer.migration.policy` allows upgrading a non-empty classic group to a consumer group.
     pub may_upgrade: bool,
-    /// The same for the way back.
+    /// `group.consumer.migration.policy` allows downgrading a consumer group to a classic group.
     pub may_downgrade: bool,
     /// `group.consumer.regex.refresh.interval.ms`
     pub regex_refresh_interval_ms: u64,
@@ -28,7 +28,7 @@ impl Default for ConsumerConfig {
     fn default() -> Self {
         Self {
             is_enabled: true,
-            timing: Timing::default_of(Family::Consumer),
+            timing: Timing::default_for(Family::Consumer),
             max_size: i32::MAX as usize,
             assignors: vec![Assignor::Uniform, Assignor::Range],
             may_upgrade: true,

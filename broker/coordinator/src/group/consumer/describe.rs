@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe, versions 0–1. Members are in the order of their ids; topics that are gone are left out.
+//! ConsumerGroupDescribe, versions 0–1. Members are sorted by id, and deleted topics are omitted.
 
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::consumer_group_describe_response::{self as wire, DescribedGroup};
@@ -14,13 +14,13 @@ use crate::group::shard::Shard;
 use crate::group::topics::{TopicPartition, by_name};
 
 impl Shard {
-    /// One group of a ConsumerGroupDescribe.
+    /// Describes one group for ConsumerGroupDescribe.
     pub fn describe_consumer_group(&self, group_id: &GroupId) -> DescribedGroup {
         let described = DescribedGroup::default().with_group_id(group_id.clone());
         let group = match self.groups.get(group_id.as_str()).map(|group| &group.kind) {
             Some(Kind::Consumer(group)) => group,
             other => {
-                let (code, message) = GroupError::no_group(Family::Consumer, group_id, other.is_some()).into_wire();
+                let (code, message) = GroupError::not_found(Family::Consumer, group_id, other.is_some()).into_wire();
                 return described.with_error_code(code).with_error_message(message);
             }
         };
@@ -47,7 +47,7 @@ fn describe(member: &Member, image: &Image) -> wire::Member {
         .with_client_host(str_bytes(&profile.client_host))
         .with_subscribed_topic_names(topics.map(|topic| str_bytes(topic).into()).collect())
         .with_subscribed_topic_regex(Some(str_bytes(&profile.subscription.regex)))
-        .with_assignment(assignment(member.current.held(), image))
+        .with_assignment(assignment(member.current.owned(), image))
         .with_target_assignment(assignment(member.target.iter().copied(), image))
         .with_member_type(i8::from(!member.is_classic()))
 }

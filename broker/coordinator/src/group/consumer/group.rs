@@ -1,7 +1,8 @@
 //! A consumer group: its epochs and its members.
 //!
-//! Invariants: whatever changes here is noted, and becomes a record; `holders` counts who holds each partition; a static member's
-//! instance id leads to it; `classic_protocols` counts how many of the classic members know each protocol.
+//! Invariants: every change is tracked in `changed` and becomes a record; `owners` counts each partition's owners;
+//! `static_members` maps each instance id to its member; `classic_protocols` counts the classic members that support
+//! each protocol.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -9,44 +10,43 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kafka_protocol::ResponseError;
 
-use super::member::{Current, Member, Profile};
+use super::member::{CurrentAssignment, Member, Profile};
 use super::regex::Lookups;
-use super::subscriptions::{Resolved, Subscriptions, count, discount};
+use super::subscriptions::{ResolvedRegex, Subscriptions, decrement, increment};
 use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::classic::member::Protocol;
 use crate::group::group_error::GroupError;
 use crate::group::member_memory::MemberMemory;
-use crate::group::persistence::Stored;
+use crate::group::persistence::StoredRecords;
 use crate::group::records::{self, ConsumerValue, Part};
 use crate::group::runtime::Runtime;
 use crate::group::topics::TopicPartition;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct ConsumerGroup {
     pub(crate) id: Arc<str>,
     epoch: i32,
-    /// Of the subscribed topics, as they were when the epoch began.
+    /// Hash of the subscribed topics' metadata at the start of the epoch.
     metadata_hash: i64,
     targets: TargetEpoch,
     members: BTreeMap<Arc<str>, Member>,
     static_members: BTreeMap<Arc<str>, Arc<str>>,
-    /// More than one only where the leader of a classic group has assigned so.
-    holders: HashMap<TopicPartition, u32>,
+    /// Owner count per partition. Exceeds one only if a classic group's leader assigned a partition twice.
+    owners: HashMap<TopicPartition, u32>,
     classic_members: usize,
     classic_protocols: BTreeMap<Arc<str>, usize>,
     pub(super) subscriptions: Subscriptions,
-    /// The offset of the metadata in which the subscribed topics were last summed up, and their hash there.
-    pub(super) summed: Option<(i64, i64)>,
+    /// The metadata offset at which the subscribed topics were last hashed, and that hash.
+    pub(super) cached_hash: Option<(i64, i64)>,
     pub(super) lookups: Lookups,
     changed: BTreeSet<Part>,
     memory: MemberMemory,
 }
 
 impl ConsumerGroup {
-    /// Without members, and with nothing to write.
+    /// Creates an empty group with no pending changes.
     pub(crate) fn new(id: Arc<str>, memory: &MemberMemory) -> Self {
         Self {
             id,
@@ -55,24 +55,24 @@ impl ConsumerGroup {
             targets: TargetEpoch::FIRST,
             members: BTreeMap::new(),
             static_members: BTreeMap::new(),
-            holders: HashMap::new(),
+            owners: HashMap::new(),
             classic_members: 0,
             classic_protocols: BTreeMap::new(),
             subscriptions: Subscriptions::default(),
-            summed: None,
+            cached_hash: None,
             lookups: Lookups::default(),
             changed: BTreeSet::new(),
             memory: memory.clone(),
         }
     }
 
-    /// A group as it was stored. What belongs to no member is left out.
-    pub(crate) fn from_records(id: Arc<str>, stored: &Stored, memory: &MemberMemory) -> Self {
+    /// Rebuilds a group from its records, ignoring assignments of unknown members.
+    pub(crate) fn from_records(id: Arc<str>, stored: &StoredRecords, memory: &MemberMemory) -> Self {
         let mut group = Self::new(id, memory);
         let members = stored.iter().filter(|(part, _)| matches!(part, Part::Member(_)));
         let others = stored.iter().filter(|(part, _)| !matches!(part, Part::Member(_)));
         for (part, value) in members.chain(others) {
-            // Values that cannot be read are not taken in.
+            // Skip values that cannot be decoded.
             let Ok(Some(value)) = ConsumerValue::decode(part, value) else {
                 continue;
             };
@@ -90,22 +90,22 @@ impl ConsumerGroup {
         group
     }
 
-    /// The records of what has changed since the last call, in the order of their parts.
+    /// Returns the records changed since the last call, in `Part` order.
     pub(crate) fn take_changes(&mut self) -> Vec<(Part, Option<Bytes>)> {
         let changed = std::mem::take(&mut self.changed).into_iter();
-        changed.map(|part| (part.clone(), self.value(&part))).collect()
+        changed.map(|part| (part.clone(), self.record_value(&part))).collect()
     }
 
-    /// The parts that it has, and those that it has lost and not yet written.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Part> {
+    /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
+    pub(crate) fn record_keys(&self) -> impl Iterator<Item = Part> {
         let regexes = self.subscriptions.regexes().cloned().map(Part::Regex);
-        let members = self.members.keys().flat_map(parts_of_member);
+        let members = self.members.keys().flat_map(member_record_keys);
         let all = members.chain(regexes).chain([Part::TargetEpoch, Part::Epoch]);
         all.chain(self.changed.iter().cloned())
     }
 
-    /// What the record of a part would say now; `None` for a tombstone.
-    pub(crate) fn value(&self, part: &Part) -> Option<Bytes> {
+    /// Encodes the current value of a record; `None` for a tombstone.
+    pub(crate) fn record_value(&self, part: &Part) -> Option<Bytes> {
         Some(match part {
             Part::Epoch => records::epoch_value(self.epoch, self.metadata_hash),
             Part::TargetEpoch => records::target_epoch_value(self.targets),
@@ -117,13 +117,13 @@ impl ConsumerGroup {
         })
     }
 
-    /// Takes time in the number of members.
+    /// Linear in the number of members.
     pub(crate) fn state(&self) -> State {
         if self.members.is_empty() {
             State::Empty
         } else if self.epoch != self.targets.number {
             State::Assigning
-        } else if self.members().all(|member| member.has_reached(self.targets.number)) {
+        } else if self.members().all(|member| member.is_reconciled(self.targets.number)) {
             State::Stable
         } else {
             State::Reconciling
@@ -138,13 +138,13 @@ impl ConsumerGroup {
         self.subscriptions.has_topic(topic)
     }
 
-    /// Members that `before` has, too, go on with the time that they had there.
-    pub(crate) fn take_deadlines(&mut self, before: &mut Self) {
-        deadlines::take_over(&mut self.members, &mut before.members, |it| &mut it.deadlines);
+    /// After a rollback, keeps the deadlines of the members that also exist in `previous`.
+    pub(crate) fn carry_over_from(&mut self, previous: &mut Self) {
+        deadlines::carry_over(&mut self.members, &mut previous.members, |it| &mut it.deadlines);
     }
 
-    /// The group is about to be dropped.
-    pub(crate) fn dissolve(&mut self, runtime: &mut Runtime) {
+    /// Cancels the group's timers before it is dropped.
+    pub(crate) fn shut_down(&mut self, runtime: &mut Runtime) {
         for member in self.members.values_mut() {
             member.deadlines.cancel(runtime);
         }
@@ -170,7 +170,7 @@ impl ConsumerGroup {
         self.members.values()
     }
 
-    /// For their deadlines.
+    /// Only for changing fields that are not persisted.
     pub(super) fn members_mut(&mut self) -> impl Iterator<Item = &mut Member> {
         self.members.values_mut()
     }
@@ -179,7 +179,7 @@ impl ConsumerGroup {
         self.members.get(member_id)
     }
 
-    /// For what is not stored: its deadlines, and how new it is.
+    /// Only for changing fields that are not persisted.
     pub(super) fn member_mut(&mut self, member_id: &str) -> Option<&mut Member> {
         self.members.get_mut(member_id)
     }
@@ -188,15 +188,15 @@ impl ConsumerGroup {
         self.members.get(self.static_members.get(instance_id)?)
     }
 
-    /// The member that a request is of.
+    /// Finds the member that a request names.
     ///
     /// # Errors
-    /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID where another one has taken its instance id.
-    pub(super) fn identify(&self, member_id: &str, instance_id: Option<&str>) -> Result<&Member, GroupError> {
+    /// UNKNOWN_MEMBER_ID, or FENCED_INSTANCE_ID if another member has taken over the instance id.
+    pub(super) fn find_member(&self, member_id: &str, instance_id: Option<&str>) -> Result<&Member, GroupError> {
         let Some(instance_id) = instance_id else {
             return self
                 .member(member_id)
-                .ok_or_else(|| GroupError::no_member(&self.id, member_id));
+                .ok_or_else(|| GroupError::unknown_member(&self.id, member_id));
         };
         match self.static_member(instance_id) {
             None => Err(GroupError::new(
@@ -211,17 +211,17 @@ impl ConsumerGroup {
         }
     }
 
-    /// Whether some member has a partition, assigned or still to be revoked.
-    pub(super) fn is_held(&self, partition: TopicPartition) -> bool {
-        self.holders.contains_key(&partition)
+    /// Whether any member has the partition assigned or pending revocation.
+    pub(super) fn is_owned(&self, partition: TopicPartition) -> bool {
+        self.owners.contains_key(&partition)
     }
 
-    /// How many members speak the classic protocol.
+    /// Number of members that use the classic protocol.
     pub(super) fn classic_members(&self) -> usize {
         self.classic_members
     }
 
-    /// Whether all classic members know one of these protocols.
+    /// Whether one of these protocols is supported by all classic members.
     pub(super) fn supports(&self, protocols: &[Protocol]) -> bool {
         let known_by = |protocol: &Protocol| self.classic_protocols.get(&protocol.name).copied().unwrap_or(0);
         protocols
@@ -234,8 +234,8 @@ impl ConsumerGroup {
         self.changed.insert(Part::Epoch);
     }
 
-    /// Begins the next epoch, in which the subscribed topics have this hash.
-    pub(super) fn next_epoch(&mut self, metadata_hash: i64) {
+    /// Increments the group epoch and records the subscribed topics' hash.
+    pub(super) fn bump_epoch(&mut self, metadata_hash: i64) {
         self.set_epoch(epoch_after(self.epoch), metadata_hash);
     }
 
@@ -244,15 +244,15 @@ impl ConsumerGroup {
         self.changed.insert(Part::TargetEpoch);
     }
 
-    /// Says who a member is; one that is not there joins by it.
+    /// Sets a member's profile, adding the member if it is new.
     pub(super) fn set_profile(&mut self, member_id: &Arc<str>, mut profile: Profile) {
-        self.note(member_id, &mut profile);
+        self.index_profile(member_id, &mut profile);
         if let Some(member) = self.members.get_mut(member_id) {
             let keeps_instance = member.profile.instance_id == profile.instance_id;
             let mut before = std::mem::replace(&mut member.profile, profile);
-            member.recharge(&self.id);
+            member.update_charge(&self.id);
             before.instance_id.take_if(|_| keeps_instance);
-            self.forget(member_id, &before);
+            self.unindex_profile(member_id, &before);
             self.changed.insert(Part::Member(Arc::clone(member_id)));
             return;
         }
@@ -260,61 +260,61 @@ impl ConsumerGroup {
             id: Arc::clone(member_id),
             profile,
             target: Vec::new(),
-            current: Current::default(),
+            current: CurrentAssignment::default(),
             deadlines: Deadlines::new(&self.id, member_id),
             new_until_ms: 0,
             charge: self.memory.charge(),
         };
-        member.recharge(&self.id);
+        member.update_charge(&self.id);
         self.members.insert(Arc::clone(member_id), member);
-        self.changed.extend(parts_of_member(member_id));
+        self.changed.extend(member_record_keys(member_id));
     }
 
     pub(super) fn set_target(&mut self, member_id: &str, target: Vec<TopicPartition>) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.target = target;
-            member.recharge(&self.id);
+            member.update_charge(&self.id);
             self.changed.insert(Part::Target(Arc::clone(&member.id)));
         }
     }
 
-    pub(super) fn set_current(&mut self, member_id: &str, current: Current) {
+    pub(super) fn set_current(&mut self, member_id: &str, current: CurrentAssignment) {
         let Some(member) = self.members.get_mut(member_id) else {
             return;
         };
         if (&current.assigned, &current.revoking) != (&member.current.assigned, &member.current.revoking) {
-            release(&mut self.holders, &member.current);
+            release(&mut self.owners, &member.current);
             for partition in current.assigned.partitions().chain(current.revoking.partitions()) {
-                *self.holders.entry(partition).or_default() += 1;
+                *self.owners.entry(partition).or_default() += 1;
             }
         }
         member.current = current;
-        member.recharge(&self.id);
+        member.update_charge(&self.id);
         self.changed.insert(Part::Current(Arc::clone(&member.id)));
     }
 
-    /// Takes the topics of a regular expression, if a member uses it.
-    pub(super) fn set_resolved(&mut self, regex: &Arc<str>, resolved: Resolved) {
+    /// Stores the topics that a regular expression matches, if a member still uses it.
+    pub(super) fn set_resolved(&mut self, regex: &Arc<str>, resolved: ResolvedRegex) {
         if self.subscriptions.uses(regex) {
             self.subscriptions.resolve(regex, resolved, &self.memory);
             self.changed.insert(Part::Regex(Arc::clone(regex)));
         }
     }
 
-    /// Takes a member out; what it held is free. The caller begins the next epoch.
+    /// Removes a member and releases its partitions. The caller bumps the group epoch.
     pub(super) fn remove(&mut self, member_id: &str, runtime: &mut Runtime) -> Option<Member> {
         let mut member = self.members.remove(member_id)?;
         member.deadlines.cancel(runtime);
-        release(&mut self.holders, &member.current);
-        self.forget(member_id, &member.profile);
-        self.changed.extend(parts_of_member(&member.id));
+        release(&mut self.owners, &member.current);
+        self.unindex_profile(member_id, &member.profile);
+        self.changed.extend(member_record_keys(&member.id));
         if self.members.is_empty() {
-            self.holders = HashMap::new();
+            self.owners = HashMap::new();
         }
         Some(member)
     }
 
-    fn note(&mut self, member_id: &Arc<str>, profile: &mut Profile) {
+    fn index_profile(&mut self, member_id: &Arc<str>, profile: &mut Profile) {
         profile.subscription = self.subscriptions.add(&profile.subscription);
         if let Some(instance_id) = &profile.instance_id {
             self.static_members
@@ -323,12 +323,12 @@ impl ConsumerGroup {
         if let Some(classic) = &profile.classic {
             self.classic_members += 1;
             for protocol in &classic.protocols {
-                count(&mut self.classic_protocols, &protocol.name);
+                increment(&mut self.classic_protocols, &protocol.name);
             }
         }
     }
 
-    fn forget(&mut self, member_id: &str, profile: &Profile) {
+    fn unindex_profile(&mut self, member_id: &str, profile: &Profile) {
         if self.subscriptions.remove(&profile.subscription) {
             self.changed
                 .insert(Part::Regex(Arc::clone(&profile.subscription.regex)));
@@ -344,22 +344,22 @@ impl ConsumerGroup {
         if let Some(classic) = &profile.classic {
             self.classic_members -= 1;
             for protocol in &classic.protocols {
-                discount(&mut self.classic_protocols, &protocol.name);
+                decrement(&mut self.classic_protocols, &protocol.name);
             }
         }
     }
 }
 
-fn parts_of_member(member_id: &Arc<str>) -> [Part; 3] {
+fn member_record_keys(member_id: &Arc<str>) -> [Part; 3] {
     [Part::Current, Part::Target, Part::Member].map(|part| part(Arc::clone(member_id)))
 }
 
-fn release(holders: &mut HashMap<TopicPartition, u32>, current: &Current) {
+fn release(owners: &mut HashMap<TopicPartition, u32>, current: &CurrentAssignment) {
     for partition in current.assigned.partitions().chain(current.revoking.partitions()) {
-        let count = holders.get_mut(&partition).expect("what a member holds is counted");
+        let count = owners.get_mut(&partition).expect("what a member holds is counted");
         *count -= 1;
         if *count == 0 {
-            holders.remove(&partition);
+            owners.remove(&partition);
         }
     }
 }

@@ -1,34 +1,33 @@
-//! A member of a consumer group: who it is, what it is to hold, and what it holds.
+//! A member of a consumer group: its profile, target assignment and current assignment.
 
 use std::sync::Arc;
 
 use super::subscriptions::{Subscription, names_bytes};
 use crate::group::assigned::deadlines::Deadlines;
-use crate::group::assigned::epochs::{JOINING_EPOCH, Progress};
+use crate::group::assigned::epochs::{JOINING_EPOCH, MemberState};
 use crate::group::classic::member::Protocol;
 use crate::group::member_memory::Charge;
 use crate::group::topics::TopicPartition;
 
-/// What a member takes beside names and partitions: itself, its timer, and the entries of its records, about.
+/// Approximate memory per member, excluding names and partitions: the struct, its timer and its record entries.
 const MEMBER_BYTES: usize = size_of::<Member>() + 500;
-/// What a partition takes, about: in a target, where it is held, in the records of both, and among the group's held partitions.
+/// Approximate memory per partition: in the target and current assignments, their records, and the group's owner map.
 pub(super) const PARTITION_BYTES: usize = 100;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct Member {
     pub(crate) id: Arc<str>,
     pub(crate) profile: Profile,
-    /// In order.
+    /// The target assignment, sorted.
     pub(crate) target: Vec<TopicPartition>,
-    pub(crate) current: Current,
+    pub(crate) current: CurrentAssignment,
     pub(crate) deadlines: Deadlines,
-    /// Until then others are likely to join beside it, on the monotonic clock.
+    /// Monotonic time until which the member counts as new, because more members are likely to join with it.
     pub(crate) new_until_ms: u64,
     pub(super) charge: Charge,
 }
 
-/// What a member says of itself.
+/// The metadata and subscription that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Profile {
     /// Set for static members.
@@ -43,52 +42,53 @@ pub(crate) struct Profile {
     pub(crate) classic: Option<ClassicProfile>,
 }
 
-/// What a classic member needs to be one of a classic group again.
+/// The fields of a classic member that are needed to downgrade the group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ClassicProfile {
     pub(crate) session_timeout_ms: i32,
     pub(crate) protocols: Vec<Protocol>,
 }
 
-/// Where a member stands on the way to its target.
+/// A member's epoch, partitions and reconciliation state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// Still accepted of a member that has missed an answer.
+    /// Still accepted from a member that missed a response.
     pub(crate) previous_epoch: i32,
-    pub(crate) progress: Progress,
-    pub(crate) assigned: Held,
-    /// It was told to give these up, and has not said that it has.
-    pub(crate) revoking: Held,
+    pub(crate) state: MemberState,
+    pub(crate) assigned: OwnedPartitions,
+    /// Partitions pending revocation, until the member acknowledges.
+    pub(crate) revoking: OwnedPartitions,
 }
 
-/// Partitions in order, each with the member's epoch in which it got it.
+/// Sorted partitions, each with the member epoch in which it was assigned.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Held(Vec<(TopicPartition, i32)>);
+pub(crate) struct OwnedPartitions(Vec<(TopicPartition, i32)>);
 
 impl Member {
-    /// Whether it holds the target of this epoch.
-    pub(crate) fn has_reached(&self, target_epoch: i32) -> bool {
-        self.current.progress == Progress::Stable && self.current.epoch == target_epoch
+    /// Whether the member has reached the target assignment of this epoch.
+    pub(crate) fn is_reconciled(&self, target_epoch: i32) -> bool {
+        self.current.state == MemberState::Stable && self.current.epoch == target_epoch
     }
 
     pub(crate) fn is_classic(&self) -> bool {
         self.profile.classic.is_some()
     }
 
-    /// Counts anew what the member holds, after it has changed.
-    pub(super) fn recharge(&mut self, group_id: &str) {
-        let held = self.current.assigned.0.len() + self.current.revoking.0.len();
-        // A target counts as held from the start: no member is refused what it was promised.
-        let partitions = self.target.len().max(held) * PARTITION_BYTES;
-        // Each of its three records has the group's id in its key, in appends and checkpoints.
+    /// Recomputes the member's memory usage. Call after changing the member.
+    pub(super) fn update_charge(&mut self, group_id: &str) {
+        let owned = self.current.assigned.0.len() + self.current.revoking.0.len();
+        // Charge for the whole target up front, so that reconciliation never hits the memory limit.
+        let partitions = self.target.len().max(owned) * PARTITION_BYTES;
+        // The key of each of the member's three records contains the group id, in appends and checkpoints.
         let keys = 3 * group_id.len();
         self.charge.set(self.profile.bytes(&self.id) + partitions + keys);
     }
 }
 
 impl Profile {
-    /// What a member of this id takes with it, without partitions. Its names stand in its records, too.
+    /// Approximate memory of a member with this profile, excluding partitions. Names count twice, because the records
+    /// contain them too.
     pub(super) fn bytes(&self, member_id: &str) -> usize {
         let optional = [&self.instance_id, &self.rack_id, &self.assignor].into_iter().flatten();
         let names = optional.chain([&self.client_id, &self.client_host, &self.subscription.regex]);
@@ -99,29 +99,29 @@ impl Profile {
     }
 }
 
-impl Default for Current {
-    /// Of a member that joins.
+impl Default for CurrentAssignment {
+    /// The state of a joining member.
     fn default() -> Self {
         Self {
             epoch: JOINING_EPOCH,
             previous_epoch: -1,
-            progress: Progress::Stable,
-            assigned: Held::default(),
-            revoking: Held::default(),
+            state: MemberState::Stable,
+            assigned: OwnedPartitions::default(),
+            revoking: OwnedPartitions::default(),
         }
     }
 }
 
-impl Current {
-    /// All that it may be reading, in order.
-    pub(crate) fn held(&self) -> Vec<TopicPartition> {
-        let mut held: Vec<_> = self.assigned.partitions().chain(self.revoking.partitions()).collect();
-        held.sort_unstable();
-        held
+impl CurrentAssignment {
+    /// Returns the partitions that are assigned or pending revocation, sorted.
+    pub(crate) fn owned(&self) -> Vec<TopicPartition> {
+        let mut owned: Vec<_> = self.assigned.partitions().chain(self.revoking.partitions()).collect();
+        owned.sort_unstable();
+        owned
     }
 }
 
-impl Held {
+impl OwnedPartitions {
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -134,24 +134,24 @@ impl Held {
         self.0.iter().map(|(partition, _)| *partition)
     }
 
-    /// The epoch in which the member got a partition.
-    pub(crate) fn since(&self, partition: TopicPartition) -> Option<i32> {
-        let place = self.0.binary_search_by_key(&partition, |(held, _)| *held).ok()?;
-        Some(self.0[place].1)
+    /// Returns the member epoch in which the partition was assigned.
+    pub(crate) fn assigned_epoch(&self, partition: TopicPartition) -> Option<i32> {
+        let index = self.0.binary_search_by_key(&partition, |(owned, _)| *owned).ok()?;
+        Some(self.0[index].1)
     }
 
     pub(crate) fn contains(&self, partition: TopicPartition) -> bool {
-        self.since(partition).is_some()
+        self.assigned_epoch(partition).is_some()
     }
 
-    /// Those that pass, and the others.
-    pub(super) fn split(&self, passes: impl Fn(TopicPartition) -> bool) -> (Self, Self) {
-        let (passed, others) = self.0.iter().partition(|(partition, _)| passes(*partition));
+    /// Splits into the partitions that match `predicate` and the rest.
+    pub(super) fn split(&self, predicate: impl Fn(TopicPartition) -> bool) -> (Self, Self) {
+        let (passed, others) = self.0.iter().partition(|(partition, _)| predicate(*partition));
         (Self(passed), Self(others))
     }
 }
 
-impl FromIterator<(TopicPartition, i32)> for Held {
+impl FromIterator<(TopicPartition, i32)> for OwnedPartitions {
     fn from_iter<I: IntoIterator<Item = (TopicPartition, i32)>>(entries: I) -> Self {
         let mut entries: Vec<_> = entries.into_iter().collect();
         entries.sort_by_key(|(partition, _)| *partition);

@@ -1,10 +1,11 @@
-//! A classic group turns into a consumer group when a member of the new protocol joins, and back when the last one leaves.
+//! Upgrades a classic group when a consumer-protocol member joins, and downgrades it when the last one leaves.
 //!
-//! Members keep their ids and what they hold; a generation is an epoch. The old records' tombstones and the new records are one batch.
+//! Members keep their ids and partitions, and the generation maps to the epoch. The old records' tombstones and the new
+//! records form one batch.
 //!
-//! Deviations: in the classic group members are noted with what they hold, where Kafka notes their targets, so that a second turn
-//! before the rebalance has ended gives no partition away that is still read. A rebalance that was running, or is needed, is not
-//! forgotten in a turn or a restart.
+//! Deviations from Kafka: a downgrade stores each member's owned partitions instead of its target, so that an upgrade
+//! before the rebalance completes cannot reassign a partition that is still being consumed. A running or pending
+//! rebalance survives migrations and restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use kafka_protocol::ResponseError;
 use node::metadata::image::Image;
 
 use super::group::ConsumerGroup;
-use super::member::{ClassicProfile, Current, Held, Member, Profile};
+use super::member::{ClassicProfile, CurrentAssignment, Member, OwnedPartitions, Profile};
 use super::subscriptions::Subscription;
 use crate::group::assigned::State;
-use crate::group::assigned::epochs::{Progress, TargetEpoch};
+use crate::group::assigned::epochs::{MemberState, TargetEpoch};
 use crate::group::classic::{self, ClassicGroup, rebalance};
 use crate::group::config::GroupConfig;
 use crate::group::consumer_protocol::{self, read_assignment, read_subscription};
@@ -28,15 +29,16 @@ use crate::group::topics::{by_id, by_name, metadata_hash};
 
 const LOG_TARGET: &str = "broker::group::consumer::migration";
 
-/// A group whose turn takes a larger batch stays as it is: were that refused, the member that has left would be back.
+/// A group that needs a larger batch is not downgraded: if the append were rejected, the rollback would restore the
+/// departed member.
 const MAX_DOWNGRADE_BYTES: usize = crate::machine::MAX_BATCH_BYTES / 2;
-/// What a member's tombstone takes beside the group's id, with a usual member id.
+/// Size of a member's tombstone with a typical member id, excluding the group id.
 const TOMBSTONE_BYTES: usize = 128;
 
-/// The consumer group that a classic one would turn into.
+/// Builds the consumer group that replaces a classic group.
 ///
 /// # Errors
-/// GROUP_ID_NOT_FOUND: it may not, or cannot.
+/// GROUP_ID_NOT_FOUND if the upgrade is disabled or impossible.
 pub(super) fn upgraded(
     classic: &ClassicGroup,
     image: &Image,
@@ -46,35 +48,35 @@ pub(super) fn upgraded(
     if classic.state() == classic::State::Empty {
         return Ok(group);
     }
-    let refused = |why: &str| {
+    let reject = |reason: &str| {
         let message = format!(
-            "Cannot upgrade classic group {} to the consumer protocol: {why}.",
+            "Cannot upgrade classic group {} to the consumer protocol: {reason}.",
             classic.id
         );
         GroupError::new(ResponseError::GroupIdNotFound, message)
     };
     if !config.consumer.may_upgrade {
-        return Err(refused("group.consumer.migration.policy does not allow upgrades"));
+        return Err(reject("group.consumer.migration.policy does not allow upgrades"));
     } else if !classic.is_consumer_group() {
-        return Err(refused("its protocol type is not consumer"));
+        return Err(reject("its protocol type is not consumer"));
     } else if classic.size() > config.consumer.max_size {
-        return Err(refused("its size exceeds group.consumer.max.size"));
+        return Err(reject("its size exceeds group.consumer.max.size"));
     }
     for member in classic.members() {
-        take_over(&mut group, classic, member, image).map_err(refused)?;
+        upgrade_member(&mut group, classic, member, image).map_err(reject)?;
     }
-    // With a hash that does not fit, the next epoch begins at once.
+    // A deliberately wrong hash forces an immediate epoch bump.
     let is_rebalancing = classic.state() != classic::State::Stable;
     let hash = metadata_hash(group.subscriptions.topics(), image);
     group.set_epoch(classic.generation, hash ^ i64::from(is_rebalancing));
     group.set_target_epoch(TargetEpoch {
         number: classic.generation,
-        made_ms: 0,
+        computed_ms: 0,
     });
     Ok(group)
 }
 
-fn take_over(
+fn upgrade_member(
     group: &mut ConsumerGroup,
     classic: &ClassicGroup,
     member: &classic::member::Member,
@@ -86,18 +88,18 @@ fn take_over(
         .or(member.protocols.first())
         .and_then(|protocol| read_subscription(&protocol.metadata))
         .ok_or("a member's subscription is malformed")?;
-    let mut held = Vec::new();
+    let mut owned = Vec::new();
     let mut target = Vec::new();
     if member.assignment.is_empty() && classic.state() != classic::State::Stable {
-        // A rebalance that was begun anew has dropped the assignments, and a cooperative member reads on.
-        held = by_id(&subscription.owned, image);
+        // A restarted rebalance has cleared the assignments, but a cooperative member keeps consuming its partitions.
+        owned = by_id(&subscription.owned, image);
     } else if !member.assignment.is_empty() {
         let assignment = read_assignment(&member.assignment).ok_or("a member's assignment is malformed")?;
         if assignment.has_user_data {
             return Err("its assignor sends user data, which would be lost");
         }
-        held = by_id(&assignment.partitions, image);
-        target.clone_from(&held);
+        owned = by_id(&assignment.partitions, image);
+        target.clone_from(&owned);
     }
     let profile = Profile {
         instance_id: member.instance_id.clone(),
@@ -113,12 +115,12 @@ fn take_over(
         }),
     };
     let epoch = classic.generation;
-    let current = Current {
+    let current = CurrentAssignment {
         epoch,
         previous_epoch: epoch,
-        progress: Progress::Stable,
-        assigned: held.iter().map(|&partition| (partition, epoch)).collect(),
-        revoking: Held::default(),
+        state: MemberState::Stable,
+        assigned: owned.iter().map(|&partition| (partition, epoch)).collect(),
+        revoking: OwnedPartitions::default(),
     };
     group.set_profile(&member.id, profile);
     group.set_target(&member.id, target);
@@ -126,25 +128,25 @@ fn take_over(
     Ok(())
 }
 
-/// Whether a group, as it is, is to turn into a classic one.
-pub(super) fn is_to_downgrade(group: &ConsumerGroup, config: &GroupConfig) -> bool {
+pub(super) fn should_downgrade(group: &ConsumerGroup, config: &GroupConfig) -> bool {
     config.consumer.may_downgrade
         && group.classic_members() == group.size()
         && (1..=config.max_size).contains(&group.size())
 }
 
-/// Turns a consumer group of classic members into a classic group, and writes that; false where it stays as it is.
+/// Downgrades a consumer group that has only classic members, and appends the records. Returns false if the group is
+/// unchanged.
 pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image, runtime: &mut Runtime) -> bool {
     let config = &runtime.config;
     let consumer = match &group.kind {
-        Kind::Consumer(consumer) if is_to_downgrade(consumer, config) => consumer,
+        Kind::Consumer(consumer) if should_downgrade(consumer, config) => consumer,
         _ => return false,
     };
     let members = consumer
         .members()
         .filter_map(|member| as_classic(member, image, config));
     let id = Arc::clone(&group.id);
-    let Some(classic) = ClassicGroup::of_consumers(id, consumer.epoch(), members, runtime.now.wall_ms) else {
+    let Some(classic) = ClassicGroup::from_consumers(id, consumer.epoch(), members, runtime.now.wall_ms) else {
         return false;
     };
     let needs_rebalance = has_lost_members || consumer.state() != State::Stable;
@@ -152,9 +154,9 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
         .members()
         .map(|member| (Arc::clone(&member.id), member.assignment.clone()));
     let mut stored = classic.to_metadata(&assignment.collect::<BTreeMap<_, _>>());
-    // Whoever loads a group without a leader has it rebalance.
+    // A record without a leader triggers a rebalance when it is loaded.
     stored.leader.take_if(|_| needs_rebalance);
-    let mut records: Vec<_> = group.parts().into_iter().map(|part| (part, None)).collect();
+    let mut records: Vec<_> = group.record_keys().into_iter().map(|part| (part, None)).collect();
     let stored = stored.encode();
     if stored.len() + records.len() * (group.id.len() + TOMBSTONE_BYTES) > MAX_DOWNGRADE_BYTES {
         return false;
@@ -166,7 +168,7 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
         members = classic.size(),
         "group downgraded to the classic protocol"
     );
-    group.turn_into(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
+    group.replace_kind(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
     group.write(records, runtime);
     if let Kind::Classic(classic) = &mut group.kind {
         rebalance::resume(
@@ -178,18 +180,18 @@ pub(super) fn downgrade(group: &mut Group, has_lost_members: bool, image: &Image
     true
 }
 
-/// Turns a consumer or streams group without members into a new classic group, for a member that is about to join.
-pub(crate) fn give_way(group: &mut Group, runtime: &mut Runtime) {
-    let tombstones = group.parts().into_iter().map(|part| (part, None)).collect();
+/// Replaces an empty consumer or streams group with a new classic group, for a classic member that is about to join.
+pub(crate) fn replace_with_classic(group: &mut Group, runtime: &mut Runtime) {
+    let tombstones = group.record_keys().into_iter().map(|part| (part, None)).collect();
     let classic = ClassicGroup::new(Arc::clone(&group.id), runtime.now.wall_ms);
-    group.turn_into(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
+    group.replace_kind(Kind::Classic(classic), ResponseError::RebalanceInProgress, runtime);
     group.write(tombstones, runtime);
 }
 
 fn as_classic(member: &Member, image: &Image, config: &GroupConfig) -> Option<classic::member::Member> {
     let profile = &member.profile;
     let classic = profile.classic.as_ref()?;
-    let held = by_name(member.current.held(), image);
+    let owned = by_name(member.current.owned(), image);
     Some(classic::member::Member {
         id: Arc::clone(&member.id),
         instance_id: profile.instance_id.clone(),
@@ -198,7 +200,7 @@ fn as_classic(member: &Member, image: &Image, config: &GroupConfig) -> Option<cl
         rebalance_timeout_ms: profile.rebalance_timeout_ms,
         session_timeout_ms: classic.session_timeout_ms,
         protocols: classic.protocols.clone(),
-        assignment: consumer_protocol::assignment_for(&classic.protocols, held),
+        assignment: consumer_protocol::encode_assignment(&classic.protocols, owned),
         awaiting_join: None,
         awaiting_sync: None,
         is_new: false,

@@ -1,15 +1,18 @@
-//! Consumer groups (KIP-848): the coordinator assigns, and each member moves to its share by its own heartbeats.
+//! Consumer groups (KIP-848): the coordinator computes a target assignment, and each member reconciles through its own
+//! heartbeats.
 //!
 //! ```text
 //! members or topics change ─▶ group epoch ─assignor─▶ targets, of that epoch ─heartbeats─▶ each member: revokes, gets the
-//!                                                                                          epoch, gets what others let go
+//!                                                                                          epoch, gets freed partitions
 //! ```
 //!
-//! Invariant: a partition is given to a member only while no other holds it, be it assigned or still to be revoked.
+//! Invariant: a partition is assigned to a member only if no other member owns it, including partitions pending
+//! revocation.
 //!
-//! `heartbeat` takes the requests, `rebalance` moves group and member on, with `assignors` and `reconcile`. `regex` finds the
-//! topics of regular expressions. `classic_members` serves members of the classic protocol in such a group, `migration` turns
-//! one kind of group into the other. `offsets` says who may commit, `describe` what is to be seen.
+//! `heartbeat` handles the requests, and `rebalance` advances the group and its members, using `assignors` and
+//! `reconcile`. `regex` resolves regex subscriptions. `classic_members` serves classic-protocol members, and
+//! `migration` upgrades and downgrades groups. `offsets` validates commits, and `describe` implements
+//! ConsumerGroupDescribe.
 
 mod assignors;
 pub(super) mod classic_members;
@@ -29,7 +32,7 @@ pub use assignors::Assignor;
 pub use config::ConsumerConfig;
 pub(super) use group::ConsumerGroup;
 pub use heartbeat::CheckedHeartbeat;
-pub(super) use member::{ClassicProfile, Current, Held, Profile};
-pub(super) use rebalance::{deadline_passed, resume};
+pub(super) use member::{ClassicProfile, CurrentAssignment, OwnedPartitions, Profile};
+pub(super) use rebalance::{on_member_timer, resume};
 pub use regex::{Lookup, LookupResult};
-pub(super) use subscriptions::{Resolved, Subscription};
+pub(super) use subscriptions::{ResolvedRegex, Subscription};

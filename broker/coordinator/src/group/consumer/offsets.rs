@@ -1,4 +1,4 @@
-//! Who may commit and fetch the offsets of a consumer group.
+//! Validates offset commits and fetches for a consumer group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
@@ -9,26 +9,27 @@ use super::group::ConsumerGroup;
 use super::member::Member;
 use crate::group::assigned::offsets::{self, MemberEpoch};
 
-/// An earlier epoch is good for partitions that the member has held since then. Topics come with their ids.
+/// An older epoch is valid for partitions that the member has owned since that epoch. The request must include topic
+/// ids.
 pub(crate) fn check_commit(
     group: &ConsumerGroup,
     api_version: i16,
     request: &OffsetCommitRequest,
     is_transactional: bool,
 ) -> Result<(), ResponseError> {
-    if offsets::needs_no_member(request, is_transactional, group.size()) {
+    if offsets::allows_non_member_commit(request, is_transactional, group.size()) {
         return Ok(());
     }
     let member = group.member(&request.member_id).ok_or(ResponseError::UnknownMemberId)?;
     let (current, epoch) = (&member.current, request.generation_id_or_member_epoch);
-    let held_since = |partition| {
+    let owned_since = |partition| {
         current
             .assigned
-            .since(partition)
-            .or_else(|| current.revoking.since(partition))
+            .assigned_epoch(partition)
+            .or_else(|| current.revoking.assigned_epoch(partition))
     };
     epoch_of(member).check_commit(api_version, request, is_transactional, |topic, partition| {
-        held_since((topic.topic_id, partition)).is_some_and(|since| since <= epoch)
+        owned_since((topic.topic_id, partition)).is_some_and(|since| since <= epoch)
             || is_planted(Bug::StaleEpochCommits)
     })
 }

@@ -6,12 +6,12 @@ use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
 use super::group::ConsumerGroup;
-use super::member::{Current, Member, PARTITION_BYTES, Profile};
+use super::member::{CurrentAssignment, Member, PARTITION_BYTES, Profile};
 use super::reconcile::{self, Owned};
 use super::{assignors, migration};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{JOINING_EPOCH, Progress, TargetEpoch};
+use crate::group::assigned::epochs::{JOINING_EPOCH, MemberState, TargetEpoch};
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::{Runtime, millis};
@@ -22,13 +22,12 @@ const LOG_TARGET: &str = "broker::group::consumer::advance";
 /// The effects of a change to a member's profile.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct ProfileChange {
-    /// It subscribes to something else.
     pub(super) has_resubscribed: bool,
-    /// The group has to be assigned anew. A regular expression counts once its topics are known.
-    pub(super) needs_epoch: bool,
+    /// The group needs a new assignment. A regex change counts only after the regex is resolved.
+    pub(super) needs_bump: bool,
 }
 
-/// Whether the group can take a member of this id (`group.consumer.max.size`). A static member that returns takes no more room.
+/// Enforces `group.consumer.max.size`. Existing members, including returning static members, are always accepted.
 pub(super) fn check_size(
     group: &ConsumerGroup,
     member_id: &str,
@@ -36,15 +35,15 @@ pub(super) fn check_size(
     runtime: &Runtime,
 ) -> Result<(), GroupError> {
     let max_size = runtime.config.consumer.max_size;
-    let has_place =
+    let is_member =
         || group.member(member_id).is_some() || instance_id.is_some_and(|id| group.static_member(id).is_some());
-    if group.size() >= max_size && !has_place() {
-        return Err(GroupError::full(Family::Consumer, max_size));
+    if group.size() >= max_size && !is_member() {
+        return Err(GroupError::group_full(Family::Consumer, max_size));
     }
     Ok(())
 }
 
-/// Whether there is memory for a member with this profile, in the place of `before`.
+/// Checks the memory limits for a member with this profile, crediting the memory of `before`.
 pub(super) fn check_memory(
     member_id: &str,
     profile: &Profile,
@@ -52,12 +51,15 @@ pub(super) fn check_memory(
     runtime: &Runtime,
 ) -> Result<(), GroupError> {
     let before = before.map_or(0, |before| before.profile.bytes(&before.id));
-    let admitted = runtime.config.member_memory.admit(profile.bytes(member_id), before);
+    let admitted = runtime
+        .config
+        .member_memory
+        .check_growth(profile.bytes(member_id), before);
     admitted.map_err(GroupError::too_large)
 }
 
-/// Gives a member its profile. It joins if it is not there: in the place of `replaced`, a static member, if there is one.
-pub(super) fn enter(
+/// Adds or updates a member. If `replaced` is set, the member takes over from that static member.
+pub(super) fn upsert_member(
     group: &mut ConsumerGroup,
     member_id: &Arc<str>,
     profile: Profile,
@@ -65,15 +67,16 @@ pub(super) fn enter(
     runtime: &mut Runtime,
 ) -> ProfileChange {
     let before = group.member(replaced.unwrap_or(member_id));
-    // Counting the votes takes time in the number of members.
-    let votes_anew = before.and_then(|before| before.profile.assignor.as_deref()) != profile.assignor.as_deref();
-    let preferred = votes_anew.then(|| assignors::preferred(group, &runtime.config.consumer));
-    let mut news = replace(group, member_id, profile, replaced, runtime);
-    news.needs_epoch |= preferred.is_some_and(|before| before != assignors::preferred(group, &runtime.config.consumer));
-    news
+    // Counting the assignor votes is linear in the number of members, so skip it if this vote is unchanged.
+    let vote_changed = before.and_then(|before| before.profile.assignor.as_deref()) != profile.assignor.as_deref();
+    let preferred = vote_changed.then(|| assignors::preferred(group, &runtime.config.consumer));
+    let mut change = apply_profile(group, member_id, profile, replaced, runtime);
+    change.needs_bump |=
+        preferred.is_some_and(|before| before != assignors::preferred(group, &runtime.config.consumer));
+    change
 }
 
-fn replace(
+fn apply_profile(
     group: &mut ConsumerGroup,
     member_id: &Arc<str>,
     profile: Profile,
@@ -83,57 +86,58 @@ fn replace(
     let before = group.member(replaced.unwrap_or(member_id));
     let before = before.map(|before| Arc::clone(&before.profile.subscription));
     let (before, after) = (before.unwrap_or_default(), &profile.subscription);
-    let (other_topics, other_regex) = (before.topics != after.topics, before.regex != after.regex);
-    let knows_regex = after.regex.is_empty() || group.subscriptions.resolved(&after.regex).is_some();
-    let mut news = ProfileChange {
-        has_resubscribed: other_topics || other_regex,
-        needs_epoch: other_topics || (other_regex && knows_regex),
+    let (topics_changed, regex_changed) = (before.topics != after.topics, before.regex != after.regex);
+    let is_resolved = after.regex.is_empty() || group.subscriptions.resolved(&after.regex).is_some();
+    let mut change = ProfileChange {
+        has_resubscribed: topics_changed || regex_changed,
+        needs_bump: topics_changed || (regex_changed && is_resolved),
     };
     let Some(replaced) = replaced else {
         group.set_profile(member_id, profile);
-        return news;
+        return change;
     };
-    // Another member may have had this id: then there is one less.
-    news.needs_epoch |= *replaced != **member_id && group.member(member_id).is_some();
-    // First the new one, so that the topics of a regular expression are not forgotten in between.
+    // If another member already had this id, the group shrinks by one.
+    change.needs_bump |= *replaced != **member_id && group.member(member_id).is_some();
+    // Add the new member before removing the old one, so that its resolved regex is not dropped in between.
     group.set_profile(member_id, profile);
     let (target, current) = match group.member(replaced) {
         Some(before) => (before.target.clone(), before.current.clone()),
-        None => return news,
+        None => return change,
     };
     if *replaced != **member_id {
         group.remove(replaced, runtime);
     }
     group.set_target(member_id, target);
-    let current = Current {
+    let current = CurrentAssignment {
         epoch: JOINING_EPOCH,
         previous_epoch: JOINING_EPOCH,
         ..current
     };
     group.set_current(member_id, current);
-    news
+    change
 }
 
-/// Begins the next epoch if that is needed, or if the subscribed topics are not what they were.
-pub(super) fn follow_topics(group: &mut ConsumerGroup, needs_epoch: bool, image: &Image, runtime: &mut Runtime) {
-    let summed = group.summed.filter(|(offset, _)| *offset == image.offset());
-    if summed.is_some() && !needs_epoch {
+/// Bumps the group epoch if `needs_bump` is set or the subscribed topics' metadata has changed.
+pub(super) fn maybe_bump_epoch(group: &mut ConsumerGroup, needs_bump: bool, image: &Image, runtime: &mut Runtime) {
+    let cached = group.cached_hash.filter(|(offset, _)| *offset == image.offset());
+    if cached.is_some() && !needs_bump {
         return;
     }
-    let has_other_topics = std::mem::take(&mut group.subscriptions.has_other_topics);
-    let hash = match summed {
-        Some((_, hash)) if !has_other_topics => hash,
+    let topics_changed = std::mem::take(&mut group.subscriptions.topics_changed);
+    let hash = match cached {
+        Some((_, hash)) if !topics_changed => hash,
         _ => metadata_hash(group.subscriptions.topics(), image),
     };
-    group.summed = Some((image.offset(), hash));
-    if needs_epoch || hash != group.metadata_hash() {
-        group.next_epoch(hash);
+    group.cached_hash = Some((image.offset(), hash));
+    if needs_bump || hash != group.metadata_hash() {
+        group.bump_epoch(hash);
         runtime.counters.consumer_epochs += 1;
     }
 }
 
-/// Makes the targets of the group's epoch, unless it has them, the last ones are too young, or there is no memory for more partitions.
-pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime) {
+/// Computes the target assignment for the group epoch, unless it is current, the assignment interval has not elapsed,
+/// or it would exceed the memory limit.
+pub(super) fn update_targets(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime) {
     if group.target_epoch() == group.epoch() {
         return;
     }
@@ -144,8 +148,8 @@ pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime
     }
     let topics = group.subscriptions.topics().filter_map(|name| image.topic(name));
     let partitions: usize = topics.map(|topic| topic.partitions.len()).sum();
-    let more = partitions.saturating_sub(group.members().map(|member| member.target.len()).sum());
-    if more > 0 && !runtime.config.member_memory.has_room(more * PARTITION_BYTES) {
+    let added = partitions.saturating_sub(group.members().map(|member| member.target.len()).sum());
+    if added > 0 && !runtime.config.member_memory.fits(added * PARTITION_BYTES) {
         return;
     }
     let assignor = assignors::preferred(group, config);
@@ -163,31 +167,31 @@ pub(super) fn assign(group: &mut ConsumerGroup, image: &Image, runtime: &Runtime
     );
 }
 
-/// Takes a member's next step; true where it is assigned other partitions by that.
-pub(super) fn step(
+/// Moves a member one step towards its target assignment. Returns whether its assigned partitions changed.
+pub(super) fn reconcile_member(
     group: &mut ConsumerGroup,
     member_id: &str,
     owned: Owned<'_>,
-    news: ProfileChange,
+    change: ProfileChange,
     image: &Image,
     runtime: &mut Runtime,
 ) -> bool {
     let Some(member) = group.member(member_id) else {
         return false;
     };
-    let Some(next) = reconcile::next(group, member, owned, news.has_resubscribed, image) else {
+    let Some(next) = reconcile::next_assignment(group, member, owned, change.has_resubscribed, image) else {
         return false;
     };
-    let has_other_partitions = next.assigned != member.current.assigned;
+    let assignment_changed = next.assigned != member.current.assigned;
     group.set_current(member_id, next);
     if let Some(member) = group.member_mut(member_id) {
         member.deadlines.clear(DeadlineKind::Revoke);
-        await_revocation(member, runtime);
+        update_revoke_deadline(member, runtime);
     }
-    has_other_partitions
+    assignment_changed
 }
 
-/// Takes members out, and begins the next epoch; or the group turns into a classic one, if only such members are left.
+/// Removes members and bumps the group epoch, or downgrades the group if only classic members remain.
 pub(super) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime: &mut Runtime) {
     let Kind::Consumer(consumer) = &mut group.kind else {
         return;
@@ -198,47 +202,47 @@ pub(super) fn remove_members(group: &mut Group, member_ids: &[Arc<str>], runtime
     let image = runtime.image();
     if !migration::downgrade(group, true, &image, runtime) {
         if let Kind::Consumer(consumer) = &mut group.kind {
-            follow_topics(consumer, true, &image, runtime);
+            maybe_bump_epoch(consumer, true, &image, runtime);
             if consumer.size() == 0 {
-                consumer.set_target_epoch(TargetEpoch::of_empty_group(consumer.epoch()));
+                consumer.set_target_epoch(TargetEpoch::for_empty_group(consumer.epoch()));
             }
         }
         group.write(Vec::new(), runtime);
     }
 }
 
-/// A member's timer has fired.
-pub(crate) fn deadline_passed(group: &mut Group, member_id: Arc<str>, runtime: &mut Runtime) {
+/// Removes the member if it has missed a deadline.
+pub(crate) fn on_member_timer(group: &mut Group, member_id: Arc<str>, runtime: &mut Runtime) {
     let Kind::Consumer(consumer) = &mut group.kind else {
         return;
     };
     let member = consumer.member_mut(&member_id);
-    if member.is_some_and(|member| member.deadlines.has_missed_one(runtime)) {
+    if member.is_some_and(|member| member.deadlines.check_expired(runtime)) {
         remove_members(group, &[member_id], runtime);
     }
 }
 
-/// The group was made of its records: members that have no deadlines get them.
+/// Starts the members' missing deadlines after the group was rebuilt from its records.
 pub(crate) fn resume(group: &mut ConsumerGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.consumer.timing;
-    let of_group_ms = timing.session_timeout_ms(&group.id, &runtime.image());
+    let group_timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
     for member in group
         .members_mut()
         .filter(|_| !is_planted(Bug::LoadedMemberNeverExpires))
     {
         let classic = member.profile.classic.as_ref();
-        let timeout_ms = classic.map_or(of_group_ms, |classic| classic.session_timeout_ms);
+        let timeout_ms = classic.map_or(group_timeout_ms, |classic| classic.session_timeout_ms);
         member
             .deadlines
             .set_once(DeadlineKind::Heartbeat, millis(timeout_ms), runtime);
-        await_revocation(member, runtime);
+        update_revoke_deadline(member, runtime);
     }
 }
 
-/// A classic member revokes by joining again, and has a deadline for that.
-fn await_revocation(member: &mut Member, runtime: &mut Runtime) {
+/// Starts or clears the revocation deadline. A classic member revokes by rejoining, which has its own deadline.
+fn update_revoke_deadline(member: &mut Member, runtime: &mut Runtime) {
     let current = &member.current;
-    if current.progress == Progress::Revoking && !current.revoking.is_empty() && !member.is_classic() {
+    if current.state == MemberState::Revoking && !current.revoking.is_empty() && !member.is_classic() {
         let timeout_ms = millis(member.profile.rebalance_timeout_ms);
         member.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime);
     } else {

@@ -1,7 +1,8 @@
-//! A member's next step towards its target (Kafka: `CurrentAssignmentBuilder`).
+//! Reconciles a member's current assignment with its target (Kafka: `CurrentAssignmentBuilder`).
 //!
-//! First it gives up what is not its any more, and stays in its epoch until it says that it has. Then it gets the targets' epoch,
-//! and of its target what nobody holds; the rest follows as others let go.
+//! The member first revokes the partitions that are not in its target, and stays in its epoch until it acknowledges
+//! that. It then moves to the target epoch and receives the unowned partitions of its target; the rest follow as other
+//! members release them.
 
 use std::sync::Arc;
 
@@ -10,44 +11,44 @@ use storage::planted::{Bug, is_planted};
 use uuid::Uuid;
 
 use super::group::ConsumerGroup;
-use super::member::{Current, Held, Member};
-use crate::group::assigned::epochs::Progress;
+use super::member::{CurrentAssignment, Member, OwnedPartitions};
+use crate::group::assigned::epochs::MemberState;
 use crate::group::topics::TopicPartition;
 
-/// What a member says that it reads; `None` where it does not say.
+/// The partitions that a member reports as owned; `None` if the request omits them.
 pub(super) type Owned<'a> = Option<&'a [TopicPartition]>;
 
-/// Where the member stands after this request; `None` where that is where it stood.
-pub(super) fn next(
+/// Returns the member's assignment after this request; `None` if unchanged.
+pub(super) fn next_assignment(
     group: &ConsumerGroup,
     member: &Member,
     owned: Owned<'_>,
     has_resubscribed: bool,
     image: &Image,
-) -> Option<Current> {
+) -> Option<CurrentAssignment> {
     let current = &member.current;
-    let can_move = match current.progress {
-        Progress::Stable => current.epoch != group.target_epoch(),
-        Progress::Revoking => !may_own(owned, &current.revoking) || is_planted(Bug::RevocationTakenForDone),
-        Progress::Waiting => true,
+    let can_move = match current.state {
+        MemberState::Stable => current.epoch != group.target_epoch(),
+        MemberState::Revoking => !may_own(owned, &current.revoking) || is_planted(Bug::RevocationTakenForDone),
+        MemberState::Waiting => true,
     };
     if !can_move && !has_resubscribed {
         return None;
     }
-    let topics = subscribed_among_own(group, member, image);
+    let topics = subscribed_topic_ids(group, member, image);
     let is_subscribed = |(topic, _): TopicPartition| topics.binary_search(&topic).is_ok();
-    let next = if can_move {
+    let next_assignment = if can_move {
         towards_target(group, member, owned, is_subscribed)
     } else {
         without_unsubscribed(current, owned, is_subscribed)?
     };
-    (next != *current).then_some(next)
+    (next_assignment != *current).then_some(next_assignment)
 }
 
-/// Whether a partition of the member's target is still with another.
-pub(super) fn waits_for_others(group: &ConsumerGroup, member: &Member) -> bool {
+/// Whether another member still owns a partition of this member's target.
+pub(super) fn has_unreleased_partitions(group: &ConsumerGroup, member: &Member) -> bool {
     let mut target = member.target.iter();
-    target.any(|&partition| !member.current.assigned.contains(partition) && group.is_held(partition))
+    target.any(|&partition| !member.current.assigned.contains(partition) && group.is_owned(partition))
 }
 
 fn towards_target(
@@ -55,7 +56,7 @@ fn towards_target(
     member: &Member,
     owned: Owned<'_>,
     is_subscribed: impl Fn(TopicPartition) -> bool,
-) -> Current {
+) -> CurrentAssignment {
     let current = &member.current;
     let is_wanted = |partition| is_subscribed(partition) && member.target.binary_search(&partition).is_ok();
     let (kept, revoking) = current.assigned.split(is_wanted);
@@ -63,44 +64,44 @@ fn towards_target(
         return revoke(current, kept, revoking);
     }
     let epoch = group.target_epoch();
-    let mut progress = Progress::Stable;
+    let mut state = MemberState::Stable;
     let mut assigned = kept.entries().to_vec();
     for &partition in &member.target {
         if !is_subscribed(partition) || kept.contains(partition) {
             continue;
         }
-        // What the member itself has just given up is free.
-        if group.is_held(partition) && !current.revoking.contains(partition) && !is_planted(Bug::HeldPartitionGiven) {
-            progress = Progress::Waiting;
+        // A partition that this member has just revoked is free.
+        if group.is_owned(partition) && !current.revoking.contains(partition) && !is_planted(Bug::HeldPartitionGiven) {
+            state = MemberState::Waiting;
         } else {
             assigned.push((partition, epoch));
         }
     }
-    Current {
+    CurrentAssignment {
         epoch,
         previous_epoch: current.epoch,
-        progress,
+        state,
         assigned: assigned.into_iter().collect(),
-        revoking: Held::default(),
+        revoking: OwnedPartitions::default(),
     }
 }
 
-/// A member gives up the topics that it no longer subscribes to at once, without a new target.
+/// Revokes unsubscribed topics immediately, without waiting for a new target assignment.
 fn without_unsubscribed(
-    current: &Current,
+    current: &CurrentAssignment,
     owned: Owned<'_>,
     is_subscribed: impl Fn(TopicPartition) -> bool,
-) -> Option<Current> {
+) -> Option<CurrentAssignment> {
     let (kept, dropped) = current.assigned.split(is_subscribed);
     if dropped.is_empty() {
         return None;
     }
     let revoking = dropped.entries().iter().chain(current.revoking.entries());
-    let revoking: Held = revoking.copied().collect();
+    let revoking: OwnedPartitions = revoking.copied().collect();
     Some(if may_own(owned, &revoking) {
         revoke(current, kept, revoking)
     } else {
-        Current {
+        CurrentAssignment {
             previous_epoch: current.epoch,
             assigned: kept,
             ..current.clone()
@@ -108,22 +109,23 @@ fn without_unsubscribed(
     })
 }
 
-fn revoke(current: &Current, assigned: Held, revoking: Held) -> Current {
-    Current {
+fn revoke(current: &CurrentAssignment, assigned: OwnedPartitions, revoking: OwnedPartitions) -> CurrentAssignment {
+    CurrentAssignment {
         epoch: current.epoch,
         previous_epoch: current.epoch,
-        progress: Progress::Revoking,
+        state: MemberState::Revoking,
         assigned,
         revoking,
     }
 }
 
-fn may_own(owned: Owned<'_>, partitions: &Held) -> bool {
+fn may_own(owned: Owned<'_>, partitions: &OwnedPartitions) -> bool {
     owned.is_none_or(|owned| owned.iter().any(|&partition| partitions.contains(partition)))
 }
 
-/// Of the topics that the member holds or is to hold, those that exist and that it subscribes to, in order.
-fn subscribed_among_own(group: &ConsumerGroup, member: &Member, image: &Image) -> Vec<Uuid> {
+/// Returns the sorted ids of the topics in the member's current or target assignment that still exist and are
+/// subscribed.
+fn subscribed_topic_ids(group: &ConsumerGroup, member: &Member, image: &Image) -> Vec<Uuid> {
     let own = member
         .current
         .assigned

@@ -1,4 +1,4 @@
-//! What the members of a group subscribe to.
+//! The subscriptions of a consumer group's members.
 //!
 //! Invariants: members with equal subscriptions share one; a topic is counted once for each subscription that names it and each
 //! regular expression that matches it; a regular expression that no member uses has no topics.
@@ -8,44 +8,42 @@ use std::sync::Arc;
 
 use crate::group::member_memory::{Charge, MemberMemory};
 
-/// What a name takes beside its bytes, with its place in the lists, about.
+/// Approximate memory overhead per topic name, including its list entries.
 pub(super) const NAME_BYTES: usize = 48;
 
-/// What one member subscribes to.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub(crate) struct Subscription {
-    /// In order, each once.
+    /// Sorted and deduplicated.
     pub(crate) topics: Vec<Arc<str>>,
-    /// Empty for none.
+    /// Empty if the member has no regex subscription.
     pub(crate) regex: Arc<str>,
 }
 
 /// The topics that a regular expression matches.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Resolved {
-    /// In order.
+pub(crate) struct ResolvedRegex {
+    /// Sorted by name.
     pub(crate) topics: Vec<Arc<str>>,
-    /// Of the metadata in which they were looked for.
+    /// Offset of the metadata image that was matched.
     pub(crate) metadata_offset: i64,
     /// Wall clock.
     pub(crate) resolved_ms: i64,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
-    /// With the number of their members.
+    /// Each distinct subscription, with its member count.
     shared: BTreeMap<Arc<Subscription>, usize>,
     topics: BTreeMap<Arc<str>, usize>,
-    /// With the number of their subscriptions.
+    /// Each regex in use, with its subscription count.
     regexes: BTreeMap<Arc<str>, usize>,
-    resolved: BTreeMap<Arc<str>, (Resolved, Charge)>,
-    /// A topic has come or gone since this was last taken.
-    pub(super) has_other_topics: bool,
+    resolved: BTreeMap<Arc<str>, (ResolvedRegex, Charge)>,
+    /// A topic was added or removed since this flag was last cleared.
+    pub(super) topics_changed: bool,
 }
 
 impl Subscription {
-    /// Of these topics, in any order.
+    /// Sorts and deduplicates `topics`.
     pub(super) fn new<'a>(topics: impl IntoIterator<Item = &'a str>, regex: &str) -> Arc<Self> {
         let mut topics: Vec<&str> = topics.into_iter().collect();
         topics.sort_unstable();
@@ -58,38 +56,38 @@ impl Subscription {
 }
 
 impl Subscriptions {
-    /// One more member has this subscription: returns the one to share.
+    /// Adds a reference to a subscription, and returns the shared instance.
     pub(super) fn add(&mut self, subscription: &Arc<Subscription>) -> Arc<Subscription> {
         let known = self.shared.get_key_value(subscription);
         let shared = Arc::clone(known.map_or(subscription, |(known, _)| known));
-        if count(&mut self.shared, &shared) {
-            self.count_topics(&shared.topics);
+        if increment(&mut self.shared, &shared) {
+            self.add_topics(&shared.topics);
             if !shared.regex.is_empty() {
-                count(&mut self.regexes, &shared.regex);
+                increment(&mut self.regexes, &shared.regex);
             }
         }
         shared
     }
 
-    /// One member less has it. True where its regular expression had topics, which are forgotten with it.
+    /// Removes a reference to a subscription. Returns true if that also dropped a resolved regex.
     pub(super) fn remove(&mut self, subscription: &Arc<Subscription>) -> bool {
-        if !discount(&mut self.shared, subscription) {
+        if !decrement(&mut self.shared, subscription) {
             return false;
         }
-        self.discount_topics(&subscription.topics);
-        discount(&mut self.regexes, &subscription.regex) && self.forget(&subscription.regex)
+        self.remove_topics(&subscription.topics);
+        decrement(&mut self.regexes, &subscription.regex) && self.remove_resolved(&subscription.regex)
     }
 
-    /// Takes the topics of a regular expression that is in use.
-    pub(super) fn resolve(&mut self, regex: &Arc<str>, resolved: Resolved, memory: &MemberMemory) {
-        self.count_topics(&resolved.topics);
-        self.forget(regex);
+    /// Stores the matching topics of a regex that is in use.
+    pub(super) fn resolve(&mut self, regex: &Arc<str>, resolved: ResolvedRegex, memory: &MemberMemory) {
+        self.add_topics(&resolved.topics);
+        self.remove_resolved(regex);
         let mut charge = memory.charge();
         charge.set(names_bytes(&resolved.topics));
         self.resolved.insert(Arc::clone(regex), (resolved, charge));
     }
 
-    pub(super) fn resolved(&self, regex: &str) -> Option<&Resolved> {
+    pub(super) fn resolved(&self, regex: &str) -> Option<&ResolvedRegex> {
         self.resolved.get(regex).map(|(resolved, _)| resolved)
     }
 
@@ -102,12 +100,12 @@ impl Subscriptions {
         self.regexes.contains_key(regex)
     }
 
-    /// How many of them have their topics.
+    /// Number of regular expressions that have been resolved.
     pub(super) fn resolved_count(&self) -> usize {
         self.resolved.len()
     }
 
-    /// The topics of all members, in order.
+    /// All subscribed topics, sorted.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
         self.topics.keys()
     }
@@ -116,47 +114,47 @@ impl Subscriptions {
         self.topics.contains_key(topic)
     }
 
-    /// The topics of one subscription: those that it names, and those that it matches. Each list is in order.
+    /// Returns a subscription's named topics and its regex matches, each sorted.
     pub(super) fn topics_of<'a>(&'a self, subscription: &'a Subscription) -> [&'a [Arc<str>]; 2] {
         let matched = self.resolved(&subscription.regex);
         [&subscription.topics, matched.map_or(&[], |matched| &matched.topics)]
     }
 
-    fn forget(&mut self, regex: &str) -> bool {
+    fn remove_resolved(&mut self, regex: &str) -> bool {
         let Some((resolved, _)) = self.resolved.remove(regex) else {
             return false;
         };
-        self.discount_topics(&resolved.topics);
+        self.remove_topics(&resolved.topics);
         true
     }
 
-    fn count_topics(&mut self, topics: &[Arc<str>]) {
+    fn add_topics(&mut self, topics: &[Arc<str>]) {
         for topic in topics {
-            self.has_other_topics |= count(&mut self.topics, topic);
+            self.topics_changed |= increment(&mut self.topics, topic);
         }
     }
 
-    fn discount_topics(&mut self, topics: &[Arc<str>]) {
+    fn remove_topics(&mut self, topics: &[Arc<str>]) {
         for topic in topics {
-            self.has_other_topics |= discount(&mut self.topics, topic);
+            self.topics_changed |= decrement(&mut self.topics, topic);
         }
     }
 }
 
-/// What a list of topics takes, in memory and in its record.
+/// Approximate memory of a topic list, including its copy in the record.
 pub(super) fn names_bytes(names: &[Arc<str>]) -> usize {
     names.iter().map(|name| NAME_BYTES + 2 * name.len()).sum()
 }
 
-/// One more; true for the first.
-pub(super) fn count<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
-    let count = counts.entry(key.clone()).or_default();
-    *count += 1;
-    *count == 1
+/// Increments a reference count. Returns true if the key is new.
+pub(super) fn increment<K: Ord + Clone>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
+    let increment = counts.entry(key.clone()).or_default();
+    *increment += 1;
+    *increment == 1
 }
 
-/// One less; true for the last.
-pub(super) fn discount<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
+/// Decrements a reference count. Returns true if the key was removed.
+pub(super) fn decrement<K: Ord>(counts: &mut BTreeMap<K, usize>, key: &K) -> bool {
     let Some(count) = counts.get_mut(key) else {
         return false;
     };

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Epoch        epoch i32 · tag 0: hash of the topics i64
-//! TargetEpoch  epoch i32 · tag 0: when the targets were made i64
+//! TargetEpoch  epoch i32 · tag 0: assignment timestamp i64
 //! Member       instance id? · rack? · client id · client host · topics [string] · regular expression? · rebalance timeout i32
 //!              · assignor? · tag 0: present i8 · session timeout i32 · protocols [name · metadata bytes]
 //! Target       [topic id · partitions [i32]]
@@ -21,10 +21,12 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::writer::{
     put_compact_array, put_compact_bytes, put_compact_string, put_nullable_compact_string, put_tag, put_unsigned_varint,
 };
-use super::{Part, name};
-use crate::group::assigned::epochs::{Progress, TargetEpoch};
+use super::{Part, check_name};
+use crate::group::assigned::epochs::{MemberState, TargetEpoch};
 use crate::group::classic::member::Protocol;
-use crate::group::consumer::{ClassicProfile, Current, Held, Profile, Resolved, Subscription};
+use crate::group::consumer::{
+    ClassicProfile, CurrentAssignment, OwnedPartitions, Profile, ResolvedRegex, Subscription,
+};
 use crate::group::topics::{TopicPartition, by_topic};
 use crate::machine::{Reader, RecordError};
 
@@ -36,22 +38,22 @@ const STABLE: u8 = 0;
 const REVOKING: u8 = 1;
 const WAITING: u8 = 2;
 
-/// What a record of a consumer group says.
+/// A decoded value of a consumer group record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ConsumerValue {
     Epoch { epoch: i32, metadata_hash: i64 },
     TargetEpoch(TargetEpoch),
     Member(Profile),
     Target(Vec<TopicPartition>),
-    Current(Current),
-    Regex(Resolved),
+    Current(CurrentAssignment),
+    Regex(ResolvedRegex),
 }
 
 impl ConsumerValue {
-    /// Reads the value of this part; `None` for parts that are not read.
+    /// Decodes a record's value. Returns `None` for record types that are not decoded here.
     ///
     /// # Errors
-    /// The bytes are not a value of a known version.
+    /// The value is malformed or has an unknown version.
     pub(crate) fn decode(part: &Part, bytes: &[u8]) -> Result<Option<Self>, RecordError> {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
@@ -67,9 +69,9 @@ impl ConsumerValue {
             }
             Part::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
             Part::Member(_) => Self::Member(read_member(reader)?),
-            Part::Target(_) => Self::Target(read_held(reader, 0)?.partitions().collect()),
+            Part::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
             Part::Current(_) => Self::Current(read_current(reader)?),
-            Part::Regex(_) => Self::Regex(Resolved {
+            Part::Regex(_) => Self::Regex(ResolvedRegex {
                 topics: read_names(reader)?,
                 metadata_offset: reader.int64("version")?,
                 resolved_ms: reader.int64("timestamp")?,
@@ -105,36 +107,36 @@ impl fmt::Display for ConsumerValue {
                 let mut set = optional.into_iter().filter_map(|(name, value)| Some((name, value?)));
                 set.try_for_each(|(name, value)| write!(out, ", {name} {value:?}"))
             }
-            Self::Target(target) => out.write_str(&listed(target.iter().copied())),
+            Self::Target(target) => out.write_str(&format_partitions(target.iter().copied())),
             Self::Current(it) => write!(
                 out,
                 "epoch {} after {}, {:?}, assigned {}, to revoke {}",
                 it.epoch,
                 it.previous_epoch,
-                it.progress,
-                listed(it.assigned.partitions()),
-                listed(it.revoking.partitions())
+                it.state,
+                format_partitions(it.assigned.partitions()),
+                format_partitions(it.revoking.partitions())
             ),
             Self::Regex(it) => write!(out, "topics {:?}, resolved {}", it.topics, it.resolved_ms),
         }
     }
 }
 
-/// Topics by their ids, as Kafka writes those.
-pub(super) fn listed(partitions: impl Iterator<Item = TopicPartition>) -> String {
+/// Formats partitions by topic, with base64 topic ids as in Kafka.
+pub(super) fn format_partitions(partitions: impl Iterator<Item = TopicPartition>) -> String {
     let topics = by_topic(partitions).into_iter();
     let topics = topics.map(|(id, partitions)| format!("{} {partitions:?}", URL_SAFE_NO_PAD.encode(id.as_bytes())));
     format!("{{{}}}", topics.collect::<Vec<_>>().join(", "))
 }
 
-/// The value of [`Part::TargetEpoch`], and of its like in share groups and streams groups.
+/// Encodes the value of [`Part::TargetEpoch`], which has the same format in share and streams groups.
 pub(crate) fn target_epoch_value(targets: TargetEpoch) -> Bytes {
-    epoch_value(targets.number, targets.made_ms)
+    epoch_value(targets.number, targets.computed_ms)
 }
 
-/// The value of [`Part::Epoch`], with the hash.
+/// Encodes the value of [`Part::Epoch`]; `tagged` is the metadata hash.
 pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
-    value(|buffer| {
+    encode_value(|buffer| {
         buffer.put_i32(epoch);
         match tagged {
             0 => put_unsigned_varint(buffer, NO_TAGS),
@@ -145,7 +147,7 @@ pub(crate) fn epoch_value(epoch: i32, tagged: i64) -> Bytes {
 
 /// The value of [`Part::Member`].
 pub(crate) fn member_value(profile: &Profile) -> Bytes {
-    value(|buffer| {
+    encode_value(|buffer| {
         put_nullable_compact_string(buffer, profile.instance_id.as_deref());
         put_nullable_compact_string(buffer, profile.rack_id.as_deref());
         put_compact_string(buffer, &profile.client_id);
@@ -171,7 +173,7 @@ pub(crate) fn member_value(profile: &Profile) -> Bytes {
 
 /// The value of [`Part::Target`].
 pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
-    value(|buffer| {
+    encode_value(|buffer| {
         let topics = by_topic(target.iter().copied());
         put_compact_array(buffer, &topics, |buffer, (topic, partitions)| {
             buffer.put_slice(topic.as_bytes());
@@ -183,17 +185,17 @@ pub(crate) fn target_value(target: &[TopicPartition]) -> Bytes {
 }
 
 /// The value of [`Part::Current`].
-pub(crate) fn current_value(current: &Current) -> Bytes {
-    value(|buffer| {
+pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
+    encode_value(|buffer| {
         buffer.put_i32(current.epoch);
         buffer.put_i32(current.previous_epoch);
-        buffer.put_u8(match current.progress {
-            Progress::Stable => STABLE,
-            Progress::Revoking => REVOKING,
-            Progress::Waiting => WAITING,
+        buffer.put_u8(match current.state {
+            MemberState::Stable => STABLE,
+            MemberState::Revoking => REVOKING,
+            MemberState::Waiting => WAITING,
         });
-        for held in [&current.assigned, &current.revoking] {
-            let topics: Vec<_> = held.entries().chunk_by(|one, next| one.0.0 == next.0.0).collect();
+        for owned in [&current.assigned, &current.revoking] {
+            let topics: Vec<_> = owned.entries().chunk_by(|one, next| one.0.0 == next.0.0).collect();
             put_compact_array(buffer, &topics, |buffer, topic| {
                 buffer.put_slice(topic[0].0.0.as_bytes());
                 put_compact_array(buffer, topic, |buffer, ((_, partition), _)| buffer.put_i32(*partition));
@@ -207,8 +209,8 @@ pub(crate) fn current_value(current: &Current) -> Bytes {
 }
 
 /// The value of [`Part::Regex`].
-pub(crate) fn regex_value(resolved: &Resolved) -> Bytes {
-    value(|buffer| {
+pub(crate) fn regex_value(resolved: &ResolvedRegex) -> Bytes {
+    encode_value(|buffer| {
         put_names(buffer, &resolved.topics);
         buffer.put_i64(resolved.metadata_offset);
         buffer.put_i64(resolved.resolved_ms);
@@ -216,8 +218,8 @@ pub(crate) fn regex_value(resolved: &Resolved) -> Bytes {
     })
 }
 
-/// It takes no more memory than its bytes, for it is kept.
-pub(crate) fn value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
+/// Encodes a value. Copies it into an exactly sized buffer, because values stay in memory.
+pub(crate) fn encode_value(put_fields: impl FnOnce(&mut BytesMut)) -> Bytes {
     let mut buffer = BytesMut::with_capacity(256);
     buffer.put_i16(VERSION);
     put_fields(&mut buffer);
@@ -229,7 +231,7 @@ pub(super) fn put_names(buffer: &mut BytesMut, names: &[Arc<str>]) {
 }
 
 pub(super) fn read_target_epoch(reader: &mut Reader<'_>) -> Result<TargetEpoch, RecordError> {
-    read_epoch(reader).map(|(number, made_ms)| TargetEpoch { number, made_ms })
+    read_epoch(reader).map(|(number, computed_ms)| TargetEpoch { number, computed_ms })
 }
 
 fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
@@ -240,7 +242,7 @@ fn read_epoch(reader: &mut Reader<'_>) -> Result<(i32, i64), RecordError> {
 
 pub(super) fn read_name(reader: &mut Reader<'_>, field: &'static str) -> Result<Option<Arc<str>>, RecordError> {
     let text = reader.nullable_compact_string(field)?;
-    text.map(|text| Ok(name(field, text)?.into())).transpose()
+    text.map(|text| Ok(check_name(field, text)?.into())).transpose()
 }
 
 pub(super) fn read_names(reader: &mut Reader<'_>) -> Result<Vec<Arc<str>>, RecordError> {
@@ -286,30 +288,30 @@ fn read_classic(reader: &mut Reader<'_>) -> Result<Option<ClassicProfile>, Recor
     }))
 }
 
-fn read_current(reader: &mut Reader<'_>) -> Result<Current, RecordError> {
+fn read_current(reader: &mut Reader<'_>) -> Result<CurrentAssignment, RecordError> {
     let epoch = reader.int32("member epoch")?;
     let previous_epoch = reader.int32("previous epoch")?;
     let state = reader.take("state", 1)?[0];
-    let assigned = read_held(reader, epoch.max(0))?;
-    let revoking = read_held(reader, epoch.max(0))?;
-    // From a state of a later Kafka the member goes on by what it holds.
-    let progress = match state {
-        REVOKING => Progress::Revoking,
-        _ if !revoking.is_empty() => Progress::Revoking,
-        STABLE => Progress::Stable,
-        _ => Progress::Waiting,
+    let assigned = read_partitions(reader, epoch.max(0))?;
+    let revoking = read_partitions(reader, epoch.max(0))?;
+    // For an unknown state of a newer Kafka version, derive the state from the member's partitions.
+    let state = match state {
+        REVOKING => MemberState::Revoking,
+        _ if !revoking.is_empty() => MemberState::Revoking,
+        STABLE => MemberState::Stable,
+        _ => MemberState::Waiting,
     };
-    Ok(Current {
+    Ok(CurrentAssignment {
         epoch,
         previous_epoch,
-        progress,
+        state,
         assigned,
         revoking,
     })
 }
 
-/// Partitions without an epoch of their own, as Kafka wrote them before 4.3, get this one.
-pub(super) fn read_held(reader: &mut Reader<'_>, epoch: i32) -> Result<Held, RecordError> {
+/// Reads partitions with their assignment epochs. Kafka before 4.3 wrote none; they default to `epoch`.
+pub(super) fn read_partitions(reader: &mut Reader<'_>, epoch: i32) -> Result<OwnedPartitions, RecordError> {
     let mut entries = Vec::new();
     reader.compact_array("topics", |reader| {
         let topic = reader.uuid("topic id")?;

@@ -11,12 +11,12 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use super::name;
+use super::check_name;
 use super::writer::{put_bytes, put_nullable_string, put_string};
 use crate::machine::{Reader, RecordError};
 
 const RECORD: &str = "GroupMetadataValue";
-/// The newest version that is not flexible: what Kafka 4.3 writes, so that older ones can read it.
+/// The latest non-flexible version. Kafka 4.3 writes it too, so that older brokers can read it.
 const WRITTEN_VERSION: i16 = 3;
 const NO_TIMESTAMP: i64 = -1;
 /// No member is smaller than this in any version, which bounds how many a value can hold.
@@ -25,12 +25,12 @@ const MIN_MEMBER_BYTES: usize = 9;
 /// A classic group as it is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GroupMetadata {
-    /// Empty where the group has never had a member.
+    /// Empty if the group has never had a member.
     pub(crate) protocol_type: String,
     pub(crate) generation: i32,
     pub(crate) protocol: Option<String>,
     pub(crate) leader: Option<String>,
-    /// When the group came into the stored state, wall clock; absent in records of Kafka before 2.1.
+    /// Wall-clock time of the last state change; absent in records from Kafka before 2.1.
     pub(crate) state_timestamp_ms: Option<i64>,
     pub(crate) members: Vec<MemberMetadata>,
 }
@@ -83,7 +83,7 @@ impl GroupMetadata {
     /// Reads a value of any version.
     ///
     /// # Errors
-    /// The bytes are not a value of a known version.
+    /// The value is malformed or has an unknown version.
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, RecordError> {
         let mut fields = Fields {
             version: 0,
@@ -138,7 +138,7 @@ impl Fields<'_> {
         } else {
             self.reader.string(field)
         }?;
-        Ok(name(field, text)?.to_owned())
+        Ok(check_name(field, text)?.to_owned())
     }
 
     fn nullable_string(&mut self, field: &'static str) -> Result<Option<String>, RecordError> {
@@ -147,7 +147,7 @@ impl Fields<'_> {
         } else {
             self.reader.nullable_string(field)
         }?;
-        text.map(|text| Ok(name(field, text)?.to_owned())).transpose()
+        text.map(|text| Ok(check_name(field, text)?.to_owned())).transpose()
     }
 
     fn bytes(&mut self, field: &'static str) -> Result<Bytes, RecordError> {

@@ -1,10 +1,10 @@
 //! The records of `__consumer_offsets`, in Kafka's schemas
 //! (`group-coordinator/src/main/resources/common/message/*.json`).
 //!
-//! A key starts with an i16 that says what it is: 0 and 1 an offset commit, 2 a classic group's metadata, 3 to 8 and 16
-//! the parts of a consumer group, 10 to 15 those of a share group, 17 and 19 to 23 those of a streams group.
-//! A value starts with its schema's version.
-//! A null value is a tombstone. Every version is read; what Kafka 4.3 writes is written.
+//! A key starts with an i16 record type: 0 and 1 for an offset commit, 2 for a classic group's metadata, 3 to 8 and 16
+//! for a consumer group, 10 to 15 for a share group, 17 and 19 to 23 for a streams group. A value starts with its
+//! schema version, and a null value is a tombstone. All versions can be read; the written versions are those of Kafka
+//! 4.3.
 
 mod consumer_group;
 mod group_metadata;
@@ -20,14 +20,15 @@ use super::config::MAX_NAME_BYTES;
 use crate::machine::{Reader, RecordError};
 
 pub(crate) use consumer_group::{
-    ConsumerValue, current_value, epoch_value, member_value, regex_value, target_epoch_value, target_value, value,
+    ConsumerValue, current_value, encode_value, epoch_value, member_value, regex_value, target_epoch_value,
+    target_value,
 };
 pub(crate) use group_metadata::{GroupMetadata, MemberMetadata, metadata_key};
 pub(crate) use offset_commit::{offset_key, offset_value, read_offset_value};
 pub(crate) use part::Part;
 pub(crate) use writer::{put_string, put_unsigned_varint};
 
-/// What a record is about.
+/// A decoded record key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Key {
     /// The committed offset of a partition in a group.
@@ -38,14 +39,14 @@ pub(crate) enum Key {
     },
     /// The members and the generation of a classic group.
     Metadata { group: String },
-    /// One of the records of a consumer group.
+    /// One record of a consumer, share or streams group.
     Part { group: String, part: Part },
 }
 
-/// Reads a key. `None` where the kind is of a later Kafka; such records are skipped, as Kafka skips them.
+/// Decodes a key. Returns `None` for record types of newer Kafka versions, which are skipped, as in Kafka.
 ///
 /// # Errors
-/// A known kind whose bytes are not a key.
+/// The record type is known but the key is malformed.
 pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
     let mut reader = Reader::new(bytes);
     match reader.int16("key version")? {
@@ -64,8 +65,8 @@ pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<Key>, RecordError> {
     }
 }
 
-/// A name that will be written again, so it must fit into the string of a record.
-fn name<'a>(field: &'static str, text: &'a str) -> Result<&'a str, RecordError> {
+/// Checks that a name fits in a record's string, because it will be written again.
+fn check_name<'a>(field: &'static str, text: &'a str) -> Result<&'a str, RecordError> {
     if text.len() > MAX_NAME_BYTES {
         return Err(RecordError::Length {
             field,

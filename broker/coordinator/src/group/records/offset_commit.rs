@@ -31,8 +31,8 @@ pub(crate) fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
     buffer.freeze()
 }
 
-/// The value as Kafka 4.3 writes it: version 4, or 1 where the commit has its own expiry. In version 1 the metadata must
-/// be at most `MAX_NAME_BYTES` long.
+/// Encodes the value as Kafka 4.3 does: version 4, or version 1 if the commit has its own expiry. In version 1 the
+/// metadata must be at most `MAX_NAME_BYTES` long.
 pub(crate) fn offset_value(offset: &CommittedOffset) -> Bytes {
     let mut buffer = BytesMut::with_capacity(48 + offset.metadata.len());
     match offset.expire_timestamp_ms {
@@ -62,10 +62,10 @@ pub(crate) fn offset_value(offset: &CommittedOffset) -> Bytes {
     buffer.freeze()
 }
 
-/// Reads a value of any version; `record_offset` is where it stands in the log.
+/// Decodes a value of any version. `record_offset` is the record's offset in the log.
 ///
 /// # Errors
-/// The bytes are not a value of a known version.
+/// The value is malformed or has an unknown version.
 pub(crate) fn read_offset_value(bytes: &[u8], record_offset: i64) -> Result<CommittedOffset, RecordError> {
     let mut reader = Reader::new(bytes);
     let version = reader.int16("version")?;

@@ -1,4 +1,4 @@
-//! The keys of groups that are stored in many records.
+//! Record keys of consumer, share and streams groups, which are stored as several records.
 //!
 //! ```text
 //! key    i16 kind · group string · [member id or regular expression string]
@@ -13,33 +13,31 @@ use super::writer::put_string;
 use crate::group::streams::records::StreamsPart;
 use crate::machine::{Reader, RecordError};
 
-/// Which of a group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
+/// Identifies one record of a group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Part {
-    /// One of a share group.
     Share(SharePart),
-    /// ConsumerGroupCurrentMemberAssignment: a member's epoch, and what it holds.
+    /// ConsumerGroupCurrentMemberAssignment: a member's epoch and owned partitions.
     Current(Arc<str>),
-    /// ConsumerGroupTargetAssignmentMember: what a member is to hold.
+    /// ConsumerGroupTargetAssignmentMember: a member's target assignment.
     Target(Arc<str>),
-    /// ConsumerGroupTargetAssignmentMetadata: for which epoch the targets were made, and when.
+    /// ConsumerGroupTargetAssignmentMetadata: the epoch and timestamp of the target assignment.
     TargetEpoch,
-    /// ConsumerGroupMemberMetadata: who a member is, and what it subscribes to.
+    /// ConsumerGroupMemberMetadata: a member's identity and subscription.
     Member(Arc<str>),
-    /// ConsumerGroupRegularExpression: the topics that one matches.
+    /// ConsumerGroupRegularExpression: the topics that a regex matches.
     Regex(Arc<str>),
-    /// ConsumerGroupPartitionMetadata, which Kafka 4.0 wrote. It is kept unread, and goes with its group.
+    /// ConsumerGroupPartitionMetadata, written by Kafka 4.0. Never decoded, and deleted with its group.
     Topics,
     /// ConsumerGroupMetadata: the group's epoch.
     Epoch,
-    /// Those of a streams group.
     Streams(StreamsPart),
-    /// GroupMetadata, where a group turns into a classic one, or was one.
+    /// GroupMetadata, when a group is converted to or from a classic group.
     Classic,
 }
 
 impl Part {
-    /// Its key. The names are bounded by `MAX_NAME_BYTES`.
+    /// Encodes the record key. The names are bounded by `MAX_NAME_BYTES`.
     pub(crate) fn key(&self, group: &str) -> Bytes {
         let (kind, name) = match self {
             Part::Share(part) => part.kind(),
@@ -62,11 +60,11 @@ impl Part {
         buffer.freeze()
     }
 
-    /// Reads the group and the part from what follows the kind in a key; `None` where the kind is none of these.
+    /// Decodes the rest of a key with record type `kind`. Returns `None` for an unknown type.
     pub(super) fn read<'a>(kind: i16, reader: &mut Reader<'a>) -> Result<Option<(&'a str, Part)>, RecordError> {
         if StreamsPart::has_kind(kind) {
             let group = reader.string("group")?;
-            let part = StreamsPart::of_kind(kind, || reader.string("member id").map(Into::into))?;
+            let part = StreamsPart::from_kind(kind, || reader.string("member id").map(Into::into))?;
             return Ok(Some((group, Part::Streams(part))));
         }
         if !matches!(kind, 3..=8 | 10..=16) {

@@ -3,7 +3,7 @@
 //! ```text
 //! Member       10  rack? · client id · client host · topics [string]
 //! Epoch        11  epoch i32 · hash of the topics i64
-//! TargetEpoch  12  epoch i32 · tag 0: when the targets were made i64
+//! TargetEpoch  12  epoch i32 · tag 0: assignment timestamp i64
 //! Target       13  [topic id · partitions [i32]]
 //! Current      14  epoch i32 · previous epoch i32 · state i8 · [topic id · partitions [i32]]
 //! States       15  initializing, then initialized: [topic id · name · partitions [i32]] · deleting [topic id · name]
@@ -16,48 +16,50 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use uuid::Uuid;
 
-use super::consumer_group::{listed, put_names, read_held, read_name, read_names, read_target_epoch, value};
+use super::consumer_group::{
+    encode_value, format_partitions, put_names, read_name, read_names, read_partitions, read_target_epoch,
+};
 use super::writer::{put_compact_array, put_compact_string, put_nullable_compact_string, put_unsigned_varint};
 use crate::group::assigned::epochs::TargetEpoch;
-use crate::group::share::{Current, Listed, Profile, States};
+use crate::group::share::{CurrentAssignment, Profile, StatePartitions, TopicEntry};
 use crate::group::topics::{TopicPartition, by_topic};
 use crate::machine::{Reader, RecordError};
 
 const VERSION: i16 = 0;
 const NO_TAGS: u32 = 0;
-/// The only state that a member has.
+/// Share group members are always stable.
 const STABLE: u8 = 0;
 
-/// Which of a share group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
+/// Identifies one record of a share group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum SharePart {
-    /// ShareGroupCurrentMemberAssignment: a member's epoch, and what it was told to read.
+    /// ShareGroupCurrentMemberAssignment: a member's epoch and assigned partitions.
     Current(Arc<str>),
-    /// ShareGroupTargetAssignmentMember: what a member is to read.
+    /// ShareGroupTargetAssignmentMember: a member's target assignment.
     Target(Arc<str>),
-    /// ShareGroupTargetAssignmentMetadata: for which epoch the targets were made, and when.
+    /// ShareGroupTargetAssignmentMetadata: the epoch and timestamp of the target assignment.
     TargetEpoch,
-    /// ShareGroupMemberMetadata: who a member is, and what it subscribes to.
+    /// ShareGroupMemberMetadata: a member's identity and subscription.
     Member(Arc<str>),
-    /// ShareGroupStatePartitionMetadata: the partitions that have a state.
+    /// ShareGroupStatePartitionMetadata: the partitions that have share state.
     States,
     /// ShareGroupMetadata: the group's epoch.
     Epoch,
 }
 
-/// What a record of a share group says.
+/// A decoded value of a share group record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ShareValue {
     Epoch { epoch: i32, metadata_hash: i64 },
     TargetEpoch(TargetEpoch),
-    States(States),
+    States(StatePartitions),
     Member(Profile),
     Target(Vec<TopicPartition>),
-    Current(Current),
+    Current(CurrentAssignment),
 }
 
 impl SharePart {
-    /// The kind of its key, and the member that this names.
+    /// Returns the record type, and the member id if the key has one.
     pub(super) fn kind(&self) -> (i16, Option<&Arc<str>>) {
         match self {
             Self::Member(member) => (10, Some(member)),
@@ -69,7 +71,7 @@ impl SharePart {
         }
     }
 
-    /// Reads what follows the group in a key of a kind from 10 to 15.
+    /// Decodes the fields after the group id in a key of type 10 to 15.
     pub(super) fn read(kind: i16, reader: &mut Reader<'_>) -> Result<Self, RecordError> {
         Ok(match kind {
             10 => Self::Member(reader.string("member id")?.into()),
@@ -96,10 +98,10 @@ impl fmt::Display for SharePart {
 }
 
 impl ShareValue {
-    /// Reads the value of this part.
+    /// Decodes a record's value.
     ///
     /// # Errors
-    /// The bytes are not a value of a known version.
+    /// The value is malformed or has an unknown version.
     pub(crate) fn decode(part: &SharePart, bytes: &[u8]) -> Result<Self, RecordError> {
         let reader = &mut Reader::new(bytes);
         let version = reader.int16("version")?;
@@ -113,9 +115,9 @@ impl ShareValue {
                 metadata_hash: reader.int64("hash")?,
             },
             SharePart::TargetEpoch => Self::TargetEpoch(read_target_epoch(reader)?),
-            SharePart::States => Self::States(States {
-                initializing: read_listed(reader)?,
-                initialized: read_listed(reader)?,
+            SharePart::States => Self::States(StatePartitions {
+                initializing: read_topic_partitions(reader)?,
+                initialized: read_topic_partitions(reader)?,
                 deleting: read_deleting(reader)?,
             }),
             SharePart::Member(_) => Self::Member(Profile {
@@ -124,14 +126,14 @@ impl ShareValue {
                 client_host: read_name(reader, "client host")?.unwrap_or_default(),
                 topics: read_names(reader)?,
             }),
-            SharePart::Target(_) => Self::Target(read_held(reader, 0)?.partitions().collect()),
+            SharePart::Target(_) => Self::Target(read_partitions(reader, 0)?.partitions().collect()),
             SharePart::Current(_) => {
                 let (epoch, previous_epoch) = (reader.int32("member epoch")?, reader.int32("previous epoch")?);
                 reader.take("state", 1)?;
-                Self::Current(Current {
+                Self::Current(CurrentAssignment {
                     epoch,
                     previous_epoch,
-                    assigned: read_held(reader, 0)?.partitions().collect(),
+                    assigned: read_partitions(reader, 0)?.partitions().collect(),
                 })
             }
         })
@@ -159,9 +161,9 @@ impl fmt::Display for ShareValue {
                 write!(out, "client {id:?} at {host:?}, topics {:?}", it.topics)?;
                 it.rack_id.iter().try_for_each(|rack| write!(out, ", rack {rack:?}"))
             }
-            Self::Target(target) => out.write_str(&listed(target.iter().copied())),
+            Self::Target(target) => out.write_str(&format_partitions(target.iter().copied())),
             Self::Current(it) => {
-                let assigned = listed(it.assigned.iter().copied());
+                let assigned = format_partitions(it.assigned.iter().copied());
                 write!(
                     out,
                     "epoch {} after {}, assigned {assigned}",
@@ -172,9 +174,9 @@ impl fmt::Display for ShareValue {
     }
 }
 
-/// The value of [`SharePart::Epoch`]. Those of the targets are as in a consumer group.
+/// Encodes the value of [`SharePart::Epoch`]. Target assignments use the consumer group's encoders.
 pub(crate) fn epoch_value(epoch: i32, metadata_hash: i64) -> Bytes {
-    value(|buffer| {
+    encode_value(|buffer| {
         buffer.put_i32(epoch);
         buffer.put_i64(metadata_hash);
         put_unsigned_varint(buffer, NO_TAGS);
@@ -183,7 +185,7 @@ pub(crate) fn epoch_value(epoch: i32, metadata_hash: i64) -> Bytes {
 
 /// The value of [`SharePart::Member`].
 pub(crate) fn member_value(profile: &Profile) -> Bytes {
-    value(|buffer| {
+    encode_value(|buffer| {
         put_nullable_compact_string(buffer, profile.rack_id.as_deref());
         put_compact_string(buffer, &profile.client_id);
         put_compact_string(buffer, &profile.client_host);
@@ -193,8 +195,8 @@ pub(crate) fn member_value(profile: &Profile) -> Bytes {
 }
 
 /// The value of [`SharePart::Current`].
-pub(crate) fn current_value(current: &Current) -> Bytes {
-    value(|buffer| {
+pub(crate) fn current_value(current: &CurrentAssignment) -> Bytes {
+    encode_value(|buffer| {
         buffer.put_i32(current.epoch);
         buffer.put_i32(current.previous_epoch);
         buffer.put_u8(STABLE);
@@ -207,8 +209,8 @@ pub(crate) fn current_value(current: &Current) -> Bytes {
 }
 
 /// The value of [`SharePart::States`].
-pub(crate) fn states_value(states: &States) -> Bytes {
-    value(|buffer| {
+pub(crate) fn states_value(states: &StatePartitions) -> Bytes {
+    encode_value(|buffer| {
         for list in [&states.initializing, &states.initialized] {
             put_compact_array(buffer, &Vec::from_iter(list), |buffer, (id, listed)| {
                 let partitions: Vec<i32> = listed.partitions.iter().copied().collect();
@@ -222,7 +224,7 @@ pub(crate) fn states_value(states: &States) -> Bytes {
     })
 }
 
-/// A topic's id, with those of the two fields that its structure has.
+/// Writes a topic id, followed by the name and partitions if given.
 fn put_topic(buffer: &mut BytesMut, id: &Uuid, name: Option<&str>, partitions: Option<&[i32]>) {
     buffer.put_slice(id.as_bytes());
     if let Some(name) = name {
@@ -234,13 +236,13 @@ fn put_topic(buffer: &mut BytesMut, id: &Uuid, name: Option<&str>, partitions: O
     put_unsigned_varint(buffer, NO_TAGS);
 }
 
-fn read_listed(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, Listed>, RecordError> {
+fn read_topic_partitions(reader: &mut Reader<'_>) -> Result<BTreeMap<Uuid, TopicEntry>, RecordError> {
     let topics = reader.compact_array("topics", |reader| {
         let (id, name) = read_topic(reader)?;
         let partitions = reader.compact_array("partitions", |reader| reader.int32("partition"))?;
         reader.first_tag()?;
         let partitions = partitions.into_iter().collect();
-        Ok((id, Listed { name, partitions }))
+        Ok((id, TopicEntry { name, partitions }))
     })?;
     Ok(topics.into_iter().collect())
 }

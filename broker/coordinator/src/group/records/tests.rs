@@ -28,7 +28,7 @@ fn offset() -> CommittedOffset {
 }
 
 #[test]
-fn keys_of_both_offset_versions_and_of_groups_are_read() {
+fn decodes_offset_and_group_metadata_keys() {
     let key = Key::Offset {
         group: "g".into(),
         topic: "t".into(),
@@ -47,7 +47,7 @@ fn keys_of_both_offset_versions_and_of_groups_are_read() {
 }
 
 #[test]
-fn an_offset_is_written_in_version_4() {
+fn encodes_offset_as_version_4() {
     let written = offset_value(&offset());
     assert_eq!(
         written,
@@ -64,7 +64,7 @@ fn an_offset_is_written_in_version_4() {
 }
 
 #[test]
-fn an_offset_with_an_expiry_is_written_in_version_1() {
+fn encodes_offset_with_expiry_as_version_1() {
     let expiring = CommittedOffset {
         expire_timestamp_ms: Some(32),
         leader_epoch: -1,
@@ -79,7 +79,7 @@ fn an_offset_with_an_expiry_is_written_in_version_1() {
 }
 
 #[test]
-fn offsets_of_older_versions_are_read() {
+fn decodes_older_offset_versions() {
     let old = CommittedOffset {
         leader_epoch: -1,
         ..offset()
@@ -116,7 +116,7 @@ fn group() -> GroupMetadata {
 }
 
 #[test]
-fn a_group_is_written_in_version_3() {
+fn encodes_group_metadata_as_version_3() {
     let written = group().encode();
     let expected = "0003 0001 63 00000004 0001 72 0001 6d 0000000000000010 00000001
         0001 6d 0001 69 0001 6b 0002 2f68 00000007 00000008 00000001 73 00000002 6173";
@@ -141,7 +141,7 @@ fn an_empty_group_has_null_protocol_and_leader() {
 }
 
 #[test]
-fn groups_of_other_versions_are_read() {
+fn decodes_other_group_metadata_versions() {
     let mut old = group();
     old.state_timestamp_ms = None;
     old.members[0].instance_id = None;
@@ -160,7 +160,7 @@ fn groups_of_other_versions_are_read() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_a_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn decoding_arbitrary_bytes_never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         let _ = read_key(&bytes);
         for version in 0..=4_i16 {
             let mut versioned = version.to_be_bytes().to_vec();

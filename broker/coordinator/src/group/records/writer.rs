@@ -2,7 +2,7 @@
 
 use bytes::{BufMut, BytesMut};
 
-/// A string with an i16 length. Names are checked against `MAX_NAME_BYTES` where a request or a record enters.
+/// Writes a string with an i16 length. Names are checked against `MAX_NAME_BYTES` when a request or record is read.
 pub(crate) fn put_string(buffer: &mut BytesMut, text: &str) {
     let length = i16::try_from(text.len()).expect("names are bounded where they enter");
     buffer.put_i16(length);
@@ -17,19 +17,18 @@ pub(crate) fn put_nullable_string(buffer: &mut BytesMut, text: Option<&str>) {
     }
 }
 
-/// Bytes with an i32 length. They came in a frame, whose length is an i32.
+/// Writes bytes with an i32 length, which suffices because they came from a request frame.
 pub(crate) fn put_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
     let length = i32::try_from(bytes.len()).expect("no frame is larger than an i32 can say");
     buffer.put_i32(length);
     buffer.put_slice(bytes);
 }
 
-/// A string of a flexible version.
 pub(crate) fn put_compact_string(buffer: &mut BytesMut, text: &str) {
     put_compact_bytes(buffer, text.as_bytes());
 }
 
-/// A string of a flexible version, null as length 0.
+/// Null is encoded as length 0.
 pub(crate) fn put_nullable_compact_string(buffer: &mut BytesMut, text: Option<&str>) {
     match text {
         Some(text) => put_compact_string(buffer, text),
@@ -37,19 +36,17 @@ pub(crate) fn put_nullable_compact_string(buffer: &mut BytesMut, text: Option<&s
     }
 }
 
-/// Bytes of a flexible version.
 pub(crate) fn put_compact_bytes(buffer: &mut BytesMut, bytes: &[u8]) {
     put_length(buffer, bytes.len() + 1);
     buffer.put_slice(bytes);
 }
 
-/// An array of a flexible version.
 pub(crate) fn put_compact_array<T>(buffer: &mut BytesMut, items: &[T], put_item: impl Fn(&mut BytesMut, &T)) {
     put_length(buffer, items.len() + 1);
     items.iter().for_each(|item| put_item(buffer, item));
 }
 
-/// The tagged fields of a structure that has one, of tag 0.
+/// Writes a tagged fields section that contains only tag 0.
 pub(crate) fn put_tag(buffer: &mut BytesMut, put_field: impl FnOnce(&mut BytesMut)) {
     let mut field = BytesMut::new();
     put_field(&mut field);
@@ -65,7 +62,6 @@ fn put_length(buffer: &mut BytesMut, length: usize) {
     );
 }
 
-/// An unsigned varint.
 pub(crate) fn put_unsigned_varint(buffer: &mut BytesMut, mut value: u32) {
     while value >= 0x80 {
         buffer.put_u8((value & 0x7f) as u8 | 0x80);

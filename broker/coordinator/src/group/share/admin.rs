@@ -1,6 +1,7 @@
 //! AlterShareGroupOffsets 0, DeleteShareGroupOffsets 0, and DeleteGroups for a share group. Each needs a group without members.
 //!
-//! Answered when the states are changed, and the group's record of that is committed. A deletion that fails is finished later.
+//! The response is sent after the share state has changed and the group's record of that is committed. A failed
+//! deletion is retried later.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ use crate::group::shard::{Shard, are_storable};
 use crate::group::topics::TopicPartition;
 
 impl Shard {
-    /// Handles an AlterShareGroupOffsets. A group that is not there is made by it.
+    /// Handles an AlterShareGroupOffsets, creating the group if necessary.
     pub fn alter_share_group_offsets(&mut self, token: Token, request: &AlterShareGroupOffsetsRequest, now: Now) {
         self.runtime.now = now;
         let image = self.runtime.image();
@@ -38,8 +39,8 @@ impl Shard {
             check_idle(group, runtime)?;
             if offsets.keys().any(|(id, _)| group.states().deleting.contains_key(id)) {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
-            } else if !state_requests::has_room(group, &offsets, &image, runtime) {
-                return Err(GroupError::no_room());
+            } else if !state_requests::fits_in_memory(group, &offsets, &image, runtime) {
+                return Err(GroupError::offset_memory_full());
             }
             state_requests::initialize(group, offsets, Some((token, response)), &image, runtime);
             Ok(())
@@ -48,9 +49,9 @@ impl Shard {
             true => self.change_share_group(&request.group_id, true, alter),
             false => Err(ResponseError::InvalidGroupId.into()),
         };
-        if let Err(refusal) = result {
+        if let Err(error) = result {
             self.runtime
-                .respond(token, Response::AlterShareGroupOffsets(refusal.into()));
+                .respond(token, Response::AlterShareGroupOffsets(error.into()));
         }
     }
 
@@ -60,53 +61,54 @@ impl Shard {
         let result = self.change_share_group(&request.group_id, false, |group, runtime| {
             check_idle(group, runtime)?;
             let image = runtime.image();
-            let mut doomed = BTreeSet::new();
-            let (mut answers, mut refused) = (Vec::new(), Vec::new());
-            for asked in &request.topics {
-                let answer = DeletedTopic::default().with_topic_name(str_bytes(&asked.topic_name).into());
-                match image.topic(&asked.topic_name) {
+            let mut to_delete = BTreeSet::new();
+            let (mut results, mut rejected) = (Vec::new(), Vec::new());
+            for requested in &request.topics {
+                let entry = DeletedTopic::default().with_topic_name(str_bytes(&requested.topic_name).into());
+                match image.topic(&requested.topic_name) {
                     Some(topic) if group.states().has_topic(topic.id) => {
-                        answers.extend(doomed.insert(topic.id).then(|| answer.with_topic_id(topic.id)));
+                        results.extend(to_delete.insert(topic.id).then(|| entry.with_topic_id(topic.id)));
                     }
                     topic => {
-                        let why = topic.map_or(NO_TOPIC, |_| "The group has no offsets for this topic.");
-                        let (code, message) = GroupError::new(ResponseError::UnknownTopicOrPartition, why).into_wire();
-                        refused.push(answer.with_error_code(code).with_error_message(message));
+                        let reason = topic.map_or(NO_TOPIC, |_| "The group has no offsets for this topic.");
+                        let (code, message) =
+                            GroupError::new(ResponseError::UnknownTopicOrPartition, reason).into_wire();
+                        rejected.push(entry.with_error_code(code).with_error_message(message));
                     }
                 }
             }
-            answers.extend(refused);
-            let response = DeleteShareGroupOffsetsResponse::default().with_responses(answers);
-            let asker = (token, Response::DeleteShareGroupOffsets(response));
-            state_requests::delete(group, &doomed, Some(asker), &image, runtime);
+            results.extend(rejected);
+            let response = DeleteShareGroupOffsetsResponse::default().with_responses(results);
+            let waiter = (token, Response::DeleteShareGroupOffsets(response));
+            state_requests::delete(group, &to_delete, Some(waiter), &image, runtime);
             Ok(())
         });
-        if let Err(refusal) = result {
+        if let Err(error) = result {
             self.runtime
-                .respond(token, Response::DeleteShareGroupOffsets(refusal.into()));
+                .respond(token, Response::DeleteShareGroupOffsets(error.into()));
         }
     }
 
-    /// As [`Shard::delete_groups`] for one share group, whose states go first.
+    /// Like [`Shard::delete_groups`] for one share group, whose share state is deleted first.
     pub fn delete_share_group(&mut self, token: Token, group_id: &GroupId, now: Now) {
         self.runtime.now = now;
-        let answer = |error_code| {
+        let response = |error_code| {
             let result = DeletableGroupResult::default().with_group_id(str_bytes(group_id).into());
             Response::DeleteGroups(vec![result.with_error_code(error_code)])
         };
         let result = self.change_share_group(group_id, false, |group, runtime| {
             check_idle(group, runtime)?;
             let topics = group.states().topics().collect();
-            state_requests::delete(group, &topics, Some((token, answer(0))), &runtime.image(), runtime);
+            state_requests::delete(group, &topics, Some((token, response(0))), &runtime.image(), runtime);
             Ok(())
         });
-        if let Err(refusal) = result {
-            self.runtime.respond(token, answer(ResponseError::from(refusal).code()));
+        if let Err(error) = result {
+            self.runtime.respond(token, response(ResponseError::from(error).code()));
         }
     }
 
-    /// An administrator's order has ended. `response` is the answer for success.
-    pub(super) fn answer_administrator(
+    /// Responds to an admin request after its share state changes finish. Adds `failures` to the success `response`.
+    pub(super) fn complete_admin_request(
         &mut self,
         group_id: &str,
         token: Token,
@@ -117,8 +119,8 @@ impl Shard {
             Response::AlterShareGroupOffsets(altered) => {
                 for topic in &mut altered.responses {
                     for it in &mut topic.partitions {
-                        if let Some(refusal) = failures.get(&(topic.topic_id, it.partition_index)) {
-                            (it.error_code, it.error_message) = refusal.clone().into_wire();
+                        if let Some(error) = failures.get(&(topic.topic_id, it.partition_index)) {
+                            (it.error_code, it.error_message) = error.clone().into_wire();
                         }
                     }
                 }
@@ -126,33 +128,33 @@ impl Shard {
             Response::DeleteShareGroupOffsets(deleted) => {
                 for topic in &mut deleted.responses {
                     let mut of_topic = failures.range((topic.topic_id, 0)..=(topic.topic_id, i32::MAX));
-                    if let Some((_, refusal)) = of_topic.next() {
-                        (topic.error_code, topic.error_message) = refusal.clone().into_wire();
+                    if let Some((_, error)) = of_topic.next() {
+                        (topic.error_code, topic.error_message) = error.clone().into_wire();
                     }
                 }
             }
             Response::DeleteGroups(results) => match failures.values().next() {
                 None => return self.delete_groups(token, &[str_bytes(group_id).into()], self.runtime.now),
-                Some(refusal) => results[0].error_code = refusal.clone().into_wire().0,
+                Some(error) => results[0].error_code = error.clone().into_wire().0,
             },
             other => unreachable!("{other:?} is no answer to an administrator"),
         }
-        self.answer_for_share_group(group_id, token, response);
+        self.respond_after_commit(group_id, token, response);
     }
 }
 
 const NO_TOPIC: &str = "The topic or partition does not exist.";
 
 impl From<GroupError> for AlterShareGroupOffsetsResponse {
-    fn from(refusal: GroupError) -> Self {
-        let (code, message) = refusal.into_wire();
+    fn from(error: GroupError) -> Self {
+        let (code, message) = error.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
 }
 
 impl From<GroupError> for DeleteShareGroupOffsetsResponse {
-    fn from(refusal: GroupError) -> Self {
-        let (code, message) = refusal.into_wire();
+    fn from(error: GroupError) -> Self {
+        let (code, message) = error.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
 }
@@ -163,7 +165,7 @@ fn check_idle(group: &ShareGroup, runtime: &Runtime) -> Result<(), GroupError> {
             ResponseError::NonEmptyGroup,
             "The group is not empty. Stop its members first.",
         ))
-    } else if runtime.share_orders.is_under_way(&group.id) {
+    } else if runtime.share_orders.is_pending(&group.id) {
         let message = "Another change to the group's offsets is in progress.";
         Err(GroupError::new(ResponseError::CoordinatorLoadInProgress, message))
     } else {
@@ -171,17 +173,18 @@ fn check_idle(group: &ShareGroup, runtime: &Runtime) -> Result<(), GroupError> {
     }
 }
 
-/// The offsets of the partitions that are there, and the answer for success. As in Kafka, unknown topics come first in it.
+/// Returns the start offsets of the existing partitions, and the success response. As in Kafka, unknown topics are
+/// listed first.
 fn plan_offsets(
     request: &AlterShareGroupOffsetsRequest,
     image: &Image,
 ) -> (BTreeMap<TopicPartition, i64>, AlterShareGroupOffsetsResponse) {
     let mut offsets = BTreeMap::new();
-    let mut answers = Vec::new();
-    for asked in &request.topics {
-        let topic = image.topic(&asked.topic_name);
+    let mut results = Vec::new();
+    for requested in &request.topics {
+        let topic = image.topic(&requested.topic_name);
         let mut partitions = Vec::new();
-        for partition in &asked.partitions {
+        for partition in &requested.partitions {
             let index = partition.partition_index;
             let (code, message) = match topic {
                 Some(topic) if topic.partition(index).is_some() => {
@@ -191,18 +194,18 @@ fn plan_offsets(
                 Some(_) if index < 0 => GroupError::new(ResponseError::InvalidRequest, NO_TOPIC).into_wire(),
                 _ => GroupError::new(ResponseError::UnknownTopicOrPartition, NO_TOPIC).into_wire(),
             };
-            let answer = AlteredPartition::default().with_partition_index(index);
-            partitions.push(answer.with_error_code(code).with_error_message(message));
+            let entry = AlteredPartition::default().with_partition_index(index);
+            partitions.push(entry.with_error_code(code).with_error_message(message));
         }
         if topic.is_some() || !partitions.is_empty() {
-            let answer = AlteredTopic::default().with_topic_name(str_bytes(&asked.topic_name).into());
+            let entry = AlteredTopic::default().with_topic_name(str_bytes(&requested.topic_name).into());
             let id = topic.map_or(Uuid::nil(), |topic| topic.id);
-            answers.push(answer.with_topic_id(id).with_partitions(partitions));
+            results.push(entry.with_topic_id(id).with_partitions(partitions));
         }
     }
-    answers.sort_by_key(|topic| !topic.topic_id.is_nil());
+    results.sort_by_key(|topic| !topic.topic_id.is_nil());
     (
         offsets,
-        AlterShareGroupOffsetsResponse::default().with_responses(answers),
+        AlterShareGroupOffsetsResponse::default().with_responses(results),
     )
 }

@@ -1,8 +1,8 @@
-//! The assignor `simple`: who is to read what.
+//! The `simple` assignor of share groups.
 //!
-//! Where all members subscribe to the same topics their partitions are one pool; else each topic is one, for its subscribers.
-//! Invariants of a pool: each partition has as many members as any other, the fewest that leave no member idle; no member has two
-//! partitions more than another; members keep what they had as far as these allow.
+//! With homogeneous subscriptions all partitions form one pool; otherwise each topic is a pool for its subscribers.
+//! Within a pool: all partitions have the same number of members, the minimum that leaves no member idle; members'
+//! partition counts differ by at most one; and members keep their previous partitions as far as possible.
 
 #[cfg(test)]
 mod tests;
@@ -16,10 +16,10 @@ use super::group::ShareGroup;
 use super::member::Member;
 use crate::group::topics::TopicPartition;
 
-/// As ShareGroupDescribe says it.
+/// The assignor name in ShareGroupDescribe.
 pub(super) const NAME: &str = "simple";
 
-/// The partitions of a topic that can be assigned, in order: it is there, and they have a state.
+/// Returns the partitions of an existing topic whose share state is initialized, sorted.
 pub(super) fn assignable(group: &ShareGroup, topic: &str, image: &Image) -> impl Iterator<Item = TopicPartition> {
     let id = image.topic(topic).map(|topic| topic.id);
     let states = group.states();
@@ -35,7 +35,7 @@ pub(super) fn assignable(group: &ShareGroup, topic: &str, image: &Image) -> impl
         .flat_map(|(id, listed)| listed.partitions.iter().map(move |&index| (id, index)))
 }
 
-/// Those of all subscribed topics, in order.
+/// Returns the assignable partitions of all subscribed topics, sorted.
 pub(super) fn all_assignable(group: &ShareGroup, image: &Image) -> Vec<TopicPartition> {
     let all = group.topics().flat_map(|topic| assignable(group, topic, image));
     let mut all: Vec<_> = all.collect();
@@ -43,29 +43,29 @@ pub(super) fn all_assignable(group: &ShareGroup, image: &Image) -> Vec<TopicPart
     all
 }
 
-/// Assigns the group: the members whose targets change, and their new ones.
+/// Runs the assignor and returns the target assignments that changed, by member id.
 pub(super) fn changed_targets(group: &ShareGroup, image: &Image) -> Vec<(Arc<str>, Vec<TopicPartition>)> {
     let members: Vec<&Member> = group.members().collect();
     let mut targets = vec![Vec::new(); members.len()];
     if group.is_homogeneous() {
         let before: Vec<&[TopicPartition]> = members.iter().map(|member| &member.target[..]).collect();
-        targets = spread(&all_assignable(group, image), &before);
+        targets = assign_pool(&all_assignable(group, image), &before);
     } else {
         for topic in group.topics() {
             let pool: Vec<_> = assignable(group, topic, image).collect();
             let Some(&(id, _)) = pool.first() else { continue };
             let mut subscribers: Vec<usize> = (0..members.len())
-                .filter(|&place| members[place].profile.subscribes_to(topic))
+                .filter(|&index| members[index].profile.subscribes_to(topic))
                 .collect();
-            // What does not come out even goes to those who have least of other topics.
-            subscribers.sort_by_key(|&place| targets[place].len());
-            let of_topic = |&place: &usize| {
-                let target = &members[place].target;
+            // The remainder goes to the members with the fewest partitions of other topics.
+            subscribers.sort_by_key(|&index| targets[index].len());
+            let of_topic = |&index: &usize| {
+                let target = &members[index].target;
                 &target[target.partition_point(|it| it.0 < id)..target.partition_point(|it| it.0 <= id)]
             };
             let before: Vec<_> = subscribers.iter().map(of_topic).collect();
-            for (place, share) in subscribers.into_iter().zip(spread(&pool, &before)) {
-                targets[place].extend(share);
+            for (index, share) in subscribers.into_iter().zip(assign_pool(&pool, &before)) {
+                targets[index].extend(share);
             }
         }
     }
@@ -77,25 +77,28 @@ pub(super) fn changed_targets(group: &ShareGroup, image: &Image) -> Vec<(Arc<str
         .collect()
 }
 
-/// Shares an ordered pool among members who had these partitions. Those who come first get what does not come out even.
-fn spread(pool: &[TopicPartition], before: &[&[TopicPartition]]) -> Vec<Vec<TopicPartition>> {
-    let mut shares: Vec<Vec<TopicPartition>> = vec![Vec::new(); before.len()];
-    if pool.is_empty() || before.is_empty() {
+/// Distributes a sorted pool among members with these `previous` assignments. Earlier members get the remainder.
+fn assign_pool(pool: &[TopicPartition], previous: &[&[TopicPartition]]) -> Vec<Vec<TopicPartition>> {
+    let mut shares: Vec<Vec<TopicPartition>> = vec![Vec::new(); previous.len()];
+    if pool.is_empty() || previous.is_empty() {
         return shares;
     }
-    let sharing = before.len().div_ceil(pool.len());
-    let (least, mut extras) = (sharing * pool.len() / before.len(), sharing * pool.len() % before.len());
+    let sharing = previous.len().div_ceil(pool.len());
+    let (min, mut extras) = (
+        sharing * pool.len() / previous.len(),
+        sharing * pool.len() % previous.len(),
+    );
     // How many more members each partition needs.
     let mut open = vec![sharing; pool.len()];
-    let mut unseen: Vec<_> = before.iter().map(|had| had.iter()).collect();
+    let mut unseen: Vec<_> = previous.iter().map(|old| old.iter()).collect();
     let mut keep_one = |member: usize| {
-        let mut places = unseen[member].by_ref().filter_map(|had| pool.binary_search(had).ok());
-        let place = places.find(|&place| open[place] > 0)?;
-        open[place] -= 1;
-        Some(pool[place])
+        let mut indexes = unseen[member].by_ref().filter_map(|old| pool.binary_search(old).ok());
+        let index = indexes.find(|&index| open[index] > 0)?;
+        open[index] -= 1;
+        Some(pool[index])
     };
     for (member, share) in shares.iter_mut().enumerate() {
-        share.extend(std::iter::from_fn(|| keep_one(member)).take(least));
+        share.extend(std::iter::from_fn(|| keep_one(member)).take(min));
     }
     for (member, share) in shares.iter_mut().enumerate() {
         if extras > 0
@@ -107,12 +110,12 @@ fn spread(pool: &[TopicPartition], before: &[&[TopicPartition]]) -> Vec<Vec<Topi
     }
     let free = pool.iter().zip(open);
     let mut free = free.flat_map(|(&partition, open)| std::iter::repeat_n(partition, open));
-    // Where partitions are shared `least` is 1, so nobody gets one twice here.
+    // If partitions are shared, `min` is 1, so no member gets a partition twice here.
     for share in &mut shares {
-        share.extend(free.by_ref().take(least.saturating_sub(share.len())));
+        share.extend(free.by_ref().take(min.saturating_sub(share.len())));
     }
     for partition in free {
-        let may_take = |share: &&mut Vec<_>| share.len() == least && (sharing == 1 || !share.contains(&partition));
+        let may_take = |share: &&mut Vec<_>| share.len() == min && (sharing == 1 || !share.contains(&partition));
         let taker = shares.iter_mut().find(may_take);
         let taker = taker.expect("more members are without an extra than share a partition");
         taker.push(partition);

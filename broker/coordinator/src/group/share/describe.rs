@@ -1,4 +1,4 @@
-//! ShareGroupDescribe, version 1. Members are in the order of their ids; topics that are gone are left out.
+//! ShareGroupDescribe, version 1. Members are sorted by id, and deleted topics are omitted.
 
 use kafka_protocol::messages::GroupId;
 use kafka_protocol::messages::share_group_describe_response::{self as wire, DescribedGroup};
@@ -16,11 +16,11 @@ use crate::group::shard::Shard;
 use crate::group::topics::by_name;
 
 impl Shard {
-    /// One group of a ShareGroupDescribe.
+    /// Describes one group for ShareGroupDescribe.
     pub fn describe_share_group(&self, group_id: &GroupId) -> DescribedGroup {
         let described = DescribedGroup::default().with_group_id(group_id.clone());
         let Some(group) = self.share_group(group_id) else {
-            let (code, message) = GroupError::no_group(Family::Share, group_id, self.has_group(group_id)).into_wire();
+            let (code, message) = GroupError::not_found(Family::Share, group_id, self.has_group(group_id)).into_wire();
             return described.with_error_code(code).with_error_message(message);
         };
         let image = self.runtime.image();
@@ -32,12 +32,11 @@ impl Shard {
             .with_members(group.members().map(|member| describe(member, &image)).collect())
     }
 
-    /// Whether there is a share group of this id.
     pub fn is_share_group(&self, group_id: &str) -> bool {
         self.share_group(group_id).is_some()
     }
 
-    /// The partitions that a share group has a state of, topic by topic; none where there is no such group.
+    /// Returns the partitions with initialized share state, by topic. Empty if the group does not exist.
     pub fn share_partitions(&self, group_id: &str) -> Vec<(Uuid, Vec<i32>)> {
         let group = self.share_group(group_id).into_iter();
         let topics = group.flat_map(|group| &group.states().initialized);

@@ -1,6 +1,6 @@
-//! A share group: its epochs, its members, and the partitions that it has a state of.
+//! A share group: its epochs, its members, and the partitions with share state.
 //!
-//! Invariants: whatever changes here is noted, and becomes a record; `topics` counts the members that subscribe to each.
+//! Invariants: every change is tracked in `changed` and becomes a record; `topics` counts each topic's subscribers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -8,37 +8,36 @@ use std::sync::Arc;
 use bytes::Bytes;
 use uuid::Uuid;
 
-use super::member::{Current, Member, Profile};
-use super::state_partitions::States;
+use super::member::{CurrentAssignment, Member, Profile};
+use super::state_partitions::StatePartitions;
 use crate::group::assigned::State;
 use crate::group::assigned::deadlines::{self, Deadlines};
 use crate::group::assigned::epochs::{FIRST_EPOCH, TargetEpoch, epoch_after};
 use crate::group::config::GroupConfig;
 use crate::group::member_memory::{Charge, MemberMemory};
-use crate::group::persistence::Stored;
+use crate::group::persistence::StoredRecords;
 use crate::group::records::share_group::{self as records, SharePart, ShareValue};
 use crate::group::records::{Part, target_epoch_value, target_value};
 use crate::group::runtime::Runtime;
 use crate::group::timers::TimerKey;
 use crate::group::topics::TopicPartition;
 
-/// See the module.
 #[derive(Debug)]
 pub(crate) struct ShareGroup {
     pub(super) id: Arc<str>,
     epoch: i32,
-    /// Of the subscribed topics, as they were when the epoch began.
+    /// Hash of the subscribed topics' metadata at the start of the epoch.
     metadata_hash: i64,
     targets: TargetEpoch,
     members: BTreeMap<Arc<str>, Member>,
     topics: BTreeMap<Arc<str>, usize>,
-    states: States,
-    /// What `states` hold. They stay without members, as offsets do, and count with those.
+    states: StatePartitions,
+    /// Memory of `states`. Charged to the offset budget, because it outlives the members, like offsets.
     states_charge: Charge,
-    pub(super) seen: HeartbeatCache,
-    /// While it runs the group orders nothing by itself.
-    pub(super) pause: Option<TimerKey>,
-    /// How many of its orders in a row have failed.
+    pub(super) cache: HeartbeatCache,
+    /// While this timer is set, the group starts no share state requests on its own.
+    pub(super) backoff: Option<TimerKey>,
+    /// Number of consecutive failed share state requests.
     pub(super) failures: u32,
     changed: BTreeSet<SharePart>,
     memory: MemberMemory,
@@ -47,15 +46,15 @@ pub(crate) struct ShareGroup {
 /// The results of earlier checks, so that a typical heartbeat examines no partition.
 #[derive(Debug, Default)]
 pub(super) struct HeartbeatCache {
-    /// The offset of the metadata in which the subscribed topics were last summed up.
-    pub(super) summed_at: Option<i64>,
-    /// The offset of the metadata in which all subscribed partitions had a state.
-    pub(super) complete_at: Option<i64>,
-    /// The targets were made of the states as they are.
-    pub(super) targets_fit: bool,
-    /// States were made since the targets were.
+    /// The metadata offset at which the subscribed topics were last hashed.
+    pub(super) hashed_at: Option<i64>,
+    /// The metadata offset at which all subscribed partitions were found initialized.
+    pub(super) initialized_at: Option<i64>,
+    /// The target assignment covers exactly the initialized partitions.
+    pub(super) targets_current: bool,
+    /// Share state was initialized after the target assignment was computed.
     pub(super) has_new_states: bool,
-    /// Topics with states that the metadata lacked at the last look for what is unused.
+    /// Topics with share state that were missing from the metadata at the last expiry check.
     pub(super) missing: BTreeSet<Uuid>,
 }
 
@@ -69,25 +68,26 @@ impl ShareGroup {
             targets: TargetEpoch::FIRST,
             members: BTreeMap::new(),
             topics: BTreeMap::new(),
-            states: States::default(),
+            states: StatePartitions::default(),
             states_charge: config.offset_memory.charge(),
-            seen: HeartbeatCache::default(),
-            pause: None,
+            cache: HeartbeatCache::default(),
+            backoff: None,
             failures: 0,
             changed: BTreeSet::from([SharePart::Epoch]),
             memory: config.member_memory.clone(),
         }
     }
 
-    /// A group as it was stored; `None` where the records are not a share group's. What belongs to no member is left out.
-    pub(crate) fn from_records(id: &Arc<str>, stored: &Stored, config: &GroupConfig) -> Option<Self> {
+    /// Rebuilds a group from its records, ignoring assignments of unknown members. Returns `None` if it is not a share
+    /// group.
+    pub(crate) fn from_records(id: &Arc<str>, stored: &StoredRecords, config: &GroupConfig) -> Option<Self> {
         let own = stored.iter().filter_map(|(part, value)| match part {
             Part::Share(part) => Some((part, value)),
             _ => None,
         });
         own.clone().next()?;
         let mut group = Self::new(Arc::clone(id), config);
-        // Backwards, a member comes before its partitions. Values that cannot be read are not taken in.
+        // In reverse order, a member precedes its assignments. Values that cannot be decoded are skipped.
         for (part, value) in own.rev() {
             let Ok(value) = ShareValue::decode(part, value) else {
                 continue;
@@ -106,23 +106,23 @@ impl ShareGroup {
         Some(group)
     }
 
-    /// The records of what has changed since the last call, in the order of their parts.
+    /// Returns the records changed since the last call, in `Part` order.
     pub(crate) fn take_changes(&mut self) -> Vec<(Part, Option<Bytes>)> {
         let changed = std::mem::take(&mut self.changed).into_iter();
         changed
-            .map(|part| (Part::Share(part.clone()), self.value(&part)))
+            .map(|part| (Part::Share(part.clone()), self.record_value(&part)))
             .collect()
     }
 
-    /// The parts that it has, and those that it has lost and not yet written.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Part> {
-        let members = self.members.keys().flat_map(parts_of_member);
+    /// Returns the keys of all the group's records, including those whose tombstones are not written yet.
+    pub(crate) fn record_keys(&self) -> impl Iterator<Item = Part> {
+        let members = self.members.keys().flat_map(member_record_keys);
         let all = members.chain([SharePart::TargetEpoch, SharePart::States, SharePart::Epoch]);
         all.chain(self.changed.iter().cloned()).map(Part::Share)
     }
 
-    /// What the record of a part would say now; `None` for a tombstone.
-    pub(crate) fn value(&self, part: &SharePart) -> Option<Bytes> {
+    /// Encodes the current value of a record; `None` for a tombstone.
+    pub(crate) fn record_value(&self, part: &SharePart) -> Option<Bytes> {
         Some(match part {
             SharePart::Epoch => records::epoch_value(self.epoch, self.metadata_hash),
             SharePart::TargetEpoch => target_epoch_value(self.targets),
@@ -133,7 +133,6 @@ impl ShareGroup {
         })
     }
 
-    /// As ListGroups and ShareGroupDescribe say it.
     pub(crate) fn state(&self) -> State {
         if self.members.is_empty() {
             State::Empty
@@ -150,20 +149,20 @@ impl ShareGroup {
         self.topics.contains_key(topic)
     }
 
-    /// Whether `__share_group_state` may have something of the group.
+    /// Whether `__share_group_state` may contain state of this group.
     pub(crate) fn has_states(&self) -> bool {
         self.states.topics().next().is_some()
     }
 
-    /// Members that `before` has, too, go on with the time that they had there.
-    pub(crate) fn take_deadlines(&mut self, before: &mut Self) {
-        self.failures = before.failures;
-        deadlines::take_over(&mut self.members, &mut before.members, |it| &mut it.deadlines);
+    /// After a rollback, keeps the failure count and the deadlines of the members that also exist in `previous`.
+    pub(crate) fn carry_over_from(&mut self, previous: &mut Self) {
+        self.failures = previous.failures;
+        deadlines::carry_over(&mut self.members, &mut previous.members, |it| &mut it.deadlines);
     }
 
-    /// The group is about to be dropped.
-    pub(crate) fn dissolve(&mut self, runtime: &mut Runtime) {
-        runtime.timers.cancel(self.pause.take());
+    /// Cancels the group's timers before it is dropped.
+    pub(crate) fn shut_down(&mut self, runtime: &mut Runtime) {
+        runtime.timers.cancel(self.backoff.take());
         for member in self.members.values_mut() {
             member.deadlines.cancel(runtime);
         }
@@ -185,11 +184,11 @@ impl ShareGroup {
         self.targets
     }
 
-    pub(super) fn states(&self) -> &States {
+    pub(super) fn states(&self) -> &StatePartitions {
         &self.states
     }
 
-    /// The topics of all members, in order.
+    /// All subscribed topics, sorted.
     pub(super) fn topics(&self) -> impl Iterator<Item = &Arc<str>> {
         self.topics.keys()
     }
@@ -215,8 +214,8 @@ impl ShareGroup {
         self.members.values_mut().map(|member| &mut member.deadlines)
     }
 
-    /// Begins the next epoch, in which the subscribed topics have this hash.
-    pub(super) fn next_epoch(&mut self, metadata_hash: i64, runtime: &mut Runtime) {
+    /// Increments the group epoch and records the subscribed topics' hash.
+    pub(super) fn bump_epoch(&mut self, metadata_hash: i64, runtime: &mut Runtime) {
         self.set_epoch(epoch_after(self.epoch), metadata_hash);
         runtime.counters.share_epochs += 1;
     }
@@ -226,33 +225,33 @@ impl ShareGroup {
         self.changed.insert(SharePart::TargetEpoch);
     }
 
-    /// The record is written even if the lists are as they were.
-    pub(super) fn change_states(&mut self, change: impl FnOnce(&mut States)) {
+    /// Updates the lists of partitions with share state. The record is written even if nothing changed.
+    pub(super) fn change_states(&mut self, change: impl FnOnce(&mut StatePartitions)) {
         change(&mut self.states);
         self.states_charge.set(self.states.bytes());
-        (self.seen.complete_at, self.seen.targets_fit) = (None, false);
+        (self.cache.initialized_at, self.cache.targets_current) = (None, false);
         self.changed.insert(SharePart::States);
     }
 
-    /// Says who a member is; one that is not there joins by it.
+    /// Sets a member's profile, adding the member if it is new.
     pub(super) fn set_profile(&mut self, member_id: &Arc<str>, profile: Profile) {
         for topic in &profile.topics {
             *self.topics.entry(Arc::clone(topic)).or_default() += 1;
         }
-        self.seen.complete_at = None;
+        self.cache.initialized_at = None;
         let member = self.members.entry(Arc::clone(member_id)).or_insert_with(|| {
-            self.changed.extend(parts_of_member(member_id));
+            self.changed.extend(member_record_keys(member_id));
             Member {
                 id: Arc::clone(member_id),
                 profile: Profile::default(),
                 target: Vec::new(),
-                current: Current::default(),
+                current: CurrentAssignment::default(),
                 deadlines: Deadlines::new(&self.id, member_id),
                 charge: self.memory.charge(),
             }
         });
         let before = std::mem::replace(&mut member.profile, profile);
-        member.recharge(&self.id);
+        member.update_charge(&self.id);
         self.unsubscribe(&before);
         self.changed.insert(SharePart::Member(Arc::clone(member_id)));
     }
@@ -260,25 +259,25 @@ impl ShareGroup {
     pub(super) fn set_target(&mut self, member_id: &str, target: Vec<TopicPartition>) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.target = target;
-            member.recharge(&self.id);
+            member.update_charge(&self.id);
             self.changed.insert(SharePart::Target(Arc::clone(&member.id)));
         }
     }
 
-    pub(super) fn set_current(&mut self, member_id: &str, current: Current) {
+    pub(super) fn set_current(&mut self, member_id: &str, current: CurrentAssignment) {
         if let Some(member) = self.members.get_mut(member_id) {
             member.current = current;
-            member.recharge(&self.id);
+            member.update_charge(&self.id);
             self.changed.insert(SharePart::Current(Arc::clone(&member.id)));
         }
     }
 
-    /// Takes a member out. The caller begins the next epoch.
+    /// Removes a member. The caller bumps the group epoch.
     pub(super) fn remove(&mut self, member_id: &str, runtime: &mut Runtime) {
         if let Some(mut member) = self.members.remove(member_id) {
             member.deadlines.cancel(runtime);
             self.unsubscribe(&member.profile);
-            self.changed.extend(parts_of_member(&member.id));
+            self.changed.extend(member_record_keys(&member.id));
         }
     }
 
@@ -298,6 +297,6 @@ impl ShareGroup {
     }
 }
 
-fn parts_of_member(member_id: &Arc<str>) -> [SharePart; 3] {
+fn member_record_keys(member_id: &Arc<str>) -> [SharePart; 3] {
     [SharePart::Current, SharePart::Target, SharePart::Member].map(|part| part(Arc::clone(member_id)))
 }

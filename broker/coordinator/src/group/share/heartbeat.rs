@@ -1,10 +1,11 @@
 //! ShareGroupHeartbeat, version 1.
 //!
-//! Epoch 0 joins, −1 leaves. What a request leaves out is as it was. The answer has the member's partitions where they have changed, or
-//! where the request names its topics. A refused request changes nothing.
+//! Epoch 0 joins and −1 leaves. Omitted fields keep their values. The response includes the assignment if it changed or
+//! if the request lists its topics. A rejected request changes nothing.
 //!
-//! Deviations: a member that waits for partitions is asked to come back sooner than the others. While an administrator's change of the
-//! group's states is under way nobody joins: COORDINATOR_LOAD_IN_PROGRESS. Names longer than a record can hold: INVALID_REQUEST.
+//! Deviations from Kafka: a member that is waiting for partitions gets a shorter heartbeat interval. While an admin
+//! request is changing the group's share state, joins get COORDINATOR_LOAD_IN_PROGRESS. Names too long for a record get
+//! INVALID_REQUEST.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ use crate::group::topics::{TopicPartition, by_topic};
 /// The longest member id, in UTF-16 units: a UUID with its dashes.
 const MAX_MEMBER_ID: usize = 36;
 
-/// A heartbeat that makes sense by itself. Checking needs no coordinator, and no lock.
+/// A heartbeat that has passed the stateless validation, which needs no coordinator lock.
 #[derive(Debug)]
 pub struct CheckedShareHeartbeat<'a> {
     request: &'a ShareGroupHeartbeatRequest,
@@ -37,58 +38,60 @@ pub struct CheckedShareHeartbeat<'a> {
 }
 
 impl<'a> CheckedShareHeartbeat<'a> {
-    /// Checks a request.
+    /// Validates a request.
     ///
     /// # Errors
     /// INVALID_REQUEST.
     pub fn new(request: &'a ShareGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, GroupError> {
         if !(1..=MAX_MEMBER_ID).contains(&request.member_id.encode_utf16().count()) {
-            // Kafka has no words for this one.
+            // Kafka sends no error message here.
             return Err(ResponseError::InvalidRequest.into());
         }
-        match fault(request, client) {
+        match validation_error(request, client) {
             Some(fault) => Err(GroupError::new(ResponseError::InvalidRequest, fault)),
             None => Ok(Self { request, client }),
         }
     }
 
-    /// Whether the member is let in, and who it is from now on; `None` where it is as it was.
-    fn admit(&self, group: &ShareGroup, runtime: &Runtime) -> Result<Option<Profile>, GroupError> {
+    /// Validates the heartbeat against the group. Returns the member's new profile; `None` if unchanged.
+    fn validate(&self, group: &ShareGroup, runtime: &Runtime) -> Result<Option<Profile>, GroupError> {
         let (request, config) = (self.request, &runtime.config);
         let before = group.member(&request.member_id);
         if before.is_none() && group.size() >= config.share.max_size {
-            return Err(GroupError::full(Family::Share, config.share.max_size));
+            return Err(GroupError::group_full(Family::Share, config.share.max_size));
         }
         if request.member_epoch != JOINING_EPOCH {
-            let current = &identify(group, &request.member_id)?.current;
+            let current = &find_member(group, &request.member_id)?.current;
             let epochs = (current.epoch, current.previous_epoch);
-            // Partitions are shared, so it cannot claim another's.
+            // Partitions are shared, so there is no ownership to check.
             check_member_epoch(request.member_epoch, epochs, || true, "rejoin")?;
         }
         let before = before.map(|before| &before.profile);
-        if before.is_some_and(|before| self.says_nothing_new(before)) {
+        if before.is_some_and(|before| self.is_unchanged(before)) {
             return Ok(None);
         }
-        // Before the names are sorted, for which the coordinator is held.
-        let named = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
+        // Check the size first, because the names are sorted under the coordinator lock.
+        let topic_count = request.subscribed_topic_names.as_ref().map_or(0, Vec::len);
         let memory = &config.member_memory;
-        memory.admit_size(named * NAME_BYTES).map_err(GroupError::too_large)?;
-        let profile = self.profile(before.unwrap_or(&Profile::default()));
+        memory
+            .check_size(topic_count * NAME_BYTES)
+            .map_err(GroupError::too_large)?;
+        let profile = self.updated_profile(before.unwrap_or(&Profile::default()));
         let bytes = |profile: &Profile| profile.bytes(&request.member_id);
-        let admitted = memory.admit(bytes(&profile), before.map_or(0, bytes));
+        let admitted = memory.check_growth(bytes(&profile), before.map_or(0, bytes));
         admitted.map_err(GroupError::too_large)?;
         Ok(Some(profile).filter(|profile| Some(profile) != before))
     }
 
-    /// Whether it is the usual heartbeat, for which nothing has to be built.
-    fn says_nothing_new(&self, before: &Profile) -> bool {
+    /// Whether the heartbeat leaves the profile unchanged. This common case avoids building a new one.
+    fn is_unchanged(&self, before: &Profile) -> bool {
         let rack_id = self.request.rack_id.as_deref();
         (rack_id.is_none() || rack_id == before.rack_id.as_deref())
             && self.request.subscribed_topic_names.is_none()
             && (self.client.id, self.client.host) == (&before.client_id, &before.client_host)
     }
 
-    fn profile(&self, before: &Profile) -> Profile {
+    fn updated_profile(&self, before: &Profile) -> Profile {
         let rack_id = self.request.rack_id.as_deref().map(Into::into);
         let topics = self.request.subscribed_topic_names.as_ref().map(|topics| {
             let mut topics: Vec<&str> = topics.iter().map(|topic| topic.as_str()).collect();
@@ -104,116 +107,115 @@ impl<'a> CheckedShareHeartbeat<'a> {
         }
     }
 
-    fn carry_out(
-        &self,
-        group: &mut ShareGroup,
-        runtime: &mut Runtime,
-    ) -> Result<ShareGroupHeartbeatResponse, GroupError> {
+    fn apply(&self, group: &mut ShareGroup, runtime: &mut Runtime) -> Result<ShareGroupHeartbeatResponse, GroupError> {
         let (request, member_id) = (self.request, self.request.member_id.as_str());
         let response = ShareGroupHeartbeatResponse::default().with_member_id(Some(str_bytes(member_id)));
         if request.member_epoch == LEAVING_EPOCH {
-            identify(group, member_id)?;
+            find_member(group, member_id)?;
             rebalance::remove_member(group, member_id, runtime);
             return Ok(response.with_member_epoch(LEAVING_EPOCH));
         }
-        let profile = self.admit(group, runtime)?;
+        let profile = self.validate(group, runtime)?;
         let image = runtime.image();
-        let mut needs_epoch = rebalance::targets_are_outdated(group, &image);
+        let mut needs_bump = rebalance::targets_are_outdated(group, &image);
         if let Some(profile) = profile {
             let before = group.member(member_id);
-            needs_epoch |= before.is_none_or(|before| before.profile.topics != profile.topics);
+            needs_bump |= before.is_none_or(|before| before.profile.topics != profile.topics);
             let id = before.map_or_else(|| member_id.into(), |before| Arc::clone(&before.id));
             group.set_profile(&id, profile);
         }
-        let has_new_epoch = rebalance::follow_topics(group, needs_epoch, &image, runtime);
-        rebalance::assign(group, &image, runtime);
-        let has_other_partitions = rebalance::step(group, member_id, has_new_epoch, &image);
-        state_requests::tend(group, &image, runtime);
+        let has_new_epoch = rebalance::maybe_bump_epoch(group, needs_bump, &image, runtime);
+        rebalance::update_targets(group, &image, runtime);
+        let assignment_changed = rebalance::reconcile_member(group, member_id, has_new_epoch, &image);
+        state_requests::sync_states(group, &image, runtime);
 
         let timing = &runtime.config.share.timing;
         let session_ms = timing.session_timeout_ms(&group.id, &image);
         let mut interval_ms = timing.heartbeat_interval_ms(&group.id, &image);
-        if group.epoch() != group.target_epoch() || runtime.share_orders.is_under_way(&group.id) {
+        if group.epoch() != group.target_epoch() || runtime.share_orders.is_pending(&group.id) {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         let deadlines = group.deadlines(member_id).expect("it was there, or has entered");
         deadlines.set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
-        let current = &identify(group, member_id)?.current;
-        let tells_partitions = request.subscribed_topic_names.is_some() || has_other_partitions;
+        let current = &find_member(group, member_id)?.current;
+        let send_assignment = request.subscribed_topic_names.is_some() || assignment_changed;
         Ok(response
             .with_member_epoch(current.epoch)
             .with_heartbeat_interval_ms(interval_ms)
-            .with_assignment(tells_partitions.then(|| assignment(&current.assigned))))
+            .with_assignment(send_assignment.then(|| assignment(&current.assigned))))
     }
 }
 
 impl Shard {
-    /// Handles a ShareGroupHeartbeat. Answered once all that the answer rests on is committed.
+    /// Handles a ShareGroupHeartbeat. Responds after the group's pending records are committed.
     pub fn share_group_heartbeat(&mut self, token: Token, heartbeat: &CheckedShareHeartbeat<'_>, now: Now) {
         self.runtime.now = now;
         let (group_id, epoch) = (heartbeat.request.group_id.as_str(), heartbeat.request.member_epoch);
-        let result = match epoch == JOINING_EPOCH && self.runtime.share_orders.is_awaited(group_id) {
+        let result = match epoch == JOINING_EPOCH && self.runtime.share_orders.has_waiter(group_id) {
             true => Err(ResponseError::CoordinatorLoadInProgress.into()),
             false => self.change_share_group(group_id, epoch == JOINING_EPOCH, |group, runtime| {
-                heartbeat.carry_out(group, runtime)
+                heartbeat.apply(group, runtime)
             }),
         };
-        self.answer_heartbeat(group_id, token, result, Response::ShareGroupHeartbeat);
+        self.finish_heartbeat(group_id, token, result, Response::ShareGroupHeartbeat);
     }
 
-    /// Changes a group, and appends what has changed. One that `may_make` is made aside, and takes its place unless the change is refused.
+    /// Applies `change` to a group and appends the resulting records. With `may_create`, a missing group is created if
+    /// `change` succeeds.
     pub(super) fn change_share_group<T>(
         &mut self,
         group_id: &str,
-        may_make: bool,
+        may_create: bool,
         change: impl FnOnce(&mut ShareGroup, &mut Runtime) -> Result<T, GroupError>,
     ) -> Result<T, GroupError> {
         let runtime = &mut self.runtime;
-        let known = self.groups.get_mut(group_id);
-        let is_being_deleted = known.as_ref().is_some_and(|it| it.is_being_deleted(&runtime.appends));
+        let existing = self.groups.get_mut(group_id);
+        let is_being_deleted = existing
+            .as_ref()
+            .is_some_and(|it| it.is_being_deleted(&runtime.appends));
         if is_being_deleted || runtime.appends.len() >= MAX_PENDING_APPENDS {
             return Err(ResponseError::CoordinatorLoadInProgress.into());
         }
-        let outcome = match known.map(|group| &mut group.kind) {
+        let outcome = match existing.map(|group| &mut group.kind) {
             Some(Kind::Share(group)) => change(group, runtime)?,
-            None if may_make => {
-                if !runtime.config.offset_memory.has_room(names_bytes(group_id, SHARE)) {
-                    return Err(GroupError::no_room());
+            None if may_create => {
+                if !runtime.config.offset_memory.fits(names_bytes(group_id, SHARE)) {
+                    return Err(GroupError::offset_memory_full());
                 }
-                let mut made = ShareGroup::new(group_id.into(), &runtime.config);
-                let outcome = change(&mut made, runtime)?;
+                let mut new_group = ShareGroup::new(group_id.into(), &runtime.config);
+                let outcome = change(&mut new_group, runtime)?;
                 let group = self.group_or_new(group_id);
-                group.kind = Kind::Share(made);
-                group.weigh();
+                group.kind = Kind::Share(new_group);
+                group.update_charge();
                 outcome
             }
-            other => return Err(GroupError::no_group(Family::Share, group_id, other.is_some())),
+            other => return Err(GroupError::not_found(Family::Share, group_id, other.is_some())),
         };
         let group = self.groups.get_mut(group_id).expect("it was there, or is made");
         state_requests::write(group, &mut self.runtime);
         Ok(outcome)
     }
 
-    /// Answers once all that the group has written is committed.
-    pub(super) fn answer_for_share_group(&mut self, group_id: &str, token: Token, response: Response) {
+    /// Sends the response after all of the group's pending records are committed.
+    pub(super) fn respond_after_commit(&mut self, group_id: &str, token: Token, response: Response) {
         match self.groups.get(group_id) {
-            Some(group) => group.answer_when_stored(token, response, &mut self.runtime),
+            Some(group) => group.respond_after_commit(token, response, &mut self.runtime),
             None => self.runtime.respond(token, response),
         }
     }
 }
 
 impl From<GroupError> for ShareGroupHeartbeatResponse {
-    fn from(refusal: GroupError) -> Self {
-        let (code, message) = refusal.into_wire();
+    fn from(error: GroupError) -> Self {
+        let (code, message) = error.into_wire();
         Self::default().with_error_code(code).with_error_message(message)
     }
 }
 
-fn identify<'a>(group: &'a ShareGroup, member_id: &str) -> Result<&'a Member, GroupError> {
+fn find_member<'a>(group: &'a ShareGroup, member_id: &str) -> Result<&'a Member, GroupError> {
     group
         .member(member_id)
-        .ok_or_else(|| GroupError::no_member(&group.id, member_id))
+        .ok_or_else(|| GroupError::unknown_member(&group.id, member_id))
 }
 
 fn assignment(assigned: &[TopicPartition]) -> Assignment {
@@ -223,8 +225,8 @@ fn assignment(assigned: &[TopicPartition]) -> Assignment {
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
-/// Why a request is no valid one.
-fn fault(request: &ShareGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
+/// Returns the reason if the request is invalid.
+fn validation_error(request: &ShareGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
     let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();
     let names = [request.group_id.as_str(), client.id, client.host].into_iter();
     let names = names.chain(request.rack_id.as_deref());

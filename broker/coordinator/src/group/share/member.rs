@@ -1,4 +1,4 @@
-//! A member of a share group: who it is, what it is to read, and what it was told to.
+//! A member of a share group: its profile, target assignment and current assignment.
 
 use std::sync::Arc;
 
@@ -7,50 +7,49 @@ use crate::group::assigned::epochs::JOINING_EPOCH;
 use crate::group::member_memory::Charge;
 use crate::group::topics::TopicPartition;
 
-/// What a member takes beside names and partitions: itself, its timer, and the entries of its records, about.
+/// Approximate memory per member, excluding names and partitions: the struct, its timer and its record entries.
 const MEMBER_BYTES: usize = size_of::<Member>() + 500;
-/// What a topic's name takes beside its bytes, with its place in the lists, about.
+/// Approximate memory overhead per topic name, including its list entries.
 pub(super) const NAME_BYTES: usize = 48;
-/// What a partition takes, about: in a target, in an assignment, and in the records of both.
+/// Approximate memory per partition: in the target and current assignments, and their records.
 pub(super) const PARTITION_BYTES: usize = 60;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: Arc<str>,
     pub(super) profile: Profile,
-    /// In order.
+    /// The target assignment, sorted.
     pub(super) target: Vec<TopicPartition>,
-    pub(super) current: Current,
+    pub(super) current: CurrentAssignment,
     pub(super) deadlines: Deadlines,
     pub(super) charge: Charge,
 }
 
-/// What a member says of itself.
+/// The metadata and subscription that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Profile {
     pub(crate) rack_id: Option<Arc<str>>,
     pub(crate) client_id: Arc<str>,
     pub(crate) client_host: Arc<str>,
-    /// In order, each once.
+    /// Sorted and deduplicated.
     pub(crate) topics: Vec<Arc<str>>,
 }
 
-/// What a member was told.
+/// The epoch and partitions last sent to a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Current {
+pub(crate) struct CurrentAssignment {
     pub(crate) epoch: i32,
-    /// Still accepted of a member that has missed an answer.
+    /// Still accepted from a member that missed a response.
     pub(crate) previous_epoch: i32,
-    /// In order.
+    /// Sorted by topic id and partition.
     pub(crate) assigned: Vec<TopicPartition>,
 }
 
 impl Member {
-    /// Counts anew what the member holds, after it has changed.
-    pub(super) fn recharge(&mut self, group_id: &str) {
+    /// Recomputes the member's memory usage. Call after changing the member.
+    pub(super) fn update_charge(&mut self, group_id: &str) {
         let partitions = self.target.len().max(self.current.assigned.len()) * PARTITION_BYTES;
-        // Each of its three records has the group's id in its key, in appends and checkpoints.
+        // The key of each of the member's three records contains the group id, in appends and checkpoints.
         let keys = 3 * group_id.len();
         self.charge.set(self.profile.bytes(&self.id) + partitions + keys);
     }
@@ -61,7 +60,8 @@ impl Profile {
         self.topics.binary_search_by(|own| (**own).cmp(topic)).is_ok()
     }
 
-    /// What a member of this id takes with it, without partitions. Its names stand in its records, too.
+    /// Approximate memory of a member with this profile, excluding partitions. Names count twice, because the records
+    /// contain them too.
     pub(super) fn bytes(&self, member_id: &str) -> usize {
         let names = self.topics.iter().chain(&self.rack_id);
         let names = names.chain([&self.client_id, &self.client_host]);
@@ -70,8 +70,8 @@ impl Profile {
     }
 }
 
-impl Default for Current {
-    /// Of a member that joins.
+impl Default for CurrentAssignment {
+    /// The state of a joining member.
     fn default() -> Self {
         Self {
             epoch: JOINING_EPOCH,

@@ -1,17 +1,18 @@
-//! The members of share groups (KIP-932), and the partitions that such a group has a state of.
+//! Share group membership (KIP-932), and the list of partitions for which a group has share state.
 //!
 //! ```text
 //! a subscription ─▶ initializing ─order─▶ initialized ─▶ group epoch ─assignor─▶ targets ─heartbeats─▶ members
 //! ```
 //!
-//! Members share partitions, so nobody has to give one up before another gets it. What is delivered of a partition is not known
-//! here, but in its state in `__share_group_state`.
+//! Members share partitions, so there is no revocation. Delivery progress is not tracked here, but in each partition's
+//! share state in `__share_group_state`.
 //!
-//! Invariant: a partition is assigned only once its state is made. From then on nobody but an administrator makes it anew.
+//! Invariant: a partition is assigned only after its share state is initialized. After that, only an admin request
+//! reinitializes it.
 //!
-//! `heartbeat` takes the members' requests, `rebalance` moves the group on, with `assignor`. `state_partitions` lists the
-//! partitions that have a state, `state_requests` has states made and deleted, `admin` does that for administrators, `describe`
-//! says what is to be seen.
+//! `heartbeat` handles the members' requests, and `rebalance` advances the group, using `assignor`. `state_partitions`
+//! lists the partitions with share state, and `state_requests` initializes and deletes that state. `admin` and
+//! `describe` implement the admin APIs.
 
 mod admin;
 mod assignor;
@@ -28,11 +29,11 @@ pub(super) mod state_requests;
 pub use config::ShareGroupConfig;
 pub(super) use group::ShareGroup;
 pub use heartbeat::CheckedShareHeartbeat;
-pub(super) use member::{Current, Profile};
-pub(super) use rebalance::{deadline_passed, resume};
+pub(super) use member::{CurrentAssignment, Profile};
+pub(super) use rebalance::{on_member_timer, resume};
 pub use seed::ShareGroupSeed;
-pub(super) use state_partitions::{Listed, States};
+pub(super) use state_partitions::{StatePartitions, TopicEntry};
 pub use state_requests::{StateChange, StateOrder};
 
-/// The type of such groups, and of their protocol.
+/// The group type and protocol type of share groups.
 pub(super) const SHARE: &str = "share";

@@ -4,7 +4,7 @@ use node::metadata::image::Image;
 use storage::planted::{Bug, is_planted};
 
 use super::group::ShareGroup;
-use super::member::{Current, PARTITION_BYTES};
+use super::member::{CurrentAssignment, PARTITION_BYTES};
 use super::{assignor, state_requests};
 use crate::group::assigned::deadlines::DeadlineKind;
 use crate::group::assigned::epochs::TargetEpoch;
@@ -14,57 +14,59 @@ use crate::group::topics::{TopicPartition, metadata_hash};
 
 const LOG_TARGET: &str = "broker::group::share::advance";
 
-/// Begins the next epoch if that is needed, or if the subscribed topics are not what they were. True where it does.
-pub(super) fn follow_topics(group: &mut ShareGroup, needs_epoch: bool, image: &Image, runtime: &mut Runtime) -> bool {
-    if group.seen.summed_at == Some(image.offset()) && !needs_epoch {
+/// Bumps the group epoch if `needs_bump` is set or the subscribed topics' metadata has changed. Returns whether it did.
+pub(super) fn maybe_bump_epoch(group: &mut ShareGroup, needs_bump: bool, image: &Image, runtime: &mut Runtime) -> bool {
+    if group.cache.hashed_at == Some(image.offset()) && !needs_bump {
         return false;
     }
-    group.seen.summed_at = Some(image.offset());
+    group.cache.hashed_at = Some(image.offset());
     let hash = metadata_hash(group.topics(), image);
-    let begins = needs_epoch || hash != group.metadata_hash();
-    if begins {
-        group.next_epoch(hash, runtime);
+    let bump = needs_bump || hash != group.metadata_hash();
+    if bump {
+        group.bump_epoch(hash, runtime);
     }
-    begins
+    bump
 }
 
-/// Whether the targets are those of the group's epoch, and yet not of the partitions that have a state now.
+/// Whether the target assignment has the current epoch but no longer matches the initialized partitions.
 pub(super) fn targets_are_outdated(group: &mut ShareGroup, image: &Image) -> bool {
-    if group.seen.targets_fit || group.target_epoch() != group.epoch() || is_planted(Bug::ShareNewStatesUnassigned) {
+    if group.cache.targets_current || group.target_epoch() != group.epoch() || is_planted(Bug::ShareNewStatesUnassigned)
+    {
         return false;
     }
     let mut targets: Vec<TopicPartition> = group.members().flat_map(|member| &member.target).copied().collect();
     targets.sort_unstable();
     targets.dedup();
-    group.seen.targets_fit = targets == assignor::all_assignable(group, image);
-    !group.seen.targets_fit
+    group.cache.targets_current = targets == assignor::all_assignable(group, image);
+    !group.cache.targets_current
 }
 
-/// Makes the targets of the group's epoch, unless it has them, the last ones are too young, or there is no memory for more partitions.
-pub(super) fn assign(group: &mut ShareGroup, image: &Image, runtime: &Runtime) {
+/// Computes the target assignment for the group epoch, unless it is current, the assignment interval has not elapsed,
+/// or it would exceed the memory limit.
+pub(super) fn update_targets(group: &mut ShareGroup, image: &Image, runtime: &Runtime) {
     if group.target_epoch() == group.epoch() {
         return;
     }
     let assigned: usize = group.members().map(|member| member.target.len()).sum();
     let interval_ms = runtime.config.share.timing.assignment_interval_ms(&group.id, image);
     let is_early = group.targets().is_younger_than(interval_ms, runtime.now.wall_ms);
-    // A group's first partitions disturb nobody.
-    let are_first = assigned == 0 && group.seen.has_new_states;
+    // The first assignment moves no partitions, so it need not wait for the interval.
+    let are_first = assigned == 0 && group.cache.has_new_states;
     if is_early && !are_first {
         return;
     }
     let assignable = group
         .topics()
         .flat_map(|topic| assignor::assignable(group, topic, image));
-    let more = assignable.count().saturating_sub(assigned);
-    if more > 0 && !runtime.config.member_memory.has_room(more * PARTITION_BYTES) {
+    let added = assignable.count().saturating_sub(assigned);
+    if added > 0 && !runtime.config.member_memory.fits(added * PARTITION_BYTES) {
         return;
     }
     for (member_id, target) in assignor::changed_targets(group, image) {
         group.set_target(&member_id, target);
     }
     group.set_target_epoch(TargetEpoch::new(group.epoch(), runtime.now.wall_ms));
-    (group.seen.targets_fit, group.seen.has_new_states) = (true, false);
+    (group.cache.targets_current, group.cache.has_new_states) = (true, false);
     tracing::debug!(
         target: LOG_TARGET,
         group = &*group.id,
@@ -74,8 +76,9 @@ pub(super) fn assign(group: &mut ShareGroup, image: &Image, runtime: &Runtime) {
     );
 }
 
-/// Gives a member what it still subscribes to of its target; true where it has other partitions by that.
-pub(super) fn step(group: &mut ShareGroup, member_id: &str, has_new_epoch: bool, image: &Image) -> bool {
+/// Assigns a member the part of its target that it still subscribes to. Returns whether its assigned partitions
+/// changed.
+pub(super) fn reconcile_member(group: &mut ShareGroup, member_id: &str, has_new_epoch: bool, image: &Image) -> bool {
     let epoch = group.target_epoch();
     let Some(member) = group.member(member_id) else {
         return false;
@@ -89,7 +92,7 @@ pub(super) fn step(group: &mut ShareGroup, member_id: &str, has_new_epoch: bool,
         let topic = image.topic_by_id(partitions[0].0);
         topic.is_some_and(|topic| member.profile.subscribes_to(&topic.name))
     });
-    let next = Current {
+    let next = CurrentAssignment {
         epoch,
         previous_epoch: match before.epoch == epoch {
             true => before.previous_epoch,
@@ -97,35 +100,36 @@ pub(super) fn step(group: &mut ShareGroup, member_id: &str, has_new_epoch: bool,
         },
         assigned: wanted.flatten().copied().collect(),
     };
-    let has_other_partitions = next.assigned != before.assigned;
+    let assignment_changed = next.assigned != before.assigned;
     if next != *before {
         group.set_current(member_id, next);
     }
-    has_other_partitions
+    assignment_changed
 }
 
-/// Takes a member out, and begins the next epoch.
+/// Removes a member and bumps the group epoch.
 pub(super) fn remove_member(group: &mut ShareGroup, member_id: &str, runtime: &mut Runtime) {
     group.remove(member_id, runtime);
-    follow_topics(group, true, &runtime.image(), runtime);
+    maybe_bump_epoch(group, true, &runtime.image(), runtime);
     if group.size() == 0 {
-        group.set_target_epoch(TargetEpoch::of_empty_group(group.epoch()));
+        group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch()));
     }
 }
 
-/// A member's timer has fired.
-pub(crate) fn deadline_passed(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
+/// Removes the member if it has missed a deadline.
+pub(crate) fn on_member_timer(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
     let Kind::Share(share) = &mut group.kind else {
         return;
     };
     let deadlines = share.deadlines(member_id);
-    if deadlines.is_some_and(|deadlines| deadlines.has_missed_one(runtime)) {
+    if deadlines.is_some_and(|deadlines| deadlines.check_expired(runtime)) {
         remove_member(share, member_id, runtime);
         group.write(Vec::new(), runtime);
     }
 }
 
-/// The group was made of its records: members that have no deadlines get them, and what was left half done is taken up.
+/// Starts the members' missing deadlines after the group was rebuilt from its records, and schedules a retry of
+/// unfinished share state changes.
 pub(crate) fn resume(group: &mut ShareGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.share.timing;
     let timeout_ms = millis(timing.session_timeout_ms(&group.id, &runtime.image()));
@@ -134,6 +138,6 @@ pub(crate) fn resume(group: &mut ShareGroup, runtime: &mut Runtime) {
     }
     let is_deleting = !group.states().deleting.is_empty() && !is_planted(Bug::ShareDeletionNotResumed);
     if is_deleting || !group.states().initializing.is_empty() {
-        state_requests::pause(group, runtime);
+        state_requests::back_off(group, runtime);
     }
 }

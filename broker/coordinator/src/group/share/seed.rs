@@ -1,10 +1,10 @@
-//! The records that make an empty share group with given start offsets, for a restore.
+//! Builds the records of an empty share group with given start offsets, for restoring a backup.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::States;
+use super::StatePartitions;
 use crate::group::assigned::epochs::FIRST_EPOCH;
 use crate::group::records::Part;
 use crate::group::records::share_group::{SharePart, epoch_value, states_value};
@@ -16,17 +16,18 @@ use crate::share::state::record::{self, Snapshot};
 #[derive(Debug)]
 pub struct ShareGroupSeed {
     group: Arc<str>,
-    states: States,
+    states: StatePartitions,
 }
 
 impl ShareGroupSeed {
     /// A group without offsets.
     pub fn new(group: &str) -> Self {
-        let (group, states) = (group.into(), States::default());
+        let (group, states) = (group.into(), StatePartitions::default());
         ShareGroupSeed { group, states }
     }
 
-    /// Adds a partition. Returns what chooses the partition of `__share_group_state`, and the key and value to write there.
+    /// Adds a partition. Returns the share-partition key, which selects the partition of `__share_group_state`, and the
+    /// record key and value to write there.
     pub fn add(
         &mut self,
         topic: &str,
@@ -34,8 +35,8 @@ impl ShareGroupSeed {
         start_offset: i64,
         now_ms: i64,
     ) -> (Key, Bytes, Bytes) {
-        self.states.begin(&topic.into(), (topic_id, partition));
-        self.states.made((topic_id, partition));
+        self.states.mark_initializing(&topic.into(), (topic_id, partition));
+        self.states.mark_initialized((topic_id, partition));
         let key = Key {
             group: self.group.clone(),
             topic_id,

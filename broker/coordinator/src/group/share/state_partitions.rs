@@ -1,6 +1,6 @@
 //! The partitions for which a group has, or may have, a state in `__share_group_state`.
 //!
-//! Invariant: a topic is listed here before a state of it is asked for, and until all of them are deleted.
+//! Invariant: a topic is listed before any of its share state is initialized, and until all of it is deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,105 +9,102 @@ use uuid::Uuid;
 
 use crate::group::topics::TopicPartition;
 
-/// What a topic takes beside its name, in memory and in the record, about.
+/// Approximate memory per topic, including its record but excluding its name.
 const TOPIC_BYTES: usize = 200;
-/// The same for a partition.
+/// Approximate memory per partition, including its record.
 const PARTITION_BYTES: usize = 16;
 
-/// See the module.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct States {
-    /// Asked for, and not known to be made.
-    pub(crate) initializing: BTreeMap<Uuid, Listed>,
-    pub(crate) initialized: BTreeMap<Uuid, Listed>,
-    /// Topics, with their names, whose states are to go.
+pub(crate) struct StatePartitions {
+    /// Initialization was requested but is not confirmed.
+    pub(crate) initializing: BTreeMap<Uuid, TopicEntry>,
+    pub(crate) initialized: BTreeMap<Uuid, TopicEntry>,
+    /// Ids and names of the topics whose share state is being deleted.
     pub(crate) deleting: BTreeMap<Uuid, Arc<str>>,
 }
 
 /// Partitions of one topic.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Listed {
+pub(crate) struct TopicEntry {
     pub(crate) name: Arc<str>,
     pub(crate) partitions: BTreeSet<i32>,
 }
 
-impl States {
+impl StatePartitions {
     pub(super) fn is_initialized(&self, partition: TopicPartition) -> bool {
-        has(&self.initialized, partition)
+        contains(&self.initialized, partition)
     }
 
     pub(super) fn is_initializing(&self, partition: TopicPartition) -> bool {
-        has(&self.initializing, partition)
+        contains(&self.initializing, partition)
     }
 
-    /// The topics of all three lists; one may come twice.
+    /// The topics of all three lists, possibly with duplicates.
     pub(super) fn topics(&self) -> impl Iterator<Item = Uuid> {
-        let listed = self.initializing.keys().chain(self.initialized.keys());
-        listed.chain(self.deleting.keys()).copied()
+        let entry = self.initializing.keys().chain(self.initialized.keys());
+        entry.chain(self.deleting.keys()).copied()
     }
 
     pub(super) fn has_topic(&self, id: Uuid) -> bool {
         self.initializing.contains_key(&id) || self.initialized.contains_key(&id) || self.deleting.contains_key(&id)
     }
 
-    /// A partition's state is about to be asked for.
-    pub(super) fn begin(&mut self, name: &Arc<str>, (id, index): TopicPartition) {
+    pub(super) fn mark_initializing(&mut self, name: &Arc<str>, (id, index): TopicPartition) {
         if !self.is_initialized((id, index)) {
             add(&mut self.initializing, name, (id, index));
         }
     }
 
-    /// It is made. Nothing is noted of a topic that was forgotten meanwhile.
-    pub(super) fn made(&mut self, (id, index): TopicPartition) {
-        let Some(listed) = self.initializing.get_mut(&id) else {
+    /// Does nothing if the topic was removed in the meantime.
+    pub(super) fn mark_initialized(&mut self, (id, index): TopicPartition) {
+        let Some(entry) = self.initializing.get_mut(&id) else {
             return;
         };
-        if listed.partitions.remove(&index) {
-            add(&mut self.initialized, &listed.name, (id, index));
+        if entry.partitions.remove(&index) {
+            add(&mut self.initialized, &entry.name, (id, index));
         }
-        if listed.partitions.is_empty() {
+        if entry.partitions.is_empty() {
             self.initializing.remove(&id);
         }
     }
 
-    /// A topic's states are to go.
-    pub(super) fn doom(&mut self, id: Uuid) {
+    pub(super) fn mark_deleting(&mut self, id: Uuid) {
         let (initializing, initialized) = (self.initializing.remove(&id), self.initialized.remove(&id));
-        if let Some(listed) = initialized.or(initializing) {
-            self.deleting.insert(id, listed.name);
+        if let Some(entry) = initialized.or(initializing) {
+            self.deleting.insert(id, entry.name);
         }
     }
 
-    /// They are gone, or the topic is.
-    pub(super) fn forget(&mut self, id: Uuid) {
+    /// Removes a topic from all lists, after the topic or its share state was deleted.
+    pub(super) fn remove_topic(&mut self, id: Uuid) {
         self.initializing.remove(&id);
         self.initialized.remove(&id);
         self.deleting.remove(&id);
     }
 
-    /// What the lists take.
+    /// Approximate memory usage.
     pub(super) fn bytes(&self) -> usize {
-        let listed = self.initializing.values().chain(self.initialized.values());
-        let listed = listed.map(|listed| topic_bytes(&listed.name, listed.partitions.len()));
-        listed
+        let entry = self.initializing.values().chain(self.initialized.values());
+        let entry = entry.map(|entry| topic_bytes(&entry.name, entry.partitions.len()));
+        entry
             .chain(self.deleting.values().map(|name| topic_bytes(name, 0)))
             .sum()
     }
 }
 
-/// What a topic takes in a list, with so many partitions.
+/// Approximate memory of a topic entry with this number of partitions.
 pub(super) fn topic_bytes(name: &str, partitions: usize) -> usize {
     TOPIC_BYTES + 2 * name.len() + partitions * PARTITION_BYTES
 }
 
-fn has(list: &BTreeMap<Uuid, Listed>, (id, index): TopicPartition) -> bool {
-    list.get(&id).is_some_and(|listed| listed.partitions.contains(&index))
+fn contains(list: &BTreeMap<Uuid, TopicEntry>, (id, index): TopicPartition) -> bool {
+    list.get(&id).is_some_and(|entry| entry.partitions.contains(&index))
 }
 
-fn add(list: &mut BTreeMap<Uuid, Listed>, name: &Arc<str>, (id, index): TopicPartition) {
-    let listed = list.entry(id).or_insert_with(|| Listed {
+fn add(list: &mut BTreeMap<Uuid, TopicEntry>, name: &Arc<str>, (id, index): TopicPartition) {
+    let entry = list.entry(id).or_insert_with(|| TopicEntry {
         name: Arc::clone(name),
         partitions: BTreeSet::new(),
     });
-    listed.partitions.insert(index);
+    entry.partitions.insert(index);
 }

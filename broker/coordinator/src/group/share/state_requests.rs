@@ -1,11 +1,11 @@
-//! Requests the initialization and deletion of states in `__share_group_state`. The shard orders it; who carries an order out tells
-//! what came of it.
+//! Initializes and deletes share state in `__share_group_state`. The shard emits a [`StateOrder`]; the service executes
+//! it and reports the result.
 //!
 //! Invariants:
-//! - A group has one order under way at most, and that is given only when the record that announces it is committed. So the next
-//!   coordinator finds what is half done.
-//! - A first state that was asked for before is asked for again only in a later epoch. Should the first request still arrive, it is fenced,
-//!   and does not wipe out what was delivered since.
+//! - A group has at most one order in flight, issued only after the record of its intent is committed, so the next
+//!   coordinator can finish it.
+//! - An initialization is retried only in a later epoch. If the original request arrives late, it is fenced and cannot
+//!   erase later delivery progress.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -21,98 +21,97 @@ use crate::group::appends::Waiter;
 use crate::group::errors::append_error;
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
-use crate::group::persistence::unstored;
+use crate::group::persistence::failure_response;
 use crate::group::runtime::{Now, Response, Runtime, Token};
 use crate::group::shard::Shard;
 use crate::group::timers::Timer;
 use crate::group::topics::TopicPartition;
 
-/// The start offset of a state in which nothing has begun: `share.auto.offset.reset` will say where.
-pub(super) const NOT_BEGUN: i64 = -1;
-/// The pause after the first failure; it doubles with each further one.
-const FIRST_PAUSE_MS: u64 = 250;
+/// The start offset before delivery begins; `share.auto.offset.reset` then chooses the actual offset.
+pub(super) const UNSET_START_OFFSET: i64 = -1;
+/// The backoff after the first failure; it doubles with each further failure.
+const INITIAL_BACKOFF_MS: u64 = 250;
 
-/// Work on the states of one group. Its outcome goes to [`Shard::states_changed`].
+/// A request to initialize or delete one group's share state. Report its result to [`Shard::states_changed`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StateOrder {
-    /// Whose they are.
     pub group: Arc<str>,
     /// By topic id and partition.
     pub changes: BTreeMap<(Uuid, i32), StateChange>,
 }
 
-/// What is to become of one state.
+/// A change to the state of one share-partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StateChange {
-    /// It is made, or made anew.
+    /// Creates or resets the state.
     Initialize {
-        /// Fences what was asked in earlier ones.
+        /// Fences requests from earlier epochs.
         state_epoch: i32,
-        /// Where delivery begins; −1 leaves that open.
+        /// The first offset to deliver; −1 leaves it to `share.auto.offset.reset`.
         start_offset: i64,
     },
-    /// It goes.
     Delete,
 }
 
-/// The changes of an order that were not made, or not for certain.
+/// The state changes that failed or whose outcome is unknown.
 pub(super) type Failures = BTreeMap<TopicPartition, GroupError>;
 
-/// The orders of a shard.
+/// A shard's pending [`StateOrder`]s, at most one per group.
 #[derive(Debug, Default)]
 pub(crate) struct Orders {
-    under_way: BTreeMap<Arc<str>, Work>,
-    /// Given, and not polled yet.
-    given: VecDeque<StateOrder>,
+    pending: BTreeMap<Arc<str>, PendingOrder>,
+    /// Issued but not yet polled.
+    ready: VecDeque<StateOrder>,
 }
 
 #[derive(Debug)]
-struct Work {
+struct PendingOrder {
     order: StateOrder,
-    /// An administrator's request, and its answer for success.
-    asker: Option<(Token, Response)>,
-    /// The record that announces it is appended.
-    is_announced: bool,
+    /// The waiting admin request, with its success response.
+    waiter: Option<(Token, Response)>,
+    /// The group's record of the intended change has been appended.
+    intent_appended: bool,
 }
 
 impl Orders {
     pub(crate) fn poll(&mut self) -> Option<StateOrder> {
-        self.given.pop_front()
+        self.ready.pop_front()
     }
 
-    pub(super) fn is_under_way(&self, group_id: &str) -> bool {
-        self.under_way.contains_key(group_id)
+    pub(super) fn is_pending(&self, group_id: &str) -> bool {
+        self.pending.contains_key(group_id)
     }
 
-    /// Whether an administrator waits for the group's order.
-    pub(super) fn is_awaited(&self, group_id: &str) -> bool {
-        self.under_way.get(group_id).is_some_and(|work| work.asker.is_some())
+    /// Whether an admin request is waiting for the group's state change.
+    pub(super) fn has_waiter(&self, group_id: &str) -> bool {
+        self.pending.get(group_id).is_some_and(|work| work.waiter.is_some())
     }
 
     fn plan(
         &mut self,
         group: &Arc<str>,
         changes: BTreeMap<TopicPartition, StateChange>,
-        asker: Option<(Token, Response)>,
+        waiter: Option<(Token, Response)>,
     ) {
         let order = StateOrder {
             group: Arc::clone(group),
             changes,
         };
-        let work = Work {
+        let work = PendingOrder {
             order,
-            asker,
-            is_announced: false,
+            waiter,
+            intent_appended: false,
         };
-        let before = self.under_way.insert(Arc::clone(group), work);
+        let before = self.pending.insert(Arc::clone(group), work);
         assert!(before.is_none(), "a group has one order at a time");
     }
 }
 
-/// Orders what the group lacks: the end of deletions that were begun, else the states of subscribed partitions.
-pub(super) fn tend(group: &mut ShareGroup, image: &Image, runtime: &mut Runtime) {
-    let is_complete = group.seen.complete_at == Some(image.offset());
-    if is_complete || group.pause.is_some() || runtime.share_orders.is_under_way(&group.id) {
+/// Starts the share state change that the group needs: unfinished deletions first, otherwise initialization of
+/// subscribed partitions.
+pub(super) fn sync_states(group: &mut ShareGroup, image: &Image, runtime: &mut Runtime) {
+    let is_complete = group.cache.initialized_at == Some(image.offset());
+    if is_complete || group.backoff.is_some() || runtime.share_orders.is_pending(&group.id) {
         return;
     }
     let states = group.states();
@@ -123,24 +122,24 @@ pub(super) fn tend(group: &mut ShareGroup, image: &Image, runtime: &mut Runtime)
     let mut offsets = BTreeMap::new();
     for topic in group.topics().filter_map(|name| image.topic(name)) {
         let partitions = (0..topic.partitions.len() as i32).map(|index| (topic.id, index));
-        let lacking = partitions.filter(|&partition| !states.is_initialized(partition));
-        // A partition that was added to a topic which the group reads starts at 0, so that none of its records is skipped. One whose
-        // initialization is repeated may be of the group's first request, and keeps to `share.auto.offset.reset`.
+        let missing = partitions.filter(|&partition| !states.is_initialized(partition));
+        // A partition added to a topic that the group already consumes starts at 0, so that no record is skipped. A
+        // retried initialization may belong to the group's first request, so it uses `share.auto.offset.reset`.
         let is_added = |partition| states.initialized.contains_key(&topic.id) && !states.is_initializing(partition);
-        offsets.extend(lacking.map(|partition| (partition, if is_added(partition) { 0 } else { NOT_BEGUN })));
+        offsets.extend(missing.map(|partition| (partition, if is_added(partition) { 0 } else { UNSET_START_OFFSET })));
     }
     if offsets.is_empty() {
-        group.seen.complete_at = Some(image.offset());
-    } else if has_room(group, &offsets, image, runtime) {
+        group.cache.initialized_at = Some(image.offset());
+    } else if fits_in_memory(group, &offsets, image, runtime) {
         initialize(group, offsets, None, image, runtime);
     } else {
         group.failures = group.failures.saturating_add(1);
-        pause(group, runtime);
+        back_off(group, runtime);
     }
 }
 
-/// Whether there is memory to list these partitions, too.
-pub(super) fn has_room(
+/// Whether the offset memory budget allows tracking these partitions too.
+pub(super) fn fits_in_memory(
     group: &ShareGroup,
     offsets: &BTreeMap<TopicPartition, i64>,
     image: &Image,
@@ -154,25 +153,25 @@ pub(super) fn has_room(
         }
     }
     let bytes = |(id, count)| Some(topic_bytes(&image.topic_by_id(id)?.name, count));
-    let more = new.into_iter().filter_map(bytes).sum();
-    runtime.config.offset_memory.has_room(more)
+    let added = new.into_iter().filter_map(bytes).sum();
+    runtime.config.offset_memory.fits(added)
 }
 
-/// Orders states that begin at these offsets, of partitions that the metadata has.
+/// Requests initialization of existing partitions at these start offsets.
 pub(super) fn initialize(
     group: &mut ShareGroup,
     offsets: BTreeMap<TopicPartition, i64>,
-    asker: Option<(Token, Response)>,
+    waiter: Option<(Token, Response)>,
     image: &Image,
     runtime: &mut Runtime,
 ) {
     if offsets.keys().any(|&it| group.states().is_initializing(it)) && !is_planted(Bug::ShareStateAskedInSameEpoch) {
-        group.next_epoch(group.metadata_hash(), runtime);
+        group.bump_epoch(group.metadata_hash(), runtime);
     }
     group.change_states(|states| {
         for &partition in offsets.keys() {
             if let Some(topic) = image.topic_by_id(partition.0) {
-                states.begin(&topic.name, partition);
+                states.mark_initializing(&topic.name, partition);
             }
         }
     });
@@ -182,14 +181,15 @@ pub(super) fn initialize(
         start_offset,
     };
     let changes = offsets.into_iter().map(|(it, offset)| (it, change(offset)));
-    runtime.share_orders.plan(&group.id, changes.collect(), asker);
+    runtime.share_orders.plan(&group.id, changes.collect(), waiter);
 }
 
-/// Orders that all states of these topics go. Those of a deleted topic go with it, and are only forgotten.
+/// Requests deletion of all share state of these topics. A deleted topic's state is removed with the topic, so it is
+/// only dropped from the lists.
 pub(super) fn delete(
     group: &mut ShareGroup,
     topics: &BTreeSet<Uuid>,
-    asker: Option<(Token, Response)>,
+    waiter: Option<(Token, Response)>,
     image: &Image,
     runtime: &mut Runtime,
 ) {
@@ -197,142 +197,144 @@ pub(super) fn delete(
     group.change_states(|states| {
         for &id in topics {
             let Some(topic) = image.topic_by_id(id) else {
-                states.forget(id);
+                states.remove_topic(id);
                 continue;
             };
-            states.doom(id);
+            states.mark_deleting(id);
             changes.extend((0..topic.partitions.len() as i32).map(|index| ((id, index), StateChange::Delete)));
         }
     });
-    runtime.share_orders.plan(&group.id, changes, asker);
+    runtime.share_orders.plan(&group.id, changes, waiter);
 }
 
-/// The group orders nothing by itself for a while.
-pub(super) fn pause(group: &mut ShareGroup, runtime: &mut Runtime) {
-    let pause_ms = FIRST_PAUSE_MS << group.failures.saturating_sub(1).min(20);
-    let pause_ms = pause_ms.min(runtime.config.share.max_retry_pause_ms);
+/// Delays the group's automatic share state requests with exponential backoff.
+pub(super) fn back_off(group: &mut ShareGroup, runtime: &mut Runtime) {
+    let backoff_ms = INITIAL_BACKOFF_MS << group.failures.saturating_sub(1).min(20);
+    let backoff_ms = backoff_ms.min(runtime.config.share.max_retry_pause_ms);
     let timer = Timer::ShareStates {
         group: Arc::clone(&group.id),
     };
-    runtime.timers.cancel(group.pause.take());
-    group.pause = Some(runtime.schedule(pause_ms, timer));
+    runtime.timers.cancel(group.backoff.take());
+    group.backoff = Some(runtime.schedule(backoff_ms, timer));
 }
 
-/// The pause is over.
-pub(crate) fn pause_ended(group: &mut Group, runtime: &mut Runtime) {
+pub(crate) fn on_backoff_elapsed(group: &mut Group, runtime: &mut Runtime) {
     if let Kind::Share(share) = &mut group.kind {
-        share.pause = None;
-        tend(share, &runtime.image(), runtime);
+        share.backoff = None;
+        sync_states(share, &runtime.image(), runtime);
         write(group, runtime);
     }
 }
 
-/// Appends what has changed in the group. An order that is planned waits for that.
+/// Appends the group's changes. A planned [`StateOrder`] is issued after they are committed.
 pub(super) fn write(group: &mut Group, runtime: &mut Runtime) {
     group.write(Vec::new(), runtime);
-    if let Some(work) = runtime.share_orders.under_way.get_mut(&group.id)
-        && !std::mem::replace(&mut work.is_announced, true)
+    if let Some(work) = runtime.share_orders.pending.get_mut(&group.id)
+        && !std::mem::replace(&mut work.intent_appended, true)
     {
         if is_planted(Bug::ShareOrderBeforeRecord) {
-            return runtime.share_orders.given.push_back(work.order.clone());
+            return runtime.share_orders.ready.push_back(work.order.clone());
         }
-        let append = group.parts_append.and_then(|id| runtime.appends.get_mut(id));
+        let append = group.records_append.and_then(|id| runtime.appends.get_mut(id));
         let waiters = &mut append.expect("who plans an order writes the states").waiters;
         waiters.push(Waiter::StateOrder(Arc::clone(&group.id)));
     }
 }
 
-/// The shard is unloaded.
+/// Fails all waiting admin requests when the shard is unloaded.
 pub(crate) fn fail_all(runtime: &mut Runtime, error: ResponseError) {
     let orders = std::mem::take(&mut runtime.share_orders);
-    for (token, response) in orders.under_way.into_values().filter_map(|work| work.asker) {
-        runtime.respond(token, unstored(response, error));
+    for (token, response) in orders.pending.into_values().filter_map(|work| work.waiter) {
+        runtime.respond(token, failure_response(response, error));
     }
 }
 
 impl Shard {
-    /// Whether an order of this group is under way. Until it has ended, administrators are told COORDINATOR_LOAD_IN_PROGRESS.
+    /// Whether a share state change of this group is in progress. Until it ends, admin requests get
+    /// COORDINATOR_LOAD_IN_PROGRESS.
     pub fn is_changing_states(&self, group_id: &str) -> bool {
-        self.runtime.share_orders.is_under_way(group_id)
+        self.runtime.share_orders.is_pending(group_id)
     }
 
-    /// Tells what came of a group's order: the changes that were not made, or not for certain. Every order needs one call.
+    /// Reports the result of a [`StateOrder`]; call once for each. `failures` lists the changes that failed or whose
+    /// outcome is unknown.
     pub fn states_changed(&mut self, group_id: &str, failures: &BTreeMap<(Uuid, i32), GroupError>, now: Now) {
         self.runtime.now = now;
         let runtime = &mut self.runtime;
-        let Some(Work { order, asker, .. }) = runtime.share_orders.under_way.remove(group_id) else {
+        let Some(PendingOrder { order, waiter, .. }) = runtime.share_orders.pending.remove(group_id) else {
             return;
         };
         if let Some(group) = self.groups.get_mut(group_id)
             && let Kind::Share(share) = &mut group.kind
         {
-            take_outcome(share, &order, failures);
+            apply_outcome(share, &order, failures);
             if failures.is_empty() {
                 share.failures = 0;
-                tend(share, &runtime.image(), runtime);
+                sync_states(share, &runtime.image(), runtime);
             } else {
                 share.failures = share.failures.saturating_add(1);
-                pause(share, runtime);
+                back_off(share, runtime);
             }
             write(group, runtime);
         }
-        if let Some((token, response)) = asker {
-            self.answer_administrator(group_id, token, response, failures);
+        if let Some((token, response)) = waiter {
+            self.complete_admin_request(group_id, token, response, failures);
         }
     }
 
-    /// The append that announces a group's order has ended, or has taken too long.
-    pub(crate) fn order_announced(&mut self, group_id: &str, result: Result<(), ResponseError>) {
+    /// Issues the group's [`StateOrder`] after its intent record is committed, or fails it if the append failed or
+    /// timed out.
+    pub(crate) fn on_intent_stored(&mut self, group_id: &str, result: Result<(), ResponseError>) {
         let (now, runtime) = (self.runtime.now, &mut self.runtime);
-        let Some(work) = runtime.share_orders.under_way.get(group_id) else {
+        let Some(work) = runtime.share_orders.pending.get(group_id) else {
             return;
         };
         let error = match result {
             Ok(()) if work.order.changes.is_empty() => return self.states_changed(group_id, &Failures::new(), now),
-            Ok(()) => return runtime.share_orders.given.push_back(work.order.clone()),
+            Ok(()) => return runtime.share_orders.ready.push_back(work.order.clone()),
             Err(error) => append_error(error),
         };
-        let work = runtime.share_orders.under_way.remove(group_id);
-        if let Some((token, response)) = work.and_then(|work| work.asker) {
-            runtime.respond(token, unstored(response, error));
+        let work = runtime.share_orders.pending.remove(group_id);
+        if let Some((token, response)) = work.and_then(|work| work.waiter) {
+            runtime.respond(token, failure_response(response, error));
         }
         if let Some(Kind::Share(share)) = self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             share.failures = share.failures.saturating_add(1);
-            pause(share, runtime);
+            back_off(share, runtime);
         }
     }
 
-    /// A topic was deleted, and its states with it: share groups forget them.
+    /// Removes a deleted topic from all share groups. Its share state is deleted with the topic.
     pub fn forget_share_states(&mut self, topic_id: Uuid, now: Now) {
         self.runtime.now = now;
         for group in self.groups.values_mut() {
             if let Kind::Share(share) = &mut group.kind
                 && share.states().has_topic(topic_id)
             {
-                share.change_states(|states| states.forget(topic_id));
+                share.change_states(|states| states.remove_topic(topic_id));
                 group.write(Vec::new(), &mut self.runtime);
             }
         }
     }
 
-    /// The same for topics that were deleted while no coordinator listened. The metadata here may be older than a topic, and a state
-    /// that is forgotten would be made anew: so only those go that were missing at the last look, too.
-    pub(crate) fn forget_missing_topics(&mut self) {
+    /// Removes topics that were deleted while no coordinator was active. The local metadata may lag, and removing a
+    /// live topic would reset its share state, so a topic must be missing in two consecutive checks.
+    pub(crate) fn remove_missing_topics(&mut self) {
         let image = self.runtime.image();
         for group in self.groups.values_mut() {
             let Kind::Share(share) = &mut group.kind else { continue };
             let missing = share.states().topics().filter(|&id| image.topic_by_id(id).is_none());
-            let (gone, new): (BTreeSet<Uuid>, _) = missing.partition(|id| share.seen.missing.contains(id));
-            share.seen.missing = new;
-            if !gone.is_empty() {
-                share.change_states(|states| gone.into_iter().for_each(|id| states.forget(id)));
+            let (deleted, new): (BTreeSet<Uuid>, _) = missing.partition(|id| share.cache.missing.contains(id));
+            share.cache.missing = new;
+            if !deleted.is_empty() {
+                share.change_states(|states| deleted.into_iter().for_each(|id| states.remove_topic(id)));
                 group.write(Vec::new(), &mut self.runtime);
             }
         }
     }
 }
 
-fn take_outcome(group: &mut ShareGroup, order: &StateOrder, failures: &Failures) {
+fn apply_outcome(group: &mut ShareGroup, order: &StateOrder, failures: &Failures) {
     if failures.len() == order.changes.len() {
         return;
     }
@@ -340,11 +342,13 @@ fn take_outcome(group: &mut ShareGroup, order: &StateOrder, failures: &Failures)
     group.change_states(|states| {
         for (&partition, change) in &order.changes {
             match change {
-                StateChange::Initialize { .. } if !failures.contains_key(&partition) => states.made(partition),
-                StateChange::Delete if !unfinished.contains(&partition.0) => states.forget(partition.0),
+                StateChange::Initialize { .. } if !failures.contains_key(&partition) => {
+                    states.mark_initialized(partition)
+                }
+                StateChange::Delete if !unfinished.contains(&partition.0) => states.remove_topic(partition.0),
                 _ => {}
             }
         }
     });
-    group.seen.has_new_states = true;
+    group.cache.has_new_states = true;
 }

@@ -1,166 +1,169 @@
-//! The sticky assignor: who is to hold which task.
+//! The sticky task assignor.
 //!
-//! Members get the same number of active tasks, give or take one, and no more of them move than that needs. One that moves goes where
-//! its state is, if there is room: to a member that has it as a standby, or to another thread of a process that has it. The others are
-//! dealt out subtopology by subtopology, so that each is spread over the processes.
+//! Active task counts differ by at most one, with as few moves as possible. If quotas allow, a task moves to where its
+//! state is: a member with a standby, or another thread of a process that has the task. The remaining tasks are
+//! assigned one subtopology at a time, so that each is spread over the processes.
 //!
-//! A task with state gets its standbys in other processes, one in each, as far as there are any. They stay where they are unless that
-//! member has more than its share of all tasks. Racks and tags are not looked at, as in Kafka 4.4.
+//! A stateful task's standbys go to other processes, at most one per process. A standby stays on its member unless that
+//! member exceeds its quota of all tasks. Racks and tags are ignored, as in Kafka 4.4.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::member::{Role, Task, Tasks};
 
-/// Its name in settings and descriptions.
+/// The assignor's name in settings and describe responses.
 pub(super) const NAME: &str = "sticky";
 
 /// The assignor's view of a member.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct AssignorMember<'a> {
     pub(super) process_id: &'a str,
-    /// Its last target, and as standbys the other tasks for which it has local state.
-    pub(super) before: &'a Tasks,
+    /// The member's previous target, plus as standbys the other tasks for which it has local state.
+    pub(super) previous: &'a Tasks,
 }
 
 /// The tasks of one subtopology.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Work {
+pub(super) struct SubtopologySpec {
     pub(super) tasks: i32,
     pub(super) has_state: bool,
 }
 
-/// The targets of these members, in their order.
-pub(super) fn assign(seats: &[AssignorMember<'_>], work: &[Work], standby_replicas: usize) -> Vec<Tasks> {
-    if seats.is_empty() {
+/// Returns the target assignment of each member, in input order.
+pub(super) fn assign(specs: &[AssignorMember<'_>], work: &[SubtopologySpec], standby_replicas: usize) -> Vec<Tasks> {
+    if specs.is_empty() {
         return Vec::new();
     }
-    let of_subtopology =
-        |(subtopology, work): (usize, &Work)| (0..work.tasks).map(move |partition| Task { subtopology, partition });
+    let of_subtopology = |(subtopology, work): (usize, &SubtopologySpec)| {
+        (0..work.tasks).map(move |partition| Task { subtopology, partition })
+    };
     let mut tasks: Vec<Task> = work.iter().enumerate().flat_map(of_subtopology).collect();
-    // Who has to give some up keeps a mix of the subtopologies.
+    // Interleave the subtopologies, so that a member that loses tasks keeps a mix of them.
     tasks.sort_unstable_by_key(|task| (task.partition, task.subtopology));
-    let mut table = Table::new(seats);
-    table.deal_active(&tasks);
+    let mut state = Assigner::new(specs);
+    state.assign_active(&tasks);
     let active = tasks.len();
     tasks.retain(|task| work[task.subtopology].has_state);
-    let replicas = standby_replicas.min(table.processes.len() - 1);
+    let replicas = standby_replicas.min(state.processes.len() - 1);
     if replicas > 0 {
-        let share = (active + tasks.len() * replicas).div_ceil(seats.len());
-        table.deal_standbys(&tasks, replicas, share);
+        let quota = (active + tasks.len() * replicas).div_ceil(specs.len());
+        state.assign_standbys(&tasks, replicas, quota);
     }
-    table.targets
+    state.targets
 }
 
-/// Members and processes are numbers here.
-struct Table {
+/// The assignment being built. Members and processes are identified by index.
+struct Assigner {
     targets: Vec<Tasks>,
     process_of: Vec<usize>,
     processes: Vec<Process>,
-    /// The processes, the next to get a task first.
-    queue: BTreeSet<(Rank, usize)>,
-    /// The members that had a task, the active one first.
-    before: BTreeMap<Task, Vec<(Role, usize)>>,
-    /// A task, and a process that has it.
+    /// The processes, least loaded first.
+    queue: BTreeSet<(ProcessLoad, usize)>,
+    /// The previous owners of each task, the active one first.
+    previous: BTreeMap<Task, Vec<(Role, usize)>>,
+    /// The (task, process) pairs assigned so far.
     placed: BTreeSet<(Task, usize)>,
 }
 
 #[derive(Default)]
 struct Process {
-    /// Each with the number of its tasks, before it.
+    /// (task count, member index) pairs, least loaded first.
     members: BTreeSet<(usize, usize)>,
     tasks: usize,
 }
 
-/// The tasks of a process's idlest member, and those of a thousand average ones.
-type Rank = (usize, usize);
+/// The task count of a process's least loaded member, then 1000 times its average per member.
+type ProcessLoad = (usize, usize);
 
 impl Process {
-    fn idlest(&self) -> usize {
+    fn least_loaded(&self) -> usize {
         self.members.first().expect("a process is known by its members").1
     }
 
-    fn rank(&self) -> Rank {
-        let least = self.members.first().map_or(0, |(tasks, _)| *tasks);
-        (least, self.tasks * 1000 / self.members.len())
+    fn rank(&self) -> ProcessLoad {
+        let min = self.members.first().map_or(0, |(tasks, _)| *tasks);
+        (min, self.tasks * 1000 / self.members.len())
     }
 }
 
-impl Table {
-    fn new(seats: &[AssignorMember<'_>]) -> Self {
+impl Assigner {
+    fn new(specs: &[AssignorMember<'_>]) -> Self {
         let mut numbers = BTreeMap::new();
         let (mut processes, mut process_of) = (Vec::new(), Vec::new());
-        let mut before: BTreeMap<Task, Vec<_>> = BTreeMap::new();
-        for (member, seat) in seats.iter().enumerate() {
-            let process = *numbers.entry(seat.process_id).or_insert_with(|| {
+        let mut previous: BTreeMap<Task, Vec<_>> = BTreeMap::new();
+        for (member, spec) in specs.iter().enumerate() {
+            let process = *numbers.entry(spec.process_id).or_insert_with(|| {
                 processes.push(Process::default());
                 processes.len() - 1
             });
             processes[process].members.insert((0, member));
             process_of.push(process);
-            for &(role, task) in seat.before {
-                before.entry(task).or_default().push((role, member));
+            for &(role, task) in spec.previous {
+                previous.entry(task).or_default().push((role, member));
             }
         }
-        before.values_mut().for_each(|members| members.sort_unstable());
+        previous.values_mut().for_each(|members| members.sort_unstable());
         Self {
-            targets: vec![Tasks::new(); seats.len()],
+            targets: vec![Tasks::new(); specs.len()],
             queue: processes.iter().map(Process::rank).zip(0..).collect(),
             process_of,
             processes,
-            before,
+            previous,
             placed: BTreeSet::new(),
         }
     }
 
-    fn deal_active(&mut self, tasks: &[Task]) {
-        let (share, mut spare) = (tasks.len() / self.targets.len(), tasks.len() % self.targets.len());
-        let mut left = tasks.to_vec();
+    fn assign_active(&mut self, tasks: &[Task]) {
+        let (quota, mut extras) = (tasks.len() / self.targets.len(), tasks.len() % self.targets.len());
+        let mut unassigned = tasks.to_vec();
         let choices: [fn(&Self, Task) -> Option<usize>; 3] = [
-            |table, task| table.had(task, Role::Active).next(),
-            |table, task| table.idlest_of(table.had(task, Role::Standby)),
-            |table, task| table.idlest_of(table.had_in_any_role(task).map(|it| table.idlest_beside(it))),
+            |state, task| state.previous_owners(task, Role::Active).next(),
+            |state, task| state.least_loaded_of(state.previous_owners(task, Role::Standby)),
+            |state, task| {
+                state.least_loaded_of(state.all_previous_owners(task).map(|it| state.least_loaded_sibling(it)))
+            },
         ];
         for choose in choices {
-            left.retain(|&task| {
-                let has_room = |member: &usize| self.load(*member) < share + usize::from(spare > 0);
-                let Some(member) = choose(self, task).filter(has_room) else {
+            unassigned.retain(|&task| {
+                let below_quota = |member: &usize| self.load(*member) < quota + usize::from(extras > 0);
+                let Some(member) = choose(self, task).filter(below_quota) else {
                     return true;
                 };
-                spare -= usize::from(self.load(member) == share);
-                self.give(member, Role::Active, task);
+                extras -= usize::from(self.load(member) == quota);
+                self.assign_task(member, Role::Active, task);
                 false
             });
         }
-        left.sort_unstable();
-        for task in left {
-            let member = self.idlest_without(task).expect("nobody has the task yet");
-            self.give(member, Role::Active, task);
+        unassigned.sort_unstable();
+        for task in unassigned {
+            let member = self.least_loaded_without(task).expect("nobody has the task yet");
+            self.assign_task(member, Role::Active, task);
         }
     }
 
-    fn deal_standbys(&mut self, tasks: &[Task], replicas: usize, share: usize) {
-        let mut left = Vec::new();
+    fn assign_standbys(&mut self, tasks: &[Task], replicas: usize, quota: usize) {
+        let mut unassigned = Vec::new();
         for &task in tasks {
             for _ in 0..replicas {
-                match self.keeper(task).filter(|member| self.load(*member) < share) {
-                    Some(member) => self.give(member, Role::Standby, task),
-                    None => left.push(task),
+                match self.sticky_candidate(task).filter(|member| self.load(*member) < quota) {
+                    Some(member) => self.assign_task(member, Role::Standby, task),
+                    None => unassigned.push(task),
                 }
             }
         }
-        left.sort_unstable();
-        for task in left {
-            let idlest = self
-                .idlest_without(task)
+        unassigned.sort_unstable();
+        for task in unassigned {
+            let least_loaded = self
+                .least_loaded_without(task)
                 .expect("there are more processes than replicas");
-            let keeper = self
-                .keeper(task)
-                .filter(|member| self.load(*member) <= self.load(idlest));
-            self.give(keeper.unwrap_or(idlest), Role::Standby, task);
+            let sticky = self
+                .sticky_candidate(task)
+                .filter(|member| self.load(*member) <= self.load(least_loaded));
+            self.assign_task(sticky.unwrap_or(least_loaded), Role::Standby, task);
         }
     }
 
-    fn give(&mut self, member: usize, role: Role, task: Task) {
+    fn assign_task(&mut self, member: usize, role: Role, task: Task) {
         let (number, load) = (self.process_of[member], self.load(member));
         let process = &mut self.processes[number];
         self.queue.remove(&(process.rank(), number));
@@ -177,33 +180,33 @@ impl Table {
         self.targets[member].len()
     }
 
-    fn had(&self, task: Task, role: Role) -> impl Iterator<Item = usize> {
-        let before = self.before.get(&task).into_iter().flatten();
-        before.filter(move |it| it.0 == role).map(|it| it.1)
+    fn previous_owners(&self, task: Task, role: Role) -> impl Iterator<Item = usize> {
+        let previous = self.previous.get(&task).into_iter().flatten();
+        previous.filter(move |it| it.0 == role).map(|it| it.1)
     }
 
-    fn had_in_any_role(&self, task: Task) -> impl Iterator<Item = usize> {
-        self.before.get(&task).into_iter().flatten().map(|it| it.1)
+    fn all_previous_owners(&self, task: Task) -> impl Iterator<Item = usize> {
+        self.previous.get(&task).into_iter().flatten().map(|it| it.1)
     }
 
-    /// A member that had a task, in a process that has not got it now.
-    fn keeper(&self, task: Task) -> Option<usize> {
-        let had = self.had_in_any_role(task);
-        self.idlest_of(had.filter(|&member| !self.placed.contains(&(task, self.process_of[member]))))
+    /// Returns the least loaded previous owner of a task whose process is not assigned the task yet.
+    fn sticky_candidate(&self, task: Task) -> Option<usize> {
+        let owners = self.all_previous_owners(task);
+        self.least_loaded_of(owners.filter(|&member| !self.placed.contains(&(task, self.process_of[member]))))
     }
 
-    fn idlest_of(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
+    fn least_loaded_of(&self, members: impl Iterator<Item = usize>) -> Option<usize> {
         members.min_by_key(|&member| self.load(member))
     }
 
-    fn idlest_beside(&self, member: usize) -> usize {
-        self.processes[self.process_of[member]].idlest()
+    fn least_loaded_sibling(&self, member: usize) -> usize {
+        self.processes[self.process_of[member]].least_loaded()
     }
 
-    /// Of the members whose processes have not got this task.
-    fn idlest_without(&self, task: Task) -> Option<usize> {
+    /// Returns the least loaded member among the processes that do not have the task.
+    fn least_loaded_without(&self, task: Task) -> Option<usize> {
         let mut processes = self.queue.iter().map(|(_, process)| *process);
         let process = processes.find(|&process| !self.placed.contains(&(task, process)))?;
-        Some(self.processes[process].idlest())
+        Some(self.processes[process].least_loaded())
     }
 }

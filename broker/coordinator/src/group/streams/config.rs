@@ -1,16 +1,16 @@
-//! The properties `group.streams.*`, and what a group sets for itself.
+//! The properties `group.streams.*`, and their per-group overrides.
 
 use node::metadata::image::{Image, ResourceType};
 
 use crate::group::assigned::Family;
-use crate::group::assigned::timing::{Timing, of_group};
+use crate::group::assigned::timing::{Timing, group_override};
 
 /// Settings of streams groups. Times are in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StreamsConfig {
-    /// `group.coordinator.rebalance.protocols` names `streams`.
+    /// Whether `group.coordinator.rebalance.protocols` includes `streams`.
     pub is_enabled: bool,
-    /// Sessions, heartbeats and assignments.
+    /// Session timeout, heartbeat interval and assignment interval.
     pub timing: Timing,
     /// `group.streams.initial.rebalance.delay.ms`: how long a group that was empty waits for more members.
     pub initial_rebalance_delay_ms: i32,
@@ -37,7 +37,7 @@ impl Default for StreamsConfig {
     fn default() -> Self {
         Self {
             is_enabled: true,
-            timing: Timing::default_of(Family::Streams),
+            timing: Timing::default_for(Family::Streams),
             initial_rebalance_delay_ms: 3_000,
             standby_replicas: 0,
             max_standby_replicas: 2,
@@ -62,7 +62,7 @@ impl StreamsConfig {
     }
 
     pub(super) fn task_offset_interval_ms(&self, group: &str, image: &Image) -> i32 {
-        let own = of_group(image, group, "streams.task.offset.interval.ms");
+        let own = group_override(image, group, "streams.task.offset.interval.ms");
         own.map_or(self.task_offset_interval_ms, |own| {
             own.max(self.min_task_offset_interval_ms)
         })
@@ -79,11 +79,11 @@ impl StreamsConfig {
     }
 
     pub(super) fn initial_rebalance_delay_ms(&self, group: &str, image: &Image) -> i32 {
-        of_group(image, group, "streams.initial.rebalance.delay.ms").unwrap_or(self.initial_rebalance_delay_ms)
+        group_override(image, group, "streams.initial.rebalance.delay.ms").unwrap_or(self.initial_rebalance_delay_ms)
     }
 
     pub(super) fn standby_replicas(&self, group: &str, image: &Image) -> i32 {
-        let own = of_group(image, group, "streams.num.standby.replicas");
+        let own = group_override(image, group, "streams.num.standby.replicas");
         own.map_or(self.standby_replicas, |own| own.min(self.max_standby_replicas))
     }
 }

@@ -1,6 +1,6 @@
-//! What is to be seen of a streams group: StreamsGroupDescribe, and which partitions are behind which endpoint.
+//! StreamsGroupDescribe, and the mapping from interactive query endpoints to partitions.
 //!
-//! Members are in the order of their ids.
+//! Members are sorted by id.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +23,12 @@ use crate::group::group_error::GroupError;
 use crate::group::shard::Shard;
 
 impl Shard {
-    /// One group of a StreamsGroupDescribe.
+    /// Describes one group for StreamsGroupDescribe.
     pub fn describe_streams_group(&self, group_id: &Arc<str>) -> DescribedGroup {
         let group = match self.groups.get(group_id).map(|group| &group.kind) {
             Some(Kind::Streams(group)) => group,
             other => {
-                let (code, message) = GroupError::no_group(Family::Streams, group_id, other.is_some()).into_wire();
+                let (code, message) = GroupError::not_found(Family::Streams, group_id, other.is_some()).into_wire();
                 return DescribedGroup::refused(group_id, code, message.as_deref());
             }
         };
@@ -43,13 +43,13 @@ impl Shard {
         }
     }
 
-    /// The same in version 1.
+    /// Describes one group for version 1, which adds the assignor and the topology description.
     pub fn describe_streams_group_v1(&self, group_id: &Arc<str>, with_description: bool) -> DescribedGroupV1 {
         let mut described = DescribedGroupV1::from(self.describe_streams_group(group_id));
         if let Some(Kind::Streams(group)) = self.groups.get(group_id).map(|group| &group.kind) {
             described.assignor_name = Some(assignor::NAME.into());
             if with_description {
-                described.topology_description = group.passing.description.get().cloned();
+                described.topology_description = group.transient.description.get().cloned();
                 described.topology_description_status = match described.topology_description {
                     Some(_) => DescribedGroupV1::AVAILABLE,
                     None => DescribedGroupV1::NOT_STORED,
@@ -62,12 +62,13 @@ impl Shard {
 
 /// For each endpoint, the partitions that the tasks of its members read.
 ///
-/// Deviation: Kafka has an entry for each member. Kafka Streams before 4.4 keeps one for each endpoint, and so misses the tasks of all other threads.
+/// Deviation: Kafka sends one entry per member. Kafka Streams before 4.4 keeps only one entry per endpoint, and so
+/// would miss the other threads' tasks.
 pub(super) fn endpoints(group: &StreamsGroup, topology: &Topology, image: &Image) -> Vec<EndpointPartitions> {
-    let mut behind: BTreeMap<(&Arc<str>, u16), Tasks> = BTreeMap::new();
+    let mut by_endpoint: BTreeMap<(&Arc<str>, u16), Tasks> = BTreeMap::new();
     for member in group.members() {
         if let Some(Endpoint { host, port }) = &member.profile.endpoint {
-            let tasks = behind.entry((host, *port)).or_default();
+            let tasks = by_endpoint.entry((host, *port)).or_default();
             tasks.extend(member.current.assigned.keys());
         }
     }
@@ -79,7 +80,7 @@ pub(super) fn endpoints(group: &StreamsGroup, topology: &Topology, image: &Image
         active_partitions: partitions_of(&tasks, Role::Active, topology, image),
         standby_partitions: partitions_of(&tasks, Role::Standby, topology, image),
     };
-    behind.into_iter().map(entry).collect()
+    by_endpoint.into_iter().map(entry).collect()
 }
 
 fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) -> Vec<TopicPartitions> {
@@ -87,7 +88,7 @@ fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) 
     let mut topics = Vec::new();
     for tasks in tasks.chunk_by(|one, next| one.subtopology == next.subtopology) {
         for name in inputs(&topology.subtopologies()[tasks[0].subtopology]) {
-            // The inputs of a subtopology need not be of one size.
+            // A subtopology's input topics may have different partition counts.
             let count = image.topic(name).map_or(0, |topic| topic.partitions.len());
             let partitions = tasks.iter().map(|task| task.partition);
             let partitions: Vec<i32> = partitions.take_while(|it| (*it as usize) < count).collect();
@@ -101,8 +102,8 @@ fn partitions_of(tasks: &Tasks, role: Role, topology: &Topology, image: &Image) 
 }
 
 fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -> DescribedTopology {
-    let laid = rebalance::lay_out(group, topology, image).ok();
-    let ready = laid.filter(|laid| laid.layout.is_ready() && group.state() != State::NotReady);
+    let cached = rebalance::current_layout(group, topology, image).ok();
+    let ready = cached.filter(|cached| cached.layout.is_ready() && group.state() != State::NotReady);
     let names = |names: &[Arc<str>]| {
         let mut names = names.to_vec();
         names.sort_unstable();
@@ -112,7 +113,9 @@ fn describe_topology(group: &StreamsGroup, topology: &Topology, image: &Image) -
         let mut topics = topics.to_vec();
         topics.sort_by(|one, other| one.name.cmp(&other.name));
         for topic in &mut topics {
-            let decided = ready.as_ref().and_then(|laid| laid.layout.partitions.get(&topic.name));
+            let decided = ready
+                .as_ref()
+                .and_then(|cached| cached.layout.partitions.get(&topic.name));
             topic.partitions = decided.copied().unwrap_or(topic.partitions);
         }
         topics

@@ -1,9 +1,10 @@
 //! StreamsGroupHeartbeat, versions 0 and 1 (Kafka: `GroupMetadataManager.streamsGroupHeartbeat`).
 //!
-//! Epoch 0 joins, −1 leaves, −2 leaves a static member's place open. What a request leaves out is as it was. A refused request changes nothing.
+//! Epoch 0 joins, −1 leaves, and −2 is a static member's temporary leave. Omitted fields keep their values. A rejected
+//! request changes nothing.
 //!
-//! Deviations: a member that has just joined, or waits for tasks, is asked to come back sooner than the others. A member is told its
-//! tasks again and again until it says that it has them, for an answer may be lost.
+//! Deviations from Kafka: a member that has just joined, or is waiting for tasks, gets a shorter heartbeat interval.
+//! The assignment is repeated in every response until the member confirms it, because a response may be lost.
 
 use std::sync::Arc;
 
@@ -15,13 +16,13 @@ use storage::planted::{Bug, is_planted};
 
 use super::group::{CachedLayout, StreamsGroup};
 use super::layout::{Layout, status};
-use super::member::{Current, Member, Profile, Role, Task, Tasks, offsets_bytes};
+use super::member::{CurrentAssignment, Member, Profile, Role, Task, Tasks, offsets_bytes};
 use super::request::CheckedStreamsHeartbeat;
 use super::topology::Topology;
 use super::{STREAMS, describe, rebalance, static_member};
 use crate::group::assigned::Family;
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH, LEAVING_EPOCH, check_member_epoch};
+use crate::group::assigned::epochs::{JOINING_EPOCH, LEAVING_EPOCH, STATIC_LEAVE_EPOCH, check_member_epoch};
 use crate::group::config::MAX_PENDING_APPENDS;
 use crate::group::group_entry::{Kind, names_bytes};
 use crate::group::group_error::GroupError;
@@ -30,29 +31,29 @@ use crate::group::shard::Shard;
 
 const LOG_TARGET: &str = "broker::group::streams::heartbeat";
 
-/// From this version on members know the status MISSING_CLIENT_TAGS.
+/// The first version that supports the status MISSING_CLIENT_TAGS.
 const MISSING_TAGS_VERSION: i16 = 1;
 
-type Answer = Result<StreamsGroupHeartbeatResponse, GroupError>;
+type HeartbeatResult = Result<StreamsGroupHeartbeatResponse, GroupError>;
 
-/// What a heartbeat that is let in brings.
-struct Admitted {
-    /// The group's, or the one that it is about to get.
+/// The changes that a validated heartbeat makes to its member and group.
+struct MemberUpdate {
+    /// The group's topology, or the request's if the group has none yet.
     topology: Arc<Topology>,
-    laid: CachedLayout,
-    /// `None` where it is as it was.
+    cached_layout: CachedLayout,
+    /// The new profile; `None` if unchanged.
     profile: Option<Profile>,
-    /// The profile's change calls for a new assignment.
-    needs_epoch: bool,
-    has_other_endpoint: bool,
-    /// The static member whose place it takes.
+    /// The profile change requires a new assignment.
+    needs_bump: bool,
+    endpoint_changed: bool,
+    /// The id of the static member being replaced.
     replaced: Option<Arc<str>>,
     owned: Option<Tasks>,
 }
 
 impl Shard {
-    /// Handles a StreamsGroupHeartbeat. Answered once all that the answer rests on is committed. Afterwards the group may want topics
-    /// made: [`Shard::take_missing_topics`].
+    /// Handles a StreamsGroupHeartbeat. Responds after the group's pending records are committed. Call
+    /// [`Shard::take_missing_topics`] afterwards, because internal topics may need creating.
     pub fn streams_group_heartbeat(&mut self, token: Token, heartbeat: &CheckedStreamsHeartbeat<'_>, now: Now) {
         self.runtime.now = now;
         let request = heartbeat.request;
@@ -61,21 +62,22 @@ impl Shard {
                 Err(ResponseError::CoordinatorLoadInProgress.into())
             }
             JOINING_EPOCH => self.join_streams_group(heartbeat),
-            LEAVING_EPOCH | AWAY_EPOCH => self.leave_streams_group(request),
-            _ => self.go_on_in_streams_group(heartbeat),
+            LEAVING_EPOCH | STATIC_LEAVE_EPOCH => self.leave_streams_group(request),
+            _ => self.update_streams_member(heartbeat),
         };
-        self.answer_heartbeat(&request.group_id, token, result, Response::StreamsGroupHeartbeat);
+        self.finish_heartbeat(&request.group_id, token, result, Response::StreamsGroupHeartbeat);
     }
 
-    fn go_on_in_streams_group(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> Answer {
+    fn update_streams_member(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> HeartbeatResult {
         let (group, runtime) = self.streams_group(&heartbeat.request.group_id)?;
         let image = runtime.image();
-        let admitted = heartbeat.admit(group, &image, runtime)?;
-        Ok(heartbeat.carry_out(group, admitted, &image, runtime))
+        let update = heartbeat.validate(group, &image, runtime)?;
+        Ok(heartbeat.apply(group, update, &image, runtime))
     }
 
-    /// Where there is no group, or a classic one without members, one is made aside, and takes its place once the member is let in.
-    fn join_streams_group(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> Answer {
+    /// Handles a joining member. If the group is missing or an empty classic group, a new one is built and installed
+    /// only if the member is accepted.
+    fn join_streams_group(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>) -> HeartbeatResult {
         let group_id = &heartbeat.request.group_id;
         let runtime = &mut self.runtime;
         match self.groups.get(group_id) {
@@ -83,25 +85,25 @@ impl Shard {
                 return Err(ResponseError::CoordinatorLoadInProgress.into());
             }
             Some(group) if matches!(group.kind, Kind::Classic(_)) && group.kind.is_empty() => {}
-            Some(_) => return self.go_on_in_streams_group(heartbeat),
+            Some(_) => return self.update_streams_member(heartbeat),
             None => {}
         }
         let image = runtime.image();
-        let mut made = StreamsGroup::new(Arc::clone(group_id), &runtime.config);
-        let admitted = heartbeat.admit(&made, &image, runtime)?;
-        let response = heartbeat.carry_out(&mut made, admitted, &image, runtime);
-        self.install_group(group_id, Kind::Streams(made), ResponseError::UnknownMemberId);
+        let mut new_group = StreamsGroup::new(Arc::clone(group_id), &runtime.config);
+        let update = heartbeat.validate(&new_group, &image, runtime)?;
+        let response = heartbeat.apply(&mut new_group, update, &image, runtime);
+        self.install_group(group_id, Kind::Streams(new_group), ResponseError::UnknownMemberId);
         Ok(response)
     }
 
-    fn leave_streams_group(&mut self, request: &StreamsGroupHeartbeatRequest) -> Answer {
+    fn leave_streams_group(&mut self, request: &StreamsGroupHeartbeatRequest) -> HeartbeatResult {
         let (group, runtime) = self.streams_group(&request.group_id)?;
-        identify(group, request)?;
+        find_member(group, request)?;
         if request.shutdown_application {
-            stop(group, &request.member_id);
+            request_shutdown(group, &request.member_id);
         }
         match request.member_epoch {
-            AWAY_EPOCH => static_member::leave(group, &request.member_id),
+            STATIC_LEAVE_EPOCH => static_member::leave(group, &request.member_id),
             _ => rebalance::remove_member(group, &request.member_id, runtime),
         }
         Ok(StreamsGroupHeartbeatResponse {
@@ -115,13 +117,13 @@ impl Shard {
     pub(super) fn streams_group(&mut self, group_id: &str) -> Result<(&mut StreamsGroup, &mut Runtime), GroupError> {
         match self.groups.get_mut(group_id).map(|group| &mut group.kind) {
             Some(Kind::Streams(group)) => Ok((group, &mut self.runtime)),
-            other => Err(GroupError::no_group(Family::Streams, group_id, other.is_some())),
+            other => Err(GroupError::not_found(Family::Streams, group_id, other.is_some())),
         }
     }
 }
 
 impl CheckedStreamsHeartbeat<'_> {
-    fn admit(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<Admitted, GroupError> {
+    fn validate(&self, group: &StreamsGroup, image: &Image, runtime: &Runtime) -> Result<MemberUpdate, GroupError> {
         let (request, config) = (self.request, &runtime.config);
         if request.instance_id.is_some() && !knows_kafka_4_4(image) {
             let message = format!("Cannot use group.instance.id: {NEEDS_LEVEL_2}.");
@@ -134,16 +136,16 @@ impl CheckedStreamsHeartbeat<'_> {
         };
         let before = match is_joining {
             true => replaced.or_else(|| group.member(&request.member_id)),
-            false => Some(identify(group, request)?),
+            false => Some(find_member(group, request)?),
         };
         if before.is_none() && group.size() >= config.streams.max_size {
-            return Err(GroupError::full(Family::Streams, config.streams.max_size));
+            return Err(GroupError::group_full(Family::Streams, config.streams.max_size));
         }
-        // Before the tasks are sorted and the topology is compared, for which the coordinator is held.
-        let brought = self.owned_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
+        // Check the size first, because tasks are sorted and the topology is compared under the coordinator lock.
+        let request_bytes = self.owned_count() * size_of::<Task>() + self.topology.as_ref().map_or(0, |it| it.1);
         config
             .member_memory
-            .admit_size(brought)
+            .check_size(request_bytes)
             .map_err(GroupError::too_large)?;
         let topology = self.topology_for(group, runtime)?;
         let owned = self.owned(&topology);
@@ -152,98 +154,106 @@ impl CheckedStreamsHeartbeat<'_> {
         }
         let profile = match before {
             Some(member) => {
-                Some(self.profile(&member.profile)).filter(|new| replaced.is_some() || *new != member.profile)
+                Some(self.updated_profile(&member.profile)).filter(|new| replaced.is_some() || *new != member.profile)
             }
-            None => Some(self.profile(&Profile::default())),
+            None => Some(self.updated_profile(&Profile::default())),
         };
         if let Some(profile) = &profile {
             let before = before.map_or(0, |member| member.profile.bytes(&member.id));
-            let admitted = config.member_memory.admit(profile.bytes(&request.member_id), before);
+            let admitted = config
+                .member_memory
+                .check_growth(profile.bytes(&request.member_id), before);
             admitted.map_err(GroupError::too_large)?;
         }
         if self.offsets.iter().any(Option::is_some) {
             let bytes = self.offsets.iter().flatten().map(|it| offsets_bytes(it)).sum();
             let admitted = config
                 .member_memory
-                .admit(bytes, before.map_or(0, Member::offsets_bytes));
+                .check_growth(bytes, before.map_or(0, Member::offsets_bytes));
             admitted.map_err(GroupError::too_large)?;
         }
-        let laid = rebalance::lay_out(group, &topology, image)?;
-        if laid.layout.is_ready() {
-            // None is ever assigned, so they are only checked.
+        let cached_layout = rebalance::current_layout(group, &topology, image)?;
+        if cached_layout.layout.is_ready() {
+            // Warm-up tasks are never assigned, so they are only validated.
             let warmups = topology.tasks(request.warmup_tasks.as_deref().unwrap_or_default());
             let warmups = warmups.map(|task| (Role::Standby, task));
-            check_tasks(owned.iter().flatten().copied().chain(warmups), before, &laid.layout)?;
+            check_tasks(
+                owned.iter().flatten().copied().chain(warmups),
+                before,
+                &cached_layout.layout,
+            )?;
         }
-        // If another member had this id, the group has one member less.
+        // If another member already had this id, the group shrinks by one.
         let displaces =
             replaced.is_some_and(|it| it.id != request.member_id) && group.member(&request.member_id).is_some();
-        let needs_epoch = profile.as_ref().is_some_and(|new| match before {
+        let needs_bump = profile.as_ref().is_some_and(|new| match before {
             Some(before) if request.instance_id.is_some() => static_member::affects_assignment(&before.profile, new),
             _ => true,
         });
         let endpoint_before = before.and_then(|member| member.profile.endpoint.as_ref());
-        Ok(Admitted {
-            needs_epoch: needs_epoch || displaces,
-            has_other_endpoint: profile
+        Ok(MemberUpdate {
+            needs_bump: needs_bump || displaces,
+            endpoint_changed: profile
                 .as_ref()
                 .is_some_and(|new| new.endpoint.as_ref() != endpoint_before),
             replaced: replaced.map(|member| Arc::clone(&member.id)),
             topology,
-            laid,
+            cached_layout,
             profile,
             owned,
         })
     }
 
-    /// A member with an older topology is let in, and told so.
+    /// Returns the topology that the group will use. A member with an older one is accepted, and gets the status
+    /// STALE_TOPOLOGY.
     fn topology_for(&self, group: &StreamsGroup, runtime: &Runtime) -> Result<Arc<Topology>, GroupError> {
         match (group.topology(), &self.topology) {
-            (Some(own), Some((said, _))) if said.epoch() >= own.epoch() && said != own => {
+            (Some(own), Some((sent, _))) if sent.epoch() >= own.epoch() && sent != own => {
                 let message = "The group has a different topology, and topology updates are not supported. Use another \
                                application.id, or stop the application and delete the group.";
                 Err(GroupError::new(ResponseError::InvalidRequest, message))
             }
             (Some(own), _) => Ok(Arc::clone(own)),
-            (None, Some((said, bytes))) => {
+            (None, Some((sent, bytes))) => {
                 let memory = &runtime.config.offset_memory;
-                let has_room = memory.has_room(bytes + names_bytes(&group.id, STREAMS));
-                has_room.then(|| Arc::clone(said)).ok_or_else(GroupError::no_room)
+                let fits = memory.fits(bytes + names_bytes(&group.id, STREAMS));
+                fits.then(|| Arc::clone(sent))
+                    .ok_or_else(GroupError::offset_memory_full)
             }
             (None, None) => unreachable!("who joins brings a topology, and a group with members has one"),
         }
     }
 
-    fn carry_out(
+    fn apply(
         &self,
         group: &mut StreamsGroup,
-        admitted: Admitted,
+        update: MemberUpdate,
         image: &Image,
         runtime: &mut Runtime,
     ) -> StreamsGroupHeartbeatResponse {
         let (request, member_id) = (self.request, &self.request.member_id);
-        let (topology, layout) = (admitted.topology, Arc::clone(&admitted.laid.layout));
+        let (topology, layout) = (update.topology, Arc::clone(&update.cached_layout.layout));
         let (is_joining, is_first) = (request.member_epoch == JOINING_EPOCH, group.topology().is_none());
         let now_ms = runtime.now.monotonic_ms;
         if is_first {
             group.set_topology(Arc::clone(&topology));
         }
-        if group.size() == 0 && group.passing.delayed_until_ms <= now_ms {
+        if group.size() == 0 && group.transient.delayed_until_ms <= now_ms {
             let delay_ms = runtime.config.streams.initial_rebalance_delay_ms(&group.id, image);
-            group.passing.delayed_until_ms = now_ms.saturating_add(millis(delay_ms));
+            group.transient.delayed_until_ms = now_ms.saturating_add(millis(delay_ms));
         }
-        if let Some(profile) = admitted.profile {
+        if let Some(profile) = update.profile {
             group.set_profile(member_id, profile);
         }
-        if let Some(predecessor) = &admitted.replaced {
+        if let Some(predecessor) = &update.replaced {
             static_member::take_over(group, member_id, predecessor, runtime);
         }
-        self.note_offsets(group);
-        rebalance::follow(group, admitted.laid, admitted.needs_epoch, image, runtime);
-        let delay = rebalance::assign(group, &topology, &layout, image, runtime).err();
-        let has_other_tasks = rebalance::step(group, member_id, admitted.owned.as_ref(), runtime);
+        self.record_task_offsets(group);
+        rebalance::maybe_bump_epoch(group, update.cached_layout, update.needs_bump, image, runtime);
+        let delay = rebalance::update_targets(group, &topology, &layout, image, runtime).err();
+        let assignment_changed = rebalance::reconcile_member(group, member_id, update.owned.as_ref(), runtime);
         if request.shutdown_application {
-            stop(group, member_id);
+            request_shutdown(group, member_id);
         }
 
         let timing = &runtime.config.streams.timing;
@@ -253,16 +263,18 @@ impl CheckedStreamsHeartbeat<'_> {
         if is_joining {
             member.new_until_ms = now_ms.saturating_add(millis(interval_ms));
         }
-        let expects_another = delay.is_some() || now_ms < member.new_until_ms;
-        // Kafka Streams waits for its source topics for two intervals, and then stops.
-        if member.current.progress.is_settling(expects_another) && !layout.has(Status::MISSING_SOURCE_TOPICS) {
+        let expects_target = delay.is_some() || now_ms < member.new_until_ms;
+        // Kafka Streams stops after two heartbeat intervals without its source topics, so do not shorten the interval
+        // then.
+        if member.current.state.expects_assignment(expects_target) && !layout.has_problem(Status::MISSING_SOURCE_TOPICS)
+        {
             interval_ms = interval_ms.min(timing.settling_heartbeat_interval_ms);
         }
         member
             .deadlines
             .set(DeadlineKind::Heartbeat, millis(session_ms), runtime);
-        let tells_tasks = confirm(member, admitted.owned.as_ref(), has_other_tasks) || is_joining;
-        let lists = |role| tells_tasks.then(|| topology.lists(member.current.assigned.keys(), role));
+        let send_assignment = track_confirmation(member, update.owned.as_ref(), assignment_changed) || is_joining;
+        let lists = |role| send_assignment.then(|| topology.task_ids(member.current.assigned.keys(), role));
         let mut response = StreamsGroupHeartbeatResponse {
             member_id: Arc::clone(member_id),
             member_epoch: member.current.epoch,
@@ -270,25 +282,25 @@ impl CheckedStreamsHeartbeat<'_> {
             task_offset_interval_ms: runtime.config.streams.task_offset_interval_ms(&request.group_id, image),
             active_tasks: lists(Role::Active),
             standby_tasks: lists(Role::Standby),
-            warmup_tasks: tells_tasks.then(Vec::new),
+            warmup_tasks: send_assignment.then(Vec::new),
             ..StreamsGroupHeartbeatResponse::default()
         };
 
         let is_stale = member.profile.topology_epoch < topology.epoch();
         let missing_tags = self.missing_tags(&member.profile, image, runtime);
-        let moves_endpoint = admitted.has_other_endpoint || (member.profile.endpoint.is_some() && has_other_tasks);
+        let moves_endpoint = update.endpoint_changed || (member.profile.endpoint.is_some() && assignment_changed);
         if moves_endpoint && !is_first {
             rebalance::endpoints_changed(group);
         }
-        response.endpoint_information_epoch = group.passing.endpoints_epoch;
-        if moves_endpoint || request.endpoint_information_epoch != group.passing.endpoints_epoch {
+        response.endpoint_information_epoch = group.transient.endpoints_epoch;
+        if moves_endpoint || request.endpoint_information_epoch != group.transient.endpoints_epoch {
             response.partitions_by_user_endpoint = Some(describe::endpoints(group, &topology, image));
         }
         response.status = Some(statuses(group, &layout, is_stale, delay).chain(missing_tags).collect());
         response
     }
 
-    fn note_offsets(&self, group: &mut StreamsGroup) {
+    fn record_task_offsets(&self, group: &mut StreamsGroup) {
         let has_offsets = self.offsets.iter().any(Option::is_some);
         if let Some(member) = group.member_mut(&self.request.member_id).filter(|_| has_offsets) {
             for (known, reported) in [&mut member.task_offsets, &mut member.task_end_offsets]
@@ -297,7 +309,7 @@ impl CheckedStreamsHeartbeat<'_> {
             {
                 reported.iter().for_each(|reported| known.clone_from(reported));
             }
-            member.recharge(&self.request.group_id);
+            member.update_charge(&self.request.group_id);
         }
     }
 
@@ -315,8 +327,8 @@ impl CheckedStreamsHeartbeat<'_> {
 }
 
 impl From<GroupError> for StreamsGroupHeartbeatResponse {
-    fn from(refusal: GroupError) -> Self {
-        let (error_code, message) = refusal.into_wire();
+    fn from(error: GroupError) -> Self {
+        let (error_code, message) = error.into_wire();
         Self {
             error_code,
             error_message: message.map(|message| message.as_str().into()),
@@ -326,12 +338,12 @@ impl From<GroupError> for StreamsGroupHeartbeatResponse {
     }
 }
 
-fn identify<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, GroupError> {
-    static_member::identify(group, &request.member_id, request.instance_id.as_deref())
+fn find_member<'a>(group: &'a StreamsGroup, request: &StreamsGroupHeartbeatRequest) -> Result<&'a Member, GroupError> {
+    static_member::find_member(group, &request.member_id, request.instance_id.as_deref())
 }
 
-/// A member that has missed the answer with its epoch is let through, if it has no task that is not its own.
-fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(), GroupError> {
+/// Also accepts the previous epoch (a lost response), if the member owns only tasks that are assigned to it.
+fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &CurrentAssignment) -> Result<(), GroupError> {
     let is_own = |owned: &Tasks| owned.iter().all(|task| current.assigned.contains_key(task));
     check_member_epoch(
         epoch,
@@ -341,47 +353,47 @@ fn check_epoch(epoch: i32, owned: Option<&Tasks>, current: &Current) -> Result<(
     )
 }
 
-/// A member may still have what it was given when the topics were larger.
+/// Checks that the reported tasks exist, or were assigned to the member when the topics had more partitions.
 fn check_tasks(
     mut owned: impl Iterator<Item = (Role, Task)>,
     member: Option<&Member>,
     layout: &Layout,
 ) -> Result<(), GroupError> {
     let exists = |task: Task| (0..*layout.tasks.get(task.subtopology).unwrap_or(&0)).contains(&task.partition);
-    let was_given = |task: (Role, Task)| {
+    let was_assigned = |task: (Role, Task)| {
         member.is_some_and(|it| it.current.assigned.contains_key(&task) || it.current.revoking.contains_key(&task))
     };
-    let refusal = || {
+    let error = || {
         GroupError::new(
             ResponseError::InvalidRequest,
             "The member reports a task that is not in the topology.",
         )
     };
     owned
-        .all(|it| exists(it.1) || was_given(it))
+        .all(|it| exists(it.1) || was_assigned(it))
         .then_some(())
-        .ok_or_else(refusal)
+        .ok_or_else(error)
 }
 
-/// Notes whether a member has what it is assigned; true where it is to be told what that is.
-fn confirm(member: &mut Member, owned: Option<&Tasks>, has_other_tasks: bool) -> bool {
+/// Records whether the member has confirmed its assignment. Returns whether the response must include the assignment.
+fn track_confirmation(member: &mut Member, owned: Option<&Tasks>, assignment_changed: bool) -> bool {
     let current = &member.current;
     member.has_confirmed = match owned {
         Some(owned) => owned.iter().eq(current.assigned.keys()),
-        None => member.has_confirmed && !has_other_tasks,
+        None => member.has_confirmed && !assignment_changed,
     };
-    has_other_tasks || !(member.has_confirmed || is_planted(Bug::TasksToldOnce))
+    assignment_changed || !(member.has_confirmed || is_planted(Bug::TasksToldOnce))
 }
 
-fn stop(group: &mut StreamsGroup, member_id: &Arc<str>) {
-    if group.passing.stopped_by.is_none() {
+fn request_shutdown(group: &mut StreamsGroup, member_id: &Arc<str>) {
+    if group.transient.shutdown_by.is_none() {
         tracing::info!(
             target: LOG_TARGET,
             group = &*group.id,
             member = &**member_id,
             "a member requested application shutdown"
         );
-        group.passing.stopped_by = Some(Arc::clone(member_id));
+        group.transient.shutdown_by = Some(Arc::clone(member_id));
     }
 }
 
@@ -397,9 +409,12 @@ fn statuses(
             "The member's topology is older than the group's.",
         )
     });
-    let delayed = delay.map(|why| status(Status::ASSIGNMENT_DELAYED, why));
-    let problem = layout.problem.as_ref().map(|it| group.passing.creation.explain(it));
-    let stopped = group.passing.stopped_by.as_ref().map(|member_id| {
+    let delayed = delay.map(|reason| status(Status::ASSIGNMENT_DELAYED, reason));
+    let problem = layout
+        .problem
+        .as_ref()
+        .map(|it| group.transient.creation.with_last_error(it));
+    let stopped = group.transient.shutdown_by.as_ref().map(|member_id| {
         let detail = format!("Member {member_id} requested a shutdown of the application.");
         status(Status::SHUTDOWN_APPLICATION, detail)
     });

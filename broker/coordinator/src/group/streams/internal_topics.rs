@@ -1,5 +1,4 @@
-//! The internal topics that are missing for a streams group. The shard says which they are; who has asked it has them made, and
-//! tells it of a refusal.
+//! Missing internal topics of a streams group. The shard lists them; the caller creates them and reports any failure.
 
 use std::collections::BTreeMap;
 
@@ -10,28 +9,27 @@ use super::layout::{internal_topics, status};
 use crate::group::runtime::{Now, str_bytes};
 use crate::group::shard::Shard;
 
-/// The least time between two attempts of a group.
+/// Minimum time between a group's attempts to create topics.
 const RETRY_MS: u64 = 2_000;
-/// Of a refusal so much is kept.
-const MAX_REFUSAL_BYTES: usize = 512;
+/// Creation error messages are truncated to this length.
+const MAX_ERROR_BYTES: usize = 512;
 /// The replication factor that stands for the broker's default.
 const DEFAULT_REPLICATION: i16 = -1;
 
-/// A group's attempts.
+/// The state of a group's attempts to create its internal topics.
 #[derive(Debug, Default)]
-pub(super) struct Creation {
+pub(super) struct TopicCreation {
     /// On the monotonic clock.
     not_before_ms: u64,
-    /// Why the last one has failed.
-    refusal: Option<String>,
+    last_error: Option<String>,
 }
 
-impl Creation {
-    /// A layout's problem, with why it lasts.
-    pub(super) fn explain(&self, problem: &Status) -> Status {
-        match &self.refusal {
-            Some(why) if problem.status_code == Status::MISSING_INTERNAL_TOPICS => {
-                let detail = format!("{}; creation failed: {why}", problem.status_detail);
+impl TopicCreation {
+    /// Appends the last creation error to a MISSING_INTERNAL_TOPICS status.
+    pub(super) fn with_last_error(&self, problem: &Status) -> Status {
+        match &self.last_error {
+            Some(reason) if problem.status_code == Status::MISSING_INTERNAL_TOPICS => {
+                let detail = format!("{}; creation failed: {reason}", problem.status_detail);
                 status(problem.status_code, detail)
             }
             _ => problem.clone(),
@@ -40,17 +38,17 @@ impl Creation {
 }
 
 impl Shard {
-    /// The topics that are to be made now for a streams group with members. They are asked for again some time later, if they are
-    /// still missing.
+    /// Returns the internal topics to create now for a non-empty streams group. They are returned again after a delay
+    /// if still missing.
     pub fn take_missing_topics(&mut self, group_id: &str, now: Now) -> Vec<CreatableTopic> {
         let Ok((group, runtime)) = self.streams_group(group_id) else {
             return Vec::new();
         };
-        let (Some(topology), Some(laid)) = (group.topology(), &group.laid) else {
+        let (Some(topology), Some(cached)) = (group.topology(), &group.cached_layout) else {
             return Vec::new();
         };
-        let is_due = group.size() > 0 && now.monotonic_ms >= group.passing.creation.not_before_ms;
-        if !is_due || !laid.layout.has(Status::MISSING_INTERNAL_TOPICS) {
+        let is_due = group.size() > 0 && now.monotonic_ms >= group.transient.creation.not_before_ms;
+        if !is_due || !cached.layout.has_problem(Status::MISSING_INTERNAL_TOPICS) {
             return Vec::new();
         }
         let image = runtime.image();
@@ -65,21 +63,21 @@ impl Shard {
             let replication = Some(topic.replication_factor).filter(|factor| *factor != 0);
             let creatable = CreatableTopic::default()
                 .with_name(str_bytes(&topic.name).into())
-                .with_num_partitions(*laid.layout.partitions.get(&topic.name)?)
+                .with_num_partitions(*cached.layout.partitions.get(&topic.name)?)
                 .with_replication_factor(replication.unwrap_or(DEFAULT_REPLICATION))
                 .with_configs(configs.collect());
             Some(creatable)
         });
         let creatable = creatable.collect();
-        group.passing.creation.not_before_ms = now.monotonic_ms.saturating_add(RETRY_MS);
+        group.transient.creation.not_before_ms = now.monotonic_ms.saturating_add(RETRY_MS);
         creatable
     }
 
-    /// An attempt to make them has ended, with this refusal or without one. Members hear of it.
-    pub fn missing_topics_tried(&mut self, group_id: &str, refusal: Option<&str>) {
+    /// Reports the result of creating the missing internal topics. Members see the error in their heartbeat status.
+    pub fn missing_topics_tried(&mut self, group_id: &str, error: Option<&str>) {
         if let Ok((group, _)) = self.streams_group(group_id) {
-            let kept = refusal.map(|why| why[..why.floor_char_boundary(MAX_REFUSAL_BYTES)].to_owned());
-            group.passing.creation.refusal = kept;
+            let kept = error.map(|reason| reason[..reason.floor_char_boundary(MAX_ERROR_BYTES)].to_owned());
+            group.transient.creation.last_error = kept;
         }
     }
 }

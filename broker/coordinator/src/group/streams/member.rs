@@ -1,4 +1,4 @@
-//! A member of a streams group, which is one thread of an instance: who it is, what it is to hold, and what it holds.
+//! A member of a streams group, which is one stream thread: its profile, target assignment and current assignment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -6,23 +6,23 @@ use std::sync::Arc;
 use client::streams::{Endpoint, KeyValue, TaskOffset};
 
 use crate::group::assigned::deadlines::Deadlines;
-use crate::group::assigned::epochs::Progress;
+use crate::group::assigned::epochs::MemberState;
 use crate::group::member_memory::Charge;
 
-/// What a member takes beside names and tasks: itself, its timer, and the entries of its records, about.
+/// Approximate memory per member, excluding names and tasks: the struct, its timer and its record entries.
 const MEMBER_BYTES: usize = size_of::<Member>() + 1_000;
-/// What a tag takes beside its bytes, about.
+/// Approximate memory overhead per client tag.
 const TAG_BYTES: usize = 80;
-/// What a task takes, about: in a target, where it is held, in the records of both, and among the group's held tasks.
+/// Approximate memory per task: in the target and current assignments, their records, and the group's owner map.
 pub(super) const TASK_BYTES: usize = 200;
 
-/// What a reported offset takes beside its subtopology's name, about.
+/// Approximate memory per reported task offset, excluding the subtopology id.
 const OFFSET_BYTES: usize = 64;
 
 /// The work of one subtopology on one partition of each of its inputs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Task {
-    /// Its place in the topology.
+    /// Index into the topology's subtopologies.
     pub(crate) subtopology: usize,
     pub(crate) partition: i32,
 }
@@ -30,40 +30,40 @@ pub(crate) struct Task {
 /// What a member does with a task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Role {
-    /// It processes the records.
+    /// Processes the records.
     Active,
-    /// It keeps a copy of the state.
+    /// Keeps a replica of the state.
     Standby,
 }
 
 /// Tasks with their roles.
 pub(super) type Tasks = BTreeSet<(Role, Task)>;
-/// The same, an active one with the member's epoch in which it got it; standbys have 0.
-pub(super) type Held = BTreeMap<(Role, Task), i32>;
+/// Tasks, each with the member epoch in which it was assigned (0 for standbys).
+pub(super) type OwnedTasks = BTreeMap<(Role, Task), i32>;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Member {
     pub(super) id: Arc<str>,
     pub(super) profile: Profile,
     pub(super) target: Tasks,
-    pub(super) current: Current,
+    pub(super) current: CurrentAssignment,
     pub(super) deadlines: Deadlines,
-    /// Until then others are likely to join beside it, on the monotonic clock.
+    /// Monotonic time until which the member counts as new, because more members are likely to join with it.
     pub(super) new_until_ms: u64,
-    /// It has said that it owns what it is assigned. Until then each answer has its tasks: one may have been lost.
+    /// The member has reported owning its assignment. Until then every response repeats the assignment, in case one was
+    /// lost.
     pub(super) has_confirmed: bool,
-    /// The changelog offsets that it last reported for its local state, in the order of their tasks. They are not stored.
+    /// The last reported changelog offsets of the member's local state, sorted by task. Not persisted.
     pub(super) task_offsets: Vec<TaskOffset>,
-    /// The same for the ends of those changelogs.
+    /// The last reported changelog end offsets, sorted by task. Not persisted.
     pub(super) task_end_offsets: Vec<TaskOffset>,
     pub(super) charge: Charge,
 }
 
-/// What a member says of itself.
+/// The metadata that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(super) struct Profile {
-    /// Of a static member.
+    /// Set for static members.
     pub(super) instance_id: Option<Arc<str>>,
     pub(super) rack_id: Option<Arc<str>>,
     pub(super) client_id: Arc<str>,
@@ -73,34 +73,34 @@ pub(super) struct Profile {
     /// The same for all threads of an instance.
     pub(super) process_id: Arc<str>,
     pub(super) endpoint: Option<Endpoint>,
-    /// In the order of their keys.
+    /// Sorted by key.
     pub(super) tags: Vec<KeyValue>,
 }
 
-/// Where a member stands on the way to its target.
+/// A member's epoch, tasks and reconciliation state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Current {
+pub(super) struct CurrentAssignment {
     pub(super) epoch: i32,
-    /// Still accepted of a member that has missed an answer.
+    /// Still accepted from a member that missed a response.
     pub(super) previous_epoch: i32,
-    pub(super) progress: Progress,
-    pub(super) assigned: Held,
-    /// It was told to give these up, and has not said that it has.
-    pub(super) revoking: Held,
+    pub(super) state: MemberState,
+    pub(super) assigned: OwnedTasks,
+    /// Tasks pending revocation, until the member acknowledges.
+    pub(super) revoking: OwnedTasks,
 }
 
 impl Member {
-    /// Whether it holds the target of this epoch.
-    pub(super) fn has_reached(&self, target_epoch: i32) -> bool {
-        self.current.progress == Progress::Stable && self.current.epoch == target_epoch
+    /// Whether the member has reached the target assignment of this epoch.
+    pub(super) fn is_reconciled(&self, target_epoch: i32) -> bool {
+        self.current.state == MemberState::Stable && self.current.epoch == target_epoch
     }
 
-    /// Counts anew what the member holds, after it has changed.
-    pub(super) fn recharge(&mut self, group_id: &str) {
-        // A target counts as held from the start: no member is refused what it was promised.
-        let held = self.current.assigned.len() + self.current.revoking.len();
-        let tasks = self.target.len().max(held) * TASK_BYTES;
-        // Each of its three records has the group's id in its key, in appends and checkpoints.
+    /// Recomputes the member's memory usage. Call after changing the member.
+    pub(super) fn update_charge(&mut self, group_id: &str) {
+        // Charge for the whole target up front, so that reconciliation never hits the memory limit.
+        let owned = self.current.assigned.len() + self.current.revoking.len();
+        let tasks = self.target.len().max(owned) * TASK_BYTES;
+        // The key of each of the member's three records contains the group id, in appends and checkpoints.
         self.charge
             .set(self.profile.bytes(&self.id) + tasks + 3 * group_id.len() + self.offsets_bytes());
     }
@@ -110,13 +110,14 @@ impl Member {
     }
 }
 
-/// What reported offsets take.
+/// Approximate memory of reported task offsets.
 pub(super) fn offsets_bytes(offsets: &[TaskOffset]) -> usize {
     offsets.iter().map(|it| OFFSET_BYTES + it.subtopology_id.len()).sum()
 }
 
 impl Profile {
-    /// What a member of this id takes with it, without tasks. Its names stand in its records, too.
+    /// Approximate memory of a member with this profile, excluding tasks. Names count twice, because the records
+    /// contain them too.
     pub(super) fn bytes(&self, member_id: &str) -> usize {
         let tags = self.tags.iter().flat_map(|tag| [&tag.key, &tag.value]);
         let names = [&self.client_id, &self.client_host, &self.process_id].into_iter();
@@ -129,9 +130,9 @@ impl Profile {
     }
 }
 
-impl Current {
-    /// All that it may be working on.
-    pub(super) fn held(&self) -> impl Iterator<Item = (Role, Task)> {
+impl CurrentAssignment {
+    /// Returns the tasks that are assigned or pending revocation.
+    pub(super) fn owned(&self) -> impl Iterator<Item = (Role, Task)> {
         self.assigned.keys().chain(self.revoking.keys()).copied()
     }
 }

@@ -1,17 +1,19 @@
-//! Streams groups (KIP-1071): the coordinator knows an application's topology, sees to its internal topics, and assigns its tasks.
+//! Streams groups (KIP-1071): the coordinator stores an application's topology, creates its internal topics, and
+//! assigns its tasks.
 //!
 //! ```text
 //! topology + the cluster's topics ─▶ layout: tasks, or what is wrong ─┐
-//!                                          members come or go ────────┴▶ group epoch ─assignor─▶ targets ─heartbeats─▶ each member
+//!                                          members join or leave ─────┴▶ group epoch ─assignor─▶ targets ─heartbeats─▶ each member
 //! ```
 //!
-//! Invariants: a task is made active at a member only while it is active at no other, be it assigned or still to be revoked. No
-//! two threads of a process have the same task, active or as a standby: they share one directory for the task's state.
+//! Invariants: a task becomes active on a member only if it is active on no other, including tasks pending revocation.
+//! No two threads of a process have the same task, active or standby, because they share its state directory.
 //!
-//! `request` checks a heartbeat, `heartbeat` takes it, `rebalance` moves group and member on, with `assignor` and `reconcile`.
-//! `topology` is what the application says of itself, `layout` what comes of that in this cluster, `internal_topics` asks for the
-//! topics that are missing. `records` has what is stored, `offsets` says who may commit, `describe` what is to be seen.
-//! `static_member` has the rules for instance ids, `topology_description` keeps the processor graph for display.
+//! `request` validates a heartbeat, `heartbeat` handles it, and `rebalance` advances the group and its members, using
+//! `assignor` and `reconcile`. `topology` is the application's topology, `layout` derives task and partition counts
+//! from it, and `internal_topics` requests the missing topics. `records` has the stored formats, `offsets` validates
+//! commits, and `describe` implements StreamsGroupDescribe. `static_member` has the rules for instance ids, and
+//! `topology_description` keeps the processor graph for display.
 //!
 //! As in Kafka 4.4 no warm-up tasks are assigned, and there are no regular expressions or changes of a group's topology.
 
@@ -37,8 +39,8 @@ mod tests;
 
 pub use config::StreamsConfig;
 pub(super) use group::StreamsGroup;
-pub(super) use rebalance::{deadline_passed, resume};
+pub(super) use rebalance::{on_member_timer, resume};
 pub use request::CheckedStreamsHeartbeat;
 
-/// The type of these groups, and their protocol's.
+/// The group type and protocol type of streams groups.
 pub(super) const STREAMS: &str = "streams";

@@ -1,4 +1,4 @@
-//! Who may commit and fetch the offsets of a streams group.
+//! Validates offset commits and fetches for a streams group.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
@@ -9,25 +9,25 @@ use super::group::StreamsGroup;
 use super::member::{Member, Role, Task};
 use crate::group::assigned::offsets::{self, MemberEpoch};
 
-/// An earlier epoch is good for the partitions of tasks that have been active at the member since then.
+/// An older epoch is valid for the partitions of tasks that have been active on the member since that epoch.
 pub(crate) fn check_commit(
     group: &StreamsGroup,
     api_version: i16,
     request: &OffsetCommitRequest,
     is_transactional: bool,
 ) -> Result<(), ResponseError> {
-    if offsets::needs_no_member(request, is_transactional, group.size()) {
+    if offsets::allows_non_member_commit(request, is_transactional, group.size()) {
         return Ok(());
     }
     let member = group.member(&request.member_id).ok_or(ResponseError::UnknownMemberId)?;
     let (current, epoch) = (&member.current, request.generation_id_or_member_epoch);
-    let held_since = |topic: &str, partition| {
+    let owned_since = |topic: &str, partition| {
         let subtopology = group.topology()?.reader_of(topic)?;
         let task = (Role::Active, Task { subtopology, partition });
         current.assigned.get(&task).or_else(|| current.revoking.get(&task))
     };
     epoch_of(member).check_commit(api_version, request, is_transactional, |topic, partition| {
-        held_since(&topic.name, partition).is_some_and(|since| *since <= epoch)
+        owned_since(&topic.name, partition).is_some_and(|since| *since <= epoch)
             || is_planted(Bug::OldEpochCommitsAnyTask)
     })
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use node::metadata::image::Image;
 
-use super::assignor::{self, AssignorMember, Work};
+use super::assignor::{self, AssignorMember, SubtopologySpec};
 use super::group::{CachedLayout, StreamsGroup};
 use super::layout::Layout;
 use super::member::{Member, Role, TASK_BYTES, Tasks};
@@ -14,7 +14,7 @@ use super::reconcile;
 use super::records::Epoch;
 use super::topology::Topology;
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{Progress, TargetEpoch, epoch_after};
+use crate::group::assigned::epochs::{MemberState, TargetEpoch, epoch_after};
 use crate::group::group_entry::{Group, Kind};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::{Runtime, millis};
@@ -22,18 +22,22 @@ use crate::group::topics::metadata_hash;
 
 const LOG_TARGET: &str = "broker::group::streams::advance";
 
-/// The layout among these topics: the one that the group has, unless they have changed.
+/// Returns the group's cached layout, or recomputes it if the topics have changed.
 ///
 /// # Errors
 /// STREAMS_INVALID_TOPOLOGY.
-pub(super) fn lay_out(group: &StreamsGroup, topology: &Topology, image: &Image) -> Result<CachedLayout, GroupError> {
+pub(super) fn current_layout(
+    group: &StreamsGroup,
+    topology: &Topology,
+    image: &Image,
+) -> Result<CachedLayout, GroupError> {
     let metadata_offset = image.offset();
-    let metadata_hash = match &group.laid {
-        Some(laid) if laid.metadata_offset == metadata_offset => laid.metadata_hash,
+    let metadata_hash = match &group.cached_layout {
+        Some(cached) if cached.metadata_offset == metadata_offset => cached.metadata_hash,
         _ => metadata_hash(topology.required_topics(), image),
     };
-    let layout = match &group.laid {
-        Some(laid) if laid.metadata_hash == metadata_hash => Arc::clone(&laid.layout),
+    let layout = match &group.cached_layout {
+        Some(cached) if cached.metadata_hash == metadata_hash => Arc::clone(&cached.layout),
         _ => Arc::new(Layout::new(topology, image)?),
     };
     Ok(CachedLayout {
@@ -43,29 +47,30 @@ pub(super) fn lay_out(group: &StreamsGroup, topology: &Topology, image: &Image) 
     })
 }
 
-/// Begins the next epoch if a member has changed, or topics or settings are not what they were.
-pub(super) fn follow(
+/// Bumps the group epoch if `needs_bump` is set, or the topics or settings have changed.
+pub(super) fn maybe_bump_epoch(
     group: &mut StreamsGroup,
-    laid: CachedLayout,
-    has_other_member: bool,
+    cached: CachedLayout,
+    needs_bump: bool,
     image: &Image,
     runtime: &mut Runtime,
 ) {
-    let ready = group.topology().filter(|_| laid.layout.is_ready());
-    let now = Epoch {
+    let ready = group.topology().filter(|_| cached.layout.is_ready());
+    let current = Epoch {
         number: group.epoch().number,
-        metadata_hash: laid.metadata_hash,
+        metadata_hash: cached.metadata_hash,
         ready_topology: ready.map(|topology| topology.epoch()),
         standby_replicas: Some(runtime.config.streams.standby_replicas(&group.id, image)),
     };
-    group.laid = Some(laid);
-    if has_other_member || now != group.epoch() {
-        next_epoch(group, now, runtime);
+    group.cached_layout = Some(cached);
+    if needs_bump || current != group.epoch() {
+        bump_epoch(group, current, runtime);
     }
 }
 
-/// Makes the targets of the group's epoch, unless it has them; or says why they have to wait. A group that is not ready has no tasks.
-pub(super) fn assign(
+/// Computes the target assignment for the group epoch unless it is current, or returns why it is delayed. A group that
+/// is not ready gets no tasks.
+pub(super) fn update_targets(
     group: &mut StreamsGroup,
     topology: &Topology,
     layout: &Layout,
@@ -73,7 +78,7 @@ pub(super) fn assign(
     runtime: &Runtime,
 ) -> Result<(), &'static str> {
     let epoch = group.epoch();
-    if runtime.now.monotonic_ms < group.passing.delayed_until_ms {
+    if runtime.now.monotonic_ms < group.transient.delayed_until_ms {
         return Err("Assignment is delayed by group.streams.initial.rebalance.delay.ms.");
     } else if group.target_epoch() == epoch.number {
         return Ok(());
@@ -83,30 +88,30 @@ pub(super) fn assign(
         return Err("Assignment is delayed by group.streams.assignment.interval.ms.");
     }
     let work = layout.tasks.iter().zip(topology.subtopologies());
-    let work = work.map(|(&tasks, subtopology)| Work {
+    let work = work.map(|(&tasks, subtopology)| SubtopologySpec {
         tasks,
         has_state: !subtopology.state_changelog_topics.is_empty(),
     });
-    let work: Vec<Work> = work.collect();
+    let work: Vec<SubtopologySpec> = work.collect();
     let states: Vec<_> = group
         .members()
         .map(|member| with_local_state(member, topology))
         .collect();
-    let seats = group.members().zip(&states).map(|(member, before)| AssignorMember {
+    let specs = group.members().zip(&states).map(|(member, previous)| AssignorMember {
         process_id: &member.profile.process_id,
-        before,
+        previous,
     });
-    let seats: Vec<AssignorMember<'_>> = seats.collect();
-    let processes: BTreeSet<&str> = seats.iter().map(|seat| seat.process_id).collect();
+    let specs: Vec<AssignorMember<'_>> = specs.collect();
+    let processes: BTreeSet<&str> = specs.iter().map(|spec| spec.process_id).collect();
     let replicas = usize::try_from(epoch.standby_replicas.unwrap_or(0)).unwrap_or(0);
     let replicas = replicas.min(processes.len().saturating_sub(1));
-    let copies = |it: &Work| it.tasks as usize * (1 + usize::from(it.has_state) * replicas);
-    let before: usize = group.members().map(|member| member.target.len()).sum();
-    let more = work.iter().map(copies).sum::<usize>().saturating_sub(before);
-    if more > 0 && !runtime.config.member_memory.has_room(more * TASK_BYTES) {
+    let copies = |it: &SubtopologySpec| it.tasks as usize * (1 + usize::from(it.has_state) * replicas);
+    let previous: usize = group.members().map(|member| member.target.len()).sum();
+    let added = work.iter().map(copies).sum::<usize>().saturating_sub(previous);
+    if added > 0 && !runtime.config.member_memory.fits(added * TASK_BYTES) {
         return Err("Cannot assign tasks: the limit weir.max.group.memory.bytes is reached.");
     }
-    let targets = group.members().zip(assignor::assign(&seats, &work, replicas));
+    let targets = group.members().zip(assignor::assign(&specs, &work, replicas));
     let changed = targets.filter(|(member, target)| member.target != *target);
     let changed: Vec<_> = changed
         .map(|(member, target)| (Arc::clone(&member.id), target))
@@ -137,24 +142,29 @@ fn with_local_state<'a>(member: &'a Member, topology: &Topology) -> Cow<'a, Task
     tasks
 }
 
-/// Takes a member's next step; true where it is assigned other tasks by that.
-pub(super) fn step(group: &mut StreamsGroup, member_id: &str, owned: Option<&Tasks>, runtime: &mut Runtime) -> bool {
+/// Moves a member one step towards its target assignment. Returns whether its assigned tasks changed.
+pub(super) fn reconcile_member(
+    group: &mut StreamsGroup,
+    member_id: &str,
+    owned: Option<&Tasks>,
+    runtime: &mut Runtime,
+) -> bool {
     let Some(member) = group.member(member_id) else {
         return false;
     };
-    let Some(next) = reconcile::next(group, member, owned) else {
+    let Some(next) = reconcile::next_assignment(group, member, owned) else {
         return false;
     };
-    let has_other_tasks = next.assigned != member.current.assigned;
+    let assignment_changed = next.assigned != member.current.assigned;
     group.set_current(member_id, next);
     if let Some(member) = group.member_mut(member_id) {
         member.deadlines.clear(DeadlineKind::Revoke);
-        await_revocation(member, runtime);
+        update_revoke_deadline(member, runtime);
     }
-    has_other_tasks
+    assignment_changed
 }
 
-/// Takes a member out, and begins the next epoch.
+/// Removes a member and bumps the group epoch.
 pub(super) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: &mut Runtime) {
     let Some(member) = group.remove(member_id, runtime) else {
         return;
@@ -162,31 +172,31 @@ pub(super) fn remove_member(group: &mut StreamsGroup, member_id: &str, runtime: 
     if member.profile.endpoint.is_some() {
         endpoints_changed(group);
     }
-    next_epoch(group, group.epoch(), runtime);
+    bump_epoch(group, group.epoch(), runtime);
     if group.size() == 0 {
-        group.set_target_epoch(TargetEpoch::of_empty_group(group.epoch().number));
+        group.set_target_epoch(TargetEpoch::for_empty_group(group.epoch().number));
     }
 }
 
-/// All members are to hear again which partitions are behind which endpoint.
+/// Bumps the endpoint information epoch, so that all members receive the endpoint-to-partition mapping again.
 pub(super) fn endpoints_changed(group: &mut StreamsGroup) {
-    // Clients begin with a negative one.
-    group.passing.endpoints_epoch = group.passing.endpoints_epoch.checked_add(1).unwrap_or(0);
+    // Wrap to 0, because clients start with a negative epoch.
+    group.transient.endpoints_epoch = group.transient.endpoints_epoch.checked_add(1).unwrap_or(0);
 }
 
-/// A member's timer has fired.
-pub(crate) fn deadline_passed(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
+/// Removes the member if it has missed a deadline.
+pub(crate) fn on_member_timer(group: &mut Group, member_id: &str, runtime: &mut Runtime) {
     let Kind::Streams(streams) = &mut group.kind else {
         return;
     };
     let member = streams.member_mut(member_id);
-    if member.is_some_and(|member| member.deadlines.has_missed_one(runtime)) {
+    if member.is_some_and(|member| member.deadlines.check_expired(runtime)) {
         remove_member(streams, member_id, runtime);
         group.write(Vec::new(), runtime);
     }
 }
 
-/// The group was made of its records: members that have no deadlines get them.
+/// Starts the members' missing deadlines after the group was rebuilt from its records.
 pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
     let timing = &runtime.config.streams.timing;
     let timeout_ms = timing.session_timeout_ms(&group.id, &runtime.image());
@@ -194,24 +204,24 @@ pub(crate) fn resume(group: &mut StreamsGroup, runtime: &mut Runtime) {
         member
             .deadlines
             .set_once(DeadlineKind::Heartbeat, millis(timeout_ms), runtime);
-        await_revocation(member, runtime);
+        update_revoke_deadline(member, runtime);
     }
-    // It is not stored, and must not be one that a member has heard before: the clock gives one far from those.
-    group.passing.endpoints_epoch = match group.passing.endpoints_epoch {
+    // The endpoint epoch is not persisted and must differ from any that a member has seen, so derive it from the clock.
+    group.transient.endpoints_epoch = match group.transient.endpoints_epoch {
         0 => runtime.now.wall_ms.wrapping_mul(64).rem_euclid(i32::MAX.into()) as i32,
         known => known,
     };
     endpoints_changed(group);
 }
 
-fn next_epoch(group: &mut StreamsGroup, like: Epoch, runtime: &mut Runtime) {
+fn bump_epoch(group: &mut StreamsGroup, template: Epoch, runtime: &mut Runtime) {
     let number = epoch_after(group.epoch().number);
-    group.set_epoch(Epoch { number, ..like });
+    group.set_epoch(Epoch { number, ..template });
     runtime.counters.streams_epochs += 1;
 }
 
-fn await_revocation(member: &mut Member, runtime: &mut Runtime) {
-    if member.current.progress == Progress::Revoking {
+fn update_revoke_deadline(member: &mut Member, runtime: &mut Runtime) {
+    if member.current.state == MemberState::Revoking {
         let timeout_ms = millis(member.profile.rebalance_timeout_ms);
         member.deadlines.set_once(DeadlineKind::Revoke, timeout_ms, runtime);
     } else {

@@ -1,74 +1,80 @@
-//! A member's next step towards its target (Kafka: `CurrentAssignmentBuilder`).
+//! Reconciles a member's current assignment with its target (Kafka: `CurrentAssignmentBuilder`).
 //!
-//! First it gives up what is not its any more, and stays in its epoch until it says that it has. Then it gets the targets' epoch,
-//! and of its target what is free; the rest follows as others let go. A task changes its role in place, so that the
-//! member keeps its state open: an active task becomes a standby while it is revoked, and a standby stays until it can become active.
+//! The member first revokes the tasks that are not in its target, and stays in its epoch until it acknowledges that. It
+//! then moves to the target epoch and receives the free tasks of its target; the rest follow as other members release
+//! them. Roles change in place, so that state stores stay open: an active task becomes a standby during revocation, and
+//! a standby remains until it can become active.
 
 use storage::planted::{Bug, is_planted};
 
 use super::group::StreamsGroup;
-use super::member::{Current, Held, Member, Role, Task, Tasks};
-use crate::group::assigned::epochs::Progress;
+use super::member::{CurrentAssignment, Member, OwnedTasks, Role, Task, Tasks};
+use crate::group::assigned::epochs::MemberState;
 
-/// Where the member stands after this request; `None` where that is where it stood. `owned` is what it says that it has, if it does.
-pub(super) fn next(group: &StreamsGroup, member: &Member, owned: Option<&Tasks>) -> Option<Current> {
+/// Returns the member's assignment after this request; `None` if unchanged. `owned` has the tasks that the request
+/// reports, if any.
+pub(super) fn next_assignment(
+    group: &StreamsGroup,
+    member: &Member,
+    owned: Option<&Tasks>,
+) -> Option<CurrentAssignment> {
     let current = &member.current;
-    let may_own = |tasks: &Held| {
-        let if_unsaid = !is_planted(Bug::SilenceTakenForRevocation);
-        owned.map_or(if_unsaid, |owned| tasks.keys().any(|task| owned.contains(task)))
+    let may_own = |tasks: &OwnedTasks| {
+        let if_omitted = !is_planted(Bug::SilenceTakenForRevocation);
+        owned.map_or(if_omitted, |owned| tasks.keys().any(|task| owned.contains(task)))
     };
-    let epoch_while_revoking = match current.progress {
-        Progress::Stable if current.epoch == group.target_epoch() => return None,
-        Progress::Revoking if may_own(&current.revoking) => return None,
-        // There is more to give up only where there have been two targets since its epoch.
-        Progress::Revoking => current.epoch.saturating_add(1),
-        Progress::Stable | Progress::Waiting => current.epoch,
+    let epoch_while_revoking = match current.state {
+        MemberState::Stable if current.epoch == group.target_epoch() => return None,
+        MemberState::Revoking if may_own(&current.revoking) => return None,
+        // A second revocation is needed only if the target has changed twice since the member's epoch.
+        MemberState::Revoking => current.epoch.saturating_add(1),
+        MemberState::Stable | MemberState::Waiting => current.epoch,
     };
-    let held = current.assigned.iter().map(|(task, since)| (*task, *since));
-    // A standby that is to become active here is not revoked.
+    let tasks = current.assigned.iter().map(|(task, since)| (*task, *since));
+    // A standby that will be promoted on this member is not revoked.
     let stays = |&(role, task): &(Role, Task)| {
         member.target.contains(&(role, task)) || member.target.contains(&(Role::Active, task))
     };
-    let (mut assigned, revoking): (Held, Held) = held.partition(|(task, _)| stays(task));
-    let lacking = member.target.iter().filter(|it| !current.assigned.contains_key(it));
+    let (mut assigned, revoking): (OwnedTasks, OwnedTasks) = tasks.partition(|(task, _)| stays(task));
+    let missing = member.target.iter().filter(|it| !current.assigned.contains_key(it));
     if !revoking.is_empty() && may_own(&revoking) {
-        let demoted = lacking.filter(|&&(role, task)| {
+        let demoted = missing.filter(|&&(role, task)| {
             role == Role::Standby && revoking.contains_key(&(Role::Active, task)) && is_free(group, member, role, task)
         });
         assigned.extend(demoted.map(|&standby| (standby, 0)));
-        return Some(Current {
+        return Some(CurrentAssignment {
             epoch: epoch_while_revoking,
             previous_epoch: current.epoch,
-            progress: Progress::Revoking,
+            state: MemberState::Revoking,
             assigned,
             revoking,
         });
     }
     let epoch = group.target_epoch();
-    let mut progress = Progress::Stable;
-    for &(role, task) in lacking {
+    let mut state = MemberState::Stable;
+    for &(role, task) in missing {
         if is_free(group, member, role, task) {
             assigned.remove(&(Role::Standby, task));
             assigned.insert((role, task), if role == Role::Active { epoch } else { 0 });
         } else {
-            progress = Progress::Waiting;
+            state = MemberState::Waiting;
         }
     }
-    let next = Current {
+    let next_assignment = CurrentAssignment {
         epoch,
         previous_epoch: current.epoch,
-        progress,
+        state,
         assigned,
-        revoking: Held::new(),
+        revoking: OwnedTasks::new(),
     };
-    (next != *current).then_some(next)
+    (next_assignment != *current).then_some(next_assignment)
 }
 
-/// Whether the member can take a task in this role. Its own assignment of the task in the other role is no obstacle.
+/// Whether the member can take a task in this role. Owning the task in the other role does not prevent that.
 fn is_free(group: &StreamsGroup, member: &Member, role: Role, task: Task) -> bool {
-    let holders = group.holders(task);
-    let is_active_twice = role == Role::Active && holders.iter().any(|(held_as, _)| *held_as == Role::Active);
-    let in_process = holders
+    let owners = group.owners(task);
+    let is_active_twice = role == Role::Active && owners.iter().any(|(owned_as, _)| *owned_as == Role::Active);
+    let in_process = owners
         .iter()
         .filter(|(_, process_id)| *process_id == member.profile.process_id);
     let own = [Role::Active, Role::Standby].into_iter();

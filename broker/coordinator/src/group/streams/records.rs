@@ -3,7 +3,7 @@
 //! ```text
 //! key          i16 kind · group string · [member id string]
 //! Epoch        epoch i32 · hash of the topics i64 · tag 0: the topology's epoch, if it is ready i32 · tag 1: settings [key · value]
-//! TargetEpoch  epoch i32 · tag 0: when the targets were made i64
+//! TargetEpoch  epoch i32 · tag 0: assignment timestamp i64
 //! Topology     as in a heartbeat
 //! Member       instance id? · rack? · client id · client host · rebalance timeout i32 · epoch of its topology i32 · process id
 //!              · endpoint? · tags [key · value]
@@ -20,33 +20,33 @@ use client::DecodeError;
 use client::reader::Reader;
 use client::streams::{self as wire, Assignment, Field, KeyValue, TaskIds};
 
-use super::member::{Current, Held, Profile, Role, Task, Tasks};
+use super::member::{CurrentAssignment, OwnedTasks, Profile, Role, Task, Tasks};
 use super::topology::Topology;
-use crate::group::assigned::epochs::{Progress, TargetEpoch};
-use crate::group::records::{put_unsigned_varint, value};
+use crate::group::assigned::epochs::{MemberState, TargetEpoch};
+use crate::group::records::{encode_value, put_unsigned_varint};
 use crate::machine::RecordError;
 
 const VERSION: i16 = 0;
-/// The one setting that an assignment rests on.
+/// The only setting that affects the assignment.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
-/// Kafka 4.4 assigns no warm-up tasks; they are not read.
-const LISTS: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
+/// The role of each stored task list. The warm-up list is ignored, because Kafka 4.4 assigns no warm-up tasks.
+const LIST_ROLES: [Option<Role>; 3] = [Some(Role::Active), Some(Role::Standby), None];
 
 // The states of a member.
 const STABLE: i8 = 1;
 const REVOKING: i8 = 2;
 const WAITING: i8 = 3;
 
-/// Which of a streams group's records one is. Kafka wants tombstones in this order, and takes values in the opposite one.
+/// Identifies one record of a streams group. Kafka expects tombstones in this order, and values in reverse order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum StreamsPart {
-    /// StreamsGroupCurrentMemberAssignment: a member's epoch, and what it holds.
+    /// StreamsGroupCurrentMemberAssignment: a member's epoch and owned tasks.
     Current(Arc<str>),
-    /// StreamsGroupTargetAssignmentMember: what a member is to hold.
+    /// StreamsGroupTargetAssignmentMember: a member's target assignment.
     Target(Arc<str>),
-    /// StreamsGroupTargetAssignmentMetadata: for which epoch the targets were made, and when.
+    /// StreamsGroupTargetAssignmentMetadata: the epoch and timestamp of the target assignment.
     TargetEpoch,
-    /// StreamsGroupMemberMetadata: who a member is.
+    /// StreamsGroupMemberMetadata: a member's profile.
     Member(Arc<str>),
     /// StreamsGroupMetadata: the group's epoch.
     Epoch,
@@ -54,18 +54,18 @@ pub(crate) enum StreamsPart {
     Topology,
 }
 
-/// A group's epoch, and what held when it began.
+/// A group epoch, with the assignment inputs at its start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Epoch {
     pub(super) number: i32,
-    /// Of the topology's topics.
+    /// Hash of the metadata of the topology's topics.
     pub(super) metadata_hash: i64,
-    /// The topology's epoch, if its topics were as they have to be.
+    /// The topology epoch, if all its topics existed with valid partition counts.
     pub(super) ready_topology: Option<i32>,
     pub(super) standby_replicas: Option<i32>,
 }
 
-/// What a record says.
+/// A decoded value of a streams group record.
 #[derive(Debug)]
 pub(super) enum Value {
     Epoch(Epoch),
@@ -73,21 +73,21 @@ pub(super) enum Value {
     Topology(wire::Topology),
     Member(Profile),
     Target(Assignment),
-    Current(StoredCurrent),
+    Current(StoredAssignment),
 }
 
-/// A [`Current`] that names its subtopologies.
+/// The stored form of a [`CurrentAssignment`], with subtopology ids instead of indexes.
 #[derive(Debug)]
-pub(super) struct StoredCurrent {
+pub(super) struct StoredAssignment {
     epoch: i32,
     previous_epoch: i32,
     state: i8,
-    /// Assigned, then to be revoked: each list with the epochs of its tasks.
-    held: [Vec<(Role, TaskIds, Vec<i32>)>; 2],
+    /// The assigned tasks, then those pending revocation, each with their assignment epochs.
+    owned: [Vec<(Role, TaskIds, Vec<i32>)>; 2],
 }
 
 impl StreamsPart {
-    /// The kind in its key, and the member.
+    /// Returns the record type, and the member id if the key has one.
     pub(crate) fn kind(&self) -> (i16, Option<&Arc<str>>) {
         match self {
             Self::Epoch => (17, None),
@@ -99,13 +99,13 @@ impl StreamsPart {
         }
     }
 
-    /// Whether keys of this kind are of streams groups.
+    /// Whether this record type belongs to streams groups.
     pub(crate) fn has_kind(kind: i16) -> bool {
         matches!(kind, 17 | 19..=23)
     }
 
-    /// That of one of these kinds.
-    pub(crate) fn of_kind<E>(kind: i16, member: impl FnOnce() -> Result<Arc<str>, E>) -> Result<Self, E> {
+    /// Builds the key of a streams record type; `member` reads the member id.
+    pub(crate) fn from_kind<E>(kind: i16, member: impl FnOnce() -> Result<Arc<str>, E>) -> Result<Self, E> {
         Ok(match kind {
             17 => Self::Epoch,
             19 => Self::Member(member()?),
@@ -116,10 +116,10 @@ impl StreamsPart {
         })
     }
 
-    /// What a value of it says, for people.
+    /// Decodes a record's value for display.
     ///
     /// # Errors
-    /// The bytes are not a value of a known version.
+    /// The value is malformed or has an unknown version.
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<impl fmt::Display + use<>, RecordError> {
         Value::decode(self, &Bytes::copy_from_slice(bytes))
     }
@@ -141,7 +141,7 @@ impl fmt::Display for StreamsPart {
 impl Value {
     pub(super) fn decode(part: &StreamsPart, bytes: &Bytes) -> Result<Self, RecordError> {
         let record = "a streams group's value";
-        let damaged = |error| match error {
+        let to_error = |error| match error {
             DecodeError::Truncated { needed, left } => RecordError::Truncated {
                 field: record,
                 needed,
@@ -158,8 +158,8 @@ impl Value {
             },
         };
         let bytes = &mut bytes.clone();
-        match i16::read(bytes).map_err(damaged)? {
-            VERSION => Self::read(part, bytes).map_err(damaged),
+        match i16::read(bytes).map_err(to_error)? {
+            VERSION => Self::read(part, bytes).map_err(to_error),
             version => Err(RecordError::Version { record, version }),
         }
     }
@@ -169,7 +169,7 @@ impl Value {
             StreamsPart::Epoch => Self::Epoch(read_epoch(bytes)?),
             StreamsPart::TargetEpoch => Self::TargetEpoch(TargetEpoch {
                 number: Field::read(bytes)?,
-                made_ms: tagged(read_tags(bytes)?[0].take())?.unwrap_or(0),
+                computed_ms: decode_tagged(read_tags(bytes)?[0].take())?.unwrap_or(0),
             }),
             StreamsPart::Topology => Self::Topology(Field::read(bytes)?),
             StreamsPart::Member(_) => Self::Member(Profile {
@@ -184,11 +184,11 @@ impl Value {
                 tags: Field::read(bytes)?,
             }),
             StreamsPart::Target(_) => Self::Target(Field::read(bytes)?),
-            StreamsPart::Current(_) => Self::Current(StoredCurrent {
+            StreamsPart::Current(_) => Self::Current(StoredAssignment {
                 epoch: Field::read(bytes)?,
                 previous_epoch: Field::read(bytes)?,
                 state: Field::read(bytes)?,
-                held: [read_held(bytes)?, read_held(bytes)?],
+                owned: [read_task_lists(bytes)?, read_task_lists(bytes)?],
             }),
         })
     }
@@ -196,7 +196,7 @@ impl Value {
 
 impl fmt::Display for Value {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let listed = |role: Role, it: &TaskIds| format!("{role:?} {:?} {:?}", it.subtopology_id, it.partitions);
+        let format_tasks = |role: Role, it: &TaskIds| format!("{role:?} {:?} {:?}", it.subtopology_id, it.partitions);
         match self {
             Self::Epoch(it) => {
                 let ready = if it.ready_topology.is_some() { "" } else { "not " };
@@ -220,13 +220,13 @@ impl fmt::Display for Value {
                 it.client_id, it.client_host, it.process_id, it.rebalance_timeout_ms
             ),
             Self::Target(it) => {
-                let active = it.active_tasks.iter().map(|it| listed(Role::Active, it));
-                let standby = it.standby_tasks.iter().map(|it| listed(Role::Standby, it));
+                let active = it.active_tasks.iter().map(|it| format_tasks(Role::Active, it));
+                let standby = it.standby_tasks.iter().map(|it| format_tasks(Role::Standby, it));
                 write!(out, "{{{}}}", active.chain(standby).collect::<Vec<_>>().join(", "))
             }
             Self::Current(it) => {
-                let [assigned, revoking] = it.held.each_ref().map(|held| {
-                    let lists = held.iter().map(|(role, list, _)| listed(*role, list));
+                let [assigned, revoking] = it.owned.each_ref().map(|owned| {
+                    let lists = owned.iter().map(|(role, list, _)| format_tasks(*role, list));
                     lists.collect::<Vec<_>>().join(", ")
                 });
                 write!(out, "epoch {} after {}, ", it.epoch, it.previous_epoch)?;
@@ -236,55 +236,55 @@ impl fmt::Display for Value {
     }
 }
 
-impl StoredCurrent {
-    /// Without the tasks of subtopologies that this topology lacks.
-    pub(super) fn within(&self, topology: &Topology) -> Current {
-        let [assigned, revoking] = self.held.each_ref().map(|lists| {
-            let mut held = Held::new();
+impl StoredAssignment {
+    /// Resolves the subtopology ids, dropping tasks that are not in `topology`.
+    pub(super) fn resolve(&self, topology: &Topology) -> CurrentAssignment {
+        let [assigned, revoking] = self.owned.each_ref().map(|lists| {
+            let mut owned = OwnedTasks::new();
             for (role, list, epochs) in lists {
                 // Before Kafka 4.2 tasks had no epochs of their own.
-                let unsaid = if *role == Role::Active { self.epoch } else { 0 };
-                let epochs = epochs.iter().copied().chain(std::iter::repeat(unsaid));
+                let default_epoch = if *role == Role::Active { self.epoch } else { 0 };
+                let epochs = epochs.iter().copied().chain(std::iter::repeat(default_epoch));
                 let tasks = topology.tasks(std::slice::from_ref(list)).zip(epochs);
-                let tasks = tasks.filter(|(task, _)| topology.knows(*task));
-                held.extend(tasks.map(|(task, epoch)| ((*role, task), epoch)));
+                let tasks = tasks.filter(|(task, _)| topology.contains(*task));
+                owned.extend(tasks.map(|(task, epoch)| ((*role, task), epoch)));
             }
-            held
+            owned
         });
-        // From a state of a later Kafka the member goes on by what it holds.
-        let progress = match self.state {
-            _ if !revoking.is_empty() => Progress::Revoking,
-            STABLE => Progress::Stable,
-            _ => Progress::Waiting,
+        // For an unknown state of a newer Kafka version, derive the state from the member's tasks.
+        let state = match self.state {
+            _ if !revoking.is_empty() => MemberState::Revoking,
+            STABLE => MemberState::Stable,
+            _ => MemberState::Waiting,
         };
-        Current {
+        CurrentAssignment {
             epoch: self.epoch,
             previous_epoch: self.previous_epoch,
-            progress,
+            state,
             assigned,
             revoking,
         }
     }
 }
 
-/// A stored target, without the tasks of subtopologies that this topology lacks.
-pub(super) fn target_of(stored: &Assignment, topology: &Topology) -> Tasks {
+/// Resolves a stored target assignment, dropping tasks that are not in `topology`.
+pub(super) fn resolve_target(stored: &Assignment, topology: &Topology) -> Tasks {
     let active = topology.tasks(&stored.active_tasks).map(|task| (Role::Active, task));
     let standby = topology.tasks(&stored.standby_tasks).map(|task| (Role::Standby, task));
-    active.chain(standby).filter(|it| topology.knows(it.1)).collect()
+    active.chain(standby).filter(|it| topology.contains(it.1)).collect()
 }
 
-/// Tasks as they are described, and as a target is stored.
+/// Converts tasks to the form used in describe responses and target assignment records.
 pub(super) fn assignment<'a>(tasks: impl Iterator<Item = &'a (Role, Task)> + Clone, topology: &Topology) -> Assignment {
     Assignment {
-        active_tasks: topology.lists(tasks.clone(), Role::Active),
-        standby_tasks: topology.lists(tasks, Role::Standby),
+        active_tasks: topology.task_ids(tasks.clone(), Role::Active),
+        standby_tasks: topology.task_ids(tasks, Role::Standby),
         warmup_tasks: Vec::new(),
     }
 }
 
 pub(super) fn topology_value(topology: &Topology) -> Bytes {
-    value(|out| topology.said().write(out))
+    encode_value(|out| topology.spec().write(out))
 }
 
 pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
@@ -292,7 +292,7 @@ pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
         let (key, value) = (STANDBY_REPLICAS.into(), replicas.to_string().into());
         vec![KeyValue { key, value }]
     });
-    value(|out| {
+    encode_value(|out| {
         epoch.number.write(out);
         epoch.metadata_hash.write(out);
         out.put_u8(u8::from(epoch.ready_topology.is_some()) + u8::from(settings.is_some()));
@@ -302,7 +302,7 @@ pub(super) fn epoch_value(epoch: &Epoch) -> Bytes {
 }
 
 pub(super) fn member_value(profile: &Profile) -> Bytes {
-    value(|out| {
+    encode_value(|out| {
         profile.instance_id.write(out);
         profile.rack_id.write(out);
         profile.client_id.write(out);
@@ -317,22 +317,22 @@ pub(super) fn member_value(profile: &Profile) -> Bytes {
 }
 
 pub(super) fn target_value(target: &Tasks, topology: &Topology) -> Bytes {
-    value(|out| assignment(target.iter(), topology).write(out))
+    encode_value(|out| assignment(target.iter(), topology).write(out))
 }
 
-pub(super) fn current_value(current: &Current, topology: &Topology) -> Bytes {
-    value(|out| {
+pub(super) fn current_value(current: &CurrentAssignment, topology: &Topology) -> Bytes {
+    encode_value(|out| {
         current.epoch.write(out);
         current.previous_epoch.write(out);
-        out.put_i8(match current.progress {
-            Progress::Stable => STABLE,
-            Progress::Revoking => REVOKING,
-            Progress::Waiting => WAITING,
+        out.put_i8(match current.state {
+            MemberState::Stable => STABLE,
+            MemberState::Revoking => REVOKING,
+            MemberState::Waiting => WAITING,
         });
-        for held in [&current.assigned, &current.revoking] {
-            let active = topology.lists(held.keys(), Role::Active);
+        for owned in [&current.assigned, &current.revoking] {
+            let active = topology.task_ids(owned.keys(), Role::Active);
             // Active tasks come first.
-            let mut epochs = held.values().copied();
+            let mut epochs = owned.values().copied();
             put_unsigned_varint(out, active.len() as u32 + 1);
             for list in &active {
                 list.subtopology_id.write(out);
@@ -340,7 +340,7 @@ pub(super) fn current_value(current: &Current, topology: &Topology) -> Bytes {
                 out.put_u8(1);
                 put_tagged(out, 0, &epochs.by_ref().take(list.partitions.len()).collect::<Vec<_>>());
             }
-            topology.lists(held.keys(), Role::Standby).write(out);
+            topology.task_ids(owned.keys(), Role::Standby).write(out);
             Vec::<TaskIds>::new().write(out);
         }
         out.put_u8(0);
@@ -353,7 +353,7 @@ fn put_tagged(out: &mut BytesMut, tag: u8, field: &impl Field) {
     field.write(out);
 }
 
-/// Takes the tagged fields at the end of a structure; returns those of the tags 0 and 1.
+/// Reads the tagged fields at the end of a structure, and returns tags 0 and 1.
 fn read_tags(bytes: &mut Bytes) -> Result<[Option<Bytes>; 2], DecodeError> {
     let varint = |bytes: &mut Bytes| Reader::new(bytes, true).unsigned_varint().map(|it| it as usize);
     let mut known = [None, None];
@@ -370,32 +370,32 @@ fn read_tags(bytes: &mut Bytes) -> Result<[Option<Bytes>; 2], DecodeError> {
     Ok(known)
 }
 
-fn tagged<T: Field>(field: Option<Bytes>) -> Result<Option<T>, DecodeError> {
+fn decode_tagged<T: Field>(field: Option<Bytes>) -> Result<Option<T>, DecodeError> {
     field.map(|mut field| T::read(&mut field)).transpose()
 }
 
 fn read_epoch(bytes: &mut Bytes) -> Result<Epoch, DecodeError> {
     let (number, metadata_hash) = (Field::read(bytes)?, Field::read(bytes)?);
     let [ready, settings] = read_tags(bytes)?;
-    let settings: Vec<KeyValue> = tagged::<Option<_>>(settings)?.flatten().unwrap_or_default();
+    let settings: Vec<KeyValue> = decode_tagged::<Option<_>>(settings)?.flatten().unwrap_or_default();
     let replicas = settings.iter().find(|setting| *setting.key == *STANDBY_REPLICAS);
     Ok(Epoch {
         number,
         metadata_hash,
-        ready_topology: tagged(ready)?.filter(|epoch: &i32| *epoch >= 0),
+        ready_topology: decode_tagged(ready)?.filter(|epoch: &i32| *epoch >= 0),
         standby_replicas: replicas.and_then(|setting| setting.value.parse().ok()),
     })
 }
 
-fn read_held(bytes: &mut Bytes) -> Result<Vec<(Role, TaskIds, Vec<i32>)>, DecodeError> {
+fn read_task_lists(bytes: &mut Bytes) -> Result<Vec<(Role, TaskIds, Vec<i32>)>, DecodeError> {
     let mut lists = Vec::new();
-    for role in LISTS {
+    for role in LIST_ROLES {
         for _ in 0..Reader::new(bytes, true).count(1)? {
             let list = TaskIds {
                 subtopology_id: Field::read(bytes)?,
                 partitions: Field::read(bytes)?,
             };
-            let epochs = tagged::<Option<Vec<i32>>>(read_tags(bytes)?[0].take())?.flatten();
+            let epochs = decode_tagged::<Option<Vec<i32>>>(read_tags(bytes)?[0].take())?.flatten();
             lists.extend(role.map(|role| (role, list, epochs.unwrap_or_default())));
         }
     }

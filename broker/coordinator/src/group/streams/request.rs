@@ -1,4 +1,4 @@
-//! What is asked of a StreamsGroupHeartbeat by itself, and what it says of its member.
+//! Stateless validation of a StreamsGroupHeartbeat, and extraction of its member's profile and tasks.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,38 +8,38 @@ use kafka_protocol::ResponseError;
 
 use super::member::{Profile, Role, Tasks};
 use super::topology::{self, Topology};
-use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH};
+use crate::group::assigned::epochs::{JOINING_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::group::assigned::heartbeat::{NO_TIMEOUT, is_blank};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Client;
 use crate::group::shard::are_storable;
 
-/// A heartbeat that makes sense by itself. Checking needs no coordinator, and no lock.
+/// A heartbeat that has passed the stateless validation, which needs no coordinator lock.
 #[derive(Debug)]
 pub struct CheckedStreamsHeartbeat<'a> {
     pub(super) request: &'a StreamsGroupHeartbeatRequest,
     pub(super) client: Client<'a>,
-    /// Of a member that joins, with what it takes.
+    /// A joining member's topology, and its approximate size in memory.
     pub(super) topology: Option<(Arc<Topology>, usize)>,
-    /// In order, each key once.
+    /// Sorted and deduplicated by key.
     tags: Option<Vec<KeyValue>>,
-    /// The task offsets and the task end offsets: in order, each task once.
+    /// The task offsets and the task end offsets, each sorted by task.
     pub(super) offsets: [Option<Vec<TaskOffset>>; 2],
 }
 
 impl<'a> CheckedStreamsHeartbeat<'a> {
-    /// Checks a request.
+    /// Validates a request.
     ///
     /// # Errors
     /// INVALID_REQUEST, STREAMS_INVALID_TOPOLOGY.
     pub fn new(request: &'a StreamsGroupHeartbeatRequest, client: Client<'a>) -> Result<Self, GroupError> {
-        let said = request.topology.as_ref();
-        let invalid = |why| Err(GroupError::new(ResponseError::StreamsInvalidTopology, why));
-        if let Some(fault) = said.and_then(topology::fault_of_names) {
+        let sent = request.topology.as_ref();
+        let invalid = |reason| Err(GroupError::new(ResponseError::StreamsInvalidTopology, reason));
+        if let Some(fault) = sent.and_then(topology::topic_name_error) {
             return invalid(fault);
-        } else if let Some(fault) = unserved(request).or_else(|| fault(request, client)) {
+        } else if let Some(fault) = unsupported_feature(request).or_else(|| validation_error(request, client)) {
             return Err(GroupError::new(ResponseError::InvalidRequest, fault));
-        } else if let Some(fault) = said.and_then(topology::fault) {
+        } else if let Some(fault) = sent.and_then(topology::validation_error) {
             return invalid(fault);
         }
         let tags = request.client_tags.as_ref().map(|tags| {
@@ -62,12 +62,12 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
             offsets,
             request,
             client,
-            topology: said.map(|said| (Arc::new(Topology::new(said.clone())), topology::bytes(said))),
+            topology: sent.map(|sent| (Arc::new(Topology::new(sent.clone())), topology::bytes(sent))),
             tags,
         })
     }
 
-    /// How many tasks the member says that it has.
+    /// Number of tasks that the member reports as owned.
     pub(super) fn owned_count(&self) -> usize {
         let lists = [
             &self.request.active_tasks,
@@ -78,7 +78,7 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
         lists.map(|list| list.partitions.len()).sum()
     }
 
-    /// Which they are, if it says so.
+    /// Returns the tasks that the member reports as owned; `None` if the request omits them.
     pub(super) fn owned(&self, topology: &Topology) -> Option<Tasks> {
         let active = topology.tasks(self.request.active_tasks.as_ref()?);
         let standby = topology.tasks(self.request.standby_tasks.as_ref()?);
@@ -86,14 +86,14 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
         Some(active.chain(standby.map(|task| (Role::Standby, task))).collect())
     }
 
-    /// The member's profile with what the request says.
-    pub(super) fn profile(&self, before: &Profile) -> Profile {
+    /// Returns `before` updated with the request's fields.
+    pub(super) fn updated_profile(&self, before: &Profile) -> Profile {
         let request = self.request;
-        let same_or = |before: &Arc<str>, said: &str| match **before == *said {
+        let same_or = |before: &Arc<str>, sent: &str| match **before == *sent {
             true => Arc::clone(before),
-            false => said.into(),
+            false => sent.into(),
         };
-        // A member that joins has the endpoint that it names, or none.
+        // A joining member does not inherit the previous endpoint.
         let kept_endpoint = before
             .endpoint
             .as_ref()
@@ -115,17 +115,17 @@ impl<'a> CheckedStreamsHeartbeat<'a> {
     }
 }
 
-/// What the protocol has fields for, and Kafka 4.4 does not serve either.
-fn unserved(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
+/// Returns an error message if the request uses a protocol feature that Kafka 4.4 does not implement either.
+fn unsupported_feature(request: &StreamsGroupHeartbeatRequest) -> Option<&'static str> {
     let mut subtopologies = request.topology.iter().flat_map(|it| &it.subtopologies);
     let has_regex = subtopologies.any(|it| !it.source_topic_regex.is_empty());
     has_regex.then_some("Streams groups do not support regular expressions for source topics.")
 }
 
-/// Why a request is no valid one.
-fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
+/// Returns the reason if the request is invalid.
+fn validation_error(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&'static str> {
     let lists: [&Option<Vec<TaskIds>>; 3] = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
-    let said = lists.iter().filter(|list| list.is_some()).count();
+    let sent = lists.iter().filter(|list| list.is_some()).count();
     let are_empty = lists.iter().all(|list| list.as_ref().is_some_and(Vec::is_empty));
     Some(match request.member_epoch {
         _ if is_blank(&request.member_id) => "The member id is empty.",
@@ -135,7 +135,7 @@ fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&
         _ if !are_storable([&*request.group_id, &*request.member_id, client.id, client.host]) => {
             "A name is longer than 32767 bytes."
         }
-        // Each member is told the hosts of all.
+        // Limited because every member receives the hosts of all members.
         _ if request.user_endpoint.as_ref().is_some_and(|it| it.host.len() > 255) => {
             "The host in application.server is longer than 255 bytes."
         }
@@ -145,9 +145,11 @@ fn fault(request: &StreamsGroupHeartbeatRequest, client: Client<'_>) -> Option<&
         JOINING_EPOCH if !are_empty => "A joining member must send empty task lists.",
         JOINING_EPOCH if request.topology.is_none() => "A joining member must send its topology.",
         JOINING_EPOCH => return None,
-        AWAY_EPOCH if request.instance_id.is_none() => "Only a member with an instance id can leave with epoch -2.",
-        ..AWAY_EPOCH => "The member epoch must be at least -2.",
-        _ if said != 0 && said != lists.len() => "A member must send all three task lists, or none.",
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
+            "Only a member with an instance id can leave with epoch -2."
+        }
+        ..STATIC_LEAVE_EPOCH => "The member epoch must be at least -2.",
+        _ if sent != 0 && sent != lists.len() => "A member must send all three task lists, or none.",
         _ if request.topology.is_some() => "Only a joining member may send a topology.",
         _ => return None,
     })

@@ -1,5 +1,5 @@
-//! Static members of a streams group (`group.instance.id`): one that leaves with epoch −2 keeps its tasks until its session ends, and
-//! the next member with its instance id takes them over.
+//! Static members of a streams group (`group.instance.id`). A member that leaves with epoch −2 keeps its tasks until
+//! its session expires, and the next member with its instance id takes them over.
 //!
 //! Invariants: no two members have the same instance id; tasks pass to another member id only after their owner has left.
 
@@ -9,24 +9,24 @@ use kafka_protocol::ResponseError;
 use storage::planted::Defect;
 
 use super::group::StreamsGroup;
-use super::member::{Current, Held, Member, Profile};
+use super::member::{CurrentAssignment, Member, OwnedTasks, Profile};
 use crate::group::assigned::deadlines::DeadlineKind;
-use crate::group::assigned::epochs::{AWAY_EPOCH, JOINING_EPOCH, Progress};
+use crate::group::assigned::epochs::{JOINING_EPOCH, MemberState, STATIC_LEAVE_EPOCH};
 use crate::group::group_error::GroupError;
 use crate::group::runtime::Runtime;
 
-/// The member that a request names. Takes time in the number of members only if its ids do not match.
-pub(super) fn identify<'a>(
+/// Finds the member that a request names. Scans all members only if the member id and instance id do not match.
+pub(super) fn find_member<'a>(
     group: &'a StreamsGroup,
     member_id: &str,
     instance_id: Option<&str>,
 ) -> Result<&'a Member, GroupError> {
     let member = group.member(member_id);
     let Some(instance_id) = instance_id else {
-        return member.ok_or_else(|| GroupError::no_member(&group.id, member_id));
+        return member.ok_or_else(|| GroupError::unknown_member(&group.id, member_id));
     };
     let member = member.filter(|member| member.profile.instance_id.as_deref() == Some(instance_id));
-    member.ok_or_else(|| match holder(group, instance_id) {
+    member.ok_or_else(|| match find_by_instance_id(group, instance_id) {
         Some(holder) => {
             let message = format!("The instance id belongs to member {}.", holder.id);
             GroupError::new(ResponseError::FencedInstanceId, message)
@@ -35,13 +35,13 @@ pub(super) fn identify<'a>(
     })
 }
 
-/// The member whose place a joining member with this instance id takes.
+/// Returns the member that a joining member with this instance id replaces.
 ///
 /// # Errors
 /// UNRELEASED_INSTANCE_ID: that member has not left.
 pub(super) fn predecessor<'a>(group: &'a StreamsGroup, instance_id: &str) -> Result<Option<&'a Member>, GroupError> {
-    match holder(group, instance_id) {
-        Some(holder) if holder.current.epoch != AWAY_EPOCH => {
+    match find_by_instance_id(group, instance_id) {
+        Some(holder) if holder.current.epoch != STATIC_LEAVE_EPOCH => {
             let message = format!("The instance id is still in use by member {}.", holder.id);
             Err(GroupError::new(ResponseError::UnreleasedInstanceId, message))
         }
@@ -55,23 +55,23 @@ pub(super) fn affects_assignment(before: &Profile, after: &Profile) -> bool {
         != (after.topology_epoch, &after.rack_id, &after.process_id, &after.tags)
 }
 
-/// A member leaves, and its place stays open.
+/// Marks a static member as temporarily absent. It keeps its assigned tasks.
 pub(super) fn leave(group: &mut StreamsGroup, member_id: &str) {
     let Some(member) = group.member_mut(member_id) else {
         return;
     };
     member.deadlines.clear(DeadlineKind::Revoke);
     let current = &member.current;
-    let away = Current {
-        epoch: AWAY_EPOCH,
+    let away = CurrentAssignment {
+        epoch: STATIC_LEAVE_EPOCH,
         previous_epoch: current.previous_epoch,
-        progress: match current.progress {
-            Progress::Revoking => Progress::Waiting,
+        state: match current.state {
+            MemberState::Revoking => MemberState::Waiting,
             progress => progress,
         },
-        // Its successor begins at epoch 0, and may commit for these tasks from then on.
+        // The replacement member starts at epoch 0, and must be able to commit for these tasks.
         assigned: current.assigned.keys().map(|task| (*task, JOINING_EPOCH)).collect(),
-        revoking: Held::new(),
+        revoking: OwnedTasks::new(),
     };
     group.set_current(member_id, away);
 }
@@ -82,7 +82,7 @@ pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predeces
         return;
     };
     let target = before.target.clone();
-    let current = Current {
+    let current = CurrentAssignment {
         epoch: JOINING_EPOCH,
         previous_epoch: JOINING_EPOCH,
         ..before.current.clone()
@@ -94,7 +94,7 @@ pub(super) fn take_over(group: &mut StreamsGroup, member_id: &Arc<str>, predeces
     group.set_current(member_id, current);
 }
 
-fn holder<'a>(group: &'a StreamsGroup, instance_id: &str) -> Option<&'a Member> {
+fn find_by_instance_id<'a>(group: &'a StreamsGroup, instance_id: &str) -> Option<&'a Member> {
     group
         .members()
         .find(|member| member.profile.instance_id.as_deref() == Some(instance_id))

@@ -1,4 +1,4 @@
-//! The assignor and the records by themselves. Whole groups are in `group/tests/streams`.
+//! Unit tests of the assignor and the record formats. Tests of whole groups are in `group/tests/streams`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,17 +7,17 @@ use client::streams::{self as wire, Subtopology};
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 
-use super::assignor::{AssignorMember, Work, assign};
-use super::member::{Current, Role, Task, Tasks};
+use super::assignor::{AssignorMember, SubtopologySpec, assign};
+use super::member::{CurrentAssignment, Role, Task, Tasks};
 use super::records::{self, Epoch, StreamsPart, Value};
 use super::topology::Topology;
-use crate::group::assigned::epochs::Progress;
+use crate::group::assigned::epochs::MemberState;
 
-fn assigned(members: &[(String, Tasks)], work: &[Work], replicas: usize) -> Vec<Tasks> {
-    let seats = members
+fn run_assignor(members: &[(String, Tasks)], work: &[SubtopologySpec], replicas: usize) -> Vec<Tasks> {
+    let specs = members
         .iter()
-        .map(|(process_id, before)| AssignorMember { process_id, before });
-    assign(&seats.collect::<Vec<_>>(), work, replicas)
+        .map(|(process_id, previous)| AssignorMember { process_id, previous });
+    assign(&specs.collect::<Vec<_>>(), work, replicas)
 }
 
 fn active(tasks: &Tasks) -> BTreeSet<Task> {
@@ -29,14 +29,14 @@ fn task(role: Role, subtopology: usize, partition: i32) -> (Role, Task) {
 }
 
 #[test]
-fn assignments_are_whole_even_and_move_as_little_as_can_be() {
+fn assignment_is_complete_balanced_and_sticky() {
     for seed in 0..200 {
         let mut random = StdRng::seed_from_u64(seed);
-        let work = (0..random.random_range(1..4)).map(|_| Work {
+        let work = (0..random.random_range(1..4)).map(|_| SubtopologySpec {
             tasks: random.random_range(1..9),
             has_state: random.random(),
         });
-        let work: Vec<Work> = work.collect();
+        let work: Vec<SubtopologySpec> = work.collect();
         let all: usize = work.iter().map(|it| it.tasks as usize).sum();
         let mut members: Vec<(String, Tasks)> = Vec::new();
         for _ in 0..12 {
@@ -45,7 +45,7 @@ fn assignments_are_whole_even_and_move_as_little_as_can_be() {
                 false => members.push((random.random_range(0..4).to_string(), Tasks::new())),
             }
             let replicas = random.random_range(0..3);
-            let targets = assigned(&members, &work, replicas);
+            let targets = run_assignor(&members, &work, replicas);
 
             let processes: BTreeSet<_> = members.iter().map(|it| &it.0).collect();
             let mut copies: BTreeMap<(Role, Task), usize> = BTreeMap::new();
@@ -56,10 +56,10 @@ fn assignments_are_whole_even_and_move_as_little_as_can_be() {
                     assert!(placed.insert((process, it.1)), "seed {seed}: twice in a process");
                 }
             }
-            for (place, it) in work.iter().enumerate() {
+            for (index, it) in work.iter().enumerate() {
                 let standbys = usize::from(it.has_state) * replicas.min(processes.len() - 1);
                 for partition in 0..it.tasks {
-                    let count = |role| copies.get(&task(role, place, partition)).copied().unwrap_or(0);
+                    let count = |role| copies.get(&task(role, index, partition)).copied().unwrap_or(0);
                     assert_eq!(
                         (count(Role::Active), count(Role::Standby)),
                         (1, standbys),
@@ -67,31 +67,31 @@ fn assignments_are_whole_even_and_move_as_little_as_can_be() {
                     );
                 }
             }
-            let (share, spare) = (all / members.len(), all % members.len());
-            let is_even = |target| (share..=share + 1).contains(&active(target).len());
+            let (quota, extras) = (all / members.len(), all % members.len());
+            let is_even = |target| (quota..=quota + 1).contains(&active(target).len());
             assert!(targets.iter().all(is_even), "seed {seed}");
             let had = || members.iter().map(|it| active(&it.1));
             let kept = had()
                 .zip(&targets)
                 .map(|(had, now)| had.intersection(&active(now)).count());
-            let most = had().map(|had| had.len().min(share)).sum::<usize>()
-                + had().filter(|had| had.len() > share).count().min(spare);
-            assert_eq!(kept.sum::<usize>(), most, "seed {seed}");
+            let max_kept = had().map(|had| had.len().min(quota)).sum::<usize>()
+                + had().filter(|had| had.len() > quota).count().min(extras);
+            assert_eq!(kept.sum::<usize>(), max_kept, "seed {seed}");
             members.iter_mut().zip(targets).for_each(|(it, target)| it.1 = target);
         }
     }
 }
 
 #[test]
-fn tasks_of_a_process_that_is_gone_go_to_their_standbys() {
-    let work = [Work {
+fn tasks_of_departed_process_move_to_their_standbys() {
+    let work = [SubtopologySpec {
         tasks: 6,
         has_state: true,
     }];
     let mut members = ["a", "b", "c"].map(|process| (process.to_owned(), Tasks::new()));
-    let targets = assigned(&members, &work, 2);
+    let targets = run_assignor(&members, &work, 2);
     members.iter_mut().zip(targets).for_each(|(it, target)| it.1 = target);
-    let again = assigned(&members, &work, 2);
+    let again = run_assignor(&members, &work, 2);
     assert!(again.iter().eq(members.iter().map(|it| &it.1)));
 
     let standby = |partition| task(Role::Standby, 0, partition);
@@ -99,7 +99,7 @@ fn tasks_of_a_process_that_is_gone_go_to_their_standbys() {
     let left = [("a", own([0, 1]), 5), ("b", own([2, 3]), 4)];
     let left = left.map(|(id, own, copy)| (id.to_owned(), own.into_iter().chain([standby(copy)]).collect()));
     let partitions = |target: &Tasks| active(target).iter().map(|it| it.partition).collect::<Vec<_>>();
-    let targets = assigned(&left, &work, 1);
+    let targets = run_assignor(&left, &work, 1);
     assert_eq!(
         targets.iter().map(partitions).collect::<Vec<_>>(),
         [[0, 1, 5], [2, 3, 4]]
@@ -107,7 +107,7 @@ fn tasks_of_a_process_that_is_gone_go_to_their_standbys() {
 }
 
 #[test]
-fn records_have_the_bytes_of_kafkas_schemas() {
+fn records_match_kafka_schemas() {
     let epoch = Epoch {
         number: 2,
         metadata_hash: 3,
@@ -126,10 +126,10 @@ fn records_have_the_bytes_of_kafkas_schemas() {
         epoch: 0,
         subtopologies,
     });
-    let current = Current {
+    let current = CurrentAssignment {
         epoch: 5,
         previous_epoch: 4,
-        progress: Progress::Revoking,
+        state: MemberState::Revoking,
         assigned: [(task(Role::Active, 0, 7), 3)].into(),
         revoking: [(task(Role::Standby, 0, 8), 0)].into(),
     };
@@ -141,15 +141,15 @@ fn records_have_the_bytes_of_kafkas_schemas() {
         [&b"\0\0\0\0\0\x05\0\0\0\x04\x02"[..], assigned, revoking, b"\0"].concat()
     );
     let part = StreamsPart::Current("m".into());
-    assert!(matches!(Value::decode(&part, &value), Ok(Value::Current(it)) if it.within(&topology) == current));
+    assert!(matches!(Value::decode(&part, &value), Ok(Value::Current(it)) if it.resolve(&topology) == current));
 
     for (part, value) in [(part, value), (StreamsPart::Epoch, records::epoch_value(&epoch))] {
-        for place in 0..value.len() {
-            assert!(place + 1 == value.len() || Value::decode(&part, &value.slice(..place)).is_err());
-            let mut damaged = value.to_vec();
-            damaged[place] ^= 0xff;
-            if let Ok(Value::Current(it)) = Value::decode(&part, &Bytes::from(damaged)) {
-                records::current_value(&it.within(&topology), &topology);
+        for index in 0..value.len() {
+            assert!(index + 1 == value.len() || Value::decode(&part, &value.slice(..index)).is_err());
+            let mut corrupt = value.to_vec();
+            corrupt[index] ^= 0xff;
+            if let Ok(Value::Current(it)) = Value::decode(&part, &Bytes::from(corrupt)) {
+                records::current_value(&it.resolve(&topology), &topology);
             }
         }
     }

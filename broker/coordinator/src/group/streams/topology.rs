@@ -1,7 +1,7 @@
-//! What an application says of itself: its subtopologies, and their topics.
+//! A Kafka Streams application's topology: its subtopologies and their topics.
 //!
-//! Invariant: subtopologies are in the order of their ids, shorter ones first, and a group's topology never changes. So a task names
-//! its subtopology by its place.
+//! Invariant: subtopologies are sorted by id, shorter ids first, and a group's topology never changes. A task can
+//! therefore refer to its subtopology by index.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -11,46 +11,45 @@ use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
 use super::member::{Role, Task};
 
-/// What a name or a list takes beside its bytes, with its places in the maps here and in the layout, about.
+/// Approximate memory overhead per name or list, including its map entries here and in the layout.
 const ITEM_BYTES: usize = 96;
-/// The place of a subtopology that there is not.
-const NOWHERE: usize = usize::MAX;
+/// The index used for an unknown subtopology id.
+const UNKNOWN_SUBTOPOLOGY: usize = usize::MAX;
 
-/// See the module.
 #[derive(Debug, PartialEq, Eq, Default)]
 pub(crate) struct Topology {
-    said: wire::Topology,
-    /// The place of the subtopology that reads a topic.
+    spec: wire::Topology,
+    /// Maps each input topic to the index of the subtopology that reads it.
     readers: BTreeMap<Arc<str>, usize>,
 }
 
 impl Topology {
-    /// Of what a member or a record says.
-    pub(super) fn new(mut said: wire::Topology) -> Self {
-        said.subtopologies
-            .sort_by(|one, other| order(&one.subtopology_id).cmp(&order(&other.subtopology_id)));
-        let places = said.subtopologies.iter().enumerate();
-        let readers = places.flat_map(|(place, it)| inputs(it).map(move |topic| (Arc::clone(topic), place)));
+    /// Sorts and indexes a topology from a heartbeat or a record.
+    pub(super) fn new(mut spec: wire::Topology) -> Self {
+        spec.subtopologies
+            .sort_by(|one, other| sort_key(&one.subtopology_id).cmp(&sort_key(&other.subtopology_id)));
+        let indexes = spec.subtopologies.iter().enumerate();
+        let readers = indexes.flat_map(|(index, it)| inputs(it).map(move |topic| (Arc::clone(topic), index)));
         Self {
             readers: readers.collect(),
-            said,
+            spec,
         }
     }
 
-    /// As it is stored.
-    pub(super) fn said(&self) -> &wire::Topology {
-        &self.said
+    /// The wire form, which is also the stored form.
+    pub(super) fn spec(&self) -> &wire::Topology {
+        &self.spec
     }
 
     pub(super) fn epoch(&self) -> i32 {
-        self.said.epoch
+        self.spec.epoch
     }
 
     pub(super) fn subtopologies(&self) -> &[Subtopology] {
-        &self.said.subtopologies
+        &self.spec.subtopologies
     }
 
-    /// The place of the subtopology that reads a topic.
+    /// Returns the index of the subtopology that reads a topic.
     pub(super) fn reader_of(&self, topic: &str) -> Option<usize> {
         self.readers.get(topic).copied()
     }
@@ -62,7 +61,7 @@ impl Topology {
         self.readers.keys().chain(changelogs)
     }
 
-    /// The tasks of a list. Those of a subtopology that there is not are no tasks of any other.
+    /// Resolves wire task lists. Unknown subtopology ids map to `UNKNOWN_SUBTOPOLOGY`.
     pub(super) fn tasks<'a>(&'a self, lists: &'a [TaskIds]) -> impl Iterator<Item = Task> + 'a {
         lists.iter().flat_map(|list| {
             let subtopology = self.task(&list.subtopology_id, 0).subtopology;
@@ -72,23 +71,23 @@ impl Topology {
         })
     }
 
-    /// One such task.
+    /// Resolves one task. An unknown subtopology id maps to `UNKNOWN_SUBTOPOLOGY`.
     pub(super) fn task(&self, subtopology_id: &str, partition: i32) -> Task {
-        let wanted = order(subtopology_id);
-        let place = self
+        let wanted = sort_key(subtopology_id);
+        let index = self
             .subtopologies()
-            .binary_search_by(|it| order(&it.subtopology_id).cmp(&wanted));
-        let subtopology = place.unwrap_or(NOWHERE);
+            .binary_search_by(|it| sort_key(&it.subtopology_id).cmp(&wanted));
+        let subtopology = index.unwrap_or(UNKNOWN_SUBTOPOLOGY);
         Task { subtopology, partition }
     }
 
-    /// Whether it has a task's subtopology.
-    pub(super) fn knows(&self, task: Task) -> bool {
+    /// Whether the task's subtopology exists.
+    pub(super) fn contains(&self, task: Task) -> bool {
         task.subtopology < self.subtopologies().len()
     }
 
-    /// The list of those of these tasks, which are in order and its own, that have this role.
-    pub(super) fn lists<'a>(&self, tasks: impl IntoIterator<Item = &'a (Role, Task)>, role: Role) -> Vec<TaskIds> {
+    /// Converts the tasks with this role to wire task lists. `tasks` must be sorted and belong to this topology.
+    pub(super) fn task_ids<'a>(&self, tasks: impl IntoIterator<Item = &'a (Role, Task)>, role: Role) -> Vec<TaskIds> {
         let tasks: Vec<Task> = tasks.into_iter().filter(|it| it.0 == role).map(|it| it.1).collect();
         let list = |tasks: &[Task]| TaskIds {
             subtopology_id: Arc::clone(&self.subtopologies()[tasks[0].subtopology].subtopology_id),
@@ -107,19 +106,19 @@ pub(super) fn inputs(subtopology: &Subtopology) -> impl Iterator<Item = &Arc<str
     subtopology.source_topics.iter().chain(repartitioned)
 }
 
-/// What a topology takes: here, in its layout, and in its record.
-pub(super) fn bytes(said: &wire::Topology) -> usize {
-    let items = said.subtopologies.iter().map(|it| {
+/// Approximate memory of a topology, including its layout and its record.
+pub(super) fn bytes(spec: &wire::Topology) -> usize {
+    let items = spec.subtopologies.iter().map(|it| {
         let internal = it.state_changelog_topics.iter().chain(&it.repartition_source_topics);
         let internal: usize = internal.map(|topic| 2 + topic.topic_configs.len()).sum();
         2 + it.source_topics.len() + it.repartition_sink_topics.len() + it.copartition_groups.len() + internal
     });
-    2 * said.size() + items.sum::<usize>() * ITEM_BYTES
+    2 * spec.size() + items.sum::<usize>() * ITEM_BYTES
 }
 
-/// Why a topic that a topology names cannot be used.
-pub(super) fn fault_of_names(said: &wire::Topology) -> Option<String> {
-    let mut names = said.subtopologies.iter().flat_map(|it| {
+/// Returns the reason if the topology names an invalid or broker-internal topic.
+pub(super) fn topic_name_error(spec: &wire::Topology) -> Option<String> {
+    let mut names = spec.subtopologies.iter().flat_map(|it| {
         let changelogs = it.state_changelog_topics.iter().map(|topic| &topic.name);
         inputs(it).chain(&it.repartition_sink_topics).chain(changelogs)
     });
@@ -130,24 +129,24 @@ pub(super) fn fault_of_names(said: &wire::Topology) -> Option<String> {
     })
 }
 
-/// The longest id of a subtopology: each member's records repeat it. Kafka Streams numbers them.
+/// Limited because each member's records repeat the subtopology ids. Kafka Streams uses small numbers as ids.
 const MAX_ID_BYTES: usize = 64;
 
-/// Why a topology is none, whichever topics there are.
-pub(super) fn fault(said: &wire::Topology) -> Option<String> {
-    if said.epoch < 0 {
+/// Returns the reason if the topology is invalid regardless of the cluster's topics.
+pub(super) fn validation_error(spec: &wire::Topology) -> Option<String> {
+    if spec.epoch < 0 {
         return Some("The topology's epoch is negative.".to_owned());
     }
     let (mut ids, mut read) = (BTreeSet::new(), BTreeSet::new());
-    said.subtopologies.iter().find_map(|it| {
+    spec.subtopologies.iter().find_map(|it| {
         let id = &it.subtopology_id;
-        let is_beyond = |places: &[i16], count: usize| {
-            let mut places = places.iter();
-            places.any(|&place| !usize::try_from(place).is_ok_and(|place| place < count))
+        let out_of_range = |indexes: &[i16], count: usize| {
+            let mut indexes = indexes.iter();
+            indexes.any(|&index| !usize::try_from(index).is_ok_and(|index| index < count))
         };
-        let has_stray_place = it.copartition_groups.iter().any(|group| {
-            is_beyond(&group.source_topics, it.source_topics.len())
-                || is_beyond(&group.repartition_source_topics, it.repartition_source_topics.len())
+        let has_bad_index = it.copartition_groups.iter().any(|group| {
+            out_of_range(&group.source_topics, it.source_topics.len())
+                || out_of_range(&group.repartition_source_topics, it.repartition_source_topics.len())
         });
         if id.len() > MAX_ID_BYTES {
             Some(format!("A subtopology id is longer than {MAX_ID_BYTES} bytes."))
@@ -166,14 +165,14 @@ pub(super) fn fault(said: &wire::Topology) -> Option<String> {
         } else if let Some(topic) = inputs(it).find(|topic| !read.insert(*topic)) {
             Some(format!("Topic {topic} is used as a source more than once."))
         } else {
-            has_stray_place.then(|| {
+            has_bad_index.then(|| {
                 format!("A copartition group of subtopology {id} refers to a topic that the subtopology does not have.")
             })
         }
     })
 }
 
-/// Kafka Streams numbers its subtopologies.
-fn order(id: &str) -> (usize, &str) {
+/// Sorts the decimal ids that Kafka Streams uses in numeric order.
+fn sort_key(id: &str) -> (usize, &str) {
     (id.len(), id)
 }

@@ -14,15 +14,15 @@ use crate::group::member_memory::Charge;
 use crate::group::runtime::Now;
 use crate::group::shard::Shard;
 
-/// After one member was asked, no other is for so long.
+/// Minimum time between two requests for a group's description.
 const REQUEST_INTERVAL_MS: u64 = 30_000;
-/// What a description takes in memory for each byte on the wire, about: it has many short names and lists.
-const BYTES_PER_SENT: usize = 8;
+/// Approximate memory per wire byte of a description, which has many short names and lists.
+const MEMORY_PER_WIRE_BYTE: usize = 8;
 
-/// A group's description, or the wait for it.
+/// A group's topology description, and when to request it if it is missing.
 #[derive(Debug, Default)]
 pub(super) struct Description {
-    /// It stays as long as the group's offsets, and counts with them.
+    /// Charged to the offset budget, because it lives as long as the group's offsets.
     stored: Option<(TopologyDescription, Charge)>,
     /// On the monotonic clock.
     next_request_ms: u64,
@@ -35,7 +35,7 @@ impl Description {
 }
 
 impl Shard {
-    /// Whether the response to a heartbeat that was just handled is to ask its member for the description.
+    /// Whether the response to the heartbeat just handled should request the topology description.
     pub fn asks_for_topology_description(&mut self, heartbeat: &CheckedStreamsHeartbeat<'_>, now: Now) -> bool {
         let request = heartbeat.request;
         let can_send = heartbeat.client.api_version >= 1 && request.member_epoch >= 0;
@@ -49,7 +49,7 @@ impl Shard {
             .member(&request.member_id)
             .map(|member| member.profile.topology_epoch);
         let is_current = group.topology().is_some_and(|topology| epoch == Some(topology.epoch()));
-        let description = &mut group.passing.description;
+        let description = &mut group.transient.description;
         let asks = is_current && description.stored.is_none() && now.monotonic_ms >= description.next_request_ms;
         if asks {
             description.next_request_ms = now.monotonic_ms.saturating_add(REQUEST_INTERVAL_MS);
@@ -63,28 +63,28 @@ impl Shard {
     /// GROUP_ID_NOT_FOUND, UNKNOWN_MEMBER_ID, INVALID_REQUEST; or a memory limit is reached.
     pub fn store_topology_description(&mut self, request: TopologyDescriptionUpdateRequest) -> Result<(), GroupError> {
         let (group, runtime) = self.streams_group(&request.group_id)?;
-        super::static_member::identify(group, &request.member_id, None)?;
+        super::static_member::find_member(group, &request.member_id, None)?;
         let description = request.topology_description;
         let is_current = group.topology().is_some_and(|it| it.epoch() == request.topology_epoch);
         let stale = (!is_current).then_some("The topology epoch is not the group's.");
-        if let Some(fault) = stale.or_else(|| fault(&description)) {
+        if let Some(fault) = stale.or_else(|| validation_error(&description)) {
             return Err(GroupError::new(ResponseError::InvalidRequest, fault));
         }
-        let (bytes, config) = (description.size() * BYTES_PER_SENT, &runtime.config);
-        config.member_memory.admit_size(bytes).map_err(GroupError::too_large)?;
-        if !config.offset_memory.has_room(bytes) {
-            return Err(GroupError::no_room());
+        let (bytes, config) = (description.size() * MEMORY_PER_WIRE_BYTE, &runtime.config);
+        config.member_memory.check_size(bytes).map_err(GroupError::too_large)?;
+        if !config.offset_memory.fits(bytes) {
+            return Err(GroupError::offset_memory_full());
         }
         let mut charge = config.offset_memory.charge();
         charge.set(bytes);
-        group.passing.description.stored = Some((description, charge));
+        group.transient.description.stored = Some((description, charge));
         Ok(())
     }
 }
 
 impl From<GroupError> for TopologyDescriptionUpdateResponse {
-    fn from(refusal: GroupError) -> Self {
-        let (error_code, message) = refusal.into_wire();
+    fn from(error: GroupError) -> Self {
+        let (error_code, message) = error.into_wire();
         Self {
             throttle_time_ms: 0,
             error_code,
@@ -93,8 +93,8 @@ impl From<GroupError> for TopologyDescriptionUpdateResponse {
     }
 }
 
-/// Why a client could not read this description.
-fn fault(description: &TopologyDescription) -> Option<&'static str> {
+/// Returns the reason if clients could not parse this description.
+fn validation_error(description: &TopologyDescription) -> Option<&'static str> {
     let mut nodes = description.subtopologies.iter().flat_map(|it| &it.nodes);
     let mut stores = description
         .global_stores

@@ -1,4 +1,4 @@
-//! What all kinds of groups refuse alike.
+//! Errors common to all group types.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
@@ -7,7 +7,7 @@ use super::harness::{Harness, code, text};
 use crate::group::config::MAX_NAME_BYTES;
 
 #[test]
-fn a_group_with_the_longest_id_is_missed_in_words_that_clients_can_read() {
+fn not_found_message_fits_wire_limit_for_longest_group_id() {
     let shard = Harness::new().shard;
     let name = "g".repeat(MAX_NAME_BYTES);
     let id = GroupId(text(&name));

@@ -1,4 +1,4 @@
-//! A shard, a log for its appends, and short words for what clients do.
+//! Test harness: a group shard, an in-memory log, and request helpers.
 
 use std::collections::BTreeMap;
 
@@ -22,20 +22,20 @@ pub(super) const GROUP: &str = "orders";
 pub(super) const SESSION_MS: i32 = 10_000;
 pub(super) const REBALANCE_MS: i32 = 60_000;
 
-/// A record as it stands in the log.
+/// A record's key and value.
 pub(super) type Record = (Bytes, Option<Bytes>);
 
 pub(super) struct Harness {
     pub(super) shard: Shard,
     pub(super) now: Now,
     next_token: u64,
-    pub(super) answers: BTreeMap<Token, Response>,
-    /// Appends asked for and not yet done.
+    pub(super) responses: BTreeMap<Token, Response>,
+    /// Pending appends.
     pub(super) appends: Vec<(AppendId, Vec<Record>)>,
-    /// What is committed.
+    /// The committed records.
     pub(super) log: Vec<Record>,
-    /// Appends are committed as soon as they are asked for.
-    pub(super) commits_at_once: bool,
+    /// Commit each append as soon as the shard requests it.
+    pub(super) commits_appends: bool,
 }
 
 pub(super) fn uuids() -> UuidSource {
@@ -70,10 +70,10 @@ impl Harness {
             shard,
             now,
             next_token: 0,
-            answers: BTreeMap::new(),
+            responses: BTreeMap::new(),
             appends: Vec::new(),
             log: Vec::new(),
-            commits_at_once: true,
+            commits_appends: true,
         }
     }
 
@@ -82,12 +82,12 @@ impl Harness {
         Token(self.next_token)
     }
 
-    /// Takes what the shard wants, until it wants no more.
+    /// Executes all pending effects.
     pub(super) fn run(&mut self) {
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
                 Effect::Respond { token, response } => {
-                    let before = self.answers.insert(token, response);
+                    let before = self.responses.insert(token, response);
                     assert!(before.is_none(), "{token:?} was answered twice");
                 }
                 Effect::AppendInTransaction { .. } | Effect::AppendMarker { .. } => {
@@ -95,7 +95,7 @@ impl Harness {
                 }
                 Effect::Append { id, records } => {
                     self.appends.push((id, records));
-                    if self.commits_at_once {
+                    if self.commits_appends {
                         self.commit();
                     }
                 }
@@ -119,8 +119,8 @@ impl Harness {
         self.run();
     }
 
-    /// Lets time pass, with every timer at its time.
-    pub(super) fn pass(&mut self, ms: u64) {
+    /// Advances the clock, firing each timer at its deadline.
+    pub(super) fn advance(&mut self, ms: u64) {
         let end = self.now.monotonic_ms + ms;
         while let Some(deadline) = self.shard.next_deadline().filter(|deadline| *deadline <= end) {
             let step = deadline.saturating_sub(self.now.monotonic_ms);
@@ -161,7 +161,7 @@ impl Harness {
         token
     }
 
-    /// A dynamic member joins with its id (or without), knowing only `range`.
+    /// Sends a dynamic member's JoinGroup with only the `range` protocol. `member` may be empty.
     pub(super) fn join(&mut self, member: &str) -> Token {
         self.send_join(
             9,
@@ -177,21 +177,21 @@ impl Harness {
     }
 
     /// A dynamic member asks for an id, and joins with it.
-    pub(super) fn join_anew(&mut self) -> (String, Token) {
-        let asked = self.join("");
-        let answer = self.joined(asked);
-        assert_eq!(answer.error_code, code(ResponseError::MemberIdRequired));
-        let member = answer.member_id.to_string();
+    pub(super) fn join_new_member(&mut self) -> (String, Token) {
+        let first_join = self.join("");
+        let response = self.join_result(first_join);
+        assert_eq!(response.error_code, code(ResponseError::MemberIdRequired));
+        let member = response.member_id.to_string();
         let token = self.join(&member);
         (member, token)
     }
 
-    pub(super) fn is_answered(&self, token: Token) -> bool {
-        self.answers.contains_key(&token)
+    pub(super) fn has_response(&self, token: Token) -> bool {
+        self.responses.contains_key(&token)
     }
 
-    pub(super) fn joined(&self, token: Token) -> JoinGroupResponse {
-        match self.answers.get(&token) {
+    pub(super) fn join_result(&self, token: Token) -> JoinGroupResponse {
+        match self.responses.get(&token) {
             Some(Response::JoinGroup(response)) => response.clone(),
             other => panic!("a join was answered {other:?}"),
         }
@@ -216,8 +216,8 @@ impl Harness {
         token
     }
 
-    pub(super) fn synced(&self, token: Token) -> SyncGroupResponse {
-        match self.answers.get(&token) {
+    pub(super) fn sync_result(&self, token: Token) -> SyncGroupResponse {
+        match self.responses.get(&token) {
             Some(Response::SyncGroup(response)) => response.clone(),
             other => panic!("a sync was answered {other:?}"),
         }
@@ -232,13 +232,13 @@ impl Harness {
         let token = self.token();
         self.shard.heartbeat(token, &request, self.now);
         self.run();
-        match self.answers.get(&token) {
+        match self.responses.get(&token) {
             Some(Response::Heartbeat(response)) => response.error_code,
             other => panic!("a heartbeat was answered {other:?}"),
         }
     }
 
-    /// Members leave, each by id and instance id.
+    /// Sends a LeaveGroup for these (member id, instance id) pairs.
     pub(super) fn leave(&mut self, members: &[(&str, Option<&str>)]) -> Token {
         let members = members.iter().map(|(member, instance)| {
             MemberIdentity::default()
@@ -254,9 +254,9 @@ impl Harness {
         token
     }
 
-    /// The errors of those who left.
-    pub(super) fn left(&self, token: Token) -> Vec<i16> {
-        match self.answers.get(&token) {
+    /// The per-member error codes, or the top-level error.
+    pub(super) fn leave_errors(&self, token: Token) -> Vec<i16> {
+        match self.responses.get(&token) {
             Some(Response::LeaveGroup(response)) if response.error_code == 0 => {
                 response.members.iter().map(|member| member.error_code).collect()
             }
@@ -289,14 +289,14 @@ impl Harness {
         token
     }
 
-    /// Commits one offset as nobody in particular, or as a member.
+    /// Commits one offset, as a member or with an empty member id.
     pub(super) fn commit_offset(&mut self, member: &str, generation: i32, topic: &str, offset: i64) -> Token {
         self.send_commit(&Self::commit_request(member, generation, &[(topic, 0, offset)]))
     }
 
     /// The error of the first partition.
-    pub(super) fn committed(&self, token: Token) -> i16 {
-        match self.answers.get(&token) {
+    pub(super) fn commit_error(&self, token: Token) -> i16 {
+        match self.responses.get(&token) {
             Some(Response::OffsetCommit(response)) => response.topics[0].partitions[0].error_code,
             other => panic!("a commit was answered {other:?}"),
         }
@@ -320,8 +320,8 @@ impl Harness {
     }
 
     /// Topics and offsets of partition 0, or the group's error.
-    pub(super) fn fetched(&self, token: Token) -> Result<Vec<(String, i64)>, i16> {
-        match self.answers.get(&token) {
+    pub(super) fn fetch_result(&self, token: Token) -> Result<Vec<(String, i64)>, i16> {
+        match self.responses.get(&token) {
             Some(Response::OffsetFetch(response)) if response.error_code != 0 => Err(response.error_code),
             Some(Response::OffsetFetch(response)) => Ok(response
                 .topics
@@ -335,7 +335,7 @@ impl Harness {
     /// The committed offset of a topic's partition 0.
     pub(super) fn offset_of(&mut self, topic: &str) -> i64 {
         let token = self.send_fetch(Some(topic), false);
-        self.fetched(token).expect("the group is fine")[0].1
+        self.fetch_result(token).expect("the group is fine")[0].1
     }
 
     pub(super) fn delete_group(&mut self) -> Token {
@@ -345,8 +345,8 @@ impl Harness {
         token
     }
 
-    pub(super) fn deleted(&self, token: Token) -> i16 {
-        match self.answers.get(&token) {
+    pub(super) fn delete_error(&self, token: Token) -> i16 {
+        match self.responses.get(&token) {
             Some(Response::DeleteGroups(results)) => results[0].error_code,
             other => panic!("a deletion was answered {other:?}"),
         }
@@ -360,17 +360,17 @@ impl Harness {
 
     /// Two members, the first one leader, in a Stable group; returns their ids and the generation.
     pub(super) fn stable_pair(&mut self) -> (String, String, i32) {
-        let (first, first_join) = self.join_anew();
-        let (second, second_join) = self.join_anew();
-        self.pass(6_000);
-        let answer = self.joined(first_join);
-        assert_eq!(answer.leader.as_str(), first);
-        let second_sync = self.send_sync(&second, answer.generation_id, &[]);
-        let first_sync = self.send_sync(&first, answer.generation_id, &[(&first, "even"), (&second, "odd")]);
-        assert_eq!(self.synced(first_sync).assignment, "even");
-        assert_eq!(self.synced(second_sync).assignment, "odd");
-        assert!(self.is_answered(second_join));
-        (first, second, answer.generation_id)
+        let (first, first_join) = self.join_new_member();
+        let (second, second_join) = self.join_new_member();
+        self.advance(6_000);
+        let response = self.join_result(first_join);
+        assert_eq!(response.leader.as_str(), first);
+        let second_sync = self.send_sync(&second, response.generation_id, &[]);
+        let first_sync = self.send_sync(&first, response.generation_id, &[(&first, "even"), (&second, "odd")]);
+        assert_eq!(self.sync_result(first_sync).assignment, "even");
+        assert_eq!(self.sync_result(second_sync).assignment, "odd");
+        assert!(self.has_response(second_join));
+        (first, second, response.generation_id)
     }
 
     /// A new shard that has replayed the log.
@@ -385,13 +385,13 @@ impl Harness {
         shard
     }
 
-    /// The broker is killed and started again.
+    /// Simulates a crash and a restart from the log.
     pub(super) fn restart(&mut self) {
         self.shard = self.replayed();
         self.appends.clear();
     }
 
-    /// The broker is stopped in order: what is left is a checkpoint.
+    /// Simulates a clean shutdown, which leaves only a checkpoint.
     pub(super) fn stop(&mut self) {
         self.shard.take_new_times(self.now);
         let checkpoint = self.shard.checkpoint();
@@ -401,7 +401,7 @@ impl Harness {
         self.appends.clear();
     }
 
-    /// It is started again.
+    /// Finishes loading after `stop`.
     pub(super) fn start(&mut self) {
         self.shard.load_finished(self.now);
     }

@@ -1,4 +1,4 @@
-//! Members come, stay and go.
+//! Joining, session expiry and leaving in classic groups.
 
 use kafka_protocol::ResponseError;
 
@@ -6,17 +6,17 @@ use super::harness::{GROUP, Harness, REBALANCE_MS, SESSION_MS, code, subscriptio
 use super::*;
 
 #[test]
-fn a_new_member_is_told_its_id_and_joins_with_it() {
+fn new_member_gets_member_id_required_then_joins() {
     let mut harness = Harness::new();
-    let asked = harness.join("");
-    let answer = harness.joined(asked);
-    assert_eq!(answer.error_code, code(ResponseError::MemberIdRequired));
-    assert_eq!(answer.member_id.as_str(), "app-00000000-0000-0000-0000-000000000001");
+    let first_join = harness.join("");
+    let response = harness.join_result(first_join);
+    assert_eq!(response.error_code, code(ResponseError::MemberIdRequired));
+    assert_eq!(response.member_id.as_str(), "app-00000000-0000-0000-0000-000000000001");
 
-    let token = harness.join(&answer.member_id);
-    assert!(!harness.is_answered(token), "the group waits for more members");
-    harness.pass(3_000);
-    let joined = harness.joined(token);
+    let token = harness.join(&response.member_id);
+    assert!(!harness.has_response(token), "the group waits for more members");
+    harness.advance(3_000);
+    let joined = harness.join_result(token);
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader, joined.member_id);
     assert_eq!(joined.protocol_name.as_deref(), Some("range"));
@@ -28,57 +28,60 @@ fn a_new_member_is_told_its_id_and_joins_with_it() {
 fn clients_before_version_4_join_without_an_id() {
     let mut harness = Harness::new();
     let token = harness.send_join(3, &Harness::join_request("", None, &[("range", b"")]));
-    harness.pass(3_000);
-    assert_eq!(harness.joined(token).generation_id, 1);
+    harness.advance(3_000);
+    assert_eq!(harness.join_result(token).generation_id, 1);
 }
 
 #[test]
-fn an_id_that_is_not_used_expires_and_leaves_nothing() {
+fn unused_member_id_expires_and_group_is_dropped() {
     let mut harness = Harness::new();
     let token = harness.join("");
-    let member = harness.joined(token).member_id.to_string();
+    let member = harness.join_result(token).member_id.to_string();
     assert_eq!(harness.state(), "Empty");
-    harness.pass(SESSION_MS as u64);
+    harness.advance(SESSION_MS as u64);
     assert_eq!(harness.state(), "Dead");
     let late = harness.join(&member);
-    assert_eq!(harness.joined(late).error_code, code(ResponseError::UnknownMemberId));
+    assert_eq!(
+        harness.join_result(late).error_code,
+        code(ResponseError::UnknownMemberId)
+    );
     assert_eq!(harness.shard.metrics().groups, StateCounts::default());
 }
 
 #[test]
-fn the_first_rebalance_waits_longer_while_members_keep_coming() {
+fn initial_rebalance_delay_extends_while_members_join() {
     let mut harness = Harness::new();
-    let (_, first) = harness.join_anew();
-    harness.pass(2_000);
-    let (_, second) = harness.join_anew();
-    harness.pass(1_000);
-    assert!(!harness.is_answered(first), "a member came, so the delay runs again");
-    harness.pass(3_000);
-    assert_eq!(harness.joined(first).generation_id, 1);
-    assert_eq!(harness.joined(first).members.len(), 2, "the leader sees everyone");
-    assert!(harness.joined(second).members.is_empty(), "the others see nobody");
+    let (_, first) = harness.join_new_member();
+    harness.advance(2_000);
+    let (_, second) = harness.join_new_member();
+    harness.advance(1_000);
+    assert!(!harness.has_response(first), "a member came, so the delay runs again");
+    harness.advance(3_000);
+    assert_eq!(harness.join_result(first).generation_id, 1);
+    assert_eq!(harness.join_result(first).members.len(), 2, "the leader sees everyone");
+    assert!(harness.join_result(second).members.is_empty(), "the others see nobody");
 }
 
 #[test]
-fn the_first_rebalance_never_waits_longer_than_the_rebalance_timeout() {
+fn initial_rebalance_delay_is_capped_by_rebalance_timeout() {
     let mut harness = Harness::new();
-    let (_, first) = harness.join_anew();
+    let (_, first) = harness.join_new_member();
     for _ in 0..(REBALANCE_MS / 1_000) - 1 {
-        harness.pass(1_000);
-        assert!(!harness.is_answered(first));
-        harness.join_anew();
+        harness.advance(1_000);
+        assert!(!harness.has_response(first));
+        harness.join_new_member();
     }
-    harness.pass(1_000);
-    assert_eq!(harness.joined(first).generation_id, 1);
+    harness.advance(1_000);
+    assert_eq!(harness.join_result(first).generation_id, 1);
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused() {
+fn rejects_invalid_join_requests() {
     let mut harness = Harness::new();
     let request = Harness::join_request("", None, &[("range", b"")]);
     let mut refused = |request, error| {
         let token = harness.send_join(9, &request);
-        assert_eq!(harness.joined(token).error_code, code(error));
+        assert_eq!(harness.join_result(token).error_code, code(error));
     };
     refused(
         request.clone().with_group_id(text("").into()),
@@ -112,50 +115,50 @@ fn requests_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn a_member_with_another_protocol_does_not_fit() {
+fn rejects_member_with_incompatible_protocol() {
     let mut harness = Harness::new();
     harness.stable_pair();
     let other = Harness::join_request("", None, &[("sticky", b"")]);
     let token = harness.send_join(9, &other);
     assert_eq!(
-        harness.joined(token).error_code,
+        harness.join_result(token).error_code,
         code(ResponseError::InconsistentGroupProtocol)
     );
     let token = harness.send_join(9, &other.with_protocol_type(text("connect")));
     assert_eq!(
-        harness.joined(token).error_code,
+        harness.join_result(token).error_code,
         code(ResponseError::InconsistentGroupProtocol)
     );
     assert_eq!(harness.state(), "Stable");
 }
 
 #[test]
-fn the_protocol_that_most_members_prefer_is_chosen_among_those_that_all_know() {
+fn selects_most_preferred_common_protocol() {
     let mut harness = Harness::new();
     let mut join = |protocols: &[(&str, &[u8])]| harness.send_join(3, &Harness::join_request("", None, protocols));
     let first = join(&[("exotic", b""), ("range", b""), ("sticky", b"")]);
     join(&[("sticky", b""), ("range", b"")]);
     join(&[("sticky", b""), ("range", b"")]);
-    harness.pass(6_000);
-    assert_eq!(harness.joined(first).protocol_name.as_deref(), Some("sticky"));
+    harness.advance(6_000);
+    assert_eq!(harness.join_result(first).protocol_name.as_deref(), Some("sticky"));
 }
 
 #[test]
-fn a_member_that_comes_makes_the_others_join_again() {
+fn new_member_triggers_rebalance() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
-    let (third, third_join) = harness.join_anew();
+    let (third, third_join) = harness.join_new_member();
     assert_eq!(harness.state(), "PreparingRebalance");
     assert_eq!(
         harness.heartbeat(&first, None, generation),
         code(ResponseError::RebalanceInProgress)
     );
     let first_join = harness.join(&first);
-    assert!(!harness.is_answered(first_join), "one is missing");
+    assert!(!harness.has_response(first_join), "one is missing");
     harness.join(&second);
-    assert_eq!(harness.joined(first_join).generation_id, generation + 1);
-    assert_eq!(harness.joined(first_join).members.len(), 3);
-    assert_eq!(harness.joined(third_join).leader.as_str(), first);
+    assert_eq!(harness.join_result(first_join).generation_id, generation + 1);
+    assert_eq!(harness.join_result(first_join).members.len(), 3);
+    assert_eq!(harness.join_result(third_join).leader.as_str(), first);
     assert_eq!(
         harness.heartbeat(&third, None, generation),
         code(ResponseError::IllegalGeneration)
@@ -164,18 +167,18 @@ fn a_member_that_comes_makes_the_others_join_again() {
 }
 
 #[test]
-fn who_does_not_join_within_the_rebalance_timeout_is_removed_even_the_leader() {
+fn removes_leader_that_misses_rebalance_timeout() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
-    let (third, third_join) = harness.join_anew();
+    let (third, third_join) = harness.join_new_member();
     harness.join(&second);
     for _ in 0..REBALANCE_MS / 5_000 {
         harness.heartbeat(&first, None, generation);
-        harness.pass(5_000);
+        harness.advance(5_000);
     }
-    let answer = harness.joined(third_join);
-    assert_eq!(answer.generation_id, generation + 1);
-    assert!([&second, &third].contains(&&answer.leader.to_string()));
+    let response = harness.join_result(third_join);
+    assert_eq!(response.generation_id, generation + 1);
+    assert!([&second, &third].contains(&&response.leader.to_string()));
     assert_eq!(
         harness.heartbeat(&first, None, generation),
         code(ResponseError::UnknownMemberId)
@@ -183,41 +186,41 @@ fn who_does_not_join_within_the_rebalance_timeout_is_removed_even_the_leader() {
 }
 
 #[test]
-fn a_silent_member_is_removed_after_its_session() {
+fn removes_member_after_session_timeout() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
-    harness.pass(SESSION_MS as u64 - 1);
+    harness.advance(SESSION_MS as u64 - 1);
     assert_eq!(harness.heartbeat(&first, None, generation), 0);
-    harness.pass(1);
+    harness.advance(1);
     assert_eq!(harness.state(), "PreparingRebalance");
     assert_eq!(
         harness.heartbeat(&second, None, generation),
         code(ResponseError::UnknownMemberId)
     );
     let token = harness.join(&first);
-    assert_eq!(harness.joined(token).generation_id, generation + 1);
+    assert_eq!(harness.join_result(token).generation_id, generation + 1);
 }
 
 #[test]
-fn a_member_that_waits_is_not_expired() {
+fn member_with_pending_join_does_not_expire() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     let token = harness.join(&first);
     for _ in 0..5 {
-        harness.pass(SESSION_MS as u64 - 1);
+        harness.advance(SESSION_MS as u64 - 1);
         harness.heartbeat(&second, None, generation);
     }
-    assert!(!harness.is_answered(token));
+    assert!(!harness.has_response(token));
     harness.join(&second);
-    assert_eq!(harness.joined(token).error_code, 0);
+    assert_eq!(harness.join_result(token).error_code, 0);
 }
 
 #[test]
-fn a_follower_that_joins_again_unchanged_gets_the_running_generation() {
+fn unchanged_follower_rejoins_without_rebalance() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     let token = harness.join(&second);
-    assert_eq!(harness.joined(token).generation_id, generation);
+    assert_eq!(harness.join_result(token).generation_id, generation);
     assert_eq!(harness.state(), "Stable");
     harness.join(&first);
     assert_eq!(
@@ -228,7 +231,7 @@ fn a_follower_that_joins_again_unchanged_gets_the_running_generation() {
 }
 
 #[test]
-fn a_follower_with_new_metadata_starts_a_rebalance() {
+fn follower_with_new_metadata_triggers_rebalance() {
     let mut harness = Harness::new();
     let (_, second, _) = harness.stable_pair();
     harness.send_join(9, &Harness::join_request(&second, None, &[("range", b"other topics")]));
@@ -236,29 +239,32 @@ fn a_follower_with_new_metadata_starts_a_rebalance() {
 }
 
 #[test]
-fn a_join_that_is_sent_again_replaces_the_one_that_waits() {
+fn retried_join_replaces_pending_join() {
     let mut harness = Harness::new();
-    let (member, first) = harness.join_anew();
+    let (member, first) = harness.join_new_member();
     let second = harness.join(&member);
     assert_eq!(
-        harness.joined(first).error_code,
+        harness.join_result(first).error_code,
         code(ResponseError::RebalanceInProgress)
     );
-    harness.pass(6_000);
-    assert_eq!(harness.joined(second).error_code, 0);
+    harness.advance(6_000);
+    assert_eq!(harness.join_result(second).error_code, 0);
 }
 
 #[test]
-fn an_id_that_a_dynamic_member_was_given_is_not_for_a_static_one() {
+fn rejects_static_join_with_pending_dynamic_member_id() {
     let mut harness = Harness::new();
     let token = harness.join("");
-    let member = harness.joined(token).member_id.to_string();
+    let member = harness.join_result(token).member_id.to_string();
     let token = harness.join_static(&member, "i1");
-    assert_eq!(harness.joined(token).error_code, code(ResponseError::InvalidRequest));
+    assert_eq!(
+        harness.join_result(token).error_code,
+        code(ResponseError::InvalidRequest)
+    );
 }
 
 #[test]
-fn a_full_group_takes_nobody() {
+fn rejects_join_at_max_group_size() {
     let mut harness = Harness::with_config(GroupConfig {
         max_size: 2,
         ..GroupConfig::default()
@@ -266,28 +272,28 @@ fn a_full_group_takes_nobody() {
     harness.stable_pair();
     let token = harness.join("");
     assert_eq!(
-        harness.joined(token).error_code,
+        harness.join_result(token).error_code,
         code(ResponseError::GroupMaxSizeReached)
     );
     assert_eq!(harness.state(), "Stable");
 }
 
 #[test]
-fn members_leave_one_by_one_and_the_last_one_empties_the_group() {
+fn last_leave_responds_after_empty_group_is_committed() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     let left = harness.leave(&[(&first, None), ("stranger", None)]);
-    assert_eq!(harness.left(left), [0, code(ResponseError::UnknownMemberId)]);
+    assert_eq!(harness.leave_errors(left), [0, code(ResponseError::UnknownMemberId)]);
     assert_eq!(harness.state(), "PreparingRebalance");
     let token = harness.join(&second);
-    assert_eq!(harness.joined(token).leader.as_str(), second);
+    assert_eq!(harness.join_result(token).leader.as_str(), second);
 
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let left = harness.leave(&[(&second, None)]);
     assert_eq!(harness.state(), "Empty");
-    assert!(!harness.is_answered(left), "that the group is empty is not stored yet");
+    assert!(!harness.has_response(left), "that the group is empty is not stored yet");
     harness.commit();
-    assert_eq!(harness.left(left), [0]);
+    assert_eq!(harness.leave_errors(left), [0]);
     assert_eq!(
         harness.heartbeat(&second, None, generation + 1),
         code(ResponseError::UnknownMemberId)
@@ -298,7 +304,7 @@ fn members_leave_one_by_one_and_the_last_one_empties_the_group() {
 }
 
 #[test]
-fn old_clients_leave_by_one_id_at_the_top() {
+fn leave_before_v3_uses_top_level_member_id_and_error() {
     let mut harness = Harness::new();
     let (first, ..) = harness.stable_pair();
     for (member, error) in [
@@ -312,7 +318,7 @@ fn old_clients_leave_by_one_id_at_the_top() {
         let token = harness.token();
         harness.shard.leave_group(token, 2, &request, harness.now);
         harness.run();
-        let Some(Response::LeaveGroup(response)) = harness.answers.get(&token) else {
+        let Some(Response::LeaveGroup(response)) = harness.responses.get(&token) else {
             panic!("no answer")
         };
         assert_eq!((response.error_code, response.members.len()), (error, 0));
@@ -320,12 +326,12 @@ fn old_clients_leave_by_one_id_at_the_top() {
 }
 
 #[test]
-fn when_the_empty_group_cannot_be_stored_the_leave_says_so() {
+fn leave_fails_if_empty_group_cannot_be_stored() {
     let mut harness = Harness::new();
     let (first, second, _) = harness.stable_pair();
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let left = harness.leave(&[(&first, None), (&second, None)]);
     harness.fail(ResponseError::KafkaStorageError);
-    assert_eq!(harness.left(left), [code(ResponseError::NotCoordinator)]);
+    assert_eq!(harness.leave_errors(left), [code(ResponseError::NotCoordinator)]);
     assert_eq!(harness.state(), "Empty");
 }

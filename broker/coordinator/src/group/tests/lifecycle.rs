@@ -1,4 +1,4 @@
-//! Described, listed, deleted, loaded, checkpointed.
+//! Describing, listing, deleting, loading and checkpointing groups.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
@@ -7,7 +7,7 @@ use super::harness::{GROUP, Harness, SESSION_MS, code, subscription, text, uuids
 use super::*;
 
 #[test]
-fn a_stable_group_is_described_with_everything() {
+fn describes_stable_group_with_members_and_assignments() {
     let mut harness = Harness::new();
     let (first, ..) = harness.stable_pair();
     let described = harness.shard.describe_groups(&[GroupId(text(GROUP))], 6).remove(0);
@@ -28,7 +28,7 @@ fn a_stable_group_is_described_with_everything() {
 }
 
 #[test]
-fn a_missing_group_is_dead_or_from_version_6_on_an_error() {
+fn missing_group_is_dead_before_v6_and_not_found_from_v6() {
     let harness = Harness::new();
     let describe = |version| {
         harness
@@ -64,56 +64,59 @@ fn groups_are_listed_by_state_and_type() {
 fn only_an_empty_group_can_be_deleted() {
     let mut harness = Harness::new();
     let token = harness.delete_group();
-    assert_eq!(harness.deleted(token), code(ResponseError::GroupIdNotFound));
+    assert_eq!(harness.delete_error(token), code(ResponseError::GroupIdNotFound));
     let (first, second, generation) = harness.stable_pair();
     harness.commit_offset(&first, generation, "t", 1);
     let token = harness.delete_group();
-    assert_eq!(harness.deleted(token), code(ResponseError::NonEmptyGroup));
+    assert_eq!(harness.delete_error(token), code(ResponseError::NonEmptyGroup));
     harness.leave(&[(&first, None), (&second, None)]);
     let token = harness.delete_group();
-    assert_eq!(harness.deleted(token), 0);
+    assert_eq!(harness.delete_error(token), 0);
     assert_eq!((harness.state(), harness.offset_of("t")), ("Dead".into(), -1));
     assert_eq!(harness.replayed().metrics().groups, StateCounts::default());
     assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
 }
 
 #[test]
-fn while_a_group_is_being_deleted_clients_are_told_to_retry() {
+fn requests_get_retriable_error_during_group_deletion() {
     let mut harness = Harness::new();
     harness.commit_offset("", -1, "t", 1);
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let deletion = harness.delete_group();
     assert_eq!(harness.offset_of("t"), 1, "still there");
     let retry = code(ResponseError::CoordinatorLoadInProgress);
     let token = harness.join("");
-    assert_eq!(harness.joined(token).error_code, retry);
+    assert_eq!(harness.join_result(token).error_code, retry);
     let token = harness.commit_offset("", -1, "t", 2);
-    assert_eq!(harness.committed(token), retry);
+    assert_eq!(harness.commit_error(token), retry);
     let token = harness.delete_group();
-    assert_eq!(harness.deleted(token), retry);
+    assert_eq!(harness.delete_error(token), retry);
     harness.fail(ResponseError::KafkaStorageError);
-    assert_eq!(harness.deleted(deletion), code(ResponseError::NotCoordinator));
+    assert_eq!(harness.delete_error(deletion), code(ResponseError::NotCoordinator));
     assert_eq!(harness.offset_of("t"), 1);
     let token = harness.commit_offset("", -1, "t", 2);
     harness.commit();
-    assert_eq!(harness.committed(token), 0);
+    assert_eq!(harness.commit_error(token), 0);
 }
 
 #[test]
-fn a_large_group_is_deleted_in_several_batches_and_answered_once() {
+fn deletes_large_group_in_batches_with_one_response() {
     let mut harness = Harness::new();
     let topic = "a-rather-long-name-of-a-topic-".repeat(8);
     let offsets: Vec<_> = (0..3_000).map(|partition| (topic.as_str(), partition, 1)).collect();
     harness.send_commit(&Harness::commit_request("", -1, &offsets));
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let token = harness.delete_group();
     assert_eq!(harness.appends.len(), 4);
     harness.fail(ResponseError::NotEnoughReplicas);
     for _ in 0..3 {
-        assert!(!harness.is_answered(token));
+        assert!(!harness.has_response(token));
         harness.commit();
     }
-    assert_eq!(harness.deleted(token), code(ResponseError::CoordinatorNotAvailable));
+    assert_eq!(
+        harness.delete_error(token),
+        code(ResponseError::CoordinatorNotAvailable)
+    );
     let left = harness.shard.metrics().offsets;
     assert!(left > 0, "what could not be deleted is still there");
     assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
@@ -121,28 +124,28 @@ fn a_large_group_is_deleted_in_several_batches_and_answered_once() {
     while !harness.appends.is_empty() {
         harness.commit();
     }
-    assert_eq!(harness.deleted(token), 0);
+    assert_eq!(harness.delete_error(token), 0);
     assert_eq!((harness.state(), harness.shard.metrics().offsets), ("Dead".into(), 0));
 }
 
 #[test]
-fn a_restart_keeps_members_and_offsets_and_starts_sessions_anew() {
+fn restart_keeps_members_and_offsets_and_resets_sessions() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     harness.commit_offset(&first, generation, "t", 7);
-    harness.pass(9_000);
+    harness.advance(9_000);
     harness.restart();
     assert_eq!(harness.state(), "Stable");
     assert_eq!(harness.offset_of("t"), 7);
-    harness.pass(9_000);
+    harness.advance(9_000);
     assert_eq!(
         harness.heartbeat(&first, None, generation),
         0,
         "the session began with the restart"
     );
     let token = harness.send_sync(&second, generation, &[]);
-    assert_eq!(harness.synced(token).assignment, "odd");
-    harness.pass(SESSION_MS as u64 - 9_000);
+    assert_eq!(harness.sync_result(token).assignment, "odd");
+    harness.advance(SESSION_MS as u64 - 9_000);
     assert_eq!(
         harness.heartbeat(&second, None, generation),
         code(ResponseError::UnknownMemberId)
@@ -150,12 +153,12 @@ fn a_restart_keeps_members_and_offsets_and_starts_sessions_anew() {
 }
 
 #[test]
-fn a_generation_that_was_never_stored_is_begun_again_after_a_restart() {
+fn unstored_generation_id_is_reused_after_restart() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     let before = harness.join(&first);
     harness.join(&second);
-    assert_eq!(harness.joined(before).generation_id, generation + 1);
+    assert_eq!(harness.join_result(before).generation_id, generation + 1);
     harness.restart();
     assert_eq!(
         harness.heartbeat(&first, None, generation + 1),
@@ -163,7 +166,7 @@ fn a_generation_that_was_never_stored_is_begun_again_after_a_restart() {
     );
     harness.join(&first);
     let again = harness.join(&second);
-    assert_eq!(harness.joined(again).generation_id, generation + 1);
+    assert_eq!(harness.join_result(again).generation_id, generation + 1);
 }
 
 #[test]
@@ -186,14 +189,14 @@ fn a_loaded_group_over_the_size_limit_rebalances() {
     let waiting = harness.join(&first);
     let refused = harness.join(&second);
     assert_eq!(
-        harness.joined(refused).error_code,
+        harness.join_result(refused).error_code,
         code(ResponseError::GroupMaxSizeReached)
     );
-    assert_eq!(harness.joined(waiting).error_code, 0);
+    assert_eq!(harness.join_result(waiting).error_code, 0);
 }
 
 #[test]
-fn a_checkpoint_and_the_tail_give_what_the_whole_log_gives() {
+fn checkpoint_plus_log_tail_equals_full_replay() {
     let mut harness = Harness::new();
     let (first, _, generation) = harness.stable_pair();
     harness.commit_offset(&first, generation, "t", 1);
@@ -204,7 +207,7 @@ fn a_checkpoint_and_the_tail_give_what_the_whole_log_gives() {
     let mut shard = Shard::new(GroupConfig::default(), uuids());
     let from = shard.restore(&checkpoint).expect("our own checkpoint can be read");
     assert_eq!(from, harness.shard.applied_offset() - 2);
-    // Records below it may be given again, and are skipped.
+    // Records below the checkpoint's offset are skipped if replayed.
     for (offset, (key, value)) in harness.log.iter().enumerate() {
         shard
             .load_record(key, value.as_deref(), offset as i64)
@@ -217,16 +220,16 @@ fn a_checkpoint_and_the_tail_give_what_the_whole_log_gives() {
 }
 
 #[test]
-fn a_damaged_checkpoint_is_refused_wherever_the_damage_is() {
+fn rejects_checkpoint_corrupted_or_truncated_at_any_byte() {
     let mut harness = Harness::new();
     let (first, _, generation) = harness.stable_pair();
     harness.commit_offset(&first, generation, "t", 1);
     let checkpoint = harness.shard.checkpoint();
     let mut shard = Shard::new(GroupConfig::default(), uuids());
     for byte in 0..checkpoint.len() {
-        let mut damaged = checkpoint.clone();
-        damaged[byte] ^= 0x10;
-        assert!(shard.restore(&damaged).is_err(), "byte {byte}");
+        let mut corrupt = checkpoint.clone();
+        corrupt[byte] ^= 0x10;
+        assert!(shard.restore(&corrupt).is_err(), "byte {byte}");
         assert!(shard.restore(&checkpoint[..byte]).is_err(), "cut at {byte}");
         assert_eq!((shard.metrics(), shard.applied_offset()), (GroupMetrics::default(), 0));
     }

@@ -1,4 +1,4 @@
-//! Scripts against one shard. Each test tells a story in a group's life.
+//! Scenario tests against one group shard.
 
 mod consumer;
 mod group_errors;

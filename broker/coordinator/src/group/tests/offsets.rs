@@ -1,4 +1,4 @@
-//! Offsets: committed, shown, expired, deleted.
+//! Committing, fetching, expiring and deleting offsets.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic};
@@ -12,27 +12,27 @@ use super::*;
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
 #[test]
-fn an_offset_is_shown_and_its_commit_answered_once_it_is_in_the_log() {
+fn offset_is_visible_and_acknowledged_only_after_log_commit() {
     let mut harness = Harness::new();
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let token = harness.commit_offset("", -1, "t", 7);
-    assert!(!harness.is_answered(token));
+    assert!(!harness.has_response(token));
     assert_eq!(harness.offset_of("t"), -1);
     harness.commit();
-    assert_eq!(harness.committed(token), 0);
+    assert_eq!(harness.commit_error(token), 0);
     assert_eq!(harness.offset_of("t"), 7);
     assert_eq!(harness.state(), "Empty", "a simple group");
 }
 
 #[test]
-fn offsets_that_need_more_memory_than_there_is_are_refused_and_those_that_replace_go_on() {
+fn memory_limit_rejects_new_offsets_but_allows_updates() {
     let mut harness = Harness::with_config(GroupConfig {
         offset_memory: OffsetMemory::new(700),
         ..GroupConfig::default()
     });
     let mut commit = |topic: &str, offset: i64| {
         let token = harness.commit_offset("", -1, topic, offset);
-        harness.committed(token)
+        harness.commit_error(token)
     };
     assert_eq!((commit("a", 1), commit("b", 1)), (0, 0));
     assert_eq!(commit("c", 1), code(ResponseError::PolicyViolation));
@@ -41,9 +41,9 @@ fn offsets_that_need_more_memory_than_there_is_are_refused_and_those_that_replac
 }
 
 #[test]
-fn of_two_commits_under_way_the_later_one_in_the_log_wins() {
+fn later_commit_in_log_wins_despite_result_order() {
     let mut harness = Harness::new();
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let first = harness.commit_offset("", -1, "t", 1);
     let second = harness.commit_offset("", -1, "t", 2);
     let [(first_id, _), (second_id, _)] = &harness.appends[..] else {
@@ -55,32 +55,38 @@ fn of_two_commits_under_way_the_later_one_in_the_log_wins() {
     assert_eq!(harness.offset_of("t"), -1, "the first one is still open");
     harness.shard.appended(first_id, Ok(0), harness.now);
     harness.run();
-    assert_eq!((harness.committed(first), harness.committed(second)), (0, 0));
+    assert_eq!((harness.commit_error(first), harness.commit_error(second)), (0, 0));
     assert_eq!(harness.offset_of("t"), 2);
     assert_eq!(harness.shard.applied_offset(), 2);
 }
 
 #[test]
-fn a_commit_that_fails_changes_nothing_and_leaves_nothing() {
+fn failed_commit_leaves_no_state() {
     let mut harness = Harness::new();
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let token = harness.commit_offset("", -1, "t", 7);
     harness.fail(ResponseError::NotEnoughReplicas);
-    assert_eq!(harness.committed(token), code(ResponseError::CoordinatorNotAvailable));
+    assert_eq!(
+        harness.commit_error(token),
+        code(ResponseError::CoordinatorNotAvailable)
+    );
     assert_eq!(harness.state(), "Dead");
     assert_eq!(harness.shard.metrics().failed_appends_total, 1);
 }
 
 #[test]
-fn a_commit_that_takes_too_long_is_answered_and_counts_when_it_comes() {
+fn timed_out_commit_returns_error_but_applies_if_committed() {
     let mut harness = Harness::new();
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let token = harness.commit_offset("", -1, "t", 7);
-    harness.pass(5_000);
-    assert_eq!(harness.committed(token), code(ResponseError::CoordinatorNotAvailable));
+    harness.advance(5_000);
+    assert_eq!(
+        harness.commit_error(token),
+        code(ResponseError::CoordinatorNotAvailable)
+    );
     let stable = harness.send_fetch(Some("t"), true);
     assert_eq!(
-        harness.fetched(stable),
+        harness.fetch_result(stable),
         Err(code(ResponseError::NotCoordinator)),
         "nobody knows yet"
     );
@@ -89,36 +95,36 @@ fn a_commit_that_takes_too_long_is_answered_and_counts_when_it_comes() {
 }
 
 #[test]
-fn a_stable_fetch_waits_for_the_commits_before_it() {
+fn require_stable_fetch_waits_for_pending_commits() {
     let mut harness = Harness::new();
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     harness.commit_offset("", -1, "t", 7);
     let stable = harness.send_fetch(Some("t"), true);
     let plain = harness.send_fetch(Some("t"), false);
-    assert!(!harness.is_answered(stable));
-    assert_eq!(harness.fetched(plain), Ok(vec![("t".into(), -1)]));
+    assert!(!harness.has_response(stable));
+    assert_eq!(harness.fetch_result(plain), Ok(vec![("t".into(), -1)]));
     harness.commit();
-    assert_eq!(harness.fetched(stable), Ok(vec![("t".into(), 7)]));
+    assert_eq!(harness.fetch_result(stable), Ok(vec![("t".into(), 7)]));
 }
 
 #[test]
-fn a_fetch_of_everything_lists_what_there_is() {
+fn fetch_without_topics_returns_all_offsets() {
     let mut harness = Harness::new();
     let all = harness.send_fetch(None, false);
-    assert_eq!(harness.fetched(all), Ok(vec![]), "no group is no error");
+    assert_eq!(harness.fetch_result(all), Ok(vec![]), "no group is no error");
     harness.send_commit(&Harness::commit_request("", -1, &[("b", 0, 2), ("a", 0, 1)]));
     let all = harness.send_fetch(None, false);
-    assert_eq!(harness.fetched(all), Ok(vec![("a".into(), 1), ("b".into(), 2)]));
+    assert_eq!(harness.fetch_result(all), Ok(vec![("a".into(), 1), ("b".into(), 2)]));
     assert_eq!(harness.shard.committed_offsets().count(), 2);
 }
 
 #[test]
-fn members_commit_in_their_generation_and_others_do_not() {
+fn commit_requires_membership_and_current_generation() {
     let mut harness = Harness::new();
     let (first, _, generation) = harness.stable_pair();
     let mut commit = |member: &str, generation| {
         let token = harness.commit_offset(member, generation, "t", 1);
-        harness.committed(token)
+        harness.commit_error(token)
     };
     assert_eq!(commit(&first, generation), 0);
     assert_eq!(commit(&first, generation + 1), code(ResponseError::IllegalGeneration));
@@ -127,25 +133,25 @@ fn members_commit_in_their_generation_and_others_do_not() {
 }
 
 #[test]
-fn commits_are_taken_while_members_gather_and_not_while_the_leader_assigns() {
+fn commit_is_accepted_in_join_phase_and_rejected_in_sync_phase() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     harness.join(&first);
     assert_eq!(harness.state(), "PreparingRebalance");
     let token = harness.commit_offset(&second, generation, "t", 1);
-    assert_eq!(harness.committed(token), 0);
+    assert_eq!(harness.commit_error(token), 0);
     harness.join(&second);
     assert_eq!(harness.state(), "CompletingRebalance");
     let token = harness.commit_offset(&second, generation + 1, "t", 2);
-    assert_eq!(harness.committed(token), code(ResponseError::RebalanceInProgress));
+    assert_eq!(harness.commit_error(token), code(ResponseError::RebalanceInProgress));
 }
 
 #[test]
-fn a_commit_keeps_the_session() {
+fn commit_renews_session() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     for _ in 0..3 {
-        harness.pass(9_000);
+        harness.advance(9_000);
         harness.commit_offset(&first, generation, "t", 1);
         harness.commit_offset(&second, generation, "t", 1);
     }
@@ -153,7 +159,7 @@ fn a_commit_keeps_the_session() {
 }
 
 #[test]
-fn a_commit_to_no_group_fails_as_its_version_says() {
+fn commit_error_for_missing_group_depends_on_version() {
     let mut harness = Harness::new();
     let request = Harness::commit_request("m", 3, &[("t", 0, 1)]);
     for (version, error) in [
@@ -163,22 +169,22 @@ fn a_commit_to_no_group_fails_as_its_version_says() {
         let token = harness.token();
         harness.shard.offset_commit(token, version, &request, harness.now);
         harness.run();
-        assert_eq!(harness.committed(token), code(error));
+        assert_eq!(harness.commit_error(token), code(error));
     }
 }
 
 #[test]
-fn metadata_that_is_too_large_fails_alone() {
+fn oversized_metadata_fails_only_its_partition() {
     let mut harness = Harness::new();
     let mut request = Harness::commit_request("", -1, &[("a", 0, 1), ("b", 0, 2)]);
     request.topics[0].partitions[0].committed_metadata = Some(text(&"x".repeat(4_097)));
     let token = harness.send_commit(&request);
-    assert_eq!(harness.committed(token), code(ResponseError::OffsetMetadataTooLarge));
+    assert_eq!(harness.commit_error(token), code(ResponseError::OffsetMetadataTooLarge));
     assert_eq!((harness.offset_of("a"), harness.offset_of("b")), (-1, 2));
 }
 
 #[test]
-fn an_offset_of_a_topic_that_was_made_anew_is_not_shown() {
+fn fetch_ignores_offset_of_recreated_topic() {
     let mut harness = Harness::new();
     let mut request = Harness::commit_request("", -1, &[("t", 0, 5)]);
     request.topics[0].topic_id = Uuid::from_u128(1);
@@ -194,62 +200,62 @@ fn an_offset_of_a_topic_that_was_made_anew_is_not_shown() {
         let token = harness.token();
         harness.shard.offset_fetch(token, &request, false, harness.now);
         harness.run();
-        assert_eq!(harness.fetched(token), Ok(vec![("t".into(), offset)]));
+        assert_eq!(harness.fetch_result(token), Ok(vec![("t".into(), offset)]));
     }
 }
 
 #[test]
-fn a_simple_groups_offsets_expire_by_their_commit_and_the_group_with_them() {
+fn simple_group_offsets_expire_from_commit_time() {
     let mut harness = Harness::new();
     harness.commit_offset("", -1, "old", 1);
-    harness.pass(4 * DAY_MS);
+    harness.advance(4 * DAY_MS);
     harness.commit_offset("", -1, "new", 1);
-    harness.pass(4 * DAY_MS);
+    harness.advance(4 * DAY_MS);
     assert_eq!((harness.offset_of("old"), harness.offset_of("new")), (-1, 1));
-    harness.pass(4 * DAY_MS);
+    harness.advance(4 * DAY_MS);
     assert_eq!(harness.state(), "Dead");
     assert_eq!(harness.shard.metrics().offset_expirations_total, 2);
     assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
 }
 
 #[test]
-fn offsets_expire_only_by_an_agreed_time() {
+fn offsets_expire_only_if_cluster_agrees_on_clock() {
     let mut harness = Harness::new();
     harness.commit_offset("", -1, "old", 1);
     for (is_agreed, offset) in [(false, 1), (true, -1)] {
         crate::machine::Machine::set_time_agreed(&mut harness.shard, is_agreed);
-        harness.pass(8 * DAY_MS);
+        harness.advance(8 * DAY_MS);
         assert_eq!(harness.offset_of("old"), offset);
     }
 }
 
 #[test]
-fn a_groups_offsets_expire_by_when_it_became_empty() {
+fn retention_starts_when_group_becomes_empty() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     harness.commit_offset(&first, generation, "t", 1);
     harness.leave(&[(&first, None), (&second, None)]);
-    harness.pass(6 * DAY_MS);
+    harness.advance(6 * DAY_MS);
     assert_eq!(harness.offset_of("t"), 1);
-    harness.pass(2 * DAY_MS);
+    harness.advance(2 * DAY_MS);
     assert_eq!((harness.offset_of("t"), harness.state()), (-1, "Dead".into()));
 }
 
 #[test]
-fn a_clock_that_was_wrong_for_a_moment_expires_nothing() {
+fn temporary_clock_jump_expires_no_offsets() {
     let mut harness = Harness::new();
     harness.commit_offset("", -1, "t", 1);
-    harness.pass(DAY_MS);
+    harness.advance(DAY_MS);
     harness.now.wall_ms += 30 * DAY_MS as i64;
-    // The next round falls into the moment.
-    harness.pass(700_000);
+    // The next expiry check runs while the clock is wrong.
+    harness.advance(700_000);
     harness.now.wall_ms -= 30 * DAY_MS as i64;
-    harness.pass(DAY_MS);
+    harness.advance(DAY_MS);
     assert_eq!(harness.offset_of("t"), 1);
-    // Nor does one that was set back and is put right, while the broker runs or is stopped.
+    // A clock that is set back and then corrected expires nothing either, whether the broker is running or stopped.
     for is_stopped in [false, true] {
         harness.now.wall_ms -= 300 * DAY_MS as i64;
-        harness.pass(DAY_MS);
+        harness.advance(DAY_MS);
         if is_stopped {
             harness.stop();
         }
@@ -257,16 +263,16 @@ fn a_clock_that_was_wrong_for_a_moment_expires_nothing() {
         if is_stopped {
             harness.start();
         }
-        harness.pass(DAY_MS);
+        harness.advance(DAY_MS);
         assert_eq!(harness.offset_of("t"), 1, "stopped: {is_stopped}");
     }
-    // It may live for longer: as if it were of the moment when the clock was ahead.
-    harness.pass((30 + 7) * DAY_MS);
+    // The offset may be retained longer, as if it was committed while the clock was ahead.
+    harness.advance((30 + 7) * DAY_MS);
     assert_eq!(harness.offset_of("t"), -1);
 }
 
 #[test]
-fn a_restart_behind_a_jump_of_the_clock_expires_nothing() {
+fn restart_after_clock_jump_expires_no_offsets() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     harness.commit_offset(&first, generation, "t", 1);
@@ -275,16 +281,16 @@ fn a_restart_behind_a_jump_of_the_clock_expires_nothing() {
         harness.now.wall_ms += 300 * DAY_MS as i64;
         harness.stop();
         harness.start();
-        harness.pass(DAY_MS);
+        harness.advance(DAY_MS);
         assert_eq!(harness.offset_of("t"), 1);
     }
     assert!(!harness.shard.take_new_times(harness.now), "nothing has jumped since");
-    harness.pass(6 * DAY_MS);
+    harness.advance(6 * DAY_MS);
     assert_eq!(harness.offset_of("t"), -1);
 }
 
 #[test]
-fn in_a_stable_group_only_topics_that_nobody_reads_expire() {
+fn stable_group_expires_only_unsubscribed_offsets() {
     let mut harness = Harness::new();
     let (first, second, generation) = harness.stable_pair();
     harness.send_commit(&Harness::commit_request(
@@ -295,38 +301,38 @@ fn in_a_stable_group_only_topics_that_nobody_reads_expire() {
     for _ in 0..(8 * DAY_MS / 9_000) {
         harness.heartbeat(&first, None, generation);
         harness.heartbeat(&second, None, generation);
-        harness.pass(9_000);
-        harness.answers.clear();
+        harness.advance(9_000);
+        harness.responses.clear();
     }
     assert_eq!(harness.state(), "Stable");
     assert_eq!((harness.offset_of("t"), harness.offset_of("left")), (1, -1));
 }
 
 #[test]
-fn a_commit_with_its_own_retention_expires_by_that() {
+fn per_commit_retention_overrides_default() {
     let mut harness = Harness::new();
     let request: OffsetCommitRequest =
         Harness::commit_request("", -1, &[("t", 0, 1)]).with_retention_time_ms(DAY_MS as i64);
     harness.send_commit(&request);
     assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
     harness.restart();
-    harness.pass(DAY_MS - 600_000);
+    harness.advance(DAY_MS - 600_000);
     assert_eq!(harness.offset_of("t"), 1);
-    harness.pass(DAY_MS);
+    harness.advance(DAY_MS);
     assert_eq!(harness.offset_of("t"), -1);
 }
 
 #[test]
-fn an_expiry_does_not_take_a_commit_that_is_under_way() {
+fn expiry_skips_group_with_pending_commit() {
     let mut harness = Harness::with_config(GroupConfig {
         offset_commit_timeout_ms: DAY_MS,
         ..GroupConfig::default()
     });
     harness.commit_offset("", -1, "t", 1);
-    harness.pass(7 * DAY_MS - 1_000_000);
-    harness.commits_at_once = false;
+    harness.advance(7 * DAY_MS - 1_000_000);
+    harness.commits_appends = false;
     harness.commit_offset("", -1, "t", 2);
-    harness.pass(2_000_000);
+    harness.advance(2_000_000);
     assert_eq!(harness.appends.len(), 1, "no tombstones behind the commit");
     harness.commit();
     assert_eq!(harness.offset_of("t"), 2);
@@ -343,7 +349,7 @@ fn delete_request(topic: &str) -> OffsetDeleteRequest {
 }
 
 #[test]
-fn names_of_groups_count_with_their_offsets() {
+fn group_ids_count_against_offset_memory() {
     let mut harness = Harness::with_config(GroupConfig {
         offset_memory: OffsetMemory::new(100_000),
         ..GroupConfig::default()
@@ -352,18 +358,18 @@ fn names_of_groups_count_with_their_offsets() {
     let commit_to = |harness: &mut Harness, group: &str| {
         let request = Harness::commit_request("", -1, &[("t", 0, 1)]).with_group_id(text(group).into());
         let token = harness.send_commit(&request);
-        harness.committed(token)
+        harness.commit_error(token)
     };
     assert_eq!(commit_to(&mut harness, &long(1)), 0);
     let refused = code(ResponseError::PolicyViolation);
     assert_eq!(commit_to(&mut harness, &long(2)), refused);
-    // Short names have room, and who is known goes on.
+    // A short group id still fits, and existing groups can still commit.
     assert_eq!(commit_to(&mut harness, "short"), 0);
     assert_eq!(commit_to(&mut harness, &long(1)), 0);
 }
 
 #[test]
-fn offsets_are_deleted_unless_somebody_reads_the_topic() {
+fn offset_delete_rejects_subscribed_topics() {
     let mut harness = Harness::new();
     let (first, _, generation) = harness.stable_pair();
     harness.send_commit(&Harness::commit_request(
@@ -375,7 +381,7 @@ fn offsets_are_deleted_unless_somebody_reads_the_topic() {
         let token = harness.token();
         harness.shard.offset_delete(token, &delete_request(topic), harness.now);
         harness.run();
-        let Some(Response::OffsetDelete(response)) = harness.answers.get(&token) else {
+        let Some(Response::OffsetDelete(response)) = harness.responses.get(&token) else {
             panic!("no answer")
         };
         assert_eq!(response.topics[0].partitions[0].error_code, error);
@@ -384,19 +390,19 @@ fn offsets_are_deleted_unless_somebody_reads_the_topic() {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_offsets_along_even_those_under_way() {
+fn topic_deletion_removes_committed_and_pending_offsets() {
     let mut harness = Harness::new();
     harness.send_commit(&Harness::commit_request(
         "",
         -1,
         &[("t", 0, 1), ("t", 1, 1), ("u", 0, 1)],
     ));
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let token = harness.send_commit(&Harness::commit_request("", -1, &[("t", 2, 1)]));
     harness.shard.topic_deleted("t", harness.now);
     harness.run();
     harness.commit();
-    assert_eq!(harness.committed(token), 0);
+    assert_eq!(harness.commit_error(token), 0);
     harness.commit();
     let left: Vec<_> = harness
         .shard

@@ -1,8 +1,8 @@
 //! Random clients against one shard, with appends that fail, are late or come out of order, and with restarts.
 //!
-//! Checked at every step: no request is answered twice; an offset that is shown is the latest committed one; within one
-//! life of a group its generation only grows; no two members lead a generation. At the end: every request has been
-//! answered, and a shard that replays the log is equal to the one that wrote it.
+//! At every step: no request gets two responses; each visible offset is the latest committed one; a group's generation
+//! never decreases until it is deleted; no generation has two leaders. At the end, every request has a response, and
+//! replaying the log reproduces the shard.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +36,7 @@ struct World {
     now: Now,
     next_token: u64,
     waiting: BTreeSet<Token>,
-    /// Who joined under a token, until it is answered.
+    /// The client index of each pending JoinGroup.
     joining: BTreeMap<Token, usize>,
     clients: Vec<Client>,
     pending: Vec<(AppendId, Vec<Record>)>,
@@ -95,7 +95,7 @@ impl World {
         Token(self.next_token)
     }
 
-    fn run(&mut self) {
+    fn run_effects(&mut self) {
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
                 Effect::AppendInTransaction { .. } | Effect::AppendMarker { .. } => {
@@ -104,13 +104,13 @@ impl World {
                 Effect::Append { id, records } => self.pending.push((id, records)),
                 Effect::Respond { token, response } => {
                     assert!(self.waiting.remove(&token), "{token:?} was not waiting");
-                    self.take(token, response);
+                    self.handle_response(token, response);
                 }
             }
         }
     }
 
-    fn take(&mut self, token: Token, response: Response) {
+    fn handle_response(&mut self, token: Token, response: Response) {
         let Response::JoinGroup(response) = response else {
             return;
         };
@@ -148,11 +148,11 @@ impl World {
             77..78 => self
                 .shard
                 .topic_deleted(TOPICS.choose(&mut self.random).expect("there are topics"), self.now),
-            78..90 => self.resolve(),
-            90..99 => self.pass(),
+            78..90 => self.complete_appends(),
+            90..99 => self.advance(),
             _ => self.restart(),
         }
-        self.run();
+        self.run_effects();
         self.check();
         self.check_generations();
     }
@@ -250,8 +250,8 @@ impl World {
         self.shard.delete_groups(token, &[group], self.now);
     }
 
-    /// Some of the appends are done, in order in the log, their results in any order.
-    fn resolve(&mut self) {
+    /// Completes a random prefix of the appends in log order, and reports the results in random order.
+    fn complete_appends(&mut self) {
         let count = self.random.random_range(0..=self.pending.len());
         let mut results = Vec::new();
         for (id, records) in self.pending.drain(..count) {
@@ -268,17 +268,17 @@ impl World {
         }
     }
 
-    fn pass(&mut self) {
+    fn advance(&mut self) {
         let ms = self.random.random_range(0..8_000);
         self.now.monotonic_ms += ms;
         self.now.wall_ms += ms as i64;
         self.shard.tick(self.now);
     }
 
-    /// The partition comes back after a kill: appends that had no result may be in the log or not.
+    /// Simulates a crash and reload. Appends without a result may or may not be in the log.
     fn restart(&mut self) {
         self.shard.unload(self.now);
-        self.run();
+        self.run_effects();
         assert!(self.waiting.is_empty(), "unloading answers everyone");
         for (_, records) in std::mem::take(&mut self.pending) {
             if !self.random.random_bool(0.5) {
@@ -287,7 +287,7 @@ impl World {
             self.log.extend(records);
         }
         self.load();
-        // A generation that was not stored begins once more.
+        // A generation id that was not stored can be reused.
         self.leaders.clear();
         self.generations.clear();
     }
@@ -301,7 +301,7 @@ impl World {
         self.shard.load_finished(self.now);
     }
 
-    /// What is shown is what the log below the applied offset says last.
+    /// Checks that the visible offsets match the log up to the applied offset.
     fn check(&self) {
         let mut expected = BTreeMap::new();
         let applied = usize::try_from(self.shard.applied_offset()).expect("not negative");
@@ -365,7 +365,7 @@ impl World {
             assert!(classic.leader.as_ref().is_none_or(|leader| classic.has_member(leader)));
             let is_stable = classic.state() == classic::State::Stable;
             assert!(!is_stable || classic.members().all(|member| member.awaiting_sync.is_none()));
-            // A member is either on its way out or being waited for; nobody is forgotten.
+            // Every member must have a session timer or a pending request, or it could never expire.
             for member in classic.members() {
                 let is_waiting = member.awaiting_join.is_some() || member.awaiting_sync.is_some();
                 assert!(
@@ -381,18 +381,18 @@ impl World {
     }
 
     fn finish(&mut self) {
-        // Everyone goes silent, appends are done, and time passes.
+        // All clients stop, all appends commit, and time passes.
         for _ in 0..100 {
             for (id, records) in std::mem::take(&mut self.pending) {
                 let offset = self.log.len() as i64;
                 self.log.extend(records);
                 self.shard.appended(id, Ok(offset), self.now);
-                self.run();
+                self.run_effects();
             }
             self.now.monotonic_ms += 10_000;
             self.now.wall_ms += 10_000;
             self.shard.tick(self.now);
-            self.run();
+            self.run_effects();
             self.check();
         }
         assert!(
@@ -409,7 +409,7 @@ impl World {
 }
 
 #[test]
-fn random_clients_find_no_fault() {
+fn random_workload_preserves_classic_group_invariants() {
     let mut rebalances = 0;
     let mut expirations = 0;
     for seed in 0..SEEDS {
@@ -433,7 +433,7 @@ fn random_clients_find_no_fault() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_log() {
+fn same_seed_produces_same_log() {
     let log = |seed| {
         let mut world = World::new(seed);
         (0..STEPS).for_each(|_| world.step());

@@ -1,4 +1,4 @@
-//! The leader's assignment, and what can come between.
+//! SyncGroup, including failures and concurrent rebalances.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::SyncGroupRequest;
@@ -8,46 +8,56 @@ use super::*;
 
 /// Two members that have joined and not synced.
 fn joined_pair(harness: &mut Harness) -> (String, String, i32) {
-    let (first, token) = harness.join_anew();
-    let (second, _) = harness.join_anew();
-    harness.pass(6_000);
-    let generation = harness.joined(token).generation_id;
+    let (first, token) = harness.join_new_member();
+    let (second, _) = harness.join_new_member();
+    harness.advance(6_000);
+    let generation = harness.join_result(token).generation_id;
     (first, second, generation)
 }
 
 #[test]
-fn nobody_gets_an_assignment_before_it_is_committed() {
+fn sync_response_waits_for_assignment_commit() {
     let mut harness = Harness::new();
     let (first, second, generation) = joined_pair(&mut harness);
-    harness.commits_at_once = false;
-    let followed = harness.send_sync(&second, generation, &[]);
-    let led = harness.send_sync(&first, generation, &[(&first, "a"), ("stranger", "x")]);
-    assert!(!harness.is_answered(led) && !harness.is_answered(followed));
+    harness.commits_appends = false;
+    let follower = harness.send_sync(&second, generation, &[]);
+    let leader = harness.send_sync(&first, generation, &[(&first, "a"), ("stranger", "x")]);
+    assert!(!harness.has_response(leader) && !harness.has_response(follower));
     assert_eq!(harness.state(), "CompletingRebalance");
     harness.commit();
-    assert_eq!(harness.synced(led).assignment, "a");
-    assert_eq!(harness.synced(followed).assignment, "", "the leader gave it nothing");
-    assert_eq!(harness.synced(led).protocol_name.as_deref(), Some("range"));
+    assert_eq!(harness.sync_result(leader).assignment, "a");
+    assert_eq!(
+        harness.sync_result(follower).assignment,
+        "",
+        "the leader gave it nothing"
+    );
+    assert_eq!(harness.sync_result(leader).protocol_name.as_deref(), Some("range"));
     assert_eq!(harness.state(), "Stable");
     assert_eq!(harness.shard.metrics().completed_rebalances_total, 1);
 }
 
 #[test]
-fn a_stable_group_gives_the_assignment_again() {
+fn sync_in_stable_group_returns_current_assignment() {
     let mut harness = Harness::new();
     let (_, second, generation) = harness.stable_pair();
     let token = harness.send_sync(&second, generation, &[]);
-    assert_eq!(harness.synced(token).assignment, "odd");
+    assert_eq!(harness.sync_result(token).assignment, "odd");
 }
 
 #[test]
-fn a_sync_must_fit_the_generation() {
+fn sync_rejects_wrong_generation_member_or_protocol() {
     let mut harness = Harness::new();
     let (first, _, generation) = joined_pair(&mut harness);
     let token = harness.send_sync(&first, generation + 1, &[]);
-    assert_eq!(harness.synced(token).error_code, code(ResponseError::IllegalGeneration));
+    assert_eq!(
+        harness.sync_result(token).error_code,
+        code(ResponseError::IllegalGeneration)
+    );
     let token = harness.send_sync("stranger", generation, &[]);
-    assert_eq!(harness.synced(token).error_code, code(ResponseError::UnknownMemberId));
+    assert_eq!(
+        harness.sync_result(token).error_code,
+        code(ResponseError::UnknownMemberId)
+    );
     let request = SyncGroupRequest::default()
         .with_group_id(text(GROUP).into())
         .with_generation_id(generation)
@@ -57,39 +67,39 @@ fn a_sync_must_fit_the_generation() {
     harness.shard.sync_group(token, &request, harness.now);
     harness.run();
     assert_eq!(
-        harness.synced(token).error_code,
+        harness.sync_result(token).error_code,
         code(ResponseError::InconsistentGroupProtocol)
     );
 }
 
 #[test]
-fn a_failed_append_sends_everyone_back_to_join() {
-    for (error, told) in [
+fn failed_assignment_append_triggers_rebalance() {
+    for (error, expected) in [
         (ResponseError::NotLeaderOrFollower, ResponseError::NotCoordinator),
         (ResponseError::NotEnoughReplicas, ResponseError::CoordinatorNotAvailable),
         (ResponseError::MessageTooLarge, ResponseError::UnknownServerError),
     ] {
         let mut harness = Harness::new();
         let (first, second, generation) = joined_pair(&mut harness);
-        harness.commits_at_once = false;
-        let followed = harness.send_sync(&second, generation, &[]);
-        let led = harness.send_sync(&first, generation, &[(&first, "a")]);
+        harness.commits_appends = false;
+        let follower = harness.send_sync(&second, generation, &[]);
+        let leader = harness.send_sync(&first, generation, &[(&first, "a")]);
         harness.fail(error);
-        assert_eq!(harness.synced(led).error_code, code(told));
-        assert_eq!(harness.synced(followed).error_code, code(told));
+        assert_eq!(harness.sync_result(leader).error_code, code(expected));
+        assert_eq!(harness.sync_result(follower).error_code, code(expected));
         assert_eq!(harness.state(), "PreparingRebalance");
     }
 }
 
 #[test]
-fn an_append_that_takes_too_long_counts_as_failed_and_may_still_come() {
+fn timed_out_assignment_append_triggers_rebalance_despite_late_commit() {
     let mut harness = Harness::new();
     let (first, second, generation) = joined_pair(&mut harness);
-    harness.commits_at_once = false;
-    let led = harness.send_sync(&first, generation, &[(&first, "a")]);
-    harness.pass(5_000);
+    harness.commits_appends = false;
+    let leader = harness.send_sync(&first, generation, &[(&first, "a")]);
+    harness.advance(5_000);
     assert_eq!(
-        harness.synced(led).error_code,
+        harness.sync_result(leader).error_code,
         code(ResponseError::CoordinatorNotAvailable)
     );
     assert_eq!(harness.state(), "PreparingRebalance");
@@ -97,42 +107,45 @@ fn an_append_that_takes_too_long_counts_as_failed_and_may_still_come() {
     assert_eq!(harness.state(), "PreparingRebalance");
     harness.join(&first);
     harness.join(&second);
-    let led = harness.send_sync(&first, generation + 1, &[(&first, "b")]);
+    let leader = harness.send_sync(&first, generation + 1, &[(&first, "b")]);
     harness.commit();
-    assert_eq!(harness.synced(led).assignment, "b");
+    assert_eq!(harness.sync_result(leader).assignment, "b");
     assert_eq!(harness.replayed().checkpoint(), harness.shard.checkpoint());
 }
 
 #[test]
-fn a_rebalance_that_begins_meanwhile_wins_over_the_append() {
+fn new_rebalance_supersedes_pending_assignment() {
     let mut harness = Harness::new();
     let (first, _, generation) = joined_pair(&mut harness);
-    harness.commits_at_once = false;
-    let led = harness.send_sync(&first, generation, &[(&first, "a")]);
-    harness.join_anew();
-    assert_eq!(harness.synced(led).error_code, code(ResponseError::RebalanceInProgress));
+    harness.commits_appends = false;
+    let leader = harness.send_sync(&first, generation, &[(&first, "a")]);
+    harness.join_new_member();
+    assert_eq!(
+        harness.sync_result(leader).error_code,
+        code(ResponseError::RebalanceInProgress)
+    );
     harness.commit();
     assert_eq!(harness.state(), "PreparingRebalance");
 }
 
 #[test]
-fn a_leader_that_syncs_twice_has_one_assignment_stored() {
+fn duplicate_leader_sync_stores_only_first_assignment() {
     let mut harness = Harness::new();
     let (first, _, generation) = joined_pair(&mut harness);
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let once = harness.send_sync(&first, generation, &[(&first, "a")]);
     let twice = harness.send_sync(&first, generation, &[(&first, "b")]);
     assert_eq!(
-        harness.synced(once).error_code,
+        harness.sync_result(once).error_code,
         code(ResponseError::RebalanceInProgress)
     );
     assert_eq!(harness.appends.len(), 1);
     harness.commit();
-    assert_eq!(harness.synced(twice).assignment, "a");
+    assert_eq!(harness.sync_result(twice).assignment, "a");
 }
 
 #[test]
-fn who_never_syncs_is_removed_after_the_rebalance_timeout() {
+fn removes_member_that_does_not_sync_within_rebalance_timeout() {
     let mut harness = Harness::new();
     let (first, second, generation) = joined_pair(&mut harness);
     harness.send_sync(&first, generation, &[(&first, "a")]);
@@ -140,7 +153,7 @@ fn who_never_syncs_is_removed_after_the_rebalance_timeout() {
     for _ in 0..REBALANCE_MS / 5_000 {
         harness.heartbeat(&first, None, generation);
         harness.heartbeat(&second, None, generation);
-        harness.pass(5_000);
+        harness.advance(5_000);
     }
     assert_eq!(harness.state(), "PreparingRebalance");
     assert_eq!(
@@ -154,25 +167,34 @@ fn who_never_syncs_is_removed_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn a_member_that_leaves_while_it_waits_for_its_assignment_is_answered() {
+fn leave_fails_pending_sync_with_unknown_member_id() {
     let mut harness = Harness::new();
     let (_, second, generation) = joined_pair(&mut harness);
     let token = harness.send_sync(&second, generation, &[]);
     harness.leave(&[(&second, None)]);
-    assert_eq!(harness.synced(token).error_code, code(ResponseError::UnknownMemberId));
+    assert_eq!(
+        harness.sync_result(token).error_code,
+        code(ResponseError::UnknownMemberId)
+    );
 }
 
 #[test]
-fn unloading_answers_everyone_who_waits() {
+fn unload_fails_pending_requests_with_not_coordinator() {
     let mut harness = Harness::new();
     let (first, second, generation) = joined_pair(&mut harness);
-    harness.commits_at_once = false;
+    harness.commits_appends = false;
     let synced = harness.send_sync(&second, generation, &[]);
-    let led = harness.send_sync(&first, generation, &[(&first, "a")]);
+    let leader = harness.send_sync(&first, generation, &[(&first, "a")]);
     harness.shard.unload(harness.now);
     harness.run();
-    assert_eq!(harness.synced(synced).error_code, code(ResponseError::NotCoordinator));
-    assert_eq!(harness.synced(led).error_code, code(ResponseError::NotCoordinator));
+    assert_eq!(
+        harness.sync_result(synced).error_code,
+        code(ResponseError::NotCoordinator)
+    );
+    assert_eq!(
+        harness.sync_result(leader).error_code,
+        code(ResponseError::NotCoordinator)
+    );
     assert_eq!(harness.shard.next_deadline(), None);
     harness.commit();
     assert_eq!(

@@ -1,4 +1,4 @@
-//! Offsets in transactions, where no whole node can show it.
+//! Transactional offset cases that tests of a whole node cannot reach.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::OffsetCommitRequest;
@@ -12,7 +12,7 @@ use crate::group::{Effect, GroupConfig, Now, Response, Shard, Token};
 use crate::machine::VerifiedProducer;
 
 #[test]
-fn who_waits_for_stable_offsets_is_not_told_that_a_producer_is_fenced() {
+fn require_stable_fetch_does_not_inherit_producer_fencing_error() {
     let (mut shard, now) = (Shard::new(GroupConfig::default(), Box::new(Uuid::nil)), Now::default());
     let name = StrBytes::from_static_str("a");
     let topic = OffsetCommitRequestTopic::default()

@@ -23,27 +23,28 @@ use crate::share::{DEAD_LETTER_TOPIC, Refused};
 
 const LOG_TARGET: &str = "broker::api::share::dead_letters";
 
-/// Before letters are written again that were refused.
+/// Delay before retrying rejected dead letters.
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 const PRODUCE_VERSION: i16 = 9;
 const PRODUCE_TIMEOUT_MS: i32 = 5_000;
-/// What is tried in turn while the topic finds a batch too large: its bytes, and whether records may be copied.
-const SIZES: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
-/// The result of [`write_some`] while the first record is not downloaded from the remote store.
+/// Settings to try in order while the topic rejects the batch as too large: the size limit, and whether to copy
+/// records.
+const BATCH_FALLBACKS: [(usize, bool); 3] = [(256 << 10, true), (0, true), (0, false)];
+/// The result of [`write_batch`] while the first record is not downloaded from the remote store.
 const DOWNLOADING: i64 = i64::MIN;
 const TOO_LARGE: [ResponseError; 2] = [ResponseError::MessageTooLarge, ResponseError::RecordListTooLarge];
 
-/// Writes dead letters until no record waits for one.
+/// Writes dead letters until none are pending.
 pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
-    while let Some(dead) = Some(share.next_dead()).filter(|dead| !dead.is_empty())
+    while let Some(dead) = Some(share.next_dead_letters()).filter(|dead| !dead.is_empty())
         && let Some(broker) = share.broker()
     {
         let dead: Arc<[DeadRecords]> = dead.into();
-        match write_some(&broker, &share, &dead).await {
+        match write_batch(&broker, &share, &dead).await {
             Ok(DOWNLOADING) => {}
-            Ok(end) => _ = share.change(|queue| queue.buried(&dead, end)),
+            Ok(end) => _ = share.update(|queue| queue.buried(&dead, end)),
             Err(_) if ServiceBug::FailedDeadLetterIgnored.is_planted() => {
-                _ = share.change(|queue| queue.buried(&dead, i64::MAX))
+                _ = share.update(|queue| queue.buried(&dead, i64::MAX))
             }
             Err(Refused { error, message }) => {
                 if let Some(repeated) = broker.node().may_say("dead letters", &error) {
@@ -58,8 +59,8 @@ pub(super) async fn write_all<B: Broker>(share: Arc<SharePartition<B>>) {
     }
 }
 
-/// Writes one batch. The dead below the offset that it returns need no more.
-async fn write_some<B: Broker>(
+/// Writes one batch of dead letters. Returns the offset below which the records can be archived.
+async fn write_batch<B: Broker>(
     broker: &Arc<B>,
     share: &Arc<SharePartition<B>>,
     dead: &Arc<[DeadRecords]>,
@@ -71,24 +72,24 @@ async fn write_some<B: Broker>(
     broker.prepare_dead_letter_topic(&topic).await?;
     let max_decompressed_bytes = broker.max_decompressed_batch_bytes();
     let now_ms = broker.node().clock().wall_ms();
-    for (max_bytes, may_copy) in SIZES {
+    for (max_bytes, may_copy) in BATCH_FALLBACKS {
         let downloads = Arc::new(Downloads::default());
-        let (of, dead, reader, waker) = (share.clone(), dead.clone(), broker.clone(), downloads.waker());
+        let (source, dead, reader, waker) = (share.clone(), dead.clone(), broker.clone(), downloads.waker());
         let written = broker.run_blocking(move || {
             let options = DeadLetterOptions {
-                group: &of.key.group,
+                group: &source.key.group,
                 copies: may_copy && rules.copies_dead_letters,
                 max_bytes,
                 max_decompressed_bytes,
                 now_ms,
             };
-            dead_letters::write((reader.node(), &of.partition), &dead, options, &waker)
+            dead_letters::write((reader.node(), &source.partition), &dead, options, &waker)
                 .map_err(|error| error.to_string())
         });
         let written = written.await.flatten();
-        let letters = written.map_err(|why| Refused::new(ResponseError::KafkaStorageError, why))?;
+        let letters = written.map_err(|reason| Refused::new(ResponseError::KafkaStorageError, reason))?;
         let Some(letters) = letters else {
-            timeout(broker.sleep(RETRY_BACKOFF), downloads.ended()).await;
+            timeout(broker.sleep(RETRY_BACKOFF), downloads.wait()).await;
             return Ok(DOWNLOADING);
         };
         let Some(batch) = letters.batch else {
@@ -108,8 +109,8 @@ pub async fn produce(broker: &Arc<impl Broker>, topic: &str, source: i32, batch:
     let index = count
         .and_then(|count| source.checked_rem(count.try_into().ok()?))
         .ok_or_else(|| {
-            let why = format!("topic {topic} does not exist; create it, or change {DEAD_LETTER_TOPIC}");
-            Refused::new(ResponseError::UnknownTopicOrPartition, why)
+            let message = format!("topic {topic} does not exist; create it, or change {DEAD_LETTER_TOPIC}");
+            Refused::new(ResponseError::UnknownTopicOrPartition, message)
         })?;
     let data = PartitionProduceData::default()
         .with_index(index)
@@ -126,9 +127,9 @@ pub async fn produce(broker: &Arc<impl Broker>, topic: &str, source: i32, batch:
     let response = response.and_then(|response| request.read::<ProduceResponse>(response, PRODUCE_VERSION));
     let result = response.and_then(|mut response| response.responses.pop()?.partition_responses.pop());
     let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
-    let why = format!(
+    let message = format!(
         "topic {topic} rejected the batch. {}",
         result.error_message.unwrap_or_default().as_str()
     );
-    ResponseError::try_from_code(result.error_code).map_or(Ok(()), |error| Err(Refused::new(error, why)))
+    ResponseError::try_from_code(result.error_code).map_or(Ok(()), |error| Err(Refused::new(error, message)))
 }

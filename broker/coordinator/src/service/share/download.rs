@@ -13,13 +13,14 @@ use crate::share::Refused;
 pub(super) struct Downloads(Notify);
 
 impl Downloads {
-    /// To be passed to the reads.
+    /// Returns the waker to pass to tiered reads.
     pub(super) fn waker(self: &Arc<Self>) -> Waker {
         self.clone().into()
     }
 
-    /// Completes once a download has ended since the last call. An overloaded reader starts none, so bound the wait.
-    pub(super) async fn ended(&self) {
+    /// Completes after a download has finished since the last call. An overloaded reader starts no download, so use a
+    /// timeout.
+    pub(super) async fn wait(&self) {
         self.0.notified().await;
     }
 }
@@ -30,7 +31,7 @@ impl Wake for Downloads {
     }
 }
 
-/// What a consumer is told, and retries. The cause is in the broker's log and health.
+/// The retriable error that consumers get. The cause appears in the broker's log and health report.
 pub(super) fn store_failed() -> Refused {
     Refused::new(
         ResponseError::KafkaStorageError,

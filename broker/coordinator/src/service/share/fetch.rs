@@ -23,14 +23,13 @@ use crate::share::{Refused, Rules};
 
 const LOG_TARGET: &str = "broker::api::share::fetch";
 
-/// So long a fetch waits for share-partitions that are loading, even if it would not wait for records.
+/// How long a fetch waits for share-partitions to load, even if its own deadline is earlier.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(1);
-/// So often a partition is read for one answer while what was read went to others, or was aborted.
+/// Maximum reads of a partition per response, if the records read were acquired by other members or aborted.
 const MAX_TRIES: usize = 16;
 
-/// What one request fetches.
+/// The parameters of one ShareFetch.
 pub struct ShareFetch<B> {
-    /// Where it runs.
     pub broker: Arc<B>,
     /// The share-partitions to fetch from.
     pub partitions: Vec<Arc<SharePartition<B>>>,
@@ -44,7 +43,7 @@ pub struct ShareFetch<B> {
     pub max_bytes: u64,
 }
 
-/// What is left for the partitions that come next.
+/// The records and bytes still available to the remaining partitions.
 struct Budget {
     request: AcquireRequest,
     bytes: u64,
@@ -52,13 +51,13 @@ struct Budget {
 
 /// Why a partition has no records for this fetch.
 enum Failure {
-    Refused(Refused),
+    Rejected(Refused),
     RemoteStore,
 }
 
 impl From<Refused> for Failure {
     fn from(refused: Refused) -> Self {
-        Failure::Refused(refused)
+        Failure::Rejected(refused)
     }
 }
 
@@ -70,18 +69,18 @@ impl<B: Broker> ShareFetch<B> {
         let downloads = Arc::new(Downloads::default());
         let (waker, mut is_last) = (downloads.waker(), false);
         loop {
-            // Most fetches of a busy queue find records at once, and need no watch.
-            if let Some(answers) = fetch.poll_maybe_blocking(is_last, &waker).await {
-                return answers;
+            // Most fetches of a busy queue find records immediately, and need not register for wakeups.
+            if let Some(responses) = fetch.poll_maybe_blocking(is_last, &waker).await {
+                return responses;
             }
-            let moved = Arc::new(Notify::new());
+            let changed = Arc::new(Notify::new());
             for share in &fetch.partitions {
-                share.partition.watch(moved.clone());
-                share.watch(&moved);
+                share.partition.watch(changed.clone());
+                share.watch(&changed);
             }
             let was_loaded = fetch.is_loaded();
-            if let Some(answers) = fetch.poll_maybe_blocking(false, &waker).await {
-                return answers;
+            if let Some(responses) = fetch.poll_maybe_blocking(false, &waker).await {
+                return responses;
             }
             let until = if was_loaded { deadline } else { deadline.max(loaded_by) };
             let left = until.saturating_duration_since(fetch.broker.now());
@@ -89,14 +88,14 @@ impl<B: Broker> ShareFetch<B> {
                 || tokio::select! {
                     biased;
                     () = &mut cancelled => true,
-                    () = moved.notified() => false,
-                    () = downloads.ended() => false,
+                    () = changed.notified() => false,
+                    () = downloads.wait() => false,
                     () = fetch.broker.sleep(left) => true,
                 };
         }
     }
 
-    /// Looks, on a thread that may wait for the disk where that may be needed.
+    /// Runs `poll`, on a blocking thread if it may need the disk.
     async fn poll_maybe_blocking(self: &Arc<Self>, is_last: bool, waker: &Waker) -> Option<Vec<PartitionResponse>> {
         let may_wait = |share: &Arc<SharePartition<B>>| {
             let from = self.next_offset(share);
@@ -105,31 +104,33 @@ impl<B: Broker> ShareFetch<B> {
         if !self.partitions.iter().any(may_wait) {
             return self.poll(is_last, waker);
         }
-        let (fetch, its_waker) = (self.clone(), waker.clone());
-        let looked = self.broker.run_blocking(move || fetch.poll(is_last, &its_waker)).await;
-        looked.unwrap_or_else(|_| self.poll(is_last, waker))
+        let (fetch, task_waker) = (self.clone(), waker.clone());
+        let polled = self.broker.run_blocking(move || fetch.poll(is_last, &task_waker)).await;
+        polled.unwrap_or_else(|_| self.poll(is_last, waker))
     }
 
-    /// Where a queue would be read, if the log has something there.
+    /// Returns the next offset to deliver, if the log has committed records there.
     fn next_offset(&self, share: &SharePartition<B>) -> Option<i64> {
-        let wanted = share.look(|queue| queue.wanted(1, &self.rules)).ok()???;
+        let wanted = share.inspect(|queue| queue.wanted(1, &self.rules)).ok()???;
         let from = wanted.start.max(read::log_start(&share.partition));
         (from < share.partition.reader().committed()).then_some(from)
     }
 
-    /// Acquires what there is. `None`: nothing, or too little, and it is not the last look.
+    /// Acquires the available records. Returns `None` to keep waiting, if there are too few and this is not the last
+    /// attempt.
     fn poll(&self, is_last: bool, waker: &Waker) -> Option<Vec<PartitionResponse>> {
         if self.min_bytes > 1 && !is_last {
-            let there = self.partitions.iter().filter_map(|share| {
+            let available = self.partitions.iter().filter_map(|share| {
                 let from = self.next_offset(share)?;
                 Some(read::bytes_from(&share.partition, from, self.rules.isolation))
             });
-            if there.fold(0, u64::saturating_add) < self.min_bytes && self.partitions.iter().all(|share| share.lasts())
+            if available.fold(0, u64::saturating_add) < self.min_bytes
+                && self.partitions.iter().all(|share| share.check_open())
             {
                 return None;
             }
         }
-        let takes_nothing = self.min_bytes == 0 && self.is_loaded();
+        let accepts_empty = self.min_bytes == 0 && self.is_loaded();
         let mut budget = Budget {
             request: self.request.clone(),
             bytes: self.max_bytes,
@@ -139,23 +140,23 @@ impl<B: Broker> ShareFetch<B> {
             .iter()
             .map(|share| self.acquire(share, &mut budget, waker));
         let results: Vec<_> = results.collect();
-        let has_news = results.iter().any(|result| match result {
-            Ok(answer) => !answer.acquired.is_empty(),
-            Err(failure) => matches!(failure, Failure::Refused(_)),
+        let has_result = results.iter().any(|result| match result {
+            Ok(response) => !response.acquired.is_empty(),
+            Err(failure) => matches!(failure, Failure::Rejected(_)),
         });
         let failed = |failure| PartitionResponse {
             not_fetched: Some(match failure {
-                Failure::Refused(refused) => refused,
+                Failure::Rejected(refused) => refused,
                 Failure::RemoteStore => store_failed(),
             }),
             ..PartitionResponse::default()
         };
-        (has_news || is_last || takes_nothing)
+        (has_result || is_last || accepts_empty)
             .then(|| results.into_iter().map(|it| it.unwrap_or_else(failed)).collect())
     }
 
     fn is_loaded(&self) -> bool {
-        let is_loaded = |share: &Arc<SharePartition<B>>| share.look(|queue| queue.is_stalled()) == Ok(Some(false));
+        let is_loaded = |share: &Arc<SharePartition<B>>| share.inspect(|queue| queue.is_stalled()) == Ok(Some(false));
         self.partitions.iter().all(is_loaded)
     }
 
@@ -168,18 +169,18 @@ impl<B: Broker> ShareFetch<B> {
         let (partition, rules) = (&share.partition, &self.rules);
         for _ in 0..MAX_TRIES {
             let wanted = share
-                .look(|queue| queue.wanted(budget.request.max_records, rules))?
+                .inspect(|queue| queue.wanted(budget.request.max_records, rules))?
                 .flatten();
             let Some(wanted) = wanted.filter(|_| budget.bytes > 0) else {
                 break;
             };
             let has_others = budget.request.max_records < self.request.max_records;
-            if has_others && share.look(|queue| queue.is_next_suspect(rules))? == Some(true) {
+            if has_others && share.inspect(|queue| queue.is_next_suspect(rules))? == Some(true) {
                 break;
             }
             let (from, log_start) = (wanted.start, read::log_start(partition));
             if from < log_start {
-                share.change(|queue| queue.pass_over(from..log_start))?;
+                share.update(|queue| queue.pass_over(from..log_start))?;
                 continue;
             }
             let found = match read::find(
@@ -191,13 +192,13 @@ impl<B: Broker> ShareFetch<B> {
             ) {
                 Ok(found) if found.batches.is_empty() => break,
                 Ok(found) => found,
-                // It was deleted just now.
+                // The records were deleted concurrently.
                 Err(ReadError::Log(LogError::OutOfRange { .. })) => continue,
                 Err(ReadError::Remote(_)) => return Err(Failure::RemoteStore),
-                Err(error) => return Err(self.unreadable(share, &error).into()),
+                Err(error) => return Err(self.map_read_error(share, &error).into()),
             };
             let now_ms = self.broker.node().clock().monotonic_ms();
-            let acquired = share.change(|queue| queue.acquire(&budget.request, from, &found.batches, rules, now_ms))?;
+            let acquired = share.update(|queue| queue.acquire(&budget.request, from, &found.batches, rules, now_ms))?;
             let Some(acquired) = acquired.filter(|acquired| !acquired.is_empty()) else {
                 continue;
             };
@@ -216,7 +217,7 @@ impl<B: Broker> ShareFetch<B> {
         Ok(PartitionResponse::default())
     }
 
-    fn unreadable(&self, share: &SharePartition<B>, error: &ReadError) -> Refused {
+    fn map_read_error(&self, share: &SharePartition<B>, error: &ReadError) -> Refused {
         let (node, partition) = (self.broker.node(), &share.partition);
         let code = match error {
             ReadError::Log(error) => of_log(error),

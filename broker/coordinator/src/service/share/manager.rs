@@ -23,7 +23,7 @@ use crate::share::queue::{Acknowledgement, Version};
 use crate::share::sessions::{Member, Sessions};
 use crate::share::{Key, Queue, Refused, Rules};
 
-/// How often expired locks, closed connections and lost leaderships are looked for.
+/// How often to check for expired locks, closed connections and lost leaderships.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(50);
 
 type Shard<B> = Mutex<BTreeMap<Key, Arc<SharePartition<B>>>>;
@@ -49,7 +49,8 @@ impl<B: Broker> SharePartitionManager<B> {
         }
     }
 
-    /// The same with a single shard, for the simulation: keys are assigned to shards by a randomly seeded hash.
+    /// Creates a manager with a single shard. The simulation needs this, because keys map to shards by a randomly
+    /// seeded hash.
     pub fn unsharded(max_sessions: usize, max_partitions: usize) -> Self {
         SharePartitionManager {
             sessions: Sharded::per_thread_up_to(1, |_| Mutex::new(Sessions::new(max_sessions, max_partitions))),
@@ -62,9 +63,9 @@ impl<B: Broker> SharePartitionManager<B> {
         self.partitions.of((&key.group, key.topic_id, key.partition))
     }
 
-    fn lasting(&self, key: &Key) -> Option<Arc<SharePartition<B>>> {
+    fn get_open(&self, key: &Key) -> Option<Arc<SharePartition<B>>> {
         let share = self.shard_of(key).lock().get(key).cloned();
-        share.filter(|share| share.lasts())
+        share.filter(|share| share.check_open())
     }
 
     fn is_empty(&self) -> bool {
@@ -79,7 +80,7 @@ impl<B: Broker> std::fmt::Debug for SharePartitionManager<B> {
     }
 }
 
-/// Locks the shard of the sessions that has this member's.
+/// Runs `act` with the lock on the member's session shard.
 pub fn with_sessions<B: Broker, T>(
     broker: &Arc<B>,
     member: &Member,
@@ -101,14 +102,14 @@ pub fn acknowledge<B: Broker>(
     acknowledgements: &[Acknowledgement],
     rules: &Rules,
 ) -> Result<Option<PendingSave<B>>, Refused> {
-    led_partition(broker, key)?;
-    let share = broker.share_partitions().lasting(key);
+    leader_partition(broker, key)?;
+    let share = broker.share_partitions().get_open(key);
     if acknowledgements.is_empty() {
         return Ok(None);
     }
     let not_acquired = || Refused::new(ResponseError::InvalidRecordState, "No records are acquired.");
     let (share, now_ms) = (share.ok_or_else(not_acquired)?, broker.node().clock().monotonic_ms());
-    let version = share.change(|queue| {
+    let version = share.update(|queue| {
         let applied = queue.acknowledge(member_id, acknowledgements, rules, now_ms);
         applied.map(|()| queue.version())
     });
@@ -122,15 +123,15 @@ pub fn find_or_load<B: Broker>(
     key: &Key,
     is_new_member: bool,
 ) -> Result<Arc<SharePartition<B>>, ResponseError> {
-    let (partition, epoch) = led_partition(&**broker, key)?;
-    if !is_new_member && let Some(share) = broker.share_partitions().lasting(key) {
+    let (partition, epoch) = leader_partition(&**broker, key)?;
+    if !is_new_member && let Some(share) = broker.share_partitions().get_open(key) {
         return Ok(share);
     }
     let mut shard = broker.share_partitions().shard_of(key).lock();
-    let is_good = |share: &&Arc<SharePartition<B>>| share.lasts() && !(is_new_member && share.close_if_idle());
-    if let Some(share) = shard.get(key).filter(is_good) {
+    let is_usable = |share: &&Arc<SharePartition<B>>| share.check_open() && !(is_new_member && share.close_if_idle());
+    if let Some(share) = shard.get(key).filter(is_usable) {
         if is_new_member {
-            _ = share.change(Queue::touch);
+            _ = share.update(Queue::touch);
         }
         return Ok(share.clone());
     }
@@ -140,7 +141,7 @@ pub fn find_or_load<B: Broker>(
     Ok(share)
 }
 
-/// Releases all that a member holds.
+/// Releases all records that a member has acquired.
 pub fn release(broker: &impl Broker, member: &Member) {
     let key = |topic_id, partition| Key {
         group: member.group.clone(),
@@ -151,27 +152,28 @@ pub fn release(broker: &impl Broker, member: &Member) {
     let rules = broker.share_rules(&member.group);
     for shard in broker.share_partitions().partitions.iter() {
         for (_, share) in shard.lock().range(keys.clone()) {
-            // One that is over has no locks.
-            _ = share.change(|queue| queue.release_all(&member.id, &rules));
+            // The error is ignored, because a closed share-partition has no locks.
+            _ = share.update(|queue| queue.release_all(&member.id, &rules));
         }
     }
 }
 
-/// The same if the connection of its session is gone: it may be back before that is noticed, and knows nothing of the last answer.
+/// Releases a member's records if its session's connection is closed. The member may reconnect before maintenance
+/// notices, and has missed the last response.
 pub fn release_if_disconnected(broker: &impl Broker, member: &Member) {
     let sessions = broker.share_partitions().sessions.of(member);
-    let was_gone = sessions.lock().connection_of(member).is_some_and(is_gone);
-    if was_gone {
+    let disconnected = sessions.lock().connection_of(member).is_some_and(is_disconnected);
+    if disconnected {
         release(broker, member);
     }
 }
 
-fn is_gone(connection: &Weak<impl Sized>) -> bool {
+fn is_disconnected(connection: &Weak<impl Sized>) -> bool {
     connection.strong_count() == 0
 }
 
-/// The partition, and the epoch in which this node leads it and knows what is committed.
-fn led_partition(broker: &impl Broker, key: &Key) -> Result<(Arc<Partition>, i32), ResponseError> {
+/// Returns the partition and its leader epoch, if this node is the leader and its high watermark is current.
+fn leader_partition(broker: &impl Broker, key: &Key) -> Result<(Arc<Partition>, i32), ResponseError> {
     let locator = broker.node().locator();
     let partition = match locator.find(TopicKey::Id(key.topic_id), key.partition) {
         Located::Here(partition) if partition.dir().is_blocked() => return Err(ResponseError::KafkaStorageError),
@@ -185,7 +187,7 @@ fn led_partition(broker: &impl Broker, key: &Key) -> Result<(Arc<Partition>, i32
     Ok((partition.clone(), epoch.ok_or(ResponseError::NotLeaderOrFollower)?))
 }
 
-/// Starts the task unless it runs. Call it after a session or a queue is added.
+/// Starts the maintenance task unless it is running. Call after adding a session or a share-partition.
 fn start_maintenance(broker: &Arc<impl Broker>) {
     let is_maintained = &broker.share_partitions().is_maintained;
     // The load keeps requests from writing a shared cache line.
@@ -203,32 +205,33 @@ fn start_maintenance(broker: &Arc<impl Broker>) {
     }
 }
 
-/// Ends what is over. Returns whether the task goes on.
+/// Expires locks, and closes disconnected sessions and unused share-partitions. Returns whether the task should
+/// continue.
 fn maintain(broker: &impl Broker) -> bool {
     let manager = broker.share_partitions();
     let mut groups = HashSet::new();
     for shard in manager.sessions.iter() {
         let mut sessions = shard.lock();
-        let gone = sessions.close_where(is_gone);
+        let closed = sessions.close_where(is_disconnected);
         groups.extend(sessions.groups().cloned());
         drop(sessions);
-        gone.iter().for_each(|member| release(broker, member));
+        closed.iter().for_each(|member| release(broker, member));
     }
     let now_ms = broker.node().clock().monotonic_ms();
     for shard in manager.partitions.iter() {
         shard.lock().retain(|key, share| {
-            if share.look(|queue| queue.next_expiry_ms() <= now_ms) == Ok(Some(true)) {
+            if share.inspect(|queue| queue.next_expiry_ms() <= now_ms) == Ok(Some(true)) {
                 let rules = broker.share_rules(&key.group);
-                _ = share.change(|queue| queue.expire(&rules, now_ms));
+                _ = share.update(|queue| queue.expire(&rules, now_ms));
             }
             // A session that has opened since `groups` was collected loses nothing: an idle queue is loaded again.
-            share.lasts() && (groups.contains(&key.group) || !share.close_if_idle())
+            share.check_open() && (groups.contains(&key.group) || !share.close_if_idle())
         });
     }
     if !manager.is_empty() {
         return true;
     }
-    // A request that added something before this store has started no task, so look again after it.
+    // A request that added an entry before this store did not start a task, so check again afterwards.
     manager.is_maintained.store(false, SeqCst);
     !manager.is_empty() && !manager.is_maintained.swap(true, SeqCst)
 }

@@ -1,4 +1,4 @@
-//! What brokers do for share groups.
+//! The broker-side I/O and tasks of share groups.
 //!
 //! The leader of a partition keeps a [`SharePartition`] for each group that reads it. The [`SharePartitionManager`] holds those and the
 //! share sessions, and [`ShareFetch`] acquires records from them. A share-partition loads and saves its state through the [`persister`],
@@ -18,5 +18,5 @@ pub use manager::SharePartitionManager;
 pub use partition::SharePartition;
 pub use state_changes::run_orders;
 
-/// How many states are requested concurrently for one client request or one order.
+/// Maximum number of concurrent share state requests for one client request or one group's state change.
 pub const MAX_CONCURRENT_STATES: usize = 256;

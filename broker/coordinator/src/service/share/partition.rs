@@ -28,7 +28,7 @@ use crate::share::{Key, OffsetReset, Queue, Refused, Rules, read};
 
 const LOG_TARGET: &str = "broker::api::share::served";
 
-/// The limit of a search by time in the remote store.
+/// Timeout of a timestamp lookup in the remote store.
 const REMOTE_SEARCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One group's delivery state for one partition, during one leader epoch.
@@ -43,7 +43,7 @@ pub struct SharePartition<B> {
 }
 
 struct Inner {
-    /// `None` while it is loaded. An error: it is over, and another takes its place.
+    /// `Ok(None)` while loading. An error means that this share-partition is closed and must be replaced.
     queue: Result<Option<Queue>, Refused>,
     waiting: Vec<Arc<Notify>>,
     is_saving: bool,
@@ -51,7 +51,7 @@ struct Inner {
 }
 
 impl<B: Broker> SharePartition<B> {
-    /// Begins to load.
+    /// Creates a share-partition and starts loading its state.
     pub(super) fn new(broker: &Arc<B>, key: Key, partition: Arc<Partition>, leader_epoch: i32) -> Arc<Self> {
         let share_partition = Arc::new(SharePartition {
             key,
@@ -74,28 +74,28 @@ impl<B: Broker> SharePartition<B> {
         self.broker.upgrade().filter(|_| self.inner.lock().queue.is_ok())
     }
 
-    /// Whether it goes on. It ends here if the lead has.
-    pub(super) fn lasts(&self) -> bool {
+    /// Closes the share-partition if the leader epoch has changed. Returns whether it is still open.
+    pub(super) fn check_open(&self) -> bool {
         if self.partition.leader_epoch() != Some(self.leader_epoch) {
             self.close(ResponseError::NotLeaderOrFollower.into());
         }
         self.inner.lock().queue.is_ok()
     }
 
-    /// Looks at the queue, unless it is still being loaded.
-    pub(super) fn look<T>(&self, look: impl FnOnce(&Queue) -> T) -> Result<Option<T>, Refused> {
+    /// Reads the queue. Returns `None` while it is loading.
+    pub(super) fn inspect<T>(&self, inspect: impl FnOnce(&Queue) -> T) -> Result<Option<T>, Refused> {
         let inner = self.inner.lock();
-        Ok(inner.queue.as_ref().map_err(Refused::clone)?.as_ref().map(look))
+        Ok(inner.queue.as_ref().map_err(Refused::clone)?.as_ref().map(inspect))
     }
 
-    /// Changes the queue, unless it is still being loaded, and has that saved.
-    pub(super) fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut Queue) -> T) -> Result<Option<T>, Refused> {
+    /// Updates the queue and schedules a save. Returns `None` while it is loading.
+    pub(super) fn update<T>(self: &Arc<Self>, update: impl FnOnce(&mut Queue) -> T) -> Result<Option<T>, Refused> {
         let mut inner = self.inner.lock();
         let Some(queue) = inner.queue.as_mut().map_err(|refused| refused.clone())? else {
             return Ok(None);
         };
         let before = queue.version();
-        let result = change(queue);
+        let result = update(queue);
         if queue.version() != before {
             inner.wake();
             if !std::mem::replace(&mut inner.is_saving, true) {
@@ -105,7 +105,7 @@ impl<B: Broker> SharePartition<B> {
         Ok(Some(result))
     }
 
-    /// Wakes this one at the next change. Look again after this call.
+    /// Notifies `waiter` at the next change. Check the state again after this call, to avoid a lost wakeup.
     pub(super) fn watch(&self, waiter: &Arc<Notify>) {
         let waiting = &mut self.inner.lock().waiting;
         waiting.retain(|other| Arc::strong_count(other) > 1);
@@ -117,17 +117,17 @@ impl<B: Broker> SharePartition<B> {
         loop {
             let changed = Arc::new(Notify::new());
             self.watch(&changed);
-            if self.look(|queue| queue.has_saved(version))? == Some(true) {
+            if self.inspect(|queue| queue.has_saved(version))? == Some(true) {
                 return Ok(());
             }
             changed.notified().await;
         }
     }
 
-    /// Ends it if nothing is lost by that, and no request has it. Whether it is over.
+    /// Closes the share-partition if it is idle and no request uses it. Returns whether it is closed.
     pub(super) fn close_if_idle(self: &Arc<Self>) -> bool {
         let mut inner = self.inner.lock();
-        // The caller has it, and so does the task that loads it.
+        // The caller holds one reference, and the load task another while loading.
         let is_idle = |queue: &Option<Queue>| match queue {
             Some(queue) => queue.is_idle() && Arc::strong_count(self) == 1,
             None => Arc::strong_count(self) <= 2,
@@ -138,8 +138,8 @@ impl<B: Broker> SharePartition<B> {
         inner.queue.is_err()
     }
 
-    /// What the task for letters is to do next; nothing ends it.
-    pub(super) fn next_dead(&self) -> Vec<DeadRecords> {
+    /// Returns the records that need dead letters. An empty result ends the dead-letter task.
+    pub(super) fn next_dead_letters(&self) -> Vec<DeadRecords> {
         let mut inner = self.inner.lock();
         let queue = inner.queue.iter().flatten().next();
         let dead = queue.map(Queue::dying).unwrap_or_default();
@@ -153,10 +153,10 @@ impl<B: Broker> SharePartition<B> {
         }
     }
 
-    fn close(&self, why: Refused) {
+    fn close(&self, reason: Refused) {
         let mut inner = self.inner.lock();
         if inner.queue.is_ok() {
-            inner.queue = Err(why);
+            inner.queue = Err(reason);
             inner.wake();
         }
     }
@@ -165,15 +165,15 @@ impl<B: Broker> SharePartition<B> {
         let leader_epoch = self.leader_epoch;
         while let Some(broker) = self.broker() {
             let rules = broker.share_rules(&self.key.group);
-            let loaded = match persister::take_over(&broker, &self.key, &self.partition, leader_epoch).await {
-                Ok(stored) => self.begin(&broker, &stored, &rules).await,
+            let loaded = match persister::load_as_leader(&broker, &self.key, &self.partition, leader_epoch).await {
+                Ok(stored) => self.build_queue(&broker, &stored, &rules).await,
                 Err(refused) if persister::is_retriable(&refused) => {
                     let backoff = broker.sleep(MAX_BACKOFF);
                     drop(broker);
                     backoff.await;
                     continue;
                 }
-                Err(refused) => Err(for_consumer(refused)),
+                Err(refused) => Err(to_consumer_error(refused)),
             };
             match (loaded, &mut *self.inner.lock()) {
                 (_, Inner { queue: Err(_), .. }) => return,
@@ -184,7 +184,7 @@ impl<B: Broker> SharePartition<B> {
         self.save().await;
     }
 
-    async fn begin(&self, broker: &B, stored: &Stored, rules: &Rules) -> Result<Queue, Refused> {
+    async fn build_queue(&self, broker: &B, stored: &Stored, rules: &Rules) -> Result<Queue, Refused> {
         let reader = self.partition.reader().clone();
         let end = reader.high_watermark();
         let first_offset = match rules.offset_reset {
@@ -223,15 +223,15 @@ impl<B: Broker> SharePartition<B> {
             }
             let backoff = broker.sleep(MAX_BACKOFF);
             drop(broker);
-            // It fails only when the queue is over, which the next round sees.
+            // `update` fails only if the share-partition is closed, which ends the loop.
             match result {
-                Ok(_) => _ = self.change(|queue| queue.saved(version)),
-                Err(refused) if is_final(refused.error) => self.close(for_consumer(refused)),
+                Ok(_) => _ = self.update(|queue| queue.saved(version)),
+                Err(refused) if is_final(refused.error) => self.close(to_consumer_error(refused)),
                 Err(_) if ServiceBug::FailedShareSaveIgnored.is_planted() => {
-                    _ = self.change(|queue| queue.saved(version));
+                    _ = self.update(|queue| queue.saved(version));
                 }
                 Err(_) => {
-                    _ = self.change(Queue::not_saved);
+                    _ = self.update(Queue::not_saved);
                     backoff.await;
                 }
             }
@@ -242,18 +242,18 @@ impl<B: Broker> SharePartition<B> {
         let last_span = write.spans.last();
         let end = last_span.map_or(write.summary.start_offset, |span| span.last.saturating_add(1));
         let end = BatchEnd {
-            // A group can be reset to where the log is not yet.
+            // A group's start offset can be reset beyond the end of the log.
             offset: end.min(self.partition.reader().high_watermark().offset),
             epoch: self.leader_epoch,
         };
         until_synced(&self.partition, end).await
     }
 
-    /// Says what stalls the queue, unless that passes or ends it.
+    /// Logs a save error that stalls the queue, unless it is transient or closes the share-partition.
     fn log_failed_save(&self, broker: &B, refused: &Refused) {
         let error = refused.error;
-        let is_news = !persister::is_retriable(refused) && !is_final(error);
-        if is_news && let Some(repeated) = broker.node().may_say("saving a share group's state", &error) {
+        let should_log = !persister::is_retriable(refused) && !is_final(error);
+        if should_log && let Some(repeated) = broker.node().may_say("saving a share group's state", &error) {
             let (group, partition) = (&*self.key.group, &self.partition);
             tracing::warn!(
                 target: LOG_TARGET,
@@ -263,7 +263,8 @@ impl<B: Broker> SharePartition<B> {
         }
     }
 
-    /// After a load or a save: wakes who waits, has letters written, and says what is to be saved next. Nothing ends the task.
+    /// Called after a load or save. Wakes the waiters, starts the dead-letter task if needed, and returns the state to
+    /// save next. `None` ends the save task.
     fn next_save(self: &Arc<Self>) -> Option<(Version, Stored)> {
         let mut inner = self.inner.lock();
         inner.wake();
@@ -286,8 +287,8 @@ impl Inner {
     }
 }
 
-/// A coordinator's last word as one of the errors that consumers expect of a partition.
-fn for_consumer(Refused { error, message }: Refused) -> Refused {
+/// Maps a fatal share coordinator error to a partition error that consumers handle.
+fn to_consumer_error(Refused { error, message }: Refused) -> Refused {
     let error = match error {
         ResponseError::FencedLeaderEpoch | ResponseError::FencedStateEpoch => ResponseError::NotLeaderOrFollower,
         ResponseError::UnknownTopicOrPartition => error,

@@ -21,14 +21,14 @@ use crate::share::{Key, Refused, Summary};
 
 /// How long a request is retried while its coordinator is unavailable.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The first and the longest delay between two attempts.
+/// The initial and maximum delay between attempts.
 const INITIAL_BACKOFF: Duration = Duration::from_millis(10);
 pub(super) const MAX_BACKOFF: Duration = Duration::from_millis(200);
 /// How long a coordinator may take to commit a record, or to confirm that it is still the leader.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The version of FindCoordinator that is sent, and its key type for share-partitions.
 const FIND_COORDINATOR: (i16, i8) = (6, 2);
-/// The version of ListOffsets that is asked, and its timestamp for the end.
+/// The version of ListOffsets that is sent, and its timestamp for the latest offset.
 const LIST_OFFSETS: (i16, i64) = (6, -1);
 
 /// Resets a group's state for a partition. A start offset of −1 leaves the choice to `share.auto.offset.reset`.
@@ -39,11 +39,11 @@ pub async fn initialize(
     state_epoch: i32,
     start_offset: i64,
 ) -> Result<(), Refused> {
-    let ask = StateRequest::Initialize {
+    let request = StateRequest::Initialize {
         state_epoch,
         start_offset,
     };
-    call_with_retries(broker, key, ask.strict(order.map(Fence::Order))).await?;
+    call_with_retries(broker, key, request.strict(order.map(Fence::Order))).await?;
     // A state without a leader epoch counts as older than its partition's last recovery: see `epoch_end`.
     if let Some(recovered_in) = recovery_epoch(broker, key).filter(|_| start_offset >= 0) {
         let topic = TopicKey::Id(key.topic_id);
@@ -59,8 +59,8 @@ pub async fn initialize(
 
 /// Deletes a group's state for a partition.
 pub async fn delete(broker: &Arc<impl Broker>, key: &Key, order: Option<OrderId>) -> Result<(), Refused> {
-    let ask = StateRequest::Delete.strict(order.map(Fence::Order));
-    call_with_retries(broker, key, ask).await.map(drop)
+    let request = StateRequest::Delete.strict(order.map(Fence::Order));
+    call_with_retries(broker, key, request).await.map(drop)
 }
 
 /// Reads the summary of a group's state for a partition.
@@ -69,8 +69,9 @@ pub async fn summary(broker: &Arc<impl Broker>, key: &Key) -> Result<Summary, Re
     Ok(stored.summary)
 }
 
-/// Takes a state over for the partition's leader, without what it says of records that the log has lost. Asks once.
-pub(super) async fn take_over(
+/// Loads the share state for a new partition leader, discarding entries for records that the log has lost. Does not
+/// retry.
+pub(super) async fn load_as_leader(
     broker: &Arc<impl Broker>,
     key: &Key,
     partition: &Partition,
@@ -83,11 +84,11 @@ pub(super) async fn take_over(
     call(broker, key, StateRequest::Read { leader_epoch }.strict(fence)).await
 }
 
-/// The end of the records that a state can speak of, if a leader last read it in this epoch. One that an administrator has reset since
-/// has no epoch, and ends where the log was recovered.
+/// Returns the end of the offsets that a state last read in `leader_epoch` can validly cover. A state reset by an admin
+/// has no epoch, and is valid up to the log's last unclean recovery.
 fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>) -> Option<EpochEnd> {
     let epoch = if leader_epoch == UNSET {
-        // Earlier releases reset states without an epoch even after their recoveries.
+        // Ignore recoveries by older releases, which also left states without an epoch when resetting them afterwards.
         recovered_in.filter(|epoch| *epoch >= storage::leader_epochs::FIRST_RECOVERY_EPOCH)? - 1
     } else {
         leader_epoch
@@ -100,31 +101,31 @@ fn epoch_end(partition: &Partition, leader_epoch: i32, recovered_in: Option<i32>
     })
 }
 
-/// The least leader epoch since the partition's last recovery; `None` if it has had none.
+/// The lowest leader epoch since the partition's last unclean recovery; `None` if there was none.
 fn recovery_epoch(broker: &Arc<impl Broker>, key: &Key) -> Option<i32> {
     let image = broker.node().image();
     let partition = image.topic_by_id(key.topic_id)?.partition(key.partition)?;
     partition.refounded()?.term.try_into().ok()
 }
 
-/// A partition's high watermark, as its leader has it.
+/// Requests a partition's high watermark from its leader.
 pub async fn end_offset(broker: &Arc<impl Broker>, topic_id: Uuid, partition: i32) -> Result<i64, Refused> {
     let name = broker.node().image().topic_by_id(topic_id).map(|it| it.name.clone());
     let name = name.ok_or(ResponseError::UnknownTopicId)?;
     let (version, latest) = LIST_OFFSETS;
-    let asked = ListOffsetsPartition::default()
+    let query = ListOffsetsPartition::default()
         .with_partition_index(partition)
         .with_timestamp(latest);
     let topic = ListOffsetsTopic::default()
         .with_name(StrBytes::from_string(name.to_string()).into())
-        .with_partitions(vec![asked]);
+        .with_partitions(vec![query]);
     let request = ListOffsetsRequest::default()
         .with_replica_id((-1).into())
         .with_topics(vec![topic]);
     let request = PeerRequest::of(ApiKey::ListOffsets, version, &request);
-    let answer = call_leader(broker, (&name, partition), &request).await;
-    let answer = answer.and_then(|answer| request.read::<ListOffsetsResponse>(answer, version));
-    let result = answer.and_then(|mut answer| answer.topics.pop()?.partitions.pop());
+    let response = call_leader(broker, (&name, partition), &request).await;
+    let response = response.and_then(|response| request.read::<ListOffsetsResponse>(response, version));
+    let result = response.and_then(|mut response| response.topics.pop()?.partitions.pop());
     let result = result.ok_or(ResponseError::LeaderNotAvailable)?;
     ResponseError::try_from_code(result.error_code).map_or(Ok(result.offset), |error| Err(error.into()))
 }
@@ -136,7 +137,6 @@ fn exists(node: &Node, key: &Key) -> bool {
     topic.is_some_and(|topic| topic.partition(key.partition).is_some())
 }
 
-/// Whether an error only calls for a retry.
 pub(super) fn is_retriable(refused: &Refused) -> bool {
     use ResponseError::{CoordinatorLoadInProgress, CoordinatorNotAvailable, NotCoordinator};
     matches!(
@@ -145,11 +145,11 @@ pub(super) fn is_retriable(refused: &Refused) -> bool {
     )
 }
 
-/// Retries for up to [`RETRY_TIMEOUT`]. The coordinator's broker may have yet to learn of a new topic.
-async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> StateResult {
+/// Retries for up to [`RETRY_TIMEOUT`], also while the coordinator's broker does not know a new topic yet.
+async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, request: StateRequest) -> StateResult {
     let (until, mut backoff) = (broker.now() + RETRY_TIMEOUT, INITIAL_BACKOFF);
     loop {
-        let result = call(broker, key, ask.clone()).await;
+        let result = call(broker, key, request.clone()).await;
         let is_new =
             |refused: &Refused| refused.error == ResponseError::UnknownTopicOrPartition && exists(broker.node(), key);
         match result {
@@ -163,7 +163,7 @@ async fn call_with_retries(broker: &Arc<impl Broker>, key: &Key, ask: StateReque
 }
 
 /// Sends a request to the share coordinator of a key, without retries.
-pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> StateResult {
+pub async fn call(broker: &Arc<impl Broker>, key: &Key, operation: StateRequest) -> StateResult {
     let unavailable = || Refused::from(ResponseError::CoordinatorNotAvailable);
     let (name, shares) = (key.to_string(), &broker.coordinators().shares);
     if shares.partition_of(&name).is_none() {
@@ -179,12 +179,14 @@ pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> St
     let index = shares.partition_of(&name).ok_or_else(unavailable)?;
     let leader = leader_of(&**broker, SHARE_GROUP_STATE_TOPIC, index).ok_or_else(unavailable)?;
     if leader == broker.node().meta().node_id {
-        return call_local_coordinator(&**broker, key, ask).await;
+        return call_local_coordinator(&**broker, key, operation).await;
     }
-    let (api, version) = share_state::api_of(&ask);
-    let request = PeerRequest::new(api, version, |frame| share_state::encode_request(frame, key, &ask));
-    let answer = call_remote_leader(&**broker, leader, (SHARE_GROUP_STATE_TOPIC, index), &request).await;
-    let result = answer.and_then(|answer| share_state::decode_response(api, version, request.body(answer)?));
+    let (api, version) = share_state::api_of(&operation);
+    let encoded = PeerRequest::new(api, version, |frame| {
+        share_state::encode_request(frame, key, &operation)
+    });
+    let response = call_remote_leader(&**broker, leader, (SHARE_GROUP_STATE_TOPIC, index), &encoded).await;
+    let result = response.and_then(|response| share_state::decode_response(api, version, encoded.body(response)?));
     result.unwrap_or_else(|| Err(unavailable()))
 }
 
@@ -192,29 +194,29 @@ pub async fn call(broker: &Arc<impl Broker>, key: &Key, ask: StateRequest) -> St
 pub fn call_local_coordinator<B: Broker>(
     broker: &B,
     key: &Key,
-    ask: StateRequest,
+    request: StateRequest,
 ) -> impl Future<Output = StateResult> + use<B> {
-    let asked = (|| {
+    let submitted = (|| {
         let coordinator = broker.coordinators().shares.find(&key.to_string())?;
         if key.partition < 0 || key.group.len() > MAX_NAME_BYTES {
             return Err(ResponseError::InvalidRequest);
         }
         let is_stored = coordinator.read(|shard| shard.get(key).is_some())?;
-        let needs_partition = match ask.plain() {
+        let needs_partition = match request.plain() {
             StateRequest::Read { .. } | StateRequest::Write(_) => is_stored,
-            // What a deleted topic has left behind can go.
+            // The leftover state of a deleted topic can still be deleted.
             StateRequest::Delete => !is_stored,
             _ => true,
         };
         if needs_partition && !exists(broker.node(), key) {
             return Err(ResponseError::UnknownTopicOrPartition);
         }
-        Ok((coordinator.ask_about(key, ask)?, coordinator))
+        Ok((coordinator.ask_about(key, request)?, coordinator))
     })();
     let result = async move {
-        let (answer, coordinator) = asked?;
-        let reply = answer.await.map_err(|_| ResponseError::NotCoordinator)?;
-        // One that was deposed would give a leader a state without what was settled since.
+        let (response, coordinator) = submitted?;
+        let reply = response.await.map_err(|_| ResponseError::NotCoordinator)?;
+        // A deposed coordinator could return stale state that lacks later acknowledgements.
         if !reply.is_written {
             coordinator.confirm().await.map_err(|_| ResponseError::NotCoordinator)?;
         }

@@ -1,4 +1,4 @@
-//! Initializes and deletes share-partition states on the orders of this node's group coordinators.
+//! Executes the [`StateOrder`]s of this node's group coordinators, which initialize and delete share state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::share::state::OrderId;
 
 const LOG_TARGET: &str = "broker::api::share_groups::orders";
 
-/// How often an order checks that the shard which gave it is still loaded.
+/// How often a running state change checks that the shard that requested it is still loaded.
 const SHARD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Executes the group coordinators' orders for as long as it is polled. Only the first call has an effect.
@@ -28,7 +28,7 @@ pub fn run_orders<B: Broker>(broker: &Arc<B>) -> impl Future<Output = ()> + use<
         while let Some((orderer, order)) = orders.recv().await
             && let Some(broker) = broker.upgrade()
         {
-            // A group's next order is given only after this one has ended.
+            // A group issues its next `StateOrder` only after this one has finished.
             sequence += 1;
             let id = orderer.epoch.map(|leader_epoch| OrderId {
                 source: orderer.partition,
@@ -40,14 +40,14 @@ pub fn run_orders<B: Broker>(broker: &Arc<B>) -> impl Future<Output = ()> + use<
     }
 }
 
-/// An order ends with the shard that gave it: the next coordinator gives its own. Requests that are still on their way are
-/// fenced by `id`.
+/// Abandons the work if the issuing shard is unloaded, because the next coordinator issues its own. Requests still in
+/// flight are fenced by `id`.
 async fn execute(broker: Arc<impl Broker>, orderer: Orderer<Shard>, order: StateOrder, id: Option<OrderId>) {
-    let mut work = std::pin::pin!(change_all(&broker, &order, id));
+    let mut work = std::pin::pin!(apply_changes(&broker, &order, id));
     loop {
-        let mut serves = false;
-        orderer.tell(|_, _| serves = true);
-        if !serves {
+        let mut is_loaded = false;
+        orderer.tell(|_, _| is_loaded = true);
+        if !is_loaded {
             return;
         }
         if let Some(failures) = timeout(broker.sleep(SHARD_CHECK_INTERVAL), &mut work).await {
@@ -56,33 +56,33 @@ async fn execute(broker: Arc<impl Broker>, orderer: Orderer<Shard>, order: State
     }
 }
 
-/// The changes that failed. Where all that were tried together have, the rest is not tried.
-async fn change_all(
+/// Applies all changes and returns the failures. If a whole chunk fails, the remaining chunks are not attempted.
+async fn apply_changes(
     broker: &Arc<impl Broker>,
     order: &StateOrder,
     id: Option<OrderId>,
 ) -> BTreeMap<(Uuid, i32), GroupError> {
     let changes: Vec<((Uuid, i32), StateChange)> = order.changes.clone().into_iter().collect();
     let mut failures = BTreeMap::new();
-    let mut hopeless: Option<GroupError> = None;
-    for some in changes.chunks(MAX_CONCURRENT_STATES) {
-        let partitions = some.iter().map(|(partition, _)| *partition);
-        if let Some(refusal) = &hopeless {
-            failures.extend(partitions.map(|partition| (partition, refusal.clone())));
+    let mut fatal: Option<GroupError> = None;
+    for chunk in changes.chunks(MAX_CONCURRENT_STATES) {
+        let partitions = chunk.iter().map(|(partition, _)| *partition);
+        if let Some(failure) = &fatal {
+            failures.extend(partitions.map(|partition| (partition, failure.clone())));
             continue;
         }
-        let mut asked = Vec::with_capacity(some.len());
-        for &((topic_id, partition), wanted) in some {
+        let mut calls = Vec::with_capacity(chunk.len());
+        for &((topic_id, partition), wanted) in chunk {
             let key = Key {
                 group: Arc::clone(&order.group),
                 topic_id,
                 partition,
             };
-            asked.push(change(broker, key, wanted, id));
+            calls.push(apply_change(broker, key, wanted, id));
         }
-        let results = join_all(asked).await;
+        let results = join_all(calls).await;
         if results.iter().all(Result::is_err) {
-            hopeless = results[0].clone().err();
+            fatal = results[0].clone().err();
         }
         failures.extend(
             partitions
@@ -90,16 +90,16 @@ async fn change_all(
                 .filter_map(|(it, result)| Some((it, result.err()?))),
         );
     }
-    if let Some(refusal) = failures.values().next()
-        && let Some(repeated) = broker.node().may_say("changing share states", &refusal.error)
+    if let Some(failure) = failures.values().next()
+        && let Some(repeated) = broker.node().may_say("changing share states", &failure.error)
     {
         let (group, partitions) = (&*order.group, failures.len());
-        tracing::warn!(target: LOG_TARGET, group, partitions, error = %refusal.error, repeated, "cannot initialize or delete share-partition states");
+        tracing::warn!(target: LOG_TARGET, group, partitions, error = %failure.error, repeated, "cannot initialize or delete share-partition states");
     }
     failures
 }
 
-async fn change(
+async fn apply_change(
     broker: &Arc<impl Broker>,
     key: Key,
     wanted: StateChange,

@@ -34,16 +34,16 @@ pub fn add_partitions<B: Broker>(
         partitions.extend(topic.partitions.iter().map(|index| (name.clone(), *index)));
     }
     let image = broker.node().image().clone();
-    let is_sound = denied.is_none()
+    let is_valid = denied.is_none()
         && partitions
             .iter()
-            .all(|(topic, index)| fault(&image, topic, *index, version).is_none());
+            .all(|(topic, index)| partition_error(&image, topic, *index, version).is_none());
     let producer = Producer {
         id: transaction.producer_id.0,
         epoch: transaction.producer_epoch,
     };
-    let asked = is_sound.then(|| {
-        let ask = match transaction.verify_only {
+    let submitted = is_valid.then(|| {
+        let request = match transaction.verify_only {
             true => TransactionRequest::Verify { producer, partitions },
             false => TransactionRequest::Add {
                 producer,
@@ -51,11 +51,11 @@ pub fn add_partitions<B: Broker>(
                 bumps_epoch: version >= BROKERS_VERSION,
             },
         };
-        call_coordinator(broker, &transaction.transactional_id, ask)
+        call_coordinator(broker, &transaction.transactional_id, request)
     });
     async move {
-        let result = match asked {
-            Some(asked) => asked.await,
+        let result = match submitted {
+            Some(submitted) => submitted.await,
             None => Err(ResponseError::OperationNotAttempted),
         };
         let code = |topic: &Arc<str>, index| match (
@@ -63,11 +63,11 @@ pub fn add_partitions<B: Broker>(
                 .as_ref()
                 .and_then(|denied| denied.get(topic))
                 .copied()
-                .or(fault(&image, topic, index, version)),
+                .or(partition_error(&image, topic, index, version)),
             &result,
         ) {
             (Some(fault), _) => fault.code(),
-            (None, Ok(granted)) if granted.unlisted.contains(&(topic.clone(), index)) => {
+            (None, Ok(response)) if response.unlisted.contains(&(topic.clone(), index)) => {
                 ResponseError::TransactionAbortable.code()
             }
             (None, result) => code_of(result, version >= FENCED_VERSION),
@@ -89,8 +89,8 @@ pub fn add_partitions<B: Broker>(
     }
 }
 
-/// Why a partition cannot be part of any transaction.
-fn fault(image: &Image, topic: &str, index: i32, version: i16) -> Option<ResponseError> {
+/// Returns the error if a partition cannot be part of any transaction.
+fn partition_error(image: &Image, topic: &str, index: i32, version: i16) -> Option<ResponseError> {
     if is_internal_topic(topic) && !(topic == CONSUMER_OFFSETS_TOPIC && version >= BROKERS_VERSION) {
         return Some(ResponseError::TopicAuthorizationFailed);
     }

@@ -63,7 +63,7 @@ async fn execute(broker: &impl Broker, orderer: &Orderer<Shard>, order: Order) {
     }
 }
 
-/// Has each partition's leader write the marker. Returns the partitions that need it no more.
+/// Sends the marker to each partition's leader. Returns the partitions that no longer need it.
 async fn deliver(
     broker: &impl Broker,
     (marker, bumps_epoch): (Marker, bool),
@@ -84,7 +84,7 @@ async fn deliver(
             partitions,
         };
         match leader {
-            None => deleted(broker, markers.partitions).await,
+            None => deleted_partitions(broker, markers.partitions).await,
             Some(leader) if leader == own_id => {
                 let results = marker_writer::write(broker, &markers, Ok(())).await;
                 let results = markers.partitions.into_iter().zip(results);
@@ -99,7 +99,7 @@ async fn deliver(
     join_all(delivered).await.into_iter().flatten().collect()
 }
 
-/// A partition that knows a later epoch of the producer has seen the end of this transaction.
+/// A partition with a newer producer epoch has already seen this transaction end.
 fn is_done(result: Result<(), ResponseError>) -> bool {
     matches!(result, Ok(()) | Err(ResponseError::InvalidProducerEpoch))
 }
@@ -123,8 +123,9 @@ async fn deliver_remotely(broker: &impl Broker, leader: i32, markers: &Markers) 
     Some(written)
 }
 
-/// Those of the partitions that were deleted. The metadata here may be older than they are: it is brought up to date first.
-async fn deleted(broker: &impl Broker, mut partitions: Partitions) -> Partitions {
+/// Returns the partitions that were deleted. First waits for the local metadata to catch up, because it may predate
+/// them.
+async fn deleted_partitions(broker: &impl Broker, mut partitions: Partitions) -> Partitions {
     let node = broker.node();
     let is_missing = |(topic, index): &(Arc<str>, i32)| {
         node.image()

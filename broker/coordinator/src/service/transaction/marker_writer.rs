@@ -36,9 +36,10 @@ type Codes = BTreeMap<Arc<str>, BTreeMap<i32, i16>>;
 /// A marker that is appended, but not yet committed.
 enum PendingMarker {
     Records(Commit, BatchEnd),
-    /// The groups' coordinator has pending offsets to end with it.
+    /// Written through the group coordinator, which also commits or discards the pending offsets.
     Offsets(Answer),
-    /// The partition is a link's copy, and has taken no batch of the transaction. A marker would take an offset of the source's.
+    /// The partition is a cluster link's mirror and has no batch of the transaction. A marker would use up an offset
+    /// that belongs to the source.
     Skipped,
 }
 
@@ -58,7 +59,7 @@ pub fn write_txn_markers<B: Broker>(
                 codes.entry(topic).or_default().insert(index, code_of(&result, true));
             }
         }
-        let results = by_producer.into_iter().map(result_of).collect();
+        let results = by_producer.into_iter().map(producer_result).collect();
         (WriteTxnMarkersResponse::default().with_markers(results), failed)
     }
 }
@@ -73,7 +74,7 @@ pub(super) fn write<B: Broker>(
         let appended = allowed.and_then(|()| append(broker, markers, topic, *index));
         let expiry = broker.sleep(WRITE_TIMEOUT);
         async move {
-            let written = timeout(expiry, written(appended?)).await;
+            let written = timeout(expiry, await_marker(appended?)).await;
             written.unwrap_or(Err(ResponseError::RequestTimedOut))
         }
     }))
@@ -88,12 +89,12 @@ fn append(broker: &impl Broker, markers: &Markers, topic: &str, index: i32) -> R
     };
     if topic == CONSUMER_OFFSETS_TOPIC {
         let coordinator = broker.coordinators().groups.of_partition(index);
-        let answer = coordinator.and_then(|coordinator| {
+        let response = coordinator.and_then(|coordinator| {
             let written =
                 coordinator.call(|shard, token, now| shard.write_marker(token, marker, bumps_epoch, decided_ms, now));
             written.ok()
         });
-        return answer
+        return response
             .map(PendingMarker::Offsets)
             .ok_or(ResponseError::NotLeaderOrFollower);
     }
@@ -115,7 +116,7 @@ fn append(broker: &impl Broker, markers: &Markers, topic: &str, index: i32) -> R
     }
 }
 
-async fn written(marker: PendingMarker) -> Result<(), ResponseError> {
+async fn await_marker(marker: PendingMarker) -> Result<(), ResponseError> {
     match marker {
         PendingMarker::Records(..) if ServiceBug::MarkerAcknowledgedBeforeCommit.is_planted() => Ok(()),
         PendingMarker::Records(commit, end) => {
@@ -128,7 +129,7 @@ async fn written(marker: PendingMarker) -> Result<(), ResponseError> {
             }
         }
         PendingMarker::Skipped => Ok(()),
-        PendingMarker::Offsets(answer) => match answer.await {
+        PendingMarker::Offsets(response) => match response.await {
             Ok(Response::Marker(Err(ResponseError::NotCoordinator | ResponseError::CoordinatorLoadInProgress)))
             | Err(_) => Err(ResponseError::NotLeaderOrFollower),
             Ok(Response::Marker(result)) => result,
@@ -137,7 +138,7 @@ async fn written(marker: PendingMarker) -> Result<(), ResponseError> {
     }
 }
 
-fn result_of((producer_id, codes): (i64, Codes)) -> WritableTxnMarkerResult {
+fn producer_result((producer_id, codes): (i64, Codes)) -> WritableTxnMarkerResult {
     let topics = codes.into_iter().map(|(topic, codes)| {
         let partitions = codes.into_iter().map(|(index, code)| {
             WritableTxnMarkerPartitionResult::default()

@@ -1,4 +1,4 @@
-//! What brokers do for transactions.
+//! The broker-side I/O and tasks of transactions.
 //!
 //! Before a partition accepts the first batch of a transaction, its leader checks with the coordinator (`verification`, served by
 //! `add_partitions`). After a transaction is decided, the coordinator sends markers to the partitions' leaders (`marker_delivery`), which
@@ -28,16 +28,16 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 pub fn call_coordinator<B: Broker>(
     broker: &B,
     id: &str,
-    ask: TransactionRequest,
+    request: TransactionRequest,
 ) -> impl Future<Output = Result<TransactionResponse, ResponseError>> + use<B> {
     let coordinators = broker.coordinators();
-    let checked = coordinators.settings.transactions.check(id, &ask);
+    let checked = coordinators.settings.transactions.check(id, &request);
     let found = checked.and_then(|()| coordinators.transactions.find(id));
-    let submitted = found.and_then(|coordinator| Ok((coordinator.ask(id, ask)?, coordinator)));
+    let submitted = found.and_then(|coordinator| Ok((coordinator.ask(id, request)?, coordinator)));
     let expiry = broker.sleep(CONFIRM_TIMEOUT);
     async move {
-        let (answer, coordinator) = submitted?;
-        let reply = answer.await.map_err(|_| ResponseError::NotCoordinator)?;
+        let (response, coordinator) = submitted?;
+        let reply = response.await.map_err(|_| ResponseError::NotCoordinator)?;
         // A deposed coordinator would verify a transaction that has ended, or fence a producer that it has not heard of.
         if !reply.is_written && !reply.result.as_ref().is_err_and(|error| is_retriable(*error)) {
             let confirmed = timeout(expiry, coordinator.confirm()).await;
@@ -49,7 +49,7 @@ pub fn call_coordinator<B: Broker>(
     }
 }
 
-/// Whether a coordinator's error only calls for a retry.
+/// Whether a transaction coordinator's error is transient.
 pub fn is_retriable(error: ResponseError) -> bool {
     error.is_retriable() || error == ResponseError::ConcurrentTransactions
 }

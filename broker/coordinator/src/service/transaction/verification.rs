@@ -30,9 +30,9 @@ const REQUEST_VERSION: i16 = 5;
 /// How much of KIP-890 a client supports, according to the version of its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TransactionProtocol {
-    /// None of it.
+    /// No KIP-890 support.
     Legacy,
-    /// The error TRANSACTION_ABORTABLE.
+    /// Supports the error TRANSACTION_ABORTABLE.
     KnowsAbortable,
     /// Transaction version 2: the client adds no partitions itself, and each transaction has its own epoch.
     V2,
@@ -52,11 +52,8 @@ impl TransactionProtocol {
 /// A producer that writes in a transaction.
 #[derive(Debug, Clone)]
 pub struct TransactionalProducer {
-    /// Its `transactional.id`.
     pub transactional_id: StrBytes,
-    /// Its producer id and epoch.
     pub producer: Producer,
-    /// What it supports.
     pub protocol: TransactionProtocol,
 }
 
@@ -67,7 +64,7 @@ pub type Verification = Result<Admitted, ResponseError>;
 type PartitionErrors = BTreeMap<(Arc<str>, i32), ResponseError>;
 
 impl TransactionalProducer {
-    /// The result, if it needs no request to the coordinator.
+    /// Returns the result if it can be determined without the coordinator.
     pub fn verify_locally(&self, broker: &impl Broker, partition: &Partition) -> Option<Verification> {
         Some(self.admission(broker, partition)).filter(|result| !matches!(result, Ok(Admitted::Verified(_))))
     }
@@ -152,7 +149,7 @@ impl TransactionalProducer {
                 .await
                 .ok_or(unavailable);
         }
-        let ask = match self.protocol {
+        let request = match self.protocol {
             TransactionProtocol::V2 => TransactionRequest::Add {
                 producer,
                 partitions,
@@ -160,7 +157,7 @@ impl TransactionalProducer {
             },
             _ => TransactionRequest::Verify { producer, partitions },
         };
-        let unlisted = call_coordinator(broker, id, ask).await?.unlisted.into_iter();
+        let unlisted = call_coordinator(broker, id, request).await?.unlisted.into_iter();
         Ok(unlisted.map(|it| (it, ResponseError::TransactionAbortable)).collect())
     }
 
@@ -185,7 +182,7 @@ impl TransactionalProducer {
         let request = PeerRequest::of(ApiKey::AddPartitionsToTxn, REQUEST_VERSION, &request);
         let response = call_remote_leader(broker, leader, (TRANSACTION_STATE_TOPIC, index), &request).await?;
         let mut response: AddPartitionsToTxnResponse = request.read(response, REQUEST_VERSION)?;
-        // What the response omits is not verified.
+        // A partition missing from the response counts as unverified.
         let unanswered = partitions
             .iter()
             .map(|it| (it.clone(), ResponseError::CoordinatorNotAvailable));
@@ -197,7 +194,8 @@ impl TransactionalProducer {
                 match ResponseError::try_from_code(result.partition_error_code) {
                     None => errors.remove(&partition),
                     Some(_) if ServiceBug::RemoteVerificationErrorIgnored.is_planted() => errors.remove(&partition),
-                    // That node has yet to learn of another of them.
+                    // The coordinator's node does not know another of the requested partitions yet; keep the retriable
+                    // error.
                     Some(ResponseError::OperationNotAttempted) => None,
                     Some(error) => errors.insert(partition, error),
                 };

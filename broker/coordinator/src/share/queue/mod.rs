@@ -1,18 +1,21 @@
-//! One partition as a queue for one group, at its leader.
+//! The delivery state of one share-partition, kept by the partition's leader.
 //!
 //! ```text
-//! Available ── acquired ──► Held ── accepted ──► Accepted
-//!     ▲                      │ └── rejected, or let go after its last delivery ──► (Dying ── letter written ──►) Archived
-//!     └── released, lock over, session closed
+//! Available ── acquired ──► Acquired ── accepted ──► Accepted
+//!     ▲                      │ └── rejected, or at the delivery limit ──► (Archiving ── dead letter written ──►) Archived
+//!     └── released, lock expired, session closed
 //! ```
 //!
 //! Invariants:
-//! - The runs cover every offset from `start` to `end`, in order. All below `start` is settled; nothing from `end` on was delivered.
-//! - A record has one holder at a time, and only that one settles it. What is settled is never delivered again.
-//! - A change counts here at once, and is never taken back. Each has a [`Version`], and its consumer is answered when that is saved.
-//! - While the coordinator cannot be told nothing is delivered: it would all come again.
+//! - The runs cover every offset from `start` to `end`, in order. Delivery is complete below `start`, and has not begun
+//!   from `end` on.
+//! - A record is acquired by one member at a time, and only that member can acknowledge it. A completed record is never
+//!   redelivered.
+//! - A change takes effect immediately and is never rolled back. The consumer gets its response after the change's
+//!   [`Version`] is saved.
+//! - Nothing is delivered while the state cannot be saved, because it would all be redelivered.
 //!
-//! `acquire` gives records out, `acknowledge` takes them back.
+//! `acquire` locks records, and `acknowledge` releases the locks.
 
 mod acknowledge;
 mod acquire;
@@ -31,64 +34,62 @@ pub use acquire::{AcquireRequest, Acquired, Batch};
 use super::Rules;
 use super::state::{Span, Stored, Summary};
 
-/// Counts the changes of a queue that are to be saved.
+/// Counts the queue changes that must be saved.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Version(u64);
 
-/// Why a record is given up.
+/// Why a record is dead-lettered.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Cause {
-    /// A consumer said so.
+    /// A consumer rejected the record.
     Rejected,
-    /// It has had all its deliveries.
+    /// The record reached the delivery limit.
     Exhausted,
 }
 
-/// Records that wait for their dead letters.
+/// Records whose dead letters are not written yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DeadRecords {
-    /// Which.
     pub offsets: Range<i64>,
-    /// How often they were delivered.
+    /// The delivery count.
     pub deliveries: i16,
-    /// Why.
     pub cause: Cause,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum State {
     Available,
-    Held { member: Arc<str>, until_ms: u64 },
-    Dying(Cause),
+    Acquired { member: Arc<str>, until_ms: u64 },
+    Archiving(Cause),
     Accepted,
     Archived,
 }
 
-/// Offsets that are alike.
+/// Consecutive offsets with the same state and delivery count.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Run {
     offsets: Range<i64>,
     state: State,
     deliveries: i16,
-    /// The offsets with which they were first delivered. They come again in such lots.
-    lot: Range<i64>,
+    /// The range in which these offsets were first acquired. Redeliveries keep this grouping.
+    first_range: Range<i64>,
 }
 
 impl Run {
-    fn fresh(offsets: Range<i64>) -> Self {
+    fn undelivered(offsets: Range<i64>) -> Self {
         Run {
             offsets,
             state: State::Available,
             deliveries: 0,
-            lot: 0..0,
+            first_range: 0..0,
         }
     }
 
-    fn is_settled(&self) -> bool {
+    fn is_complete(&self) -> bool {
         matches!(self.state, State::Accepted | State::Archived)
     }
 
-    fn is_fresh(&self) -> bool {
+    fn is_undelivered(&self) -> bool {
         self.state == State::Available && self.deliveries == 0
     }
 
@@ -104,17 +105,18 @@ pub struct Queue {
     leader_epoch: i32,
     start: i64,
     runs: Vec<Run>,
-    /// No lock ends before.
+    /// A lower bound on the earliest lock expiry.
     next_expiry_ms: u64,
     version: Version,
     saved: Version,
-    /// Nothing is delivered before this is saved: a save has failed, or one has to show that the state is this queue's.
-    needed: Version,
+    /// Delivery is paused until this version is saved, after a failed save or to confirm that the stored state was not
+    /// reset.
+    paused_until: Version,
 }
 
 impl Queue {
-    /// Takes over what the coordinator has given to the leader of this epoch. Where no leader has begun yet it does so at
-    /// `first_offset`, and has that saved before it delivers: a successor would begin later, and leave records out.
+    /// Builds the queue from the coordinator's state. A state without a start offset starts at `first_offset`, which is
+    /// saved before any delivery: otherwise the next leader could choose a later offset and skip records.
     pub fn new(stored: &Stored, leader_epoch: i32, first_offset: i64, rules: &Rules) -> Self {
         let is_new = stored.summary.start_offset < 0;
         let mut queue = Queue {
@@ -129,58 +131,59 @@ impl Queue {
             next_expiry_ms: u64::MAX,
             version: Version(is_new.into()),
             saved: Version(0),
-            needed: Version(is_new.into()),
+            paused_until: Version(is_new.into()),
         };
         for span in &stored.spans {
             let offsets = span.first.max(queue.end())..span.last.saturating_add(1);
             let state = match span.state {
                 Span::ACCEPTED if !is_planted(Bug::AcceptedLoadedAsAvailable) => State::Accepted,
                 Span::ARCHIVED => State::Archived,
-                Span::ARCHIVING if span.deliveries < rules.delivery_limit => State::Dying(Cause::Rejected),
-                Span::ARCHIVING => State::Dying(Cause::Exhausted),
+                Span::ARCHIVING if span.deliveries < rules.delivery_limit => State::Archiving(Cause::Rejected),
+                Span::ARCHIVING => State::Archiving(Cause::Exhausted),
                 _ => State::Available,
             };
             if !offsets.is_empty() {
                 queue.extend_to(offsets.start);
                 queue.runs.push(Run {
-                    lot: offsets.clone(),
+                    first_range: offsets.clone(),
                     offsets,
                     state,
                     deliveries: span.deliveries.max(0),
                 });
             }
         }
-        queue.tidy();
+        queue.normalize();
         queue
     }
 
-    /// The first offset that is not settled.
+    /// The share-partition start offset: the first offset whose delivery is not complete.
     pub fn start(&self) -> i64 {
         self.start
     }
 
-    /// What has to be saved for all to be that has happened so far.
+    /// The version that covers all changes so far.
     pub fn version(&self) -> Version {
         self.version
     }
 
-    /// Whether the coordinator has committed all up to this version.
+    /// Whether the coordinator has committed all changes up to this version.
     pub fn has_saved(&self, version: Version) -> bool {
         self.saved >= version
     }
 
-    /// Whether it delivers nothing until a save succeeds.
+    /// Whether delivery is paused until a save succeeds.
     pub fn is_stalled(&self) -> bool {
-        !self.has_saved(self.needed)
+        !self.has_saved(self.paused_until)
     }
 
-    /// Whether nothing would be lost if it were dropped, and read again from the coordinator.
+    /// Whether the queue could be dropped and reloaded from the coordinator without losing state.
     pub fn is_idle(&self) -> bool {
-        let is_busy = |run: &Run| matches!(run.state, State::Held { .. } | State::Dying(_));
+        let is_busy = |run: &Run| matches!(run.state, State::Acquired { .. } | State::Archiving(_));
         self.has_saved(self.version) && !self.runs.iter().any(is_busy)
     }
 
-    /// What the coordinator is to be told, if it lacks something. What came of that is for [`Queue::saved`] or [`Queue::not_saved`].
+    /// Returns the state to write if there are unsaved changes. Report the result to [`Queue::saved`] or
+    /// [`Queue::not_saved`].
     pub fn unsaved(&self) -> Option<(Version, Stored)> {
         if self.has_saved(self.version) {
             return None;
@@ -188,10 +191,10 @@ impl Queue {
         let spans = self.runs.iter().filter_map(|run| {
             let (state, deliveries) = match run.state {
                 State::Available => (Span::AVAILABLE, run.deliveries),
-                State::Held { .. } if is_planted(Bug::HeldSavedAsSettled) => (Span::ARCHIVED, run.deliveries),
-                // A delivery counts once it has ended.
-                State::Held { .. } => (Span::AVAILABLE, run.deliveries - 1),
-                State::Dying(_) => (Span::ARCHIVING, run.deliveries),
+                State::Acquired { .. } if is_planted(Bug::HeldSavedAsSettled) => (Span::ARCHIVED, run.deliveries),
+                // A delivery in progress is not counted.
+                State::Acquired { .. } => (Span::AVAILABLE, run.deliveries - 1),
+                State::Archiving(_) => (Span::ARCHIVING, run.deliveries),
                 State::Accepted => (Span::ACCEPTED, run.deliveries),
                 State::Archived => (Span::ARCHIVED, run.deliveries),
             };
@@ -202,27 +205,27 @@ impl Queue {
                 deliveries,
             })
         });
-        let settled: i64 = self.runs.iter().filter(|run| run.is_settled()).map(Run::len).sum();
+        let complete: i64 = self.runs.iter().filter(|run| run.is_complete()).map(Run::len).sum();
         let summary = Summary {
             state_epoch: self.state_epoch,
             leader_epoch: self.leader_epoch,
             start_offset: self.start,
-            delivery_complete_count: settled.try_into().unwrap_or(i32::MAX),
+            delivery_complete_count: complete.try_into().unwrap_or(i32::MAX),
         };
         let spans = spans.collect();
         Some((self.version, Stored { summary, spans }))
     }
 
-    /// Has it saved though nothing has changed, to learn whether its state is still the coordinator's. Until then it delivers nothing.
+    /// Forces a save, to detect whether the coordinator's state was reset. Delivery is paused until it succeeds.
     pub fn touch(&mut self) {
         self.version.0 += 1;
-        // Else members that keep coming would hold it up for good.
+        // Do not extend a pause, or a stream of joining members could stall delivery forever.
         if !self.is_stalled() {
-            self.needed = self.version;
+            self.paused_until = self.version;
         }
     }
 
-    /// The coordinator has committed this version.
+    /// Records that the coordinator has committed this version.
     pub fn saved(&mut self, version: Version) {
         assert!(version <= self.version, "only what has happened is saved");
         let version = if is_planted(Bug::SaveCoversLaterChanges) {
@@ -233,15 +236,15 @@ impl Queue {
         self.saved = self.saved.max(version);
     }
 
-    /// The coordinator could not be told, or has not answered.
+    /// Pauses delivery after a save has failed or timed out.
     pub fn not_saved(&mut self) {
-        self.needed = self.needed.max(Version(self.saved.0 + 1).min(self.version));
+        self.paused_until = self.paused_until.max(Version(self.saved.0 + 1).min(self.version));
     }
 
-    /// The records that wait for their dead letters, in order.
+    /// Returns the records that still need dead letters, in offset order.
     pub fn dying(&self) -> Vec<DeadRecords> {
         let dead = self.runs.iter().filter_map(|run| match run.state {
-            State::Dying(cause) => Some(DeadRecords {
+            State::Archiving(cause) => Some(DeadRecords {
                 offsets: run.offsets.clone(),
                 deliveries: run.deliveries,
                 cause,
@@ -251,65 +254,65 @@ impl Queue {
         dead.collect()
     }
 
-    /// Those of `dead` that lie below `end` have their letters.
+    /// Archives the records of `dead` below `end`, after their dead letters were written.
     pub fn buried(&mut self, dead: &[DeadRecords], end: i64) {
         for dead in dead {
-            for run in self.part(dead.offsets.start..dead.offsets.end.min(end)) {
-                assert!(matches!(run.state, State::Dying(_)), "only one writes letters");
+            for run in self.split_runs(dead.offsets.start..dead.offsets.end.min(end)) {
+                assert!(matches!(run.state, State::Archiving(_)), "only one writes letters");
                 run.state = State::Archived;
             }
         }
         self.version.0 += 1;
-        self.tidy();
+        self.normalize();
     }
 
-    /// The first offset from which on nothing was delivered.
+    /// The offset after the last tracked run; nothing from here on has been delivered.
     fn end(&self) -> i64 {
         self.runs.last().map_or(self.start, |run| run.offsets.end)
     }
 
     fn extend_to(&mut self, end: i64) {
         if self.end() < end {
-            self.runs.push(Run::fresh(self.end()..end));
+            self.runs.push(Run::undelivered(self.end()..end));
         }
     }
 
-    /// The runs of these offsets, and of no others.
-    fn part(&mut self, offsets: Range<i64>) -> &mut [Run] {
+    /// Splits the runs at the bounds of `offsets`, and returns those inside.
+    fn split_runs(&mut self, offsets: Range<i64>) -> &mut [Run] {
         if offsets.is_empty() {
             return &mut [];
         }
         let [first, end] = [offsets.start, offsets.end].map(|at| {
-            let place = self.runs.partition_point(|run| run.offsets.end <= at);
-            let Some(run) = self.runs.get_mut(place).filter(|run| run.offsets.start < at) else {
-                return place;
+            let index = self.runs.partition_point(|run| run.offsets.end <= at);
+            let Some(run) = self.runs.get_mut(index).filter(|run| run.offsets.start < at) else {
+                return index;
             };
             let mut rest = run.clone();
             (run.offsets.end, rest.offsets.start) = (at, at);
-            self.runs.insert(place + 1, rest);
-            place + 1
+            self.runs.insert(index + 1, rest);
+            index + 1
         });
         &mut self.runs[first..end]
     }
 
-    /// Joins runs that are alike, and drops those at either end that say nothing.
-    fn tidy(&mut self) {
+    /// Merges equal adjacent runs, advances `start` past completed runs, and drops a trailing undelivered run.
+    fn normalize(&mut self) {
         self.runs.dedup_by(|next, run| {
             assert_eq!(run.offsets.end, next.offsets.start, "runs leave no offset out");
-            let is_alike = (&run.state, run.deliveries) == (&next.state, next.deliveries)
-                && (run.lot == next.lot || run.is_settled());
-            if is_alike {
+            let can_merge = (&run.state, run.deliveries) == (&next.state, next.deliveries)
+                && (run.first_range == next.first_range || run.is_complete());
+            if can_merge {
                 run.offsets.end = next.offsets.end;
             }
-            is_alike
+            can_merge
         });
-        let settled = self.runs.iter().take_while(|run| run.is_settled()).count();
-        if let Some(last) = self.runs.drain(..settled).next_back() {
+        let complete = self.runs.iter().take_while(|run| run.is_complete()).count();
+        if let Some(last) = self.runs.drain(..complete).next_back() {
             self.start = last.offsets.end;
         }
-        self.runs.pop_if(|run| run.is_fresh());
+        self.runs.pop_if(|run| run.is_undelivered());
     }
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use {AcknowledgeType as Verdict, AcquireRequest as Wish, DeadRecords as Dead};

@@ -10,7 +10,7 @@ fn queue(rules: &Rules) -> Queue {
 }
 
 /// Batches of ten from offset 0 to 1,000.
-fn tens() -> Vec<Batch> {
+fn batches_of_ten() -> Vec<Batch> {
     let batch = |tenth: i64| Batch {
         offsets: 10 * tenth..10 * tenth + 10,
         is_aborted: false,
@@ -18,7 +18,7 @@ fn tens() -> Vec<Batch> {
     (0..100).map(batch).collect()
 }
 
-fn wish(member: &str, max_records: i64, is_exact: bool) -> AcquireRequest {
+fn request(member: &str, max_records: i64, is_exact: bool) -> AcquireRequest {
     AcquireRequest {
         member: member.into(),
         max_records,
@@ -27,20 +27,27 @@ fn wish(member: &str, max_records: i64, is_exact: bool) -> AcquireRequest {
     }
 }
 
-/// As the broker does it. First offset, end and deliveries of each lot.
-fn fetch(queue: &mut Queue, log: &[Batch], wish: &AcquireRequest, rules: &Rules, now_ms: u64) -> Vec<(i64, i64, i16)> {
-    let Some(wanted) = queue.wanted(wish.max_records, rules) else {
+/// Acquires records as the broker does. Returns the start, end and delivery count of each range.
+fn fetch(
+    queue: &mut Queue,
+    log: &[Batch],
+    request: &AcquireRequest,
+    rules: &Rules,
+    now_ms: u64,
+) -> Vec<(i64, i64, i16)> {
+    let Some(wanted) = queue.wanted(request.max_records, rules) else {
         return Vec::new();
     };
     let first = log.partition_point(|batch| batch.offsets.end <= wanted.start);
     let end = log.partition_point(|batch| batch.offsets.end < wanted.end) + 1;
-    let acquired = queue.acquire(wish, wanted.start, &log[first..end.min(log.len())], rules, now_ms);
-    let lots = acquired.into_iter();
-    lots.map(|it| (it.offsets.start, it.offsets.end, it.deliveries))
+    let acquired = queue.acquire(request, wanted.start, &log[first..end.min(log.len())], rules, now_ms);
+    let ranges = acquired.into_iter();
+    ranges
+        .map(|it| (it.offsets.start, it.offsets.end, it.deliveries))
         .collect()
 }
 
-fn say(
+fn ack(
     queue: &mut Queue,
     member: &str,
     all: &[(Range<i64>, AcknowledgeType)],
@@ -50,19 +57,25 @@ fn say(
         .iter()
         .cloned()
         .map(|(offsets, verdict)| Acknowledgement { offsets, verdict });
-    let said = queue.acknowledge(member, &all.collect::<Vec<_>>(), rules, 1_000);
-    said.map_err(|refused| refused.error)
+    let result = queue.acknowledge(member, &all.collect::<Vec<_>>(), rules, 1_000);
+    result.map_err(|refused| refused.error)
 }
 
 #[test]
-fn whole_batches_go_out_unless_the_number_is_to_be_exact() {
-    let (rules, log) = (Rules::default(), tens());
+fn acquires_whole_batches_unless_exact_count_is_requested() {
+    let (rules, log) = (Rules::default(), batches_of_ten());
     let mut queue = queue(&rules);
-    assert_eq!(fetch(&mut queue, &log, &wish("a", 12, false), &rules, 0), [(0, 20, 1)]);
-    assert_eq!(fetch(&mut queue, &log, &wish("b", 3, true), &rules, 0), [(20, 23, 1)]);
+    assert_eq!(
+        fetch(&mut queue, &log, &request("a", 12, false), &rules, 0),
+        [(0, 20, 1)]
+    );
+    assert_eq!(
+        fetch(&mut queue, &log, &request("b", 3, true), &rules, 0),
+        [(20, 23, 1)]
+    );
     let small_lots = AcquireRequest {
         lot_size: 15,
-        ..wish("c", 40, false)
+        ..request("c", 40, false)
     };
     assert_eq!(
         fetch(&mut queue, &log, &small_lots, &rules, 0),
@@ -71,15 +84,15 @@ fn whole_batches_go_out_unless_the_number_is_to_be_exact() {
 }
 
 #[test]
-fn the_first_unsettled_record_bounds_new_deliveries_but_not_repeated_ones() {
+fn lock_limit_blocks_new_deliveries_but_not_redeliveries() {
     let rules = Rules {
         max_locks: 100,
         ..Rules::default()
     };
-    let (mut queue, log, all) = (queue(&rules), tens(), wish("a", 500, false));
+    let (mut queue, log, all) = (queue(&rules), batches_of_ten(), request("a", 500, false));
     assert_eq!(fetch(&mut queue, &log, &all, &rules, 0), [(0, 100, 1)]);
     assert_eq!(
-        say(
+        ack(
             &mut queue,
             "a",
             &[(1..99, AcknowledgeType::Accept), (99..100, AcknowledgeType::Release)],
@@ -89,16 +102,16 @@ fn the_first_unsettled_record_bounds_new_deliveries_but_not_repeated_ones() {
     );
     assert_eq!(fetch(&mut queue, &log, &all, &rules, 0), [(99, 100, 2)]);
     assert_eq!(queue.wanted(1, &rules), None);
-    assert_eq!(say(&mut queue, "a", &[(0..1, AcknowledgeType::Reject)], &rules), Ok(()));
+    assert_eq!(ack(&mut queue, "a", &[(0..1, AcknowledgeType::Reject)], &rules), Ok(()));
     assert_eq!(fetch(&mut queue, &log, &all, &rules, 0), [(100, 200, 1)]);
 }
 
 #[test]
-fn verdicts_count_together_or_not_at_all() {
-    let (rules, log) = (Rules::default(), tens());
+fn acknowledgements_are_atomic() {
+    let (rules, log) = (Rules::default(), batches_of_ten());
     let mut queue = queue(&rules);
-    fetch(&mut queue, &log, &wish("a", 10, false), &rules, 0);
-    fetch(&mut queue, &log, &wish("b", 10, false), &rules, 0);
+    fetch(&mut queue, &log, &request("a", 10, false), &rules, 0);
+    fetch(&mut queue, &log, &request("b", 10, false), &rules, 0);
     let wrong = [
         (10..11, ResponseError::InvalidRecordState),
         (4..6, ResponseError::InvalidRecordState),
@@ -106,7 +119,7 @@ fn verdicts_count_together_or_not_at_all() {
     ];
     for (offsets, error) in wrong {
         assert_eq!(
-            say(
+            ack(
                 &mut queue,
                 "a",
                 &[(0..5, AcknowledgeType::Accept), (offsets, AcknowledgeType::Accept)],
@@ -119,34 +132,34 @@ fn verdicts_count_together_or_not_at_all() {
 }
 
 #[test]
-fn a_record_that_ends_its_consumers_takes_few_others_along() {
-    let (rules, log) = (Rules::default(), &tens()[..1]);
+fn poison_record_is_redelivered_in_shrinking_ranges() {
+    let (rules, log) = (Rules::default(), &batches_of_ten()[..1]);
     let mut queue = queue(&rules);
-    let mut lots = Vec::new();
+    let mut ranges = Vec::new();
     while queue.start() == 0 {
-        lots.extend(fetch(&mut queue, log, &wish("a", 500, false), &rules, 0));
+        ranges.extend(fetch(&mut queue, log, &request("a", 500, false), &rules, 0));
         assert!(queue.release_all("a", &rules));
     }
-    assert_eq!(lots, [(0, 10, 1), (0, 10, 2), (0, 10, 3), (0, 5, 4), (0, 1, 5)]);
+    assert_eq!(ranges, [(0, 10, 1), (0, 10, 2), (0, 10, 3), (0, 5, 4), (0, 1, 5)]);
     assert_eq!(queue.start(), 1);
 }
 
 #[test]
-fn a_renewed_lock_outlasts_the_others() {
-    let (rules, log) = (Rules::default(), &tens()[..1]);
+fn renewed_lock_expires_later() {
+    let (rules, log) = (Rules::default(), &batches_of_ten()[..1]);
     let mut queue = queue(&rules);
-    fetch(&mut queue, log, &wish("a", 10, false), &rules, 0);
-    assert_eq!(say(&mut queue, "a", &[(0..2, AcknowledgeType::Renew)], &rules), Ok(()));
+    fetch(&mut queue, log, &request("a", 10, false), &rules, 0);
+    assert_eq!(ack(&mut queue, "a", &[(0..2, AcknowledgeType::Renew)], &rules), Ok(()));
     assert!(!queue.expire(&rules, 29_999) && queue.expire(&rules, 30_000));
     assert_eq!(
-        fetch(&mut queue, log, &wish("b", 10, false), &rules, 30_000),
+        fetch(&mut queue, log, &request("b", 10, false), &rules, 30_000),
         [(2, 10, 2)]
     );
     assert_eq!(queue.next_expiry_ms(), 31_000);
 }
 
 #[test]
-fn nothing_is_delivered_before_the_beginning_is_saved() {
+fn no_delivery_before_start_offset_is_saved() {
     let rules = Rules::default();
     let mut queue = Queue::new(&Stored::initialized(1, -1), 1, 40, &rules);
     assert_eq!(queue.wanted(1, &rules), None);
@@ -157,11 +170,11 @@ fn nothing_is_delivered_before_the_beginning_is_saved() {
 }
 
 #[test]
-fn only_a_save_that_began_after_a_touch_lets_deliveries_go_on() {
+fn delivery_resumes_only_after_save_started_after_touch() {
     let rules = Rules::default();
     let mut queue = queue(&rules);
-    fetch(&mut queue, &tens(), &wish("one", 1, true), &rules, 0);
-    say(&mut queue, "one", &[(0..1, AcknowledgeType::Accept)], &rules).unwrap();
+    fetch(&mut queue, &batches_of_ten(), &request("one", 1, true), &rules, 0);
+    ack(&mut queue, "one", &[(0..1, AcknowledgeType::Accept)], &rules).unwrap();
     let (earlier, _) = queue.unsaved().unwrap();
     queue.touch();
     queue.saved(earlier);
@@ -180,7 +193,7 @@ fn a_batch_of_a_million_records_is_delivered_in_parts() {
         is_aborted: false,
     }];
     assert_eq!(
-        fetch(&mut queue(&rules), &log, &wish("a", 1, false), &rules, 0),
+        fetch(&mut queue(&rules), &log, &request("a", 1, false), &rules, 0),
         [(0, 20_000, 1)]
     );
 }
@@ -188,12 +201,12 @@ fn a_batch_of_a_million_records_is_delivered_in_parts() {
 #[derive(Debug, Clone)]
 enum Step {
     Fetch(u8, i64, bool),
-    /// Of the member's locks: how many are left out first, how many are meant.
-    Say(u8, usize, usize, AcknowledgeType),
+    /// The member, how many of its locks to skip, and how many to acknowledge.
+    Ack(u8, usize, usize, AcknowledgeType),
     Leave(u8),
     Wait(u64),
     Save,
-    Bury,
+    DeadLetter,
     NewLeader,
 }
 
@@ -204,19 +217,19 @@ fn step() -> impl Strategy<Value = Step> {
         AcknowledgeType::Reject,
         AcknowledgeType::Renew,
     ];
-    let say = (0..3u8, 0..8usize, 1..12usize, prop::sample::select(verdicts));
+    let acks = (0..3u8, 0..8usize, 1..12usize, prop::sample::select(verdicts));
     prop_oneof![
-        6 => (0..3u8, 1..25i64, any::<bool>()).prop_map(|(member, most, is_exact)| Step::Fetch(member, most, is_exact)),
-        8 => say.prop_map(|(member, skipped, count, verdict)| Step::Say(member, skipped, count, verdict)),
+        6 => (0..3u8, 1..25i64, any::<bool>()).prop_map(|(member, max, is_exact)| Step::Fetch(member, max, is_exact)),
+        8 => acks.prop_map(|(member, skipped, count, verdict)| Step::Ack(member, skipped, count, verdict)),
         1 => (0..3u8).prop_map(Step::Leave),
         2 => (0..20_000u64).prop_map(Step::Wait),
         3 => Just(Step::Save),
-        1 => Just(Step::Bury),
+        1 => Just(Step::DeadLetter),
         1 => Just(Step::NewLeader),
     ]
 }
 
-/// A queue, its coordinator's state, and what its consumers know, offset by offset.
+/// A queue, its stored state, and a per-offset model of its consumers.
 struct World {
     log: Vec<Batch>,
     rules: Rules,
@@ -224,55 +237,55 @@ struct World {
     stored: Stored,
     now_ms: u64,
     locks: BTreeMap<i64, (u8, u64)>,
-    /// Accepted or rejected, and whether that is saved.
-    settled: BTreeMap<i64, bool>,
+    /// The accepted or rejected offsets, and whether each outcome is saved.
+    completed: BTreeMap<i64, bool>,
     accepted: Vec<i64>,
-    letters: Vec<i64>,
+    dead_letters: Vec<i64>,
 }
 
 impl World {
-    fn take(&mut self, step: Step) {
+    fn apply(&mut self, step: Step) {
         let World { queue, rules, .. } = self;
         let until_ms = self.now_ms + rules.lock_ms as u64;
         match step {
-            Step::Fetch(member, most, is_exact) => {
-                let lots = fetch(
+            Step::Fetch(member, max, is_exact) => {
+                let ranges = fetch(
                     queue,
                     &self.log,
-                    &wish(&member.to_string(), most, is_exact),
+                    &request(&member.to_string(), max, is_exact),
                     rules,
                     self.now_ms,
                 );
-                assert!(lots.iter().all(|lot| lot.2 <= rules.delivery_limit));
-                assert!(!is_exact || lots.iter().map(|lot| lot.1 - lot.0).sum::<i64>() <= most);
-                for offset in lots.into_iter().flat_map(|(first, end, _)| first..end) {
+                assert!(ranges.iter().all(|range| range.2 <= rules.delivery_limit));
+                assert!(!is_exact || ranges.iter().map(|range| range.1 - range.0).sum::<i64>() <= max);
+                for offset in ranges.into_iter().flat_map(|(first, end, _)| first..end) {
                     assert_eq!(
                         self.locks.insert(offset, (member, until_ms)),
                         None,
                         "{offset} has two holders"
                     );
-                    assert!(!self.settled.contains_key(&offset), "{offset} comes again");
+                    assert!(!self.completed.contains_key(&offset), "{offset} comes again");
                     assert!(!self.log.iter().any(|it| it.is_aborted && it.offsets.contains(&offset)));
                 }
             }
-            Step::Say(member, skipped, count, verdict) => {
+            Step::Ack(member, skipped, count, verdict) => {
                 let held = self.locks.iter().filter(|(_, (holder, _))| *holder == member);
-                let meant: Vec<i64> = held.map(|(offset, _)| *offset).skip(skipped).take(count).collect();
+                let chosen: Vec<i64> = held.map(|(offset, _)| *offset).skip(skipped).take(count).collect();
                 let one = |&offset: &i64| Acknowledgement {
                     offsets: offset..offset + 1,
                     verdict,
                 };
-                let all: Vec<_> = meant.iter().map(one).collect();
+                let all: Vec<_> = chosen.iter().map(one).collect();
                 assert!(all.is_empty() || queue.acknowledge("stranger", &all, rules, self.now_ms).is_err());
                 queue
                     .acknowledge(&member.to_string(), &all, rules, self.now_ms)
                     .unwrap();
-                for offset in meant {
+                for offset in chosen {
                     self.locks.remove(&offset);
                     match verdict {
                         AcknowledgeType::Renew => _ = self.locks.insert(offset, (member, until_ms)),
                         AcknowledgeType::Release => {}
-                        _ => _ = self.settled.insert(offset, false),
+                        _ => _ = self.completed.insert(offset, false),
                     }
                     self.accepted
                         .extend((verdict == AcknowledgeType::Accept).then_some(offset));
@@ -292,17 +305,18 @@ impl World {
                     self.stored = self.stored.overlaid(&write);
                     queue.saved(version);
                 }
-                self.settled.values_mut().for_each(|is_saved| *is_saved = true);
+                self.completed.values_mut().for_each(|is_saved| *is_saved = true);
             }
-            Step::Bury => {
+            Step::DeadLetter => {
                 let dead = queue.dying();
-                self.letters.extend(dead.iter().flat_map(|dead| dead.offsets.clone()));
+                self.dead_letters
+                    .extend(dead.iter().flat_map(|dead| dead.offsets.clone()));
                 queue.buried(&dead, i64::MAX);
             }
             Step::NewLeader => {
                 *queue = Queue::new(&self.stored, 2, 0, rules);
                 self.locks.clear();
-                self.settled.retain(|_, is_saved| *is_saved);
+                self.completed.retain(|_, is_saved| *is_saved);
             }
         }
     }
@@ -310,7 +324,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn each_record_has_one_holder_and_is_accepted_or_gets_a_letter(
+    fn each_record_is_locked_exclusively_and_accepted_or_dead_lettered(
         batches in prop::collection::vec((0..3i64, 1..12i64, prop::bool::weighted(0.2)), 1..20),
         steps in prop::collection::vec(step(), 0..120),
     ) {
@@ -327,19 +341,19 @@ proptest! {
             stored: Stored::initialized(1, 0),
             now_ms: 0,
             locks: BTreeMap::new(),
-            settled: BTreeMap::new(),
+            completed: BTreeMap::new(),
             accepted: Vec::new(),
-            letters: Vec::new(),
+            dead_letters: Vec::new(),
         };
-        steps.into_iter().for_each(|step| world.take(step));
-        world.take(Step::Wait(30_000));
+        steps.into_iter().for_each(|step| world.apply(step));
+        world.apply(Step::Wait(30_000));
         for _ in 0..end {
-            let round = [Step::Fetch(0, 20, false), Step::Say(0, 0, 99, AcknowledgeType::Accept), Step::Bury, Step::Save];
-            round.into_iter().for_each(|step| world.take(step));
+            let round = [Step::Fetch(0, 20, false), Step::Ack(0, 0, 99, AcknowledgeType::Accept), Step::DeadLetter, Step::Save];
+            round.into_iter().for_each(|step| world.apply(step));
         }
         prop_assert_eq!((world.stored.summary.start_offset, world.stored.spans.len()), (end, 0));
         for offset in world.log.iter().filter(|it| !it.is_aborted).flat_map(|it| it.offsets.clone()) {
-            prop_assert!(world.accepted.contains(&offset) || world.letters.contains(&offset), "{} is lost", offset);
+            prop_assert!(world.accepted.contains(&offset) || world.dead_letters.contains(&offset), "{} is lost", offset);
         }
     }
 }

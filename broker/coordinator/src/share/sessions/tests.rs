@@ -13,11 +13,11 @@ fn member(number: usize) -> Member {
 }
 
 #[test]
-fn shards_of_sessions_keep_the_limits_as_one_map_would() {
+fn session_limits_are_enforced_across_shards() {
     const MAX_SESSIONS: usize = 5;
-    const MAX_PLACES: usize = 12;
+    const MAX_PARTITIONS: usize = 12;
     let mut random = StdRng::seed_from_u64(1);
-    let first = Sessions::new(MAX_SESSIONS, MAX_PLACES);
+    let first = Sessions::new(MAX_SESSIONS, MAX_PARTITIONS);
     let mut shards = [first.new_shard(), first.new_shard(), first];
     let mut model: BTreeMap<usize, HashSet<_>> = BTreeMap::new();
     for step in 0..5_000 {
@@ -34,12 +34,13 @@ fn shards_of_sessions_keep_the_limits_as_one_map_would() {
                 assert_eq!(sessions.go_on(&member, CLOSE).is_ok(), was_open, "step {step}");
             }
             _ => {
-                let Some(places) = model.get_mut(&number) else { continue };
+                let Some(keys) = model.get_mut(&number) else { continue };
                 let [forgotten, added @ ..] = [(); 4].map(|()| (Uuid::nil(), random.random_range(0..9)));
-                places.extend(added);
-                places.remove(&forgotten);
-                let count = places.len();
-                let fits = count <= MAX_PLACES / 2 && model.values().map(HashSet::len).sum::<usize>() <= MAX_PLACES;
+                keys.extend(added);
+                keys.remove(&forgotten);
+                let count = keys.len();
+                let fits =
+                    count <= MAX_PARTITIONS / 2 && model.values().map(HashSet::len).sum::<usize>() <= MAX_PARTITIONS;
                 let updated = sessions.update(&member, added.into_iter(), &[forgotten]);
                 assert_eq!(updated.ok().map(|it| it.len()), fits.then_some(count), "step {step}");
                 model.retain(|other, _| fits || *other != number);

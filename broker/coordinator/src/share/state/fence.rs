@@ -1,4 +1,5 @@
-//! What Weir's brokers add to Kafka's requests to a share coordinator, so that neither a late request nor a lost log spoils a state.
+//! Weir's extensions to share coordinator requests, which protect the state from late requests and from lost log
+//! records.
 //!
 //! ```text
 //! order:     topic id · partition i32 · leader epoch i32 · sequence i64
@@ -9,40 +10,41 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-/// Places an order of a group's coordinator among all others. Group epochs cannot, for they restart when a group is deleted.
+/// Orders a group coordinator's share state requests. Group epochs cannot do that, because they restart when a group is
+/// deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OrderId {
     /// The coordinator's partition of `__consumer_offsets`.
     pub source: GroupId,
-    /// The epoch in which it led that partition.
+    /// The coordinator's leader epoch in that partition.
     pub leader_epoch: i32,
-    /// Increases with each order within that epoch.
+    /// Increases with each request within the leader epoch.
     pub sequence: i64,
 }
 
 /// Where a leader epoch ends in the log of the partition's current leader.
 ///
-/// A state that was last read in that epoch can speak of later offsets only if their records were lost, as by `weir cluster recover`.
-/// These offsets now belong to other records.
+/// A state last read in that epoch can cover later offsets only if their records were lost, for example by
+/// `weir cluster recover`. Those offsets now belong to other records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEnd {
-    /// The leader epoch that the state had when the leader looked.
+    /// The state's leader epoch when the leader read its summary.
     pub leader_epoch: i32,
     /// The first offset of a later epoch.
     pub end_offset: i64,
 }
 
-/// The addition to one request.
+/// An additional condition on a share state request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fence {
-    /// An initialization or a deletion is ignored if a later order has initialized the state.
+    /// An initialization or deletion is rejected if a newer request has initialized the state.
     Order(OrderId),
     /// A read first truncates the state to this end.
     EpochEnd(EpochEnd),
 }
 
 impl OrderId {
-    /// Orders from different partitions, as after `__consumer_offsets` was recreated, are not comparable.
+    /// Ids from different partitions, for example after `__consumer_offsets` was recreated, are not comparable.
     pub(super) fn precedes(self, other: OrderId) -> bool {
         self.source == other.source && (self.leader_epoch, self.sequence) < (other.leader_epoch, other.sequence)
     }

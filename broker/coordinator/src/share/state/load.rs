@@ -1,4 +1,4 @@
-//! A shard's beginning and end, and all else that the coordinators' shell asks of it.
+//! Implements [`Machine`] for the share state shard: loading, unloading and checkpoints.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ impl Shard {
                 let stored = Arc::new(stored);
                 self.set(&key, Some(Snapshot { stored, ..*last }));
             }
-            // Its snapshot was deleted, so a later one follows.
+            // The update's base snapshot was removed, so a newer snapshot follows.
             (Kind::Update, ..) => {}
         }
         Ok(())
@@ -47,7 +47,7 @@ impl Machine for Shard {
         None
     }
 
-    /// Nothing in it expires.
+    /// Share state never expires.
     fn next_deadline(&self) -> Option<u64> {
         None
     }
@@ -55,7 +55,7 @@ impl Machine for Shard {
     fn tick(&mut self, _: Now) {}
 
     fn appended(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
-        self.take_result(id, result, now);
+        self.on_append_result(id, result, now);
     }
 
     fn is_urgent(&self, id: AppendId) -> bool {

@@ -1,13 +1,16 @@
-//! The share coordinator: keeps for each [`Key`](super::Key) where the group stands, and what is settled beyond.
+//! The share coordinator: stores each [`Key`](super::Key)'s start offset and the delivery state of later records.
 //!
 //! One [`Shard`] has the keys that hash to one partition of `__share_group_state`. It is a pure [`Machine`](crate::machine::Machine).
 //!
 //! Invariants:
-//! - A change is answered when its record is committed. A key has one change under way; what is asked meanwhile waits in its order.
-//! - Each record is a whole snapshot, so the topic is compacted like those of the other coordinators. Kafka's updates are read.
-//! - A leader that has read a state fences all earlier ones, and a state that was initialized anew fences who read the old one.
-//! - Only a new initialization takes back what is settled, or the loss of its records ([`EpochEnd`]). A late write never does.
-//! - An initialization or deletion that arrives after a later order's initialization changes nothing ([`OrderId`]).
+//! - A change is acknowledged after its record is committed. A key has one change in flight; later requests are queued
+//!   in order.
+//! - Each record is a full snapshot, so the topic is compacted like the other coordinators' topics. Kafka's update
+//!   records can be read.
+//! - A leader's read fences all earlier leaders, and a reinitialization fences the readers of the old state.
+//! - A completed delivery is undone only by a reinitialization or the loss of its records ([`EpochEnd`]), never by a
+//!   late write.
+//! - An initialization or deletion that arrives after a newer initialization has no effect ([`OrderId`]).
 
 mod fence;
 mod load;
@@ -24,7 +27,7 @@ pub use fence::{EpochEnd, Fence, OrderId};
 pub use partition_state::{Span, Stored, Summary, UNSET};
 pub use shard::{Reply, Shard, StateRequest};
 
-/// Whether a write was refused because the state is not its writer's any more.
+/// Whether a write failed permanently, because the writer no longer owns the state.
 pub fn is_final(error: ResponseError) -> bool {
     use ResponseError::{FencedLeaderEpoch, FencedStateEpoch, InvalidRequest, UnknownTopicOrPartition};
     matches!(
@@ -33,5 +36,5 @@ pub fn is_final(error: ResponseError) -> bool {
     )
 }
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use StateRequest as Ask;

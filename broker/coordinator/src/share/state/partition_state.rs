@@ -2,32 +2,32 @@
 
 use std::collections::BTreeMap;
 
-/// An epoch, an offset or a count that is not known, or not said.
+/// An unknown or omitted epoch, offset or count.
 pub const UNSET: i32 = -1;
 
-/// Where a group stands in a partition.
+/// A share-partition's epochs and progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Summary {
-    /// Given by the group's coordinator with each initialization.
+    /// Set by the group coordinator at each initialization.
     pub state_epoch: i32,
-    /// Of the last leader of the partition that has read it.
+    /// The epoch of the last partition leader that read the state.
     pub leader_epoch: i32,
-    /// All below it is settled; −1 where no leader has begun yet.
+    /// Delivery is complete below this offset; −1 until a leader chooses it.
     pub start_offset: i64,
-    /// How many records from there on are settled too.
+    /// Number of records at or after the start offset whose delivery is complete.
     pub delivery_complete_count: i32,
 }
 
-/// Offsets that have the same state and were delivered equally often.
+/// A range of offsets with the same state and delivery count (a Kafka state batch).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Span {
-    /// The first of them.
+    /// The first offset.
     pub first: i64,
-    /// The last.
+    /// The last offset, inclusive.
     pub last: i64,
-    /// One of the constants.
+    /// The delivery state, such as [`Span::AVAILABLE`].
     pub state: i8,
-    /// How often.
+    /// The delivery count.
     pub deliveries: i16,
 }
 
@@ -36,28 +36,27 @@ impl Span {
     pub const AVAILABLE: i8 = 0;
     /// Accepted by a consumer.
     pub const ACCEPTED: i8 = 2;
-    /// Given up, and on its way to the dead letters.
+    /// Will not be redelivered, but its dead letter is still pending.
     pub const ARCHIVING: i8 = 3;
-    /// Given up, or no record for a consumer.
+    /// Will not be redelivered: rejected, at the delivery limit, or not a consumable record.
     pub const ARCHIVED: i8 = 4;
 
-    /// Of two that cover an offset the greater counts, whichever came first.
+    /// If two spans overlap, the higher rank wins, regardless of write order.
     fn rank(&self) -> (bool, i16, i8) {
         (self.state >= Span::ACCEPTED, self.deliveries, self.state)
     }
 }
 
-/// A state, or a write to one. What no span covers from the start offset on has not been delivered.
+/// A share-partition's state, or a write to it. Offsets from the start offset on that no span covers are undelivered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stored {
-    /// Its epochs and its beginning.
     pub summary: Summary,
-    /// In a state they are ordered, and do not overlap.
+    /// Sorted and disjoint in a stored state, but not necessarily in a write.
     pub spans: Vec<Span>,
 }
 
 impl Default for Stored {
-    /// What is told of a key that has none.
+    /// The state reported for an unknown key.
     fn default() -> Self {
         let mut stored = Stored::initialized(0, UNSET.into());
         stored.summary.leader_epoch = 0;
@@ -66,7 +65,7 @@ impl Default for Stored {
 }
 
 impl Stored {
-    /// One that no leader has read.
+    /// A newly initialized state, which no leader has read.
     pub fn initialized(state_epoch: i32, start_offset: i64) -> Self {
         let summary = Summary {
             state_epoch,
@@ -78,7 +77,7 @@ impl Stored {
         Stored { summary, spans }
     }
 
-    /// This state after a write. Its epochs stay.
+    /// Returns this state merged with a write. The epochs are unchanged.
     #[must_use]
     pub fn overlaid(&self, write: &Stored) -> Self {
         let start_offset = self.summary.start_offset.max(write.summary.start_offset);
@@ -87,11 +86,11 @@ impl Stored {
             delivery_complete_count: write.summary.delivery_complete_count,
             ..self.summary
         };
-        let spans = combined(self.spans.iter().chain(&write.spans), start_offset);
+        let spans = merged_spans(self.spans.iter().chain(&write.spans), start_offset);
         Stored { summary, spans }
     }
 
-    /// This state without what it says of the offsets from `end` on.
+    /// Returns this state without the offsets from `end` on.
     #[must_use]
     pub fn truncated(&self, end: i64) -> Self {
         let below = self.spans.iter().filter(|span| span.first < end);
@@ -113,8 +112,8 @@ impl Stored {
     }
 }
 
-/// For each offset from `start` on the greatest of the spans that cover it.
-pub(super) fn combined<'a>(spans: impl Iterator<Item = &'a Span>, start: i64) -> Vec<Span> {
+/// Merges overlapping spans from `start` on, keeping the highest rank for each offset.
+pub(super) fn merged_spans<'a>(spans: impl Iterator<Item = &'a Span>, start: i64) -> Vec<Span> {
     let mut edges = Vec::new();
     for span in spans {
         let (first, end) = (span.first.max(start).max(0), span.last.saturating_add(1));
@@ -124,14 +123,14 @@ pub(super) fn combined<'a>(spans: impl Iterator<Item = &'a Span>, start: i64) ->
     }
     edges.sort_unstable();
     let mut open: BTreeMap<(bool, i16, i8), i32> = BTreeMap::new();
-    let mut combined: Vec<Span> = Vec::new();
+    let mut merged_spans: Vec<Span> = Vec::new();
     let mut first = 0;
     for (at, rank, step) in edges {
         if let Some((&(_, deliveries, state), _)) = open.last_key_value().filter(|_| first < at) {
             let last = at - 1;
-            match combined.last_mut() {
+            match merged_spans.last_mut() {
                 Some(it) if (it.last + 1, it.state, it.deliveries) == (first, state, deliveries) => it.last = last,
-                _ => combined.push(Span {
+                _ => merged_spans.push(Span {
                     first,
                     last,
                     state,
@@ -146,5 +145,5 @@ pub(super) fn combined<'a>(spans: impl Iterator<Item = &'a Span>, start: i64) ->
             open.remove(&rank);
         }
     }
-    combined
+    merged_spans
 }

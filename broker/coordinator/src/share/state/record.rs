@@ -17,7 +17,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::fence::OrderId;
-use super::partition_state::{Span, Stored, Summary, UNSET, combined};
+use super::partition_state::{Span, Stored, Summary, UNSET, merged_spans};
 use crate::machine::{Reader, RecordError};
 use crate::share::Key;
 use weir_wire::Writer;
@@ -35,15 +35,15 @@ pub(crate) struct Snapshot {
     pub(crate) epoch: i32,
     pub(crate) written_ms: i64,
     pub(crate) stored: Arc<Stored>,
-    /// The order that initialized it, if that was named.
+    /// The id of the request that initialized the state, if it had one.
     pub(crate) order: Option<OrderId>,
 }
 
-/// What a record's value is.
+/// The record type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Snapshot,
-    /// To be laid over what came before. It has neither a state epoch nor a time.
+    /// A delta to merge into the previous state. Has no state epoch or timestamp.
     Update,
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn value(snapshot: &Snapshot) -> Bytes {
     out.bytes.freeze()
 }
 
-/// As requests have them too.
+/// Encodes state batches, which have the same format in records and requests.
 pub(crate) fn put_spans(out: &mut Writer, spans: &[Span]) {
     out.length(spans.len());
     for span in spans {
@@ -86,7 +86,7 @@ pub(crate) fn put_spans(out: &mut Writer, spans: &[Span]) {
     }
 }
 
-/// `None` for a kind of key that only a later Kafka knows.
+/// Returns `None` for a record type of a newer Kafka version.
 pub(crate) fn read_key(bytes: &[u8]) -> Result<Option<(Kind, Key)>, RecordError> {
     let mut reader = Reader::new(bytes);
     let kind = match reader.int16("key version")? {
@@ -143,7 +143,7 @@ pub(crate) fn read_value(kind: Kind, bytes: &[u8]) -> Result<Snapshot, RecordErr
         start_offset,
         delivery_complete_count,
     };
-    let spans = combined(spans.iter(), start_offset);
+    let spans = merged_spans(spans.iter(), start_offset);
     Ok(Snapshot {
         epoch,
         written_ms,

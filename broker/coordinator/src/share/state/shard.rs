@@ -13,51 +13,49 @@ use crate::group::append_error;
 use crate::machine::{AppendId, Effect, Now, Token};
 use crate::share::{Key, Refused};
 
-/// So many spans fit into a record. A queue has at most half as many.
+/// Maximum number of spans that fit in a record. A queue produces at most half as many.
 const MAX_SPANS: usize = 45_000;
-/// So many requests wait for one key. Its leader has one under way.
+/// Maximum number of queued requests per key. The partition's leader has only one in flight.
 const MAX_WAITING: usize = 16;
-/// About what a key takes beside its group's name and its spans.
+/// Approximate memory per key, excluding the group id and the spans.
 const ENTRY_BYTES: usize = 250;
 
 /// A request to the share coordinator about one share-partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StateRequest {
-    /// The group's coordinator has it begin anew.
+    /// The group coordinator creates or resets the state.
     Initialize {
-        /// Not below the last one.
+        /// Must not be lower than the stored state epoch.
         state_epoch: i32,
-        /// −1: where `share.auto.offset.reset` says.
+        /// −1 leaves the choice to `share.auto.offset.reset`.
         start_offset: i64,
     },
-    /// A leader of the partition takes it over.
+    /// A partition leader loads the state, fencing earlier leaders.
     Read {
-        /// Its epoch.
         leader_epoch: i32,
     },
-    /// That leader tells what it has settled.
+    /// The partition leader saves delivery progress.
     Write(Stored),
-    /// It is forgotten.
     Delete,
-    /// Somebody looks.
+    /// Reads the state without fencing.
     Summary,
-    /// One of those from a broker of Weir, which is held to more than Kafka asks: a write counts only in the very epochs that were
-    /// read last, and a first initialization that comes twice does not wipe out what was delivered in between.
+    /// A request from a Weir broker, with stricter checks than Kafka's: a write must match the stored epochs exactly,
+    /// and a duplicate first initialization does not erase delivery progress.
     Strict(Box<StateRequest>),
-    /// As [`StateRequest::Strict`], with a further condition. A coordinator of an older release ignores that.
+    /// Like [`StateRequest::Strict`], with an additional condition that older releases ignore.
     Fenced(Fence, Box<StateRequest>),
 }
 
 impl StateRequest {
-    /// What is asked, strictly or not.
+    /// Returns the request without its `Strict` or `Fenced` wrapper.
     pub fn plain(&self) -> &StateRequest {
         match self {
-            StateRequest::Strict(ask) | StateRequest::Fenced(_, ask) => ask,
-            ask => ask,
+            StateRequest::Strict(request) | StateRequest::Fenced(_, request) => request,
+            request => request,
         }
     }
 
-    /// The same as a broker of Weir asks it.
+    /// Wraps the request in `Strict`, or in `Fenced` if there is a fence.
     #[must_use]
     pub fn strict(self, fence: Option<Fence>) -> StateRequest {
         match fence {
@@ -67,34 +65,34 @@ impl StateRequest {
     }
 }
 
-/// The answer to a [`StateRequest`].
+/// The response to a [`StateRequest`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reply {
-    /// The state afterwards.
+    /// The state after the request.
     pub result: Result<Arc<Stored>, Refused>,
-    /// Whether a record was committed for it. Else the coordinator may be none any more, and is to
-    /// [confirm](crate::coordinator::Coordinator::confirm) it.
+    /// Whether the request committed a record. If not, the coordinator may have been deposed, and the caller must
+    /// [confirm](crate::coordinator::Coordinator::confirm) its leadership.
     pub is_written: bool,
 }
 
 /// All keys of one partition. See the [module](super).
 #[derive(Debug, Default)]
 pub struct Shard {
-    /// What is committed.
+    /// The committed state of each key.
     pub(super) states: BTreeMap<Key, Snapshot>,
-    /// The keys that have an append under way, and what was asked since. Nobody waits for what the coordinator does by itself.
+    /// The keys with an append in flight, and their queued requests. Internal requests have no token.
     pub(super) busy: BTreeMap<Key, VecDeque<(Option<Token>, StateRequest)>>,
-    pub(super) appends: BTreeMap<AppendId, Appending>,
+    pub(super) appends: BTreeMap<AppendId, PendingAppend>,
     last_append: u64,
     pub(super) effects: VecDeque<Effect<Reply>>,
-    /// What the states take.
+    /// Approximate memory of `states`.
     pub(super) bytes: usize,
-    /// The end of the committed records that they contain.
+    /// The offset after the last applied record.
     pub(super) applied: i64,
 }
 
 #[derive(Debug)]
-pub(super) struct Appending {
+pub(super) struct PendingAppend {
     key: Key,
     next: Option<Snapshot>,
     pub(super) token: Option<Token>,
@@ -107,44 +105,44 @@ impl Shard {
             Some(waiting) if waiting.len() >= MAX_WAITING => {
                 self.reply(Some(token), Err(ResponseError::CoordinatorLoadInProgress.into()), false);
             }
-            _ => self.take(Some(token), key, ask, now),
+            _ => self.process(Some(token), key, ask, now),
         }
     }
 
-    /// Forgets what all groups have of topics that were deleted.
+    /// Deletes all groups' state for deleted topics.
     pub fn forget_topics(&mut self, is_deleted: impl Fn(Uuid) -> bool, now: Now) {
         let gone = |key: &&Key| is_deleted(key.topic_id) && !self.busy.contains_key(key);
         for key in self.states.keys().filter(gone).cloned().collect::<Vec<_>>() {
-            self.take(None, &key, StateRequest::Delete, now);
+            self.process(None, &key, StateRequest::Delete, now);
         }
     }
 
-    /// Where each key stands.
+    /// Returns the summary of each share-partition.
     pub fn summaries(&self) -> impl Iterator<Item = (&Key, crate::share::Summary)> {
         self.states.iter().map(|(key, snapshot)| (key, snapshot.stored.summary))
     }
 
-    /// What is committed of a key.
+    /// Returns the committed state of a key.
     pub fn get(&self, key: &Key) -> Option<&Arc<Stored>> {
         self.states.get(key).map(|snapshot| &snapshot.stored)
     }
 
-    fn take(&mut self, token: Option<Token>, key: &Key, ask: StateRequest, now: Now) {
+    fn process(&mut self, token: Option<Token>, key: &Key, request: StateRequest, now: Now) {
         if let Some(waiting) = self.busy.get_mut(key) {
-            return waiting.push_back((token, ask));
+            return waiting.push_back((token, request));
         }
         let stored = self.get(key).cloned();
         let initialized_by = self.states.get(key).and_then(|last| last.order);
-        let order = match (&ask, ask.plain()) {
+        let order = match (&request, request.plain()) {
             (StateRequest::Fenced(Fence::Order(order), _), StateRequest::Initialize { .. }) => Some(*order),
             (_, StateRequest::Initialize { .. }) => None,
             _ => initialized_by,
         };
-        let next = match decide_fenced(stored.as_deref(), initialized_by, &ask) {
-            Ok(Step::Answer) => return self.reply(token, Ok(stored.unwrap_or_default()), false),
+        let next = match decide_fenced(stored.as_deref(), initialized_by, &request) {
+            Ok(Decision::Respond) => return self.reply(token, Ok(stored.unwrap_or_default()), false),
             Err(refused) => return self.reply(token, Err(refused), false),
-            Ok(Step::Delete) => None,
-            Ok(Step::Write(next)) => Some(Snapshot {
+            Ok(Decision::Delete) => None,
+            Ok(Decision::Write(next)) => Some(Snapshot {
                 epoch: self.states.get(key).map_or(0, |last| last.epoch.wrapping_add(1)),
                 written_ms: now.wall_ms,
                 stored: Arc::new(next),
@@ -156,12 +154,12 @@ impl Shard {
         let records = vec![(record::key(&key), next.as_ref().map(record::value))];
         self.effects.push_back(Effect::Append { id, records });
         self.busy.insert(key.clone(), VecDeque::new());
-        self.appends.insert(id, Appending { key, next, token });
+        self.appends.insert(id, PendingAppend { key, next, token });
     }
 
     /// See [`Machine::appended`](crate::machine::Machine::appended).
-    pub(super) fn take_result(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
-        let Some(Appending { key, next, token }) = self.appends.remove(&id) else {
+    pub(super) fn on_append_result(&mut self, id: AppendId, result: Result<i64, ResponseError>, now: Now) {
+        let Some(PendingAppend { key, next, token }) = self.appends.remove(&id) else {
             return;
         };
         let result = result.map(|offset| {
@@ -170,19 +168,19 @@ impl Shard {
             self.get(&key).cloned().unwrap_or_default()
         });
         self.reply(token, result.map_err(|error| append_error(error).into()), true);
-        for (token, ask) in self.busy.remove(&key).expect("a key is busy while it is appended") {
-            self.take(token, &key, ask, now);
+        for (token, request) in self.busy.remove(&key).expect("a key is busy while it is appended") {
+            self.process(token, &key, request, now);
         }
     }
 
     pub(super) fn set(&mut self, key: &Key, next: Option<Snapshot>) {
-        let weigh = |it: &Snapshot| ENTRY_BYTES + key.group.len() + it.stored.spans.len() * size_of::<Span>();
-        self.bytes += next.as_ref().map_or(0, weigh);
+        let size = |it: &Snapshot| ENTRY_BYTES + key.group.len() + it.stored.spans.len() * size_of::<Span>();
+        self.bytes += next.as_ref().map_or(0, size);
         let before = match next {
             Some(next) => self.states.insert(key.clone(), next),
             None => self.states.remove(key),
         };
-        self.bytes -= before.as_ref().map_or(0, weigh);
+        self.bytes -= before.as_ref().map_or(0, size);
     }
 
     pub(super) fn reply(&mut self, token: Option<Token>, result: Result<Arc<Stored>, Refused>, is_written: bool) {
@@ -192,8 +190,8 @@ impl Shard {
     }
 }
 
-enum Step {
-    Answer,
+enum Decision {
+    Respond,
     Write(Stored),
     Delete,
 }
@@ -201,9 +199,9 @@ enum Step {
 fn decide_fenced(
     stored: Option<&Stored>,
     initialized_by: Option<OrderId>,
-    ask: &StateRequest,
-) -> Result<Step, Refused> {
-    match (ask, stored) {
+    request: &StateRequest,
+) -> Result<Decision, Refused> {
+    match (request, stored) {
         (StateRequest::Fenced(Fence::Order(order), _), _)
             if initialized_by.is_some_and(|last| order.precedes(last)) =>
         {
@@ -212,46 +210,46 @@ fn decide_fenced(
                 "A newer request of the group coordinator has initialized this state.",
             ))
         }
-        // With any other epoch another leader has read the state meanwhile, and has truncated it.
+        // If the epoch differs, another leader has read and truncated the state in the meantime.
         (StateRequest::Fenced(Fence::EpochEnd(end), _), Some(stored))
             if end.leader_epoch == stored.summary.leader_epoch =>
         {
-            decide(Some(&stored.truncated(end.end_offset)), ask)
+            decide(Some(&stored.truncated(end.end_offset)), request)
         }
-        _ => decide(stored, ask),
+        _ => decide(stored, request),
     }
 }
 
-fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> {
-    let check = |claimed: i32, known: i32, error: ResponseError| match claimed != UNSET && claimed < known {
+fn decide(stored: Option<&Stored>, request: &StateRequest) -> Result<Decision, Refused> {
+    let check = |claimed: i32, current: i32, error: ResponseError| match claimed != UNSET && claimed < current {
         true => Err(Refused::new(
             error,
-            format!("Epoch {claimed} is older than the current epoch {known}."),
+            format!("Epoch {claimed} is older than the current epoch {current}."),
         )),
         false => Ok(()),
     };
-    match (ask, stored) {
-        (StateRequest::Strict(ask) | StateRequest::Fenced(_, ask), stored) => {
-            match (&**ask, stored.map(|stored| stored.summary)) {
-                // The epochs of a group that was deleted begin anew.
-                (StateRequest::Write(Stored { summary, .. }), Some(known))
-                    if (summary.state_epoch, summary.leader_epoch) != (known.state_epoch, known.leader_epoch) =>
+    match (request, stored) {
+        (StateRequest::Strict(request) | StateRequest::Fenced(_, request), stored) => {
+            match (&**request, stored.map(|stored| stored.summary)) {
+                // Require equality, because epochs restart when a group is deleted.
+                (StateRequest::Write(Stored { summary, .. }), Some(current))
+                    if (summary.state_epoch, summary.leader_epoch) != (current.state_epoch, current.leader_epoch) =>
                 {
-                    let why = "The partition has a new leader, or the group's state was reset.";
-                    Err(Refused::new(ResponseError::FencedStateEpoch, why))
+                    let message = "The partition has a new leader, or the group's state was reset.";
+                    Err(Refused::new(ResponseError::FencedStateEpoch, message))
                 }
                 (
                     &StateRequest::Initialize {
                         state_epoch,
                         start_offset: ..0,
                     },
-                    Some(known),
-                ) if state_epoch == known.state_epoch && known.leader_epoch != UNSET => Ok(Step::Answer),
-                _ => decide(stored, ask),
+                    Some(current),
+                ) if state_epoch == current.state_epoch && current.leader_epoch != UNSET => Ok(Decision::Respond),
+                _ => decide(stored, request),
             }
         }
-        (StateRequest::Summary, _) | (StateRequest::Delete, None) => Ok(Step::Answer),
-        (StateRequest::Delete, Some(_)) => Ok(Step::Delete),
+        (StateRequest::Summary, _) | (StateRequest::Delete, None) => Ok(Decision::Respond),
+        (StateRequest::Delete, Some(_)) => Ok(Decision::Delete),
         (
             &StateRequest::Initialize {
                 state_epoch,
@@ -259,9 +257,9 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
             },
             stored,
         ) => {
-            let known = stored.map_or(UNSET, |stored| stored.summary.state_epoch);
-            check(state_epoch, known, ResponseError::FencedStateEpoch)?;
-            Ok(Step::Write(Stored::initialized(state_epoch, start_offset)))
+            let current = stored.map_or(UNSET, |stored| stored.summary.state_epoch);
+            check(state_epoch, current, ResponseError::FencedStateEpoch)?;
+            Ok(Decision::Write(Stored::initialized(state_epoch, start_offset)))
         }
         (StateRequest::Read { .. } | StateRequest::Write(_), None) => Err(Refused::new(
             ResponseError::InvalidRequest,
@@ -272,21 +270,25 @@ fn decide(stored: Option<&Stored>, ask: &StateRequest) -> Result<Step, Refused> 
             next.summary.leader_epoch = leader_epoch;
             match leader_epoch.cmp(&stored.summary.leader_epoch) {
                 std::cmp::Ordering::Less => Err(ResponseError::FencedLeaderEpoch.into()),
-                std::cmp::Ordering::Equal => Ok(Step::Answer),
-                std::cmp::Ordering::Greater => Ok(Step::Write(next)),
+                std::cmp::Ordering::Equal => Ok(Decision::Respond),
+                std::cmp::Ordering::Greater => Ok(Decision::Write(next)),
             }
         }
         (StateRequest::Write(write), Some(stored)) => {
-            let (claimed, known) = (write.summary, stored.summary);
+            let (claimed, current) = (write.summary, stored.summary);
             check(
                 claimed.leader_epoch,
-                known.leader_epoch,
+                current.leader_epoch,
                 ResponseError::FencedLeaderEpoch,
             )?;
-            check(claimed.state_epoch, known.state_epoch, ResponseError::FencedStateEpoch)?;
+            check(
+                claimed.state_epoch,
+                current.state_epoch,
+                ResponseError::FencedStateEpoch,
+            )?;
             let next = (write.spans.len() <= MAX_SPANS).then(|| stored.overlaid(write));
             let next = next.filter(|next| next.spans.len() <= MAX_SPANS);
-            next.map(Step::Write).ok_or_else(|| {
+            next.map(Decision::Write).ok_or_else(|| {
                 let message = format!("A state can have at most {MAX_SPANS} batches.");
                 Refused::new(ResponseError::InvalidRequest, message)
             })

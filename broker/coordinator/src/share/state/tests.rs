@@ -46,17 +46,17 @@ struct Rig {
 }
 
 impl Rig {
-    /// Asks all at once, then commits. The start offset that each is told, or its error.
+    /// Submits all requests, then commits their appends. Returns each response's start offset or error.
     fn ask(&mut self, all: impl IntoIterator<Item = StateRequest>) -> Vec<Result<i64, ResponseError>> {
         for (ask, token) in all.into_iter().zip(0..) {
             self.shard.ask(Token(token), &key(), ask, Now::default());
         }
-        let mut told = Vec::new();
+        let mut results = Vec::new();
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
                 Effect::Respond { token, response } => {
-                    assert_eq!(token, Token(told.len() as u64));
-                    told.push(response.result.map(|it| it.summary.start_offset).map_err(|it| it.error));
+                    assert_eq!(token, Token(results.len() as u64));
+                    results.push(response.result.map(|it| it.summary.start_offset).map_err(|it| it.error));
                 }
                 Effect::Append { id, records } => {
                     self.shard.appended(id, Ok(self.log.len() as i64), Now::default());
@@ -65,7 +65,7 @@ impl Rig {
                 other => panic!("{other:?}"),
             }
         }
-        told
+        results
     }
 
     fn replayed(&self) -> Shard {
@@ -78,16 +78,16 @@ impl Rig {
 }
 
 #[test]
-fn a_key_is_read_as_it_is_printed() {
+fn key_round_trips_through_string() {
     assert_eq!(key().to_string(), "a:group:AAAAAAAAAAAAAAAAAAAABw:3");
     assert_eq!(Key::parse(&key().to_string()), Some(key()));
     assert_eq!(Key::parse("group:topic:3"), None);
 }
 
 #[test]
-fn a_later_leader_and_a_later_initialization_fence() {
+fn newer_leader_and_state_epochs_fence_older_requests() {
     let read = |leader_epoch| StateRequest::Read { leader_epoch };
-    let (asked, expected): (Vec<_>, Vec<_>) = [
+    let (requests, expected): (Vec<_>, Vec<_>) = [
         (read(1), Err(ResponseError::InvalidRequest)),
         (initialize(1), Ok(0)),
         (read(1), Ok(0)),
@@ -104,15 +104,15 @@ fn a_later_leader_and_a_later_initialization_fence() {
     .into_iter()
     .unzip();
     let mut rig = Rig::default();
-    assert_eq!(rig.ask(asked), expected);
+    assert_eq!(rig.ask(requests), expected);
     assert_eq!((rig.shard.weight(), rig.replayed().get(&key())), (0, None));
 }
 
 #[test]
-fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
+fn stale_requests_of_deleted_group_do_not_affect_recreated_group() {
     let strict = |ask| StateRequest::Strict(Box::new(ask));
     let fenced = Err(ResponseError::FencedStateEpoch);
-    let (asked, expected): (Vec<_>, Vec<_>) = [
+    let (requests, expected): (Vec<_>, Vec<_>) = [
         (initialize(2), Ok(0)),
         (write(2, 1, 500, vec![]), fenced),
         (StateRequest::Read { leader_epoch: 1 }, Ok(0)),
@@ -129,15 +129,15 @@ fn what_is_left_of_a_deleted_group_does_not_touch_its_successor() {
     ]
     .into_iter()
     .unzip();
-    assert_eq!(Rig::default().ask(asked.into_iter().map(strict)), expected);
+    assert_eq!(Rig::default().ask(requests.into_iter().map(strict)), expected);
 }
 
-fn ordered(ask: StateRequest, leader_epoch: i32, sequence: i64) -> StateRequest {
+fn with_order_id(request: StateRequest, leader_epoch: i32, sequence: i64) -> StateRequest {
     let source = storage::journal::GroupId {
         topic_id: Uuid::from_u128(1),
         partition: 0,
     };
-    ask.strict(Some(Fence::Order(OrderId {
+    request.strict(Some(Fence::Order(OrderId {
         source,
         leader_epoch,
         sequence,
@@ -145,31 +145,31 @@ fn ordered(ask: StateRequest, leader_epoch: i32, sequence: i64) -> StateRequest 
 }
 
 #[test]
-fn a_late_order_does_not_touch_a_newer_state() {
+fn late_initialize_or_delete_is_fenced_by_newer_initialization() {
     let mut rig = Rig::default();
-    // The group is deleted, and its successor's epochs begin anew.
+    // The group is deleted and recreated, so its epochs restart.
     rig.ask([
-        ordered(initialize(50), 3, 8),
-        ordered(StateRequest::Delete, 3, 9),
-        ordered(initialize(2), 4, 1),
+        with_order_id(initialize(50), 3, 8),
+        with_order_id(StateRequest::Delete, 3, 9),
+        with_order_id(initialize(2), 4, 1),
         StateRequest::Read { leader_epoch: 1 },
         write(2, 1, 5, vec![]),
     ]);
     rig.shard = rig.replayed();
     let late = [
-        ordered(StateRequest::Delete, 3, 9),
-        ordered(initialize(50), 3, 8),
-        ordered(StateRequest::Delete, 4, 0),
+        with_order_id(StateRequest::Delete, 3, 9),
+        with_order_id(initialize(50), 3, 8),
+        with_order_id(StateRequest::Delete, 4, 0),
     ];
     assert_eq!(rig.ask(late), [Err(ResponseError::FencedStateEpoch); 3]);
     assert_eq!(
-        rig.ask([StateRequest::Summary, ordered(StateRequest::Delete, 4, 2)]),
+        rig.ask([StateRequest::Summary, with_order_id(StateRequest::Delete, 4, 2)]),
         [Ok(5), Ok(-1)]
     );
 }
 
 #[test]
-fn a_new_leader_truncates_the_state_to_the_end_of_its_last_readers_epoch() {
+fn new_leader_truncates_state_to_end_of_previous_leader_epoch() {
     let take_over = |leader_epoch, previous, end_offset| {
         let end = EpochEnd {
             leader_epoch: previous,
@@ -188,13 +188,13 @@ fn a_new_leader_truncates_the_state_to_the_end_of_its_last_readers_epoch() {
     let stored = rig.replayed().get(&key()).cloned().unwrap();
     assert_eq!(stored.spans, [span(6, 7, Span::ACCEPTED, 1)]);
     assert_eq!(stored.summary.delivery_complete_count, 2);
-    // A repeated request takes back nothing that was settled since.
+    // A duplicate request does not undo later progress.
     assert_eq!(rig.ask([write(1, 2, 20, vec![]), take_over(2, 1, 8)]), [Ok(20); 2]);
     assert_eq!(rig.ask([take_over(3, 2, 3)]), [Ok(3)]);
 }
 
 #[test]
-fn an_update_of_kafka_is_laid_over_its_snapshot() {
+fn kafka_update_record_is_merged_into_snapshot() {
     let mut rig = Rig::default();
     rig.ask([initialize(4), write(4, -1, 0, vec![span(0, 9, Span::AVAILABLE, 1)])]);
     let mut update_key = rig.log[0].0.to_vec();
@@ -215,7 +215,7 @@ fn an_update_of_kafka_is_laid_over_its_snapshot() {
 }
 
 #[test]
-fn a_deleted_topic_is_forgotten() {
+fn state_of_deleted_topic_is_removed() {
     let mut rig = Rig::default();
     rig.ask([initialize(1)]);
     rig.shard.forget_topics(|id| id == key().topic_id, Now::default());
@@ -225,7 +225,7 @@ fn a_deleted_topic_is_forgotten() {
 
 proptest! {
     #[test]
-    fn what_is_settled_stays_and_log_and_checkpoint_say_the_same(
+    fn completed_deliveries_survive_writes_replay_and_checkpoint(
         writes in prop::collection::vec((0..10i64, prop::collection::vec((-2..40i64, -2..9i64, 0..5i8, 0..4i16), 0..5)), 0..8),
     ) {
         let (mut rig, mut settled) = (Rig::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! A shard with a log, partitions and a clock that the test moves.
+//! Test harness: a transaction shard with a simulated log, partitions and clock.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,9 +12,9 @@ use crate::transaction::{
 
 pub(super) const ID: &str = "orders";
 pub(super) const TIMEOUT_MS: u64 = 60_000;
-/// The wall clock at first.
+/// The initial wall-clock time.
 pub(super) const BEGIN_MS: i64 = 1_700_000_000_000;
-/// The first producer id that is given.
+/// The first producer id to be allocated.
 pub(super) const FIRST_ID: i64 = 100;
 
 type Record = (Bytes, Option<Bytes>);
@@ -25,7 +25,7 @@ pub(super) struct Rig {
     pub(super) appends: VecDeque<(AppendId, Record)>,
     pub(super) orders: VecDeque<Order>,
     pub(super) replies: BTreeMap<Token, Reply>,
-    /// Whom each names, whether it commits, and its partition.
+    /// The written markers, as (producer, is commit, partition).
     pub(super) markers: Vec<(Producer, bool, i32)>,
     log: Vec<Record>,
     next_id: i64,
@@ -50,7 +50,7 @@ impl Rig {
         }
     }
 
-    /// With this stored of [`ID`].
+    /// Creates a rig whose log contains this state for [`ID`].
     pub(super) fn with(stored: &Transaction) -> Self {
         let mut rig = Rig::new();
         rig.log.push((record::key(ID), Some(record::value(stored))));
@@ -65,10 +65,10 @@ impl Rig {
         Token(self.last_token)
     }
 
-    /// Asks, and lets everything succeed.
-    pub(super) fn call(&mut self, ask: TransactionRequest) -> Result<Producer, ResponseError> {
-        let token = self.ask(ask);
-        self.settle();
+    /// Sends a request and completes all resulting appends and markers.
+    pub(super) fn call(&mut self, request: TransactionRequest) -> Result<Producer, ResponseError> {
+        let token = self.ask(request);
+        self.run_until_idle();
         self.reply(token).expect("it is answered")
     }
 
@@ -89,7 +89,7 @@ impl Rig {
         }
     }
 
-    /// Refuses the last one.
+    /// Fails the most recent append.
     pub(super) fn fail(&mut self, error: ResponseError) {
         if let Some((id, _)) = self.appends.pop_back() {
             self.shard.appended(id, Err(error), self.now);
@@ -97,8 +97,8 @@ impl Rig {
         }
     }
 
-    /// Carries out the first order, in the partitions that take their marker.
-    pub(super) fn carry_out(&mut self, mut takes: impl FnMut(i32) -> bool) {
+    /// Executes the oldest `Order`. Markers are written only to the partitions that pass `accepts`.
+    pub(super) fn execute_order(&mut self, mut accepts: impl FnMut(i32) -> bool) {
         match self.orders.pop_front() {
             None => {}
             Some(Order::ProducerId { id }) => {
@@ -112,7 +112,7 @@ impl Rig {
                 mut partitions,
                 ..
             }) => {
-                partitions.retain(|(_, index)| takes(*index));
+                partitions.retain(|(_, index)| accepts(*index));
                 self.markers
                     .extend(partitions.iter().map(|(_, index)| (producer, commits, *index)));
                 self.shard.markers_written(&id, &partitions, self.now);
@@ -121,14 +121,14 @@ impl Rig {
         self.poll();
     }
 
-    pub(super) fn settle(&mut self) {
+    pub(super) fn run_until_idle(&mut self) {
         while !(self.appends.is_empty() && self.orders.is_empty()) {
             self.commit();
-            self.carry_out(|_| true);
+            self.execute_order(|_| true);
         }
     }
 
-    pub(super) fn pass(&mut self, ms: u64) {
+    pub(super) fn advance(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += ms as i64;
         self.shard.tick(self.now);

@@ -1,6 +1,6 @@
-//! Who is to hold what. As in Kafka 4.4, no assignor looks at racks.
+//! Server-side partition assignors. As in Kafka 4.4, none is rack-aware.
 //!
-//! Invariant: every partition of a topic that has subscribers is in the target of one of them, and of nobody else.
+//! Invariant: every partition of a subscribed topic is in the target assignment of exactly one subscriber.
 
 mod range;
 mod uniform;
@@ -18,40 +18,40 @@ use super::config::ConsumerConfig;
 use super::group::ConsumerGroup;
 use crate::group::topics::TopicPartition;
 
-/// The ways to share partitions.
+/// A server-side partition assignor.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Assignor {
-    /// Members get about as many partitions each, and keep what they have as far as that allows.
+    /// Balances partition counts, and keeps existing assignments as far as the balance allows.
     Uniform,
-    /// Each topic is cut into ranges, so that a member gets the same partitions of topics that are alike.
+    /// Splits each topic into ranges, so that a member gets the same partitions of co-partitioned topics.
     Range,
 }
 
-/// What an assignor works on.
+/// The input of an assignor.
 #[derive(Debug, Default)]
-struct Task<'a> {
-    /// Ids and numbers of partitions, in order; each has a subscriber.
+struct GroupSpec<'a> {
+    /// Id and partition count of each subscribed topic, sorted by id.
     topics: Vec<(Uuid, usize)>,
-    /// Places in `topics`, in order.
+    /// The distinct subscriptions, each as sorted indexes into `topics`.
     subscriptions: Vec<Vec<usize>>,
-    /// In the order of their ids.
-    members: Vec<Candidate<'a>>,
+    /// Sorted by member id.
+    members: Vec<MemberSpec<'a>>,
 }
 
 #[derive(Debug)]
-struct Candidate<'a> {
+struct MemberSpec<'a> {
     instance_id: Option<&'a str>,
-    /// A place in [`Task::subscriptions`].
+    /// An index into [`GroupSpec::subscriptions`].
     subscription: usize,
-    /// Until now.
+    /// The previous target assignment.
     target: &'a [TopicPartition],
 }
 
-/// A place in [`Task::topics`], and the index of a partition.
+/// An index into [`GroupSpec::topics`], and a partition index.
 type Slot = (usize, usize);
 
 impl Assignor {
-    /// The one of this name, or of this class of Kafka's.
+    /// Looks up an assignor by its short name or its Kafka class name.
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "uniform" | "org.apache.kafka.coordinator.group.assignor.UniformAssignor" => Some(Self::Uniform),
@@ -60,7 +60,7 @@ impl Assignor {
         }
     }
 
-    /// As members ask for it.
+    /// The name that members send in `server_assignor`.
     pub fn name(self) -> &'static str {
         match self {
             Self::Uniform => "uniform",
@@ -68,71 +68,73 @@ impl Assignor {
         }
     }
 
-    /// The members' targets, each in order.
-    fn assign(self, task: &Task<'_>) -> Vec<Vec<TopicPartition>> {
-        let shares = match self {
-            Self::Uniform => uniform::assign(task),
-            Self::Range => range::assign(task),
+    /// Returns each member's target assignment, sorted.
+    fn assign(self, spec: &GroupSpec<'_>) -> Vec<Vec<TopicPartition>> {
+        let assignments = match self {
+            Self::Uniform => uniform::assign(spec),
+            Self::Range => range::assign(spec),
         };
         let target = |mut share: Vec<Slot>| {
             share.sort_unstable();
             let slots = share.into_iter();
             slots
-                .map(|(topic, partition)| (task.topics[topic].0, partition as i32))
+                .map(|(topic, partition)| (spec.topics[topic].0, partition as i32))
                 .collect()
         };
-        shares.into_iter().map(target).collect()
+        assignments.into_iter().map(target).collect()
     }
 }
 
-/// The assignor that most members ask for; of equals the first that the broker names.
+/// Returns the assignor that most members request. Ties go to the first in `group.consumer.assignors`.
 pub(super) fn preferred(group: &ConsumerGroup, config: &ConsumerConfig) -> Assignor {
     let votes = |assignor: &Assignor| {
-        let asked = group.members().filter_map(|member| member.profile.assignor.as_deref());
-        asked.filter(|name| *name == assignor.name()).count()
+        let requested = group.members().filter_map(|member| member.profile.assignor.as_deref());
+        requested.filter(|name| *name == assignor.name()).count()
     };
     let assignors = config.assignors.iter().copied();
     assignors.rev().max_by_key(votes).unwrap_or(Assignor::Uniform)
 }
 
-/// Assigns the group: the members whose targets change, and their new ones.
+/// Runs the assignor and returns the target assignments that changed, by member id.
 pub(super) fn changed_targets(
     group: &ConsumerGroup,
     assignor: Assignor,
     image: &Image,
 ) -> Vec<(Arc<str>, Vec<TopicPartition>)> {
     let existing = group.subscriptions.topics().filter_map(|name| image.topic(name));
-    let mut task = Task {
+    let mut spec = GroupSpec {
         topics: existing.map(|topic| (topic.id, topic.partitions.len())).collect(),
-        ..Task::default()
+        ..GroupSpec::default()
     };
-    task.topics.sort_unstable();
-    let mut places = HashMap::new();
+    spec.topics.sort_unstable();
+    let mut indexes = HashMap::new();
     for member in group.members() {
         let shared = &member.profile.subscription;
-        let subscription = *places.entry(Arc::as_ptr(shared)).or_insert_with(|| {
+        let subscription = *indexes.entry(Arc::as_ptr(shared)).or_insert_with(|| {
             let names = group.subscriptions.topics_of(shared).into_iter().flatten();
-            let mut topics: Vec<usize> = names.filter_map(|name| task.place(image.topic(name)?.id)).collect();
+            let mut topics: Vec<usize> = names
+                .filter_map(|name| spec.topic_index(image.topic(name)?.id))
+                .collect();
             topics.sort_unstable();
             topics.dedup();
-            task.subscriptions.push(topics);
-            task.subscriptions.len() - 1
+            spec.subscriptions.push(topics);
+            spec.subscriptions.len() - 1
         });
-        task.members.push(Candidate {
+        spec.members.push(MemberSpec {
             instance_id: member.profile.instance_id.as_deref(),
             subscription,
             target: &member.target,
         });
     }
-    let targets = group.members().zip(assignor.assign(&task));
+    let targets = group.members().zip(assignor.assign(&spec));
     let changed = targets.filter(|(member, target)| member.target != *target);
     changed
         .map(|(member, target)| (Arc::clone(&member.id), target))
         .collect()
 }
 
-impl Task<'_> {
-    fn place(&self, topic: Uuid) -> Option<usize> {
+impl GroupSpec<'_> {
+    fn topic_index(&self, topic: Uuid) -> Option<usize> {
         self.topics.binary_search_by_key(&topic, |(id, _)| *id).ok()
     }
 
@@ -143,7 +145,7 @@ impl Task<'_> {
             .all(|topics| topics.len() == self.topics.len())
     }
 
-    /// For each topic, those of these members that subscribe to it, in the order given.
+    /// Returns each topic's subscribers, in the order of `members`.
     fn subscribers(&self, members: impl Iterator<Item = usize>) -> Vec<Vec<usize>> {
         let mut subscribers = vec![Vec::new(); self.topics.len()];
         for member in members {

@@ -1,24 +1,24 @@
-//! Each topic by itself, in ranges of about equal length; the first members get the longer ones.
+//! The range assignor: splits each topic into ranges of nearly equal length. The first members get the longer ones.
 //!
 //! Static members come first, in the order of their instance ids, so that a restart moves nothing.
 
-use super::{Slot, Task};
+use super::{GroupSpec, Slot};
 
-pub(super) fn assign(task: &Task<'_>) -> Vec<Vec<Slot>> {
-    let mut order: Vec<usize> = (0..task.members.len()).collect();
+pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<Slot>> {
+    let mut order: Vec<usize> = (0..spec.members.len()).collect();
     order.sort_by_key(|&member| {
-        let instance_id = task.members[member].instance_id;
+        let instance_id = spec.members[member].instance_id;
         (instance_id.is_none(), instance_id)
     });
-    let subscribers = (!task.is_homogeneous()).then(|| task.subscribers(order.iter().copied()));
-    let mut shares = vec![Vec::new(); order.len()];
-    for (topic, &(_, count)) in task.topics.iter().enumerate() {
+    let subscribers = (!spec.is_homogeneous()).then(|| spec.subscribers(order.iter().copied()));
+    let mut assignments = vec![Vec::new(); order.len()];
+    for (topic, &(_, count)) in spec.topics.iter().enumerate() {
         let members = subscribers.as_ref().map_or(&order, |subscribers| &subscribers[topic]);
         let mut partitions = 0..count;
         for (rank, &member) in members.iter().enumerate().take(count) {
             let length = count / members.len() + usize::from(rank < count % members.len());
-            shares[member].extend(partitions.by_ref().take(length).map(|partition| (topic, partition)));
+            assignments[member].extend(partitions.by_ref().take(length).map(|partition| (topic, partition)));
         }
     }
-    shares
+    assignments
 }

@@ -7,33 +7,33 @@ use super::*;
 
 type Targets = Vec<Vec<TopicPartition>>;
 
-/// Members that subscribe to these of the topics, and had these targets.
+/// Runs an assignor, and checks that each partition goes to exactly one subscriber.
 fn assign(assignor: Assignor, counts: &[usize], subscriptions: &[BTreeSet<usize>], before: &Targets) -> Targets {
     let read: Vec<usize> = (0..counts.len())
         .filter(|topic| subscriptions.iter().any(|it| it.contains(topic)))
         .collect();
-    let places = |topics: &BTreeSet<usize>| (0..read.len()).filter(|&place| topics.contains(&read[place])).collect();
-    let candidate = |member| Candidate {
+    let indexes = |topics: &BTreeSet<usize>| (0..read.len()).filter(|&at| topics.contains(&read[at])).collect();
+    let candidate = |member| MemberSpec {
         instance_id: None,
         subscription: member,
         target: before.get(member).map_or(&[], Vec::as_slice),
     };
-    let task = Task {
+    let spec = GroupSpec {
         topics: read
             .iter()
             .map(|&topic| (Uuid::from_u128(topic as u128), counts[topic]))
             .collect(),
-        subscriptions: subscriptions.iter().map(places).collect(),
+        subscriptions: subscriptions.iter().map(indexes).collect(),
         members: (0..subscriptions.len()).map(candidate).collect(),
     };
-    let targets = assignor.assign(&task);
-    let mut given = targets.concat();
-    given.sort_unstable();
-    let all = task
+    let targets = assignor.assign(&spec);
+    let mut assigned = targets.concat();
+    assigned.sort_unstable();
+    let all = spec
         .topics
         .iter()
         .flat_map(|&(id, count)| (0..count as i32).map(move |index| (id, index)));
-    assert_eq!(given, all.collect::<Vec<_>>(), "each partition is given once");
+    assert_eq!(assigned, all.collect::<Vec<_>>(), "each partition is given once");
     for (target, subscription) in targets.iter().zip(subscriptions) {
         assert!(
             target
@@ -46,7 +46,7 @@ fn assign(assignor: Assignor, counts: &[usize], subscriptions: &[BTreeSet<usize>
 
 proptest! {
     #[test]
-    fn uniform_leaves_nothing_that_a_member_with_two_less_could_take(
+    fn uniform_assignor_is_balanced_and_stable(
         counts in vec(1..20_usize, 4),
         rounds in vec(vec(btree_set(0..4_usize, 0..=4), 1..8), 1..4),
     ) {
@@ -62,7 +62,7 @@ proptest! {
     }
 
     #[test]
-    fn among_equals_uniform_moves_only_what_a_member_brings_or_needs(counts in vec(1..40_usize, 3), members in 1..12_usize) {
+    fn uniform_assignor_moves_minimum_on_join_and_leave(counts in vec(1..40_usize, 3), members in 1..12_usize) {
         let all = vec![BTreeSet::from([0, 1, 2]); members + 1];
         let keeps = |more: &Targets, less: &Targets| more.iter().zip(less).all(|(more, less)| less.iter().all(|it| more.contains(it)));
         let before = assign(Assignor::Uniform, &counts, &all[1..], &Targets::new());
@@ -73,7 +73,7 @@ proptest! {
     }
 
     #[test]
-    fn range_gives_a_member_the_same_partitions_of_topics_that_are_alike(count in 1..20_usize, members in 1..8_usize) {
+    fn range_assignor_colocates_copartitioned_topics(count in 1..20_usize, members in 1..8_usize) {
         let all = vec![BTreeSet::from([0, 1]); members];
         for target in assign(Assignor::Range, &[count, count], &all, &Targets::new()) {
             let (one, other) = target.split_at(target.len() / 2);

@@ -1,155 +1,163 @@
-//! About as many partitions for each member, with as few moves as that takes.
+//! The uniform assignor: balances partition counts with as few moves as possible.
 //!
-//! Where all subscribe to the same, shares differ by one at most, and the work is linear in partitions and members. Elsewhere
-//! partitions move until none could go to a subscriber that has two less than its holder, or the rounds are used up.
+//! With homogeneous subscriptions, counts differ by at most one, and the cost is linear in partitions and members.
+//! Otherwise partitions move until no subscriber has at least two fewer than a partition's owner, or for at most
+//! `MAX_ROUNDS`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 
-use super::{Slot, Task};
+use super::{GroupSpec, Slot};
 
-/// So often all topics are gone through, at most, where subscriptions differ.
+/// Maximum number of balancing passes over all topics, for heterogeneous subscriptions.
 const MAX_ROUNDS: usize = 32;
 
-/// For each topic and partition, the member that it is for.
-type Holders = Vec<Vec<Option<usize>>>;
+/// The member index that each partition is assigned to, by topic and partition.
+type Owners = Vec<Vec<Option<usize>>>;
 
-pub(super) fn assign(task: &Task<'_>) -> Vec<Vec<Slot>> {
-    let (shares, holders) = kept(task);
-    match task.is_homogeneous() {
-        true => among_equals(shares, &holders),
-        false => among_unequals(task, &shares, holders),
+pub(super) fn assign(spec: &GroupSpec<'_>) -> Vec<Vec<Slot>> {
+    let (targets, owners) = retained_targets(spec);
+    match spec.is_homogeneous() {
+        true => assign_homogeneous(targets, &owners),
+        false => assign_heterogeneous(spec, &targets, owners),
     }
 }
 
-/// What members can keep of their targets: what exists, they subscribe to, and nobody before them keeps.
-fn kept(task: &Task<'_>) -> (Vec<Vec<Slot>>, Holders) {
-    let mut holders: Holders = task.topics.iter().map(|&(_, count)| vec![None; count]).collect();
-    let mut shares = Vec::with_capacity(task.members.len());
-    for (member, candidate) in task.members.iter().enumerate() {
-        let mut share = Vec::with_capacity(candidate.target.len() + 1);
+/// Returns the part of each previous target that is still valid: the partition exists, is subscribed, and is not kept
+/// by an earlier member.
+fn retained_targets(spec: &GroupSpec<'_>) -> (Vec<Vec<Slot>>, Owners) {
+    let mut owners: Owners = spec.topics.iter().map(|&(_, count)| vec![None; count]).collect();
+    let mut targets = Vec::with_capacity(spec.members.len());
+    for (member, candidate) in spec.members.iter().enumerate() {
+        let mut target = Vec::with_capacity(candidate.target.len() + 1);
         for of_topic in candidate.target.chunk_by(|one, next| one.0 == next.0) {
-            let is_subscribed = |topic: &usize| task.subscriptions[candidate.subscription].binary_search(topic).is_ok();
-            let Some(topic) = task.place(of_topic[0].0).filter(is_subscribed) else {
+            let is_subscribed = |topic: &usize| spec.subscriptions[candidate.subscription].binary_search(topic).is_ok();
+            let Some(topic) = spec.topic_index(of_topic[0].0).filter(is_subscribed) else {
                 continue;
             };
             for partition in of_topic.iter().filter_map(|&(_, index)| usize::try_from(index).ok()) {
-                if let Some(holder @ None) = holders[topic].get_mut(partition) {
-                    *holder = Some(member);
-                    share.push((topic, partition));
+                if let Some(owner @ None) = owners[topic].get_mut(partition) {
+                    *owner = Some(member);
+                    target.push((topic, partition));
                 }
             }
         }
-        shares.push(share);
+        targets.push(target);
     }
-    (shares, holders)
+    (targets, owners)
 }
 
-fn among_equals(mut shares: Vec<Vec<Slot>>, holders: &Holders) -> Vec<Vec<Slot>> {
-    if shares.is_empty() {
-        return shares;
+fn assign_homogeneous(mut targets: Vec<Vec<Slot>>, owners: &Owners) -> Vec<Vec<Slot>> {
+    if targets.is_empty() {
+        return targets;
     }
-    let total: usize = holders.iter().map(Vec::len).sum();
-    let (least, mut larger) = (total / shares.len(), total % shares.len());
+    let total: usize = owners.iter().map(Vec::len).sum();
+    let (min, mut extras) = (total / targets.len(), total % targets.len());
     let mut free = Vec::new();
-    for (topic, holders) in holders.iter().enumerate() {
-        free.extend(unheld(holders).map(|partition| (topic, partition)));
+    for (topic, owners) in owners.iter().enumerate() {
+        free.extend(unowned(owners).map(|partition| (topic, partition)));
     }
-    // The larger shares go to those who have that much already.
-    for share in shares.iter_mut().filter(|share| share.len() > least) {
-        free.extend(share.drain(least + usize::from(larger > 0)..));
-        larger = larger.saturating_sub(1);
+    // Members that already exceed the minimum keep the extra partitions.
+    for target in targets.iter_mut().filter(|target| target.len() > min) {
+        free.extend(target.drain(min + usize::from(extras > 0)..));
+        extras = extras.saturating_sub(1);
     }
     let mut free = free.into_iter();
-    for share in shares.iter_mut().filter(|share| share.len() <= least) {
-        let lacking = least + usize::from(larger > 0) - share.len();
-        share.extend(free.by_ref().take(lacking));
-        larger = larger.saturating_sub(1);
+    for target in targets.iter_mut().filter(|target| target.len() <= min) {
+        let missing = min + usize::from(extras > 0) - target.len();
+        target.extend(free.by_ref().take(missing));
+        extras = extras.saturating_sub(1);
     }
     assert_eq!(free.len(), 0, "the shares add up to all partitions");
-    shares
+    targets
 }
 
-fn among_unequals(task: &Task<'_>, kept: &[Vec<Slot>], mut holders: Holders) -> Vec<Vec<Slot>> {
-    let subscribers = task.subscribers(0..kept.len());
+fn assign_heterogeneous(spec: &GroupSpec<'_>, kept: &[Vec<Slot>], mut owners: Owners) -> Vec<Vec<Slot>> {
+    let subscribers = spec.subscribers(0..kept.len());
     let mut loads: Vec<usize> = kept.iter().map(Vec::len).collect();
-    let before = holders.clone();
-    // Topics that leave the least choice come first.
-    let mut order: Vec<usize> = (0..holders.len()).collect();
-    order.sort_by_key(|&topic| (subscribers[topic].len(), Reverse(holders[topic].len())));
+    let before = owners.clone();
+    // Topics with the fewest subscribers come first.
+    let mut order: Vec<usize> = (0..owners.len()).collect();
+    order.sort_by_key(|&topic| (subscribers[topic].len(), Reverse(owners[topic].len())));
     for &topic in &order {
-        hand_out(&mut holders[topic], &subscribers[topic], &mut loads);
+        assign_unowned(&mut owners[topic], &subscribers[topic], &mut loads);
     }
     for _ in 0..MAX_ROUNDS {
         let mut has_moved = false;
         for &topic in &order {
-            has_moved |= level(&mut holders[topic], &before[topic], &subscribers[topic], &mut loads);
+            has_moved |= balance_topic(&mut owners[topic], &before[topic], &subscribers[topic], &mut loads);
         }
         if !has_moved {
             break;
         }
     }
-    let mut shares = vec![Vec::new(); kept.len()];
-    for (topic, holders) in holders.iter().enumerate() {
-        for (partition, holder) in holders.iter().enumerate() {
-            shares[holder.expect("every topic has a subscriber")].push((topic, partition));
+    let mut targets = vec![Vec::new(); kept.len()];
+    for (topic, owners) in owners.iter().enumerate() {
+        for (partition, owner) in owners.iter().enumerate() {
+            targets[owner.expect("every topic has a subscriber")].push((topic, partition));
         }
     }
-    shares
+    targets
 }
 
-/// Gives each of a topic's free partitions to the subscriber that has least.
-fn hand_out(holders: &mut [Option<usize>], subscribers: &[usize], loads: &mut [usize]) {
-    if holders.iter().all(Option::is_some) {
+/// Assigns each unassigned partition of a topic to the least loaded subscriber.
+fn assign_unowned(owners: &mut [Option<usize>], subscribers: &[usize], loads: &mut [usize]) {
+    if owners.iter().all(Option::is_some) {
         return;
     }
     let mut lightest: BinaryHeap<_> = subscribers
         .iter()
         .map(|&member| Reverse((loads[member], member)))
         .collect();
-    for holder in holders.iter_mut().filter(|holder| holder.is_none()) {
+    for owner in owners.iter_mut().filter(|owner| owner.is_none()) {
         if let Some(mut first) = lightest.peek_mut() {
             let Reverse((load, member)) = &mut *first;
-            *holder = Some(*member);
+            *owner = Some(*member);
             *load += 1;
             loads[*member] += 1;
         }
     }
 }
 
-/// Moves a topic's partitions from those who have most to those who have least; true where any has moved.
-fn level(holders: &mut [Option<usize>], before: &[Option<usize>], subscribers: &[usize], loads: &mut [usize]) -> bool {
-    let least = subscribers.iter().map(|&member| loads[member]).min().unwrap_or(0);
-    if holders.iter().flatten().all(|&holder| loads[holder] < least + 2) {
+/// Moves a topic's partitions from the most to the least loaded subscribers. Returns whether any moved.
+fn balance_topic(
+    owners: &mut [Option<usize>],
+    before: &[Option<usize>],
+    subscribers: &[usize],
+    loads: &mut [usize],
+) -> bool {
+    let min = subscribers.iter().map(|&member| loads[member]).min().unwrap_or(0);
+    if owners.iter().flatten().all(|&owner| loads[owner] < min + 2) {
         return false;
     }
-    let mut held: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
-    for (partition, holder) in holders.iter().enumerate() {
-        held.entry(holder.expect("all are handed out"))
+    let mut owned: BTreeMap<usize, Vec<usize>> = BTreeMap::new();
+    for (partition, owner) in owners.iter().enumerate() {
+        owned
+            .entry(owner.expect("all are handed out"))
             .or_default()
             .push(partition);
     }
-    // What a member has only just got is the first that it gives away.
-    for (&member, partitions) in &mut held {
+    // Move newly assigned partitions first, to keep the assignment sticky.
+    for (&member, partitions) in &mut owned {
         partitions.sort_by_key(|&partition| before[partition] != Some(member));
     }
-    let mut givers: BTreeSet<(usize, usize)> = held.keys().map(|&member| (loads[member], member)).collect();
+    let mut givers: BTreeSet<(usize, usize)> = owned.keys().map(|&member| (loads[member], member)).collect();
     let mut takers: BTreeSet<(usize, usize)> = subscribers.iter().map(|&member| (loads[member], member)).collect();
-    while let (Some(&(most, giver)), Some(&(least, taker))) = (givers.last(), takers.first())
-        && most >= least + 2
+    while let (Some(&(max, giver)), Some(&(min, taker))) = (givers.last(), takers.first())
+        && max >= min + 2
     {
-        let partition = held
+        let partition = owned
             .get_mut(&giver)
             .and_then(Vec::pop)
             .expect("a giver holds a partition");
-        held.entry(taker).or_default().push(partition);
-        holders[partition] = Some(taker);
-        for (member, load) in [(giver, most - 1), (taker, least + 1)] {
+        owned.entry(taker).or_default().push(partition);
+        owners[partition] = Some(taker);
+        for (member, load) in [(giver, max - 1), (taker, min + 1)] {
             givers.remove(&(loads[member], member));
             takers.remove(&(loads[member], member));
             loads[member] = load;
             takers.insert((load, member));
-            if !held[&member].is_empty() {
+            if !owned[&member].is_empty() {
                 givers.insert((load, member));
             }
         }
@@ -157,6 +165,6 @@ fn level(holders: &mut [Option<usize>], before: &[Option<usize>], subscribers: &
     true
 }
 
-fn unheld(holders: &[Option<usize>]) -> impl Iterator<Item = usize> {
-    (0..holders.len()).filter(|&partition| holders[partition].is_none())
+fn unowned(owners: &[Option<usize>]) -> impl Iterator<Item = usize> {
+    (0..owners.len()).filter(|&partition| owners[partition].is_none())
 }

@@ -1,8 +1,8 @@
-//! Sets of characters. Topics' names are ASCII, so only that much of any set is kept.
+//! Regex character classes. Topic names are ASCII, so only the ASCII part of a class is kept.
 
 use std::fmt::Write;
 
-/// The scripts and categories that RE2/J knows and that have no character of a topic's name.
+/// The Unicode scripts and categories of RE2/J that contain no character allowed in topic names.
 const OTHER_UNICODE_CLASSES: &str = "Arabic Armenian Avestan Balinese Bamum Batak Bengali Bopomofo Brahmi Braille Buginese \
     Buhid C Canadian_Aboriginal Carian Cc Cf Cham Cherokee Co Coptic Cs Cuneiform Cypriot Cyrillic Deseret Devanagari \
     Egyptian_Hieroglyphs Ethiopic Georgian Glagolitic Gothic Greek Gujarati Gurmukhi Han Hangul Hanunoo Hebrew Hiragana \
@@ -22,7 +22,7 @@ const UNDERSCORE: Class = Class::ascii(b'_', b'_');
 const PUNCTUATION: Class = DASH.or(DOT).or(UNDERSCORE);
 const WORD: Class = LETTERS.or(DIGITS).or(UNDERSCORE);
 
-/// A bit for each character of ASCII; exact for those that a topic's name can have.
+/// One bit per ASCII character. Exact only for the characters allowed in topic names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Class(u128);
 
@@ -34,13 +34,13 @@ impl Class {
         Self((u128::MAX << first) & (u128::MAX >> (127 - last)))
     }
 
-    /// The code points from `first` to `last`, and their other cases if those count.
+    /// The code points from `first` to `last`, plus their case variants if `ignores_case`.
     pub(super) fn range(first: u32, last: u32, ignores_case: bool) -> Self {
         let mut class = match first {
             ..128 => Self::ascii(first as u8, last.min(127) as u8),
             _ => Self::NONE,
         };
-        // The Kelvin sign and the long s are cases of letters of ASCII.
+        // The Kelvin sign and the long s case-fold to ASCII letters.
         for (other, letter) in [(0x212A, b'k'), (0x17F, b's')] {
             if ignores_case && (first..=last).contains(&other) {
                 class = class.or(Self::ascii(letter, letter));
@@ -102,17 +102,17 @@ impl Class {
         if is_negated { Self(!self.0) } else { self }
     }
 
-    /// With both cases of its letters, if case is ignored.
+    /// Adds the other case of each letter if `ignores_case`.
     pub(super) fn folded(self, ignores_case: bool) -> Self {
         let others = ((self.0 & UPPER.0) << 32) | ((self.0 & LOWER.0) >> 32);
         if ignores_case { Self(self.0 | others) } else { self }
     }
 
-    /// Writes it as the crate `regex` reads it.
+    /// Writes the class in the syntax of the `regex` crate.
     pub(super) fn write(self, out: &mut String) {
         let mut left = self.0 & Self::ANY.0;
         if left == 0 {
-            // No name has it.
+            // No topic name contains `!`, so this matches nothing.
             return out.push('!');
         }
         out.push('[');

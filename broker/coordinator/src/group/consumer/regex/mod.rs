@@ -1,7 +1,7 @@
-//! The topics of regular expressions (Kafka: `maybeUpdateRegularExpressions`, `TopicRegexResolver`).
+//! Resolves regex subscriptions to topics (Kafka: `maybeUpdateRegularExpressions`, `TopicRegexResolver`).
 //!
-//! Matching takes as long as there are topics, so the shard does not do it: it hands out a [`Lookup`], which is run apart from it,
-//! and takes the result. A group has one at a time, when an expression is new or the metadata has changed.
+//! Matching is linear in the number of topics, so the shard returns a [`Lookup`] to run outside its lock, and applies
+//! the result later. A group runs one lookup at a time, after a regex is added or the metadata changes.
 
 mod class;
 mod syntax;
@@ -15,7 +15,7 @@ use node::metadata::image::Image;
 use regex::{Regex, RegexBuilder};
 
 use super::rebalance;
-use super::subscriptions::{Resolved, names_bytes};
+use super::subscriptions::{ResolvedRegex, names_bytes};
 use crate::group::group_entry::Kind;
 use crate::group::runtime::Now;
 use crate::group::shard::Shard;
@@ -23,14 +23,15 @@ pub(super) use syntax::SyntaxError;
 
 const LOG_TARGET: &str = "broker::group::consumer::regex";
 
-/// The least time between a group's lookups, so that many new topics cost one assignment. Fixed in Kafka as well.
+/// Minimum time between a group's lookups, so that a burst of new topics causes one assignment. Also a constant in
+/// Kafka.
 const MIN_INTERVAL_MS: u64 = 10_000;
 
-/// How a group's lookups stand.
+/// The state of a group's regex lookups.
 #[derive(Debug, Default)]
 pub(super) struct Lookups {
     is_running: bool,
-    /// When the last one began, on the monotonic clock, and the offset of its metadata.
+    /// The monotonic start time and the metadata offset of the last lookup.
     last: Option<(u64, i64)>,
 }
 
@@ -43,26 +44,26 @@ pub struct Lookup {
     wall_ms: i64,
 }
 
-/// What a [`Lookup`] has found, for [`Shard::looked_up`].
+/// The result of a [`Lookup`], to pass to [`Shard::looked_up`].
 #[derive(Debug)]
 pub struct LookupResult {
     group: Arc<str>,
-    found: Vec<(Arc<str>, Resolved)>,
+    found: Vec<(Arc<str>, ResolvedRegex)>,
 }
 
 impl Lookup {
-    /// Does the work.
+    /// Matches the regular expressions against all topic names.
     pub fn run(self) -> LookupResult {
         self.run_among(|_| true)
     }
 
-    /// The same, where only some topics can match.
-    pub fn run_among(self, is_seen: impl Fn(&str) -> bool) -> LookupResult {
+    /// Like [`Lookup::run`], but only topics that pass `is_visible` can match.
+    pub fn run_among(self, is_visible: impl Fn(&str) -> bool) -> LookupResult {
         let resolve = |regex: &Arc<str>| {
             let names = self.image.topics().map(|topic| &topic.name);
             let mut topics: Vec<Arc<str>> = match compile(regex) {
                 Ok(compiled) => names
-                    .filter(|name| compiled.is_match(name) && is_seen(name))
+                    .filter(|name| compiled.is_match(name) && is_visible(name))
                     .cloned()
                     .collect(),
                 Err(error) => {
@@ -71,7 +72,7 @@ impl Lookup {
                 }
             };
             topics.sort_unstable();
-            let resolved = Resolved {
+            let resolved = ResolvedRegex {
                 topics,
                 metadata_offset: self.image.offset(),
                 resolved_ms: self.wall_ms,
@@ -86,7 +87,7 @@ impl Lookup {
 }
 
 impl Shard {
-    /// The lookup that a group needs now, if any. Its result has to come back.
+    /// Returns the group's regex lookup, if one is due. The caller must pass its result to [`Shard::looked_up`].
     pub fn take_lookup(&mut self, group_id: &str, now: Now) -> Option<Lookup> {
         let Kind::Consumer(group) = &mut self.groups.get_mut(group_id)?.kind else {
             return None;
@@ -118,7 +119,7 @@ impl Shard {
         })
     }
 
-    /// Takes the result of a lookup. Where it changes what members subscribe to, the group's next epoch begins.
+    /// Applies the result of a regex lookup, and bumps the group epoch if the subscribed topics changed.
     pub fn looked_up(&mut self, result: LookupResult, now: Now) {
         let runtime = &mut self.runtime;
         runtime.now = now;
@@ -129,41 +130,41 @@ impl Shard {
             return;
         };
         consumer.lookups.is_running = false;
-        let mut needs_epoch = false;
+        let mut needs_bump = false;
         for (regex, resolved) in result.found {
             let before = consumer.subscriptions.resolved(&regex);
-            let is_no_news = before.is_some_and(|before| {
+            let is_redundant = before.is_some_and(|before| {
                 before.topics == resolved.topics || before.metadata_offset > resolved.metadata_offset
             });
-            if is_no_news || !consumer.subscriptions.uses(&regex) {
+            if is_redundant || !consumer.subscriptions.uses(&regex) {
                 continue;
             }
             let bytes_before = before.map_or(0, |before| names_bytes(&before.topics));
-            let more = names_bytes(&resolved.topics).saturating_sub(bytes_before);
-            if more > 0 && !runtime.config.member_memory.has_room(more) {
-                // No metadata has this offset, so it is tried again.
+            let added = names_bytes(&resolved.topics).saturating_sub(bytes_before);
+            if added > 0 && !runtime.config.member_memory.fits(added) {
+                // An impossible metadata offset forces a retry.
                 consumer.lookups.last = Some((now.monotonic_ms, i64::MIN));
                 continue;
             }
-            // A member that comes from another expression has a target that others have to take over.
+            // A member that switched from another regex still has a target assignment, which must be redistributed.
             let mut members = consumer.members();
-            needs_epoch |= before.is_some()
+            needs_bump |= before.is_some()
                 || !resolved.topics.is_empty()
                 || members.any(|member| member.profile.subscription.regex == regex && !member.target.is_empty());
             drop(members);
             consumer.set_resolved(&regex, resolved);
         }
-        rebalance::follow_topics(consumer, needs_epoch, &runtime.image(), runtime);
+        rebalance::maybe_bump_epoch(consumer, needs_bump, &runtime.image(), runtime);
         group.write(Vec::new(), runtime);
     }
 }
 
-/// Whether RE2/J would take it. Takes time in its length only.
+/// Checks that RE2/J would accept the expression. Linear in its length.
 pub(super) fn check(regex: &str) -> Result<(), SyntaxError> {
     syntax::translate(regex).map(drop)
 }
 
-/// What matches the whole names of those topics that RE2/J would match.
+/// Compiles a regex that matches the same whole topic names as RE2/J would.
 fn compile(regex: &str) -> Result<Regex, Box<dyn std::error::Error>> {
     Ok(RegexBuilder::new(&syntax::translate(regex)?).unicode(false).build()?)
 }

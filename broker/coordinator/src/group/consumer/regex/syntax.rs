@@ -1,9 +1,10 @@
-//! Reads a regular expression as RE2/J does, and writes one for the crate `regex` that matches the same names of topics.
+//! Translates an RE2/J regular expression into one for the `regex` crate that matches the same topic names.
 //!
-//! The two differ in what they take: `\Q…\E`, octal numbers, a `{` that counts nothing, `[` and `&&` in classes, `a**`, flags.
-//! A name has no line breaks, and matches as a whole or not at all, so of the flags only `i` matters, and laziness does not.
+//! The syntaxes differ in `\Q…\E`, octal escapes, a literal `{`, `[` and `&&` in classes, `a**`, and flags. Topic names
+//! have no line breaks and must match entirely, so only the `i` flag matters, and lazy repetition is irrelevant.
 //!
-//! Deviation: what nests deeper than [`MAX_DEPTH`], or is longer than [`MAX_SIZE`] with its repetitions written out, is refused.
+//! Deviation from Kafka: an expression is rejected if it nests deeper than [`MAX_DEPTH`], or exceeds [`MAX_SIZE`] with
+//! its repetitions expanded.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
@@ -14,7 +15,7 @@ use super::class::Class;
 
 const MAX_DEPTH: usize = 50;
 const MAX_SIZE: usize = 40_000;
-/// The highest count of a repetition, as in RE2/J.
+/// The maximum repetition count, as in RE2/J.
 const MAX_COUNT: usize = 1_000;
 
 /// Why an expression is refused.
@@ -40,9 +41,9 @@ pub(crate) enum SyntaxError {
     TooLarge,
 }
 
-/// A group that is open.
-struct Open {
-    /// As it was before the group.
+/// A parenthesized group that is not closed yet.
+struct OpenGroup {
+    /// The flag to restore when the group closes.
     ignores_case: bool,
     size_before: usize,
 }
@@ -51,13 +52,13 @@ struct Translator<'a> {
     rest: &'a str,
     out: String,
     ignores_case: bool,
-    /// How much of the text is left at its last `:]`. Behind that none is looked for, which would take time again and again.
-    at_last_name_end: usize,
-    open: Vec<Open>,
+    /// Length of the remaining input at the last `:]`. Searching for `:]` after that point would take quadratic time.
+    last_posix_end: usize,
+    open: Vec<OpenGroup>,
     names: BTreeSet<&'a str>,
-    /// Of all so far, with repetitions written out.
+    /// Size of the expression so far, with repetitions expanded.
     size: usize,
-    /// The size of what a repetition would repeat; `None` where there is nothing.
+    /// Size of the operand that a following repetition would apply to, if there is one.
     last_size: Option<usize>,
 }
 
@@ -67,7 +68,7 @@ pub(super) fn translate(regex: &str) -> Result<String, SyntaxError> {
         rest: regex,
         out: "^(?:".to_owned(),
         ignores_case: false,
-        at_last_name_end: regex.rfind(":]").map_or(usize::MAX, |place| regex.len() - place),
+        last_posix_end: regex.rfind(":]").map_or(usize::MAX, |index| regex.len() - index),
         open: Vec::new(),
         names: BTreeSet::new(),
         size: 0,
@@ -75,10 +76,10 @@ pub(super) fn translate(regex: &str) -> Result<String, SyntaxError> {
     };
     let mut was_repetition = false;
     while let Some(next) = translator.next() {
-        let counts = translator.counts(next)?;
+        let counts = translator.repeat_bounds(next)?;
         match counts {
             Some(_) if was_repetition => return Err(SyntaxError::Repetition),
-            Some((least, most)) => translator.repeat(least, most)?,
+            Some((min, max)) => translator.repeat(min, max)?,
             None => translator.item(next)?,
         }
         was_repetition = counts.is_some();
@@ -104,42 +105,42 @@ impl<'a> Translator<'a> {
         self.rest.strip_prefix(prefix).map(|rest| self.rest = rest).is_some()
     }
 
-    /// What stands before `end`, which is taken as well.
+    /// Consumes the input through `end`, and returns the text before it.
     fn until(&mut self, end: &str) -> Option<&'a str> {
         let (before, rest) = self.rest.split_once(end)?;
         self.rest = rest;
         Some(before)
     }
 
-    /// How often a repetition repeats, at least and at most, if one begins with this character.
-    fn counts(&mut self, first: char) -> Result<Option<(usize, Option<usize>)>, SyntaxError> {
-        let counts = match first {
+    /// Parses the minimum and maximum count if `first` starts a repetition operator.
+    fn repeat_bounds(&mut self, first: char) -> Result<Option<(usize, Option<usize>)>, SyntaxError> {
+        let repeat_bounds = match first {
             '*' => (0, None),
             '+' => (1, None),
             '?' => (0, Some(1)),
             '{' => {
-                let Some((counts, rest)) = braces(self.rest) else {
+                let Some((repeat_bounds, rest)) = parse_braces(self.rest) else {
                     return Ok(None);
                 };
                 self.rest = rest;
-                counts
+                repeat_bounds
             }
             _ => return Ok(None),
         };
-        match counts {
-            (least, most) if (least..=MAX_COUNT).contains(&most.unwrap_or(least)) => Ok(Some(counts)),
+        match repeat_bounds {
+            (min, max) if (min..=MAX_COUNT).contains(&max.unwrap_or(min)) => Ok(Some(repeat_bounds)),
             _ => Err(SyntaxError::Count),
         }
     }
 
-    fn repeat(&mut self, least: usize, most: Option<usize>) -> Result<(), SyntaxError> {
+    fn repeat(&mut self, min: usize, max: Option<usize>) -> Result<(), SyntaxError> {
         self.eat("?");
         let once = self.last_size.ok_or(SyntaxError::Repetition)?;
-        let all = once * most.unwrap_or(least).max(1);
+        let all = once * max.unwrap_or(min).max(1);
         self.size += all - once;
         self.last_size = Some(all);
-        let most = most.map(|most| most.to_string()).unwrap_or_default();
-        write!(self.out, "{{{least},{most}}}").expect("a string takes all");
+        let max = max.map(|max| max.to_string()).unwrap_or_default();
+        write!(self.out, "{{{min},{max}}}").expect("a string takes all");
         Ok(())
     }
 
@@ -187,7 +188,7 @@ impl<'a> Translator<'a> {
     }
 
     fn open_group(&mut self) -> Result<(), SyntaxError> {
-        let open = Open {
+        let open = OpenGroup {
             ignores_case: self.ignores_case,
             size_before: self.size,
         };
@@ -206,7 +207,7 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    /// Reads flags; true where they are those of a group that begins.
+    /// Parses flags. Returns true if they open a group, as in `(?i:`.
     fn flags(&mut self) -> Result<bool, SyntaxError> {
         let (mut sets, mut lacks_flag) = (true, false);
         loop {
@@ -220,7 +221,7 @@ impl<'a> Translator<'a> {
         }
     }
 
-    /// What follows a backslash outside a class.
+    /// Parses an escape sequence outside a character class.
     fn escaped(&mut self) -> Result<(), SyntaxError> {
         for (letter, assertion) in [("A", "^"), ("z", "$"), ("b", r"\b"), ("B", r"\B")] {
             if self.eat(letter) {
@@ -240,7 +241,7 @@ impl<'a> Translator<'a> {
         Ok(())
     }
 
-    /// `\d`, `\pL` and their like, behind the backslash.
+    /// Parses a class escape such as `\d` or `\pL`, after the backslash.
     fn escaped_class(&mut self) -> Result<Option<Class>, SyntaxError> {
         let Some(letter @ ('d' | 's' | 'w' | 'p' | 'D' | 'S' | 'W' | 'P')) = self.rest.chars().next() else {
             return Ok(None);
@@ -255,17 +256,17 @@ impl<'a> Translator<'a> {
             '{' => self.until("}").ok_or(SyntaxError::Class)?,
             letter => &before[..letter.len_utf8()],
         };
-        Ok(Some(self.named(name, Class::unicode)?.negated(is_negated)))
+        Ok(Some(self.named_class(name, Class::unicode)?.negated(is_negated)))
     }
 
-    /// A class by its name, before which may stand a `^`.
-    fn named(&self, name: &str, find: fn(&str) -> Option<Class>) -> Result<Class, SyntaxError> {
+    /// Looks up a class by name; a leading `^` negates it.
+    fn named_class(&self, name: &str, find: fn(&str) -> Option<Class>) -> Result<Class, SyntaxError> {
         let negated = name.strip_prefix('^');
         let class = find(negated.unwrap_or(name)).ok_or(SyntaxError::Class)?;
         Ok(class.folded(self.ignores_case).negated(negated.is_some()))
     }
 
-    /// One character, behind the backslash.
+    /// Parses a character escape, after the backslash.
     fn escaped_character(&mut self) -> Option<u32> {
         let octal_digits = self
             .rest
@@ -273,7 +274,7 @@ impl<'a> Translator<'a> {
             .take(3)
             .take_while(|byte| (b'0'..=b'7').contains(byte));
         let (octal, rest) = self.rest.split_at(octal_digits.count());
-        // One digit would name a group.
+        // A single nonzero digit would be a backreference.
         if octal.len() > 1 || octal == "0" {
             self.rest = rest;
             return u32::from_str_radix(octal, 8).ok();
@@ -301,10 +302,10 @@ impl<'a> Translator<'a> {
         })
     }
 
-    /// A class, behind its `[`.
+    /// Parses a character class, after its `[`.
     fn bracket(&mut self) -> Result<Class, SyntaxError> {
         let is_negated = self.eat("^");
-        // A `]` that comes first is a character.
+        // A leading `]` is a literal.
         let mut class = self.bracket_item()?;
         while !self.eat("]") {
             class = class.or(self.bracket_item()?);
@@ -314,11 +315,11 @@ impl<'a> Translator<'a> {
 
     fn bracket_item(&mut self) -> Result<Class, SyntaxError> {
         let before = self.rest;
-        if before.len() > self.at_last_name_end
+        if before.len() > self.last_posix_end
             && self.eat("[:")
             && let Some(name) = self.until(":]")
         {
-            return self.named(name, Class::posix);
+            return self.named_class(name, Class::posix);
         }
         self.rest = before;
         if self.eat("\\")
@@ -344,18 +345,18 @@ impl<'a> Translator<'a> {
     }
 }
 
-/// `n}`, `n,}` or `n,m}`, and what follows. Anything else makes the `{` before it a character.
-fn braces(text: &str) -> Option<((usize, Option<usize>), &str)> {
-    let (least, rest) = number(text)?;
-    let (most, rest) = match rest.strip_prefix(',') {
-        None => (Some(least), rest),
+/// Parses `n}`, `n,}` or `n,m}`, and also returns the remaining text. `None` means that the preceding `{` is a literal.
+fn parse_braces(text: &str) -> Option<((usize, Option<usize>), &str)> {
+    let (min, rest) = parse_number(text)?;
+    let (max, rest) = match rest.strip_prefix(',') {
+        None => (Some(min), rest),
         Some(rest) if rest.starts_with('}') => (None, rest),
-        Some(rest) => number(rest).map(|(most, rest)| (Some(most), rest))?,
+        Some(rest) => parse_number(rest).map(|(max, rest)| (Some(max), rest))?,
     };
-    Some(((least, most), rest.strip_prefix('}')?))
+    Some(((min, max), rest.strip_prefix('}')?))
 }
 
-fn number(text: &str) -> Option<(usize, &str)> {
+fn parse_number(text: &str) -> Option<(usize, &str)> {
     let (digits, rest) = text.split_at(text.bytes().take_while(u8::is_ascii_digit).count());
     let is_number = digits.len() == 1 || (digits.len() > 1 && !digits.starts_with('0'));
     is_number.then(|| (digits.parse().unwrap_or(usize::MAX), rest))

@@ -1,11 +1,11 @@
-//! What RE2/J makes of each kind of expression is compared with Kafka by the sequence `consumer.regex_syntax`.
+//! The differential test `consumer.regex_syntax` compares each kind of expression with Kafka's RE2/J.
 
 use proptest::prelude::*;
 
 use super::{SyntaxError, check, compile};
 
 #[test]
-fn a_name_matches_as_a_whole() {
+fn regex_must_match_whole_topic_name() {
     for (regex, matching, other) in [
         ("orders", "orders", "orders-2"),
         ("a|b", "b", "ab"),
@@ -20,7 +20,7 @@ fn a_name_matches_as_a_whole() {
 }
 
 #[test]
-fn what_would_take_much_memory_is_refused() {
+fn rejects_oversized_or_deeply_nested_regex() {
     let nested = |depth: usize| "(a|b".repeat(depth) + &")*".repeat(depth);
     for large in ["(.{1000}){1000}".to_owned(), nested(51)] {
         assert_eq!(check(&large), Err(SyntaxError::TooLarge));
@@ -32,7 +32,7 @@ fn what_would_take_much_memory_is_refused() {
 
 proptest! {
     #[test]
-    fn what_is_taken_can_be_compiled(regex in r"([abipQEx0-2é(){}\[\]|*+?^$.,:<>\\-]|\(\?|\{1\}){0,10}") {
+    fn accepted_regex_always_compiles(regex in r"([abipQEx0-2é(){}\[\]|*+?^$.,:<>\\-]|\(\?|\{1\}){0,10}") {
         prop_assert_eq!(check(&regex).is_ok(), compile(&regex).is_ok());
     }
 }

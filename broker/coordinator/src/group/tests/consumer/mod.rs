@@ -1,5 +1,5 @@
-//! Groups of the consumer protocol. What Kafka answers in each state is compared by the differential sequences; here is what those
-//! cannot reach: time, failed appends, restarts, limits.
+//! Consumer group tests for cases that the differential tests against Kafka cannot reach: timeouts, failed appends,
+//! restarts and limits.
 
 mod clients;
 mod random;

@@ -1,9 +1,10 @@
-//! Consumers of both protocols at random in one group. They come, go, fall silent and lose answers; topics come, grow and go; appends
-//! fail or are late; the coordinator restarts from its log, from a compacted one, or from a checkpoint.
+//! Randomized test of one group with consumers of both protocols. Consumers join, leave, crash and lose responses;
+//! topics are created, expanded and deleted; appends fail or are delayed; the coordinator restarts from its log, a
+//! compacted log or a checkpoint.
 //!
-//! Checked at every step: no partition is read by two consumers that the log has as members; no request is answered twice. Whenever
-//! nothing is under way: the group is what its records say. Once the faults have ended: every subscribed partition comes to be read, by
-//! a subscriber. When all have gone nothing is left.
+//! At every step, no two stored members consume the same partition, and no request gets two responses. With no append
+//! pending, the group matches its records. After the faults stop, every subscribed partition is eventually consumed by
+//! a subscriber. After all members leave, no state remains.
 //!
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one.
 
@@ -15,7 +16,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use uuid::Uuid;
 
-use super::clients::{Consumer, Next, TOPICS};
+use super::clients::{Consumer, NextRequest, TOPICS};
 use super::rig::{Topics, describe};
 use crate::group::group_entry::Kind;
 use crate::group::records::{GroupMetadata, Part};
@@ -34,15 +35,15 @@ struct World {
     shard: Shard,
     now: Now,
     consumers: Vec<Consumer>,
-    /// Of those that start, this share speaks the classic protocol.
-    classic_share: f64,
+    /// Probability that a starting consumer uses the classic protocol.
+    classic_ratio: f64,
     has_faults: bool,
     last_number: u64,
     unanswered: BTreeSet<Token>,
     lookups: Vec<Lookup>,
     uncommitted: VecDeque<(AppendId, Vec<Record>)>,
     log: Vec<Record>,
-    /// The group's types, as they followed each other.
+    /// The history of the group's type.
     types: Vec<&'static str>,
 }
 
@@ -61,7 +62,7 @@ impl World {
         topics.grow(TOPICS[0], 4);
         let mut world = Self {
             shard: Shard::new(config.clone(), Box::new(Uuid::nil)),
-            classic_share: *[0.0, 0.4, 0.8].choose(&mut random).unwrap(),
+            classic_ratio: *[0.0, 0.4, 0.8].choose(&mut random).unwrap(),
             consumers: vec![Consumer::default(); CONSUMERS],
             now: Now {
                 monotonic_ms: 0,
@@ -87,13 +88,13 @@ impl World {
         world
     }
 
-    fn number(&mut self) -> u64 {
+    fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
 
     fn token(&mut self) -> Token {
-        let token = Token(self.number());
+        let token = Token(self.next_number());
         self.unanswered.insert(token);
         token
     }
@@ -104,19 +105,19 @@ impl World {
         match self.random.random_range(0..200) {
             0..100 => self.send(number),
             100..140 => self.commit(),
-            140..160 => self.pass(300),
-            160..162 => self.pass(4_000),
-            162..172 => self.look_up(),
+            140..160 => self.advance(300),
+            160..162 => self.advance(4_000),
+            162..172 => self.run_regex_lookup(),
             172..180 if !self.consumers[number].is_running => self.start(number),
             180..186 => self.stop(number),
-            // A classic group does not notice what a static member subscribes to when it comes back.
+            // A classic group ignores a changed subscription when a static member returns.
             186..190 if self.consumers[number].instance.is_none() => self.subscribe(number),
             190..193 if !self.deleted.contains(topic) => drop(self.topics.grow(topic, 2)),
             193 if self.random.random_bool(0.3) => {
                 self.deleted.insert(topic);
                 self.topics.delete(topic);
             }
-            194..196 => self.consumers[number].give_up(),
+            194..196 => self.consumers[number].abandon_request(),
             196..198 => {
                 for (id, _) in std::mem::take(&mut self.uncommitted) {
                     self.shard
@@ -126,9 +127,9 @@ impl World {
             198 => self.restart(),
             _ => {}
         }
-        // At times requests come in while effects wait.
+        // Sometimes let requests arrive while effects are still queued.
         if self.random.random_bool(0.7) {
-            self.act();
+            self.run_effects();
         }
     }
 
@@ -140,16 +141,16 @@ impl World {
             .collect();
         consumer.prefix = *[None, None, Some('a'), Some('b')].choose(random).unwrap();
         consumer.assignor = *[None, Some("range"), Some("uniform")].choose(random).unwrap();
-        consumer.give_up();
-        consumer.next = Next::Join;
+        consumer.abandon_request();
+        consumer.next = NextRequest::Join;
     }
 
     fn start(&mut self, number: usize) {
-        let is_classic = self.random.random_bool(self.classic_share);
+        let is_classic = self.random.random_bool(self.classic_ratio);
         let id = if is_classic {
             String::new()
         } else {
-            format!("m{}", self.number())
+            format!("m{}", self.next_number())
         };
         let before = std::mem::take(&mut self.consumers[number]);
         self.consumers[number] = Consumer {
@@ -172,11 +173,11 @@ impl World {
         let consumer = &mut self.consumers[number];
         consumer.is_running = false;
         consumer.reading.clear();
-        consumer.give_up();
+        consumer.abandon_request();
     }
 
     fn send(&mut self, number: usize) {
-        if self.consumers[number].is_running && self.consumers[number].waits_for.is_none() {
+        if self.consumers[number].is_running && self.consumers[number].in_flight.is_none() {
             let (token, image) = (self.token(), self.topics.image());
             let follows = !self.has_faults || self.random.random_bool(0.5);
             self.consumers[number].send(&mut self.shard, token, follows, &image, self.now);
@@ -184,13 +185,13 @@ impl World {
         }
     }
 
-    fn look_up(&mut self) {
+    fn run_regex_lookup(&mut self) {
         if let Some(lookup) = self.lookups.pop() {
             self.shard.looked_up(lookup.run(), self.now);
         }
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += ms as i64;
         self.shard.tick(self.now);
@@ -206,8 +207,8 @@ impl World {
         }
     }
 
-    /// Carries out the effects, as the shell does.
-    fn act(&mut self) {
+    /// Executes the effects, as the coordinator runtime does.
+    fn run_effects(&mut self) {
         while let Some(effect) = self.shard.poll_effect() {
             let is_faulty = self.has_faults && self.random.random_bool(0.04);
             match effect {
@@ -217,8 +218,8 @@ impl World {
                 Effect::Append { id, records } => self.uncommitted.push_back((id, records)),
                 Effect::Respond { token, response } => {
                     assert!(self.unanswered.remove(&token), "{token:?} was answered twice");
-                    match self.consumers.iter_mut().find(|it| it.waits_for == Some(token)) {
-                        Some(consumer) if is_faulty => consumer.give_up(),
+                    match self.consumers.iter_mut().find(|it| it.in_flight == Some(token)) {
+                        Some(consumer) if is_faulty => consumer.abandon_request(),
                         Some(consumer) => consumer.receive(response, &self.topics.image()),
                         None => {}
                     }
@@ -226,13 +227,13 @@ impl World {
                 other => panic!("no transaction is there for {other:?}"),
             }
         }
-        self.check_readers();
+        self.check_exclusive_ownership();
         if self.uncommitted.is_empty() {
             self.check_records();
         }
     }
 
-    /// Some of what was not known to be committed is.
+    /// Restarts the coordinator. A random prefix of the uncommitted appends survives.
     fn restart(&mut self) {
         let checkpoint = self.random.random_bool(0.3).then(|| self.shard.checkpoint());
         let survivors = self.random.random_range(0..=self.uncommitted.len());
@@ -252,7 +253,7 @@ impl World {
                 .filter(|(at, (key, value))| last[key] == *at && value.is_some());
             self.log = kept.map(|(_, record)| record.clone()).collect();
         }
-        let mut next = u128::from(self.number()) << 64;
+        let mut next = u128::from(self.next_number()) << 64;
         let uuids = Box::new(move || {
             next += 1;
             Uuid::from_u128(next)
@@ -266,10 +267,10 @@ impl World {
         }
         self.shard.load_finished(self.now);
         self.unanswered.clear();
-        self.consumers.iter_mut().for_each(Consumer::give_up);
+        self.consumers.iter_mut().for_each(Consumer::abandon_request);
     }
 
-    fn check_readers(&mut self) {
+    fn check_exclusive_ownership(&mut self) {
         let Some(group) = self.shard.groups.get(GROUP) else {
             return;
         };
@@ -288,7 +289,8 @@ impl World {
         for consumer in &mut self.consumers {
             let is_member = match &classic {
                 Some(classic) => {
-                    // A classic group goes on without a static member that is late, and does not take its word.
+                    // A classic group rebalances without a late static member and rejects its requests, so its reads do
+                    // not count.
                     if consumer.instance.is_some() && consumer.epoch != classic.generation && consumer.is_classic {
                         consumer.reading.clear();
                     }
@@ -311,26 +313,26 @@ impl World {
         let Kind::Consumer(consumer) = &group.kind else {
             return assert!(group.stored.is_empty(), "a classic group has parts");
         };
-        for part in group.parts() {
+        for part in group.record_keys() {
             let stored = group.stored.get(&part).cloned();
             // A new group's epochs are not written.
             let is_unwritten = stored.is_none() && matches!(part, Part::Epoch | Part::TargetEpoch);
             assert!(
-                is_unwritten || consumer.value(&part) == stored,
+                is_unwritten || consumer.record_value(&part) == stored,
                 "{part:?} is not what is stored"
             );
         }
     }
 
-    fn calm_round(&mut self) {
-        self.pass(500);
+    fn fault_free_round(&mut self) {
+        self.advance(500);
         for number in 0..CONSUMERS {
             self.send(number);
-            self.look_up();
-            self.act();
+            self.run_regex_lookup();
+            self.run_effects();
             while !self.uncommitted.is_empty() {
                 self.commit();
-                self.act();
+                self.run_effects();
             }
         }
     }
@@ -356,9 +358,9 @@ impl World {
 
     fn finish(&mut self) {
         self.has_faults = false;
-        (0..60).for_each(|_| self.calm_round());
+        (0..60).for_each(|_| self.fault_free_round());
         let converges = (0..200).any(|_| {
-            self.calm_round();
+            self.fault_free_round();
             self.has_converged()
         });
         assert!(converges, "{:#?}\n{:#?}", self.consumers, self.shard.groups.get(GROUP));
@@ -374,8 +376,8 @@ impl World {
             .iter_mut()
             .for_each(|consumer| consumer.is_running = false);
         for _ in 0..20 {
-            self.pass(30_000);
-            self.calm_round();
+            self.advance(30_000);
+            self.fault_free_round();
         }
         assert_eq!(self.unanswered, BTreeSet::new());
         assert_eq!((self.shard.group_count(), self.config.member_memory.used()), (0, 0));
@@ -385,25 +387,25 @@ impl World {
 }
 
 #[test]
-fn random_consumers_find_no_fault() {
+fn random_workload_preserves_consumer_group_invariants() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let seeds = number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1);
-    let mut turns = 0;
+    let mut migrations = 0;
     for seed in seeds.clone() {
         eprintln!("seed {seed}");
         let mut world = World::new(seed);
         (0..STEPS).for_each(|_| world.step());
         world.finish();
-        turns += world.types.len().saturating_sub(1);
+        migrations += world.types.len().saturating_sub(1);
     }
     assert!(
-        turns >= seeds.count() / 2,
-        "groups changed their type only {turns} times"
+        migrations >= seeds.count() / 2,
+        "groups changed their type only {migrations} times"
     );
 }
 
 #[test]
-fn the_same_seed_gives_the_same_log() {
+fn same_seed_produces_same_log() {
     let log = |seed| {
         let mut world = World::new(seed);
         (0..STEPS).for_each(|_| world.step());

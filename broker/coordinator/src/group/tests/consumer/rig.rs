@@ -1,4 +1,4 @@
-//! Topics that can change, and short words for what consumers do.
+//! Mutable topic metadata and request helpers for consumer group tests.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub(in crate::group::tests) const CLIENT: Client<'static> = Client {
     api_version: 1,
 };
 
-/// The cluster's metadata; clones are of the same.
+/// The cluster metadata, shared between clones.
 #[derive(Clone)]
 pub(in crate::group::tests) struct Topics(Arc<Mutex<Arc<Image>>>);
 
@@ -33,7 +33,7 @@ impl Topics {
         self.0.lock().clone()
     }
 
-    /// Gives a topic more partitions, and makes it if it is not there.
+    /// Adds partitions to a topic, creating it if necessary.
     pub(in crate::group::tests) fn grow(&self, name: &str, more: i32) -> Uuid {
         let image = self.image();
         let known = image.topic(name);
@@ -80,30 +80,30 @@ impl Topics {
     }
 }
 
-/// A heartbeat that says nothing new.
-pub(super) fn beat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+/// A heartbeat without optional fields.
+pub(super) fn heartbeat(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest::default()
         .with_group_id(text(GROUP).into())
         .with_member_id(text(member))
         .with_member_epoch(epoch)
 }
 
-/// One that says what the member reads.
-pub(super) fn owning(member: &str, epoch: i32, owned: &[TopicPartition]) -> ConsumerGroupHeartbeatRequest {
+/// A heartbeat that reports the owned partitions.
+pub(super) fn heartbeat_owning(member: &str, epoch: i32, owned: &[TopicPartition]) -> ConsumerGroupHeartbeatRequest {
     let topics = by_topic(owned.iter().copied()).into_iter();
     let topics = topics.map(|(id, indexes)| TopicPartitions::default().with_topic_id(id).with_partitions(indexes));
-    beat(member, epoch).with_topic_partitions(Some(topics.collect()))
+    heartbeat(member, epoch).with_topic_partitions(Some(topics.collect()))
 }
 
-pub(super) fn joining(member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
-    owning(member, 0, &[])
+pub(super) fn join_request(member: &str, topics: &[&str]) -> ConsumerGroupHeartbeatRequest {
+    heartbeat_owning(member, 0, &[])
         .with_rebalance_timeout_ms(15_000)
         .with_subscribed_topic_names(Some(topics.iter().map(|topic| topic_name(topic)).collect()))
 }
 
-/// The partitions of an answer, if it has any to tell.
-pub(super) fn told(answer: &ConsumerGroupHeartbeatResponse) -> Option<Vec<TopicPartition>> {
-    let topics = answer.assignment.as_ref()?.topic_partitions.iter();
+/// The partitions assigned in a response, if it has an assignment.
+pub(super) fn assignment(response: &ConsumerGroupHeartbeatResponse) -> Option<Vec<TopicPartition>> {
+    let topics = response.assignment.as_ref()?.topic_partitions.iter();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index)));
     Some(partitions.collect())
 }
@@ -112,7 +112,7 @@ pub(super) fn describe(shard: &Shard) -> DescribedGroup {
     shard.describe_consumer_group(&GroupId(text(GROUP)))
 }
 
-/// A shard with a topic `t` of four partitions, which assigns at once.
+/// A shard with a topic `t` of four partitions and no assignment interval.
 pub(super) struct Rig {
     pub(super) harness: Harness,
     pub(super) topics: Topics,
@@ -147,8 +147,8 @@ impl Rig {
         harness.appends.clear();
     }
 
-    /// Hands the shard a heartbeat, and leaves its effects where they are.
-    pub(super) fn post(&mut self, request: &ConsumerGroupHeartbeatRequest) -> Token {
+    /// Submits a heartbeat without executing the effects.
+    pub(super) fn submit(&mut self, request: &ConsumerGroupHeartbeatRequest) -> Token {
         let token = self.harness.token();
         let checked = CheckedHeartbeat::new(request, CLIENT, &self.config.consumer).unwrap();
         self.harness
@@ -157,21 +157,21 @@ impl Rig {
         token
     }
 
-    pub(super) fn answer(&mut self, token: Token) -> Option<ConsumerGroupHeartbeatResponse> {
+    pub(super) fn response(&mut self, token: Token) -> Option<ConsumerGroupHeartbeatResponse> {
         self.harness.run();
-        match self.harness.answers.get(&token)? {
-            Response::ConsumerGroupHeartbeat(answer) => Some(answer.clone()),
+        match self.harness.responses.get(&token)? {
+            Response::ConsumerGroupHeartbeat(response) => Some(response.clone()),
             other => panic!("a heartbeat was answered {other:?}"),
         }
     }
 
     pub(super) fn send(&mut self, request: &ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse {
-        let token = self.post(request);
-        self.answer(token).expect("it is answered")
+        let token = self.submit(request);
+        self.response(token).expect("it is answered")
     }
 
-    /// Runs the lookup that the group wants; false where there is none.
-    pub(super) fn look_up(&mut self) -> bool {
+    /// Runs the group's regex lookup. Returns false if none is due.
+    pub(super) fn run_regex_lookup(&mut self) -> bool {
         let Harness { shard, now, .. } = &mut self.harness;
         let lookup = shard.take_lookup(GROUP, *now);
         let has_run = lookup.map(|lookup| shard.looked_up(lookup.run(), *now)).is_some();
@@ -184,7 +184,7 @@ impl Rig {
         members.iter().map(|member| member.member_id.to_string()).collect()
     }
 
-    /// These partitions of `t`.
+    /// Returns the given partitions of topic `t`.
     pub(super) fn partitions(&self, indexes: std::ops::Range<i32>) -> Vec<TopicPartition> {
         indexes.map(|index| (self.topic, index)).collect()
     }

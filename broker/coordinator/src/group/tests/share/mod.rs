@@ -1,5 +1,5 @@
-//! Share groups. What Kafka answers in each state is compared by the differential sequences; here is what those cannot reach: time,
-//! states that cannot be made, failed appends, restarts, limits.
+//! Share group tests for cases that the differential tests against Kafka cannot reach: timeouts, failed state
+//! initialization, failed appends, restarts and limits.
 
 mod random;
 mod rig;

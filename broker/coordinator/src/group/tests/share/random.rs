@@ -1,10 +1,11 @@
-//! Members and an administrator at random in one share group. Members come, go, fall silent and lose answers; topics come, grow and go;
-//! appends fail or are late; states cannot be changed, or are made long after that was given up; the coordinator restarts from its log,
-//! from a compacted one, or from a checkpoint.
+//! Randomized test of one share group with members and admin requests. Members join, leave, crash and lose responses;
+//! topics are created, expanded and deleted; appends fail or are delayed; share state requests fail or arrive long
+//! after their timeout; the coordinator restarts from its log, a compacted log or a checkpoint.
 //!
-//! Checked at every step: a member is told only partitions that have a state; none that is in use is wiped, but by the administrator;
-//! the log lists every state; every request is answered once. Whenever nothing is under way: the group is what its records say. Once
-//! the faults have ended: every subscribed partition comes to be read, by subscribers. When the group is deleted nothing is left.
+//! At every step: only initialized partitions are assigned; only an admin request resets state that is in use; the log
+//! lists every state; every request gets one response. With no append pending, the group matches its records. After the
+//! faults stop, every subscribed partition is eventually consumed by subscribers. After the group is deleted, no state
+//! remains.
 //!
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one.
 
@@ -18,7 +19,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use storage::planted::{Bug, plant};
 
-use super::rig::{altering, beat, deleting, group_id, logged_states, subscribing, told};
+use super::rig::{alter_request, assignment, delete_request, group_id, heartbeat, logged_states, subscribe};
 use crate::group::group_entry::Kind;
 use crate::group::records::Part;
 use crate::group::records::share_group::SharePart;
@@ -35,20 +36,20 @@ const TOPICS: [&str; 3] = ["a", "b", "c"];
 
 #[derive(Debug, Clone, Default)]
 struct Member {
-    /// None while it does not run.
+    /// Empty while the member is stopped.
     topics: Vec<&'static str>,
     epoch: i32,
-    /// Its next heartbeat names its topics.
-    says_all: bool,
-    waits_for: Option<Token>,
+    /// The next heartbeat includes the subscription.
+    sends_full: bool,
+    in_flight: Option<Token>,
     reading: Vec<TopicPartition>,
 }
 
-/// What `__share_group_state` has of a partition.
+/// A partition's state in `__share_group_state`.
 #[derive(Debug)]
 struct State {
     epoch: i32,
-    /// A member was told to read it.
+    /// The partition was assigned to a member.
     is_used: bool,
 }
 
@@ -66,8 +67,8 @@ struct World {
     log: Vec<Record>,
     order: Option<StateOrder>,
     states: BTreeMap<TopicPartition, State>,
-    /// Requests for states that were given up, and may still arrive. Those of the administrator do not.
-    strays: Vec<(TopicPartition, StateChange)>,
+    /// Timed-out initializations that may still arrive. Admin requests are never delayed.
+    delayed: Vec<(TopicPartition, StateChange)>,
 }
 
 impl World {
@@ -96,7 +97,7 @@ impl World {
             log: Vec::new(),
             order: None,
             states: BTreeMap::new(),
-            strays: Vec::new(),
+            delayed: Vec::new(),
             random,
             config,
             topics,
@@ -111,7 +112,7 @@ impl World {
         Token(self.last_token)
     }
 
-    fn is_unlucky(&mut self, chance: f64) -> bool {
+    fn injects_fault(&mut self, chance: f64) -> bool {
         self.has_faults && self.random.random_bool(chance)
     }
 
@@ -121,20 +122,20 @@ impl World {
         match self.random.random_range(0..200) {
             0..60 => self.send(number),
             60..120 => self.commit(),
-            120..140 => self.carry_out(),
-            140..158 => self.pass(300),
-            158..160 => self.pass(6_000),
+            120..140 => self.execute_order(),
+            140..158 => self.advance(300),
+            158..160 => self.advance(6_000),
             160..170 => self.subscribe(number),
             170 => self.members[number] = Member::default(),
             171..174 => self.leave(number),
             174..177 => (0..MEMBERS).for_each(|number| self.leave(number)),
-            177..187 => self.administer(topic),
+            177..187 => self.send_admin_request(topic),
             187..191 => drop(self.topics.grow(topic, 1)),
             191 => self.delete_topic(topic),
-            192..197 => self.stray_arrives(),
+            192..197 => self.deliver_delayed_request(),
             _ => self.restart(),
         }
-        self.act();
+        self.run_effects();
         if self.uncommitted.is_empty() {
             self.check_records();
         }
@@ -143,36 +144,40 @@ impl World {
     fn subscribe(&mut self, number: usize) {
         let count = self.random.random_range(1..=TOPICS.len());
         self.members[number].topics = TOPICS.sample(&mut self.random, count).copied().collect();
-        self.members[number].says_all = true;
+        self.members[number].sends_full = true;
     }
 
     fn send(&mut self, number: usize) {
         let member = &self.members[number];
-        if member.topics.is_empty() || member.waits_for.is_some() {
+        if member.topics.is_empty() || member.in_flight.is_some() {
             return;
         }
-        let request = match member.says_all {
-            true => subscribing(&number.to_string(), member.epoch, &member.topics),
-            false => beat(&number.to_string(), member.epoch),
+        let request = match member.sends_full {
+            true => subscribe(&number.to_string(), member.epoch, &member.topics),
+            false => heartbeat(&number.to_string(), member.epoch),
         };
         let token = self.token();
-        (self.members[number].waits_for, self.members[number].says_all) = (Some(token), false);
+        (self.members[number].in_flight, self.members[number].sends_full) = (Some(token), false);
         let checked = CheckedShareHeartbeat::new(&request, CLIENT).unwrap();
         self.shard.share_group_heartbeat(token, &checked, self.now);
     }
 
     fn leave(&mut self, number: usize) {
         self.members[number] = Member::default();
-        let (token, request) = (self.token(), beat(&number.to_string(), -1));
+        let (token, request) = (self.token(), heartbeat(&number.to_string(), -1));
         let checked = CheckedShareHeartbeat::new(&request, CLIENT).unwrap();
         self.shard.share_group_heartbeat(token, &checked, self.now);
     }
 
-    fn administer(&mut self, topic: &str) {
+    fn send_admin_request(&mut self, topic: &str) {
         let (token, now) = (self.token(), self.now);
         match self.random.random_range(0..3) {
-            0 => self.shard.alter_share_group_offsets(token, &altering(topic, 0, 7), now),
-            1 => self.shard.delete_share_group_offsets(token, &deleting(topic), now),
+            0 => self
+                .shard
+                .alter_share_group_offsets(token, &alter_request(topic, 0, 7), now),
+            1 => self
+                .shard
+                .delete_share_group_offsets(token, &delete_request(topic), now),
             _ => self.shard.delete_share_group(token, &group_id(), now),
         }
     }
@@ -185,7 +190,7 @@ impl World {
         }
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += ms as i64;
         self.shard.tick(self.now);
@@ -199,18 +204,17 @@ impl World {
         }
     }
 
-    /// Takes what the shard wants.
-    fn act(&mut self) {
+    fn run_effects(&mut self) {
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
-                Effect::Append { id, .. } if self.is_unlucky(0.05) => {
+                Effect::Append { id, .. } if self.injects_fault(0.05) => {
                     self.shard.appended(id, Err(ResponseError::NotEnoughReplicas), self.now);
                 }
                 Effect::Append { id, records } => self.uncommitted.push_back((id, records)),
                 Effect::Respond { token, response } => {
                     assert!(self.unanswered.remove(&token), "{token:?} was answered twice");
-                    if let Response::ShareGroupHeartbeat(answer) = response {
-                        self.hear(token, &answer);
+                    if let Response::ShareGroupHeartbeat(body) = response {
+                        self.handle_response(token, &body);
                     }
                 }
                 other => panic!("nobody is in a transaction: {other:?}"),
@@ -221,64 +225,64 @@ impl World {
         }
     }
 
-    fn hear(&mut self, token: Token, answer: &ShareGroupHeartbeatResponse) {
-        for partition in told(answer).into_iter().flatten() {
+    fn handle_response(&mut self, token: Token, response: &ShareGroupHeartbeatResponse) {
+        for partition in assignment(response).into_iter().flatten() {
             let state = self.states.get_mut(&partition);
             state.expect("a member is told a partition without a state").is_used = true;
         }
-        let is_lost = self.is_unlucky(0.05);
-        let Some(member) = self.members.iter_mut().find(|it| it.waits_for == Some(token)) else {
+        let is_lost = self.injects_fault(0.05);
+        let Some(member) = self.members.iter_mut().find(|it| it.in_flight == Some(token)) else {
             return;
         };
-        member.waits_for = None;
-        match ResponseError::try_from_code(answer.error_code) {
+        member.in_flight = None;
+        match ResponseError::try_from_code(response.error_code) {
             None if !is_lost => {
-                member.epoch = answer.member_epoch;
-                member.reading = told(answer).unwrap_or_else(|| member.reading.clone());
+                member.epoch = response.member_epoch;
+                member.reading = assignment(response).unwrap_or_else(|| member.reading.clone());
             }
-            Some(error) if !error.is_retriable() => (member.epoch, member.says_all) = (0, true),
-            _ => member.says_all = true,
+            Some(error) if !error.is_retriable() => (member.epoch, member.sends_full) = (0, true),
+            _ => member.sends_full = true,
         }
     }
 
-    fn carry_out(&mut self) {
+    fn execute_order(&mut self) {
         if let Some(order) = self.order.take() {
             let failures = self.try_changes(&order);
             self.shard.states_changed(&order.group, &failures, self.now);
         }
     }
 
-    /// A change that fails is made, is not made, or is still on its way.
+    /// A change reported as failed may have been applied, lost or delayed.
     fn try_changes(&mut self, order: &StateOrder) -> BTreeMap<TopicPartition, GroupError> {
         let mut failures = BTreeMap::new();
         for (&partition, &change) in &order.changes {
-            let fails = self.is_unlucky(0.25);
+            let fails = self.injects_fault(0.25);
             if !fails || self.random.random_bool(0.3) {
                 assert!(self.change(partition, change), "a coordinator's own order is fenced");
             } else if matches!(change, StateChange::Initialize { start_offset: -1, .. }) {
-                self.strays.push((partition, change));
+                self.delayed.push((partition, change));
             }
             failures.extend(fails.then(|| (partition, ResponseError::RequestTimedOut.into())));
         }
         failures
     }
 
-    fn stray_arrives(&mut self) {
-        if !self.strays.is_empty() {
-            let place = self.random.random_range(0..self.strays.len());
-            let (partition, change) = self.strays.swap_remove(place);
+    fn deliver_delayed_request(&mut self) {
+        if !self.delayed.is_empty() {
+            let index = self.random.random_range(0..self.delayed.len());
+            let (partition, change) = self.delayed.swap_remove(index);
             self.change(partition, change);
         }
     }
 
-    /// False where it is fenced.
+    /// Returns false if the change is fenced.
     fn change(&mut self, partition: TopicPartition, change: StateChange) -> bool {
         let StateChange::Initialize {
             state_epoch,
             start_offset,
         } = change
         else {
-            self.strays.retain(|(stray, _)| *stray != partition);
+            self.delayed.retain(|(stray, _)| *stray != partition);
             self.states.remove(&partition);
             return true;
         };
@@ -312,7 +316,7 @@ impl World {
         }
         let checkpoint = self.shard.checkpoint();
         self.shard.unload(self.now);
-        self.act();
+        self.run_effects();
         assert_eq!(self.unanswered, BTreeSet::new());
         self.shard = self.topics.shard(&self.config, uuids(), &[]);
         let how = self.random.random_range(0..3);
@@ -335,36 +339,36 @@ impl World {
         let Kind::Share(share) = &group.kind else {
             panic!("what is left of a share group stays");
         };
-        for part in group.parts() {
+        for part in group.record_keys() {
             let stored = group.stored.get(&part).cloned();
             let Part::Share(part) = part else {
                 panic!("it has {part:?}")
             };
-            // These are written when there is something to say.
+            // These records are written only after their first change.
             let is_unwritten = stored.is_none() && matches!(part, SharePart::TargetEpoch | SharePart::States);
             assert!(
-                is_unwritten || share.value(&part) == stored,
+                is_unwritten || share.record_value(&part) == stored,
                 "{part:?} is not what is stored"
             );
         }
     }
 
-    fn calm_round(&mut self) {
-        self.pass(500);
+    fn fault_free_round(&mut self) {
+        self.advance(500);
         for number in 0..MEMBERS {
             self.send(number);
-            self.act();
+            self.run_effects();
             while !self.uncommitted.is_empty() || self.order.is_some() {
                 self.commit();
-                self.carry_out();
-                self.act();
+                self.execute_order();
+                self.run_effects();
             }
         }
     }
 
     fn finish(&mut self) {
         self.has_faults = false;
-        (0..40).for_each(|_| self.calm_round());
+        (0..40).for_each(|_| self.fault_free_round());
         for topic in self.topics.image().topics() {
             let is_subscriber = |member: &Member| member.topics.contains(&&*topic.name);
             for index in 0..topic.partitions.len() as i32 {
@@ -393,7 +397,7 @@ impl World {
         (0..MEMBERS).for_each(|number| self.leave(number));
         let token = self.token();
         self.shard.delete_share_group(token, &group_id(), self.now);
-        self.calm_round();
+        self.fault_free_round();
         assert_eq!(self.unanswered, BTreeSet::new());
         assert_eq!((self.shard.group_count(), self.config.member_memory.used()), (0, 0));
         let left: BTreeMap<_, _> = self.log.iter().cloned().collect();
@@ -411,7 +415,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-fn random_members_find_no_fault() {
+fn random_workload_preserves_share_group_invariants() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     for seed in number("WEIR_SEED").map_or(0..number("WEIR_SEEDS").unwrap_or(SEEDS), |seed| seed..seed + 1) {
         eprintln!("seed {seed}");

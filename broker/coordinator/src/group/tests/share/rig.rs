@@ -1,4 +1,4 @@
-//! Short words for what members and administrators of a share group do.
+//! Request helpers for share group tests.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use uuid::Uuid;
 
 use crate::group::records::Part;
 use crate::group::records::share_group::{SharePart, ShareValue};
-use crate::group::share::States;
+use crate::group::share::StatePartitions;
 use crate::group::tests::consumer::rig::{CLIENT, Topics};
 use crate::group::tests::harness::{GROUP, Harness, Record, text, topic_name, uuids};
 use crate::group::topics::TopicPartition;
@@ -27,19 +27,19 @@ pub(super) fn group_id() -> GroupId {
     text(GROUP).into()
 }
 
-/// A heartbeat that says nothing new.
-pub(super) fn beat(member: &str, epoch: i32) -> ShareGroupHeartbeatRequest {
+/// A heartbeat without optional fields.
+pub(super) fn heartbeat(member: &str, epoch: i32) -> ShareGroupHeartbeatRequest {
     ShareGroupHeartbeatRequest::default()
         .with_group_id(group_id())
         .with_member_id(text(member))
         .with_member_epoch(epoch)
 }
 
-pub(super) fn subscribing(member: &str, epoch: i32, topics: &[&str]) -> ShareGroupHeartbeatRequest {
-    beat(member, epoch).with_subscribed_topic_names(Some(topics.iter().map(|topic| topic_name(topic)).collect()))
+pub(super) fn subscribe(member: &str, epoch: i32, topics: &[&str]) -> ShareGroupHeartbeatRequest {
+    heartbeat(member, epoch).with_subscribed_topic_names(Some(topics.iter().map(|topic| topic_name(topic)).collect()))
 }
 
-pub(super) fn altering(topic: &str, partition: i32, offset: i64) -> AlterShareGroupOffsetsRequest {
+pub(super) fn alter_request(topic: &str, partition: i32, offset: i64) -> AlterShareGroupOffsetsRequest {
     let partition = AlterShareGroupOffsetsRequestPartition::default()
         .with_partition_index(partition)
         .with_start_offset(offset);
@@ -51,29 +51,29 @@ pub(super) fn altering(topic: &str, partition: i32, offset: i64) -> AlterShareGr
         .with_topics(vec![topic])
 }
 
-pub(super) fn deleting(topic: &str) -> DeleteShareGroupOffsetsRequest {
+pub(super) fn delete_request(topic: &str) -> DeleteShareGroupOffsetsRequest {
     let topic = DeleteShareGroupOffsetsRequestTopic::default().with_topic_name(topic_name(topic));
     DeleteShareGroupOffsetsRequest::default()
         .with_group_id(group_id())
         .with_topics(vec![topic])
 }
 
-/// The partitions of an answer, if it has any to tell.
-pub(super) fn told(answer: &ShareGroupHeartbeatResponse) -> Option<Vec<TopicPartition>> {
-    let topics = answer.assignment.as_ref()?.topic_partitions.iter();
+/// The partitions assigned in a response, if it has an assignment.
+pub(super) fn assignment(response: &ShareGroupHeartbeatResponse) -> Option<Vec<TopicPartition>> {
+    let topics = response.assignment.as_ref()?.topic_partitions.iter();
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(|&index| (topic.topic_id, index)));
     Some(partitions.collect())
 }
 
-/// What the last record of the group's states says.
-pub(super) fn logged_states(log: &[Record]) -> States {
+/// Decodes the group's latest ShareGroupStatePartitionMetadata record.
+pub(super) fn logged_states(log: &[Record]) -> StatePartitions {
     let key = Part::Share(SharePart::States).key(GROUP);
     let value = log
         .iter()
         .rfind(|record| record.0 == key)
         .and_then(|record| record.1.as_ref());
     match value.map(|value| ShareValue::decode(&SharePart::States, value)) {
-        None => States::default(),
+        None => StatePartitions::default(),
         Some(Ok(ShareValue::States(states))) => states,
         Some(other) => panic!("the states are read as {other:?}"),
     }
@@ -102,12 +102,12 @@ impl Rig {
         rig
     }
 
-    /// With the member `a`, which has both partitions in epoch 3.
+    /// Creates a group whose member `a` has both partitions in epoch 3.
     pub(super) fn stable() -> Self {
         let mut rig = Self::with(|_| {});
-        rig.send(&subscribing("a", 0, &["t"]));
-        rig.carry_out(&[]);
-        assert_eq!(rig.send(&beat("a", 2)).member_epoch, 3);
+        rig.send(&subscribe("a", 0, &["t"]));
+        rig.execute_order(&[]);
+        assert_eq!(rig.send(&heartbeat("a", 2)).member_epoch, 3);
         rig
     }
 
@@ -125,22 +125,22 @@ impl Rig {
         token
     }
 
-    pub(super) fn post(&mut self, request: &ShareGroupHeartbeatRequest) -> Token {
+    pub(super) fn submit(&mut self, request: &ShareGroupHeartbeatRequest) -> Token {
         let checked = CheckedShareHeartbeat::new(request, CLIENT).unwrap();
         self.call(|shard, token, now| shard.share_group_heartbeat(token, &checked, now))
     }
 
     pub(super) fn send(&mut self, request: &ShareGroupHeartbeatRequest) -> ShareGroupHeartbeatResponse {
-        let token = self.post(request);
-        match self.harness.answers.get(&token) {
-            Some(Response::ShareGroupHeartbeat(answer)) => answer.clone(),
+        let token = self.submit(request);
+        match self.harness.responses.get(&token) {
+            Some(Response::ShareGroupHeartbeat(response)) => response.clone(),
             other => panic!("a heartbeat was answered {other:?}"),
         }
     }
 
-    /// The first error of an answer, at any level; `None` while there is no answer.
+    /// The first error code in a response, at any level; `None` if there is no response yet.
     pub(super) fn error(&self, token: Token) -> Option<i16> {
-        let codes = match self.harness.answers.get(&token)? {
+        let codes = match self.harness.responses.get(&token)? {
             Response::ShareGroupHeartbeat(it) => vec![it.error_code],
             Response::AlterShareGroupOffsets(it) => {
                 let partitions = it.responses.iter().flat_map(|topic| &topic.partitions);
@@ -158,13 +158,13 @@ impl Rig {
         Some(codes.into_iter().find(|code| *code != 0).unwrap_or(0))
     }
 
-    pub(super) fn order(&mut self) -> Option<StateOrder> {
+    pub(super) fn poll_order(&mut self) -> Option<StateOrder> {
         self.harness.shard.poll_order()
     }
 
-    /// Carries out the order that is given, but for these partitions of `t`. Returns what it asks of which partitions.
-    pub(super) fn carry_out(&mut self, failing: &[i32]) -> Vec<(i32, StateChange)> {
-        let order = self.order().expect("there is an order");
+    /// Completes the pending `StateOrder`, failing these partitions of `t`. Returns the requested change per partition.
+    pub(super) fn execute_order(&mut self, failing: &[i32]) -> Vec<(i32, StateChange)> {
+        let order = self.poll_order().expect("there is an order");
         let failure = |&index| ((self.topic, index), ResponseError::CoordinatorNotAvailable.into());
         let failures: BTreeMap<_, _> = failing.iter().map(failure).collect();
         self.call(|shard, _, now| shard.states_changed(&order.group, &failures, now));

@@ -27,25 +27,28 @@ fn offset(partition: i32) -> TaskOffset {
 }
 
 #[test]
-fn a_static_member_gets_its_tasks_back_without_a_rebalance_also_from_the_next_coordinator() {
+fn static_member_regains_tasks_without_rebalance_across_restart() {
     let mut rig = Rig::ready();
-    let first = rig.send(&as_static(joining("a", "one")));
-    let early = rig.send(&as_static(joining("b", "one")));
+    let first = rig.send(&as_static(join_request("a", "one")));
+    let early = rig.send(&as_static(join_request("b", "one")));
     assert_eq!(early.error_code, code(ResponseError::UnreleasedInstanceId));
-    assert_eq!(rig.send(&as_static(beat("a", -2))).member_epoch, -2);
+    assert_eq!(rig.send(&as_static(heartbeat("a", -2))).member_epoch, -2);
     rig.restart();
-    let second = rig.send(&as_static(joining("b", "one")));
-    assert_eq!((second.member_epoch, told(&second)), (first.member_epoch, told(&first)));
-    let late = rig.send(&as_static(beat("a", first.member_epoch)));
+    let second = rig.send(&as_static(join_request("b", "one")));
+    assert_eq!(
+        (second.member_epoch, assignment(&second)),
+        (first.member_epoch, assignment(&first))
+    );
+    let late = rig.send(&as_static(heartbeat("a", first.member_epoch)));
     assert_eq!(late.error_code, code(ResponseError::FencedInstanceId));
 
-    rig.send(&as_static(beat("b", -2)));
-    rig.harness.pass(45_000);
+    rig.send(&as_static(heartbeat("b", -2)));
+    rig.harness.advance(45_000);
     assert_eq!(rig.state(), "Empty");
 }
 
 #[test]
-fn a_cluster_admits_static_members_only_after_it_is_finalized() {
+fn static_members_require_finalized_feature_level() {
     let (mut rig, id) = (Rig::ready(), Uuid::from_u128(1));
     rig.topics.apply([Metadata::RegisterBroker(RegisterBrokerRecord {
         broker_id: 1,
@@ -57,21 +60,21 @@ fn a_cluster_admits_static_members_only_after_it_is_finalized() {
         directory: Some(Directory { id, epoch: 0 }),
         further_dirs: 0,
     })]);
-    let request = as_static(joining("a", "one"));
+    let request = as_static(join_request("a", "one"));
     assert_eq!(rig.send(&request).error_code, code(ResponseError::InvalidRequest));
-    assert_eq!(rig.send(&joining("b", "two")).error_code, 0);
+    assert_eq!(rig.send(&join_request("b", "two")).error_code, 0);
     rig.topics.apply([WEIR.at_max()]);
     assert_eq!(rig.send(&request).error_code, 0);
 }
 
 #[test]
-fn a_task_changes_its_role_without_leaving_its_member() {
+fn task_switches_between_active_and_standby_in_place() {
     let mut rig = Rig::ready();
     rig.set("streams.num.standby.replicas", "1");
-    let first = rig.send(&joining("a", "one"));
-    let second = rig.send(&joining("b", "two"));
+    let first = rig.send(&join_request("a", "one"));
+    let second = rig.send(&join_request("b", "two"));
     let first = rig.confirm(&first);
-    let [active, demoted] = told(&first).unwrap();
+    let [active, demoted] = assignment(&first).unwrap();
     assert_eq!(
         (active.len(), demoted.len()),
         (2, 1),
@@ -79,11 +82,11 @@ fn a_task_changes_its_role_without_leaving_its_member() {
     );
     rig.confirm(&first);
     let second = rig.confirm(&second);
-    let [_, standbys] = told(&second).unwrap();
+    let [_, standbys] = assignment(&second).unwrap();
     assert_eq!(standbys.len(), 1);
 
-    rig.send(&beat("a", -1));
-    let [active, left] = told(&rig.confirm(&second)).unwrap();
+    rig.send(&heartbeat("a", -1));
+    let [active, left] = assignment(&rig.confirm(&second)).unwrap();
     assert!(
         active.is_superset(&standbys) && left.is_empty(),
         "one step makes it active"
@@ -91,18 +94,18 @@ fn a_task_changes_its_role_without_leaving_its_member() {
 }
 
 #[test]
-fn a_task_goes_to_the_member_that_reports_its_state() {
+fn assigns_task_to_member_that_reports_local_state() {
     for partition in [0, 1] {
         let mut rig = Rig::ready();
         rig.set("streams.initial.rebalance.delay.ms", "3000");
         for (member, own) in [("a", partition), ("b", 1 - partition)] {
             rig.send(&StreamsGroupHeartbeatRequest {
                 task_offsets: Some(vec![offset(own)]),
-                ..joining(member, member)
+                ..join_request(member, member)
             });
         }
-        rig.harness.pass(3_000);
-        let [active, _] = told(&rig.send(&beat("a", 1))).unwrap();
+        rig.harness.advance(3_000);
+        let [active, _] = assignment(&rig.send(&heartbeat("a", 1))).unwrap();
         assert!(active.contains(&("1".into(), partition)));
         assert_eq!(
             describe(&rig.harness.shard).members[0].task_offsets,
@@ -112,11 +115,11 @@ fn a_task_goes_to_the_member_that_reports_its_state() {
 }
 
 #[test]
-fn reported_offsets_count_against_the_memory_of_members() {
+fn reported_task_offsets_count_against_member_memory() {
     let mut rig = Rig::with(|config| config.member_memory = MemberMemory::new(10_000, 20_000));
     let reporting = |count| StreamsGroupHeartbeatRequest {
         task_end_offsets: Some((0..count).map(offset).collect()),
-        ..joining("a", "one")
+        ..join_request("a", "one")
     };
     assert_eq!(
         rig.send(&reporting(1_000)).error_code,
@@ -129,23 +132,26 @@ fn reported_offsets_count_against_the_memory_of_members() {
 }
 
 #[test]
-fn a_member_is_told_of_the_tags_that_it_lacks() {
+fn heartbeat_reports_missing_client_tags() {
     let mut rig = Rig::ready();
     rig.set("streams.rack.aware.assignment.tags", "zone");
-    assert_eq!(statuses(&rig.send(&joining("a", "one"))), [Status::MISSING_CLIENT_TAGS]);
+    assert_eq!(
+        statuses(&rig.send(&join_request("a", "one"))),
+        [Status::MISSING_CLIENT_TAGS]
+    );
     let (key, value) = ("zone".into(), "1".into());
     let tagged = StreamsGroupHeartbeatRequest {
         client_tags: Some(vec![KeyValue { key, value }]),
-        ..joining("a", "one")
+        ..join_request("a", "one")
     };
     assert_eq!(statuses(&rig.send(&tagged)), [0; 0]);
 }
 
 #[test]
-fn one_member_at_a_time_is_asked_for_the_description_until_it_is_stored() {
+fn requests_topology_description_from_one_member_until_stored() {
     let mut rig = Rig::with(|config| config.streams.keeps_topology_descriptions = true);
     let is_asked = |rig: &mut Rig, member: &str| {
-        let request = joining(member, member);
+        let request = join_request(member, member);
         rig.send(&request);
         let checked = CheckedStreamsHeartbeat::new(&request, CLIENT).unwrap();
         rig.harness
@@ -153,7 +159,7 @@ fn one_member_at_a_time_is_asked_for_the_description_until_it_is_stored() {
             .asks_for_topology_description(&checked, rig.harness.now)
     };
     assert!(is_asked(&mut rig, "a") && !is_asked(&mut rig, "b"));
-    rig.harness.pass(30_000);
+    rig.harness.advance(30_000);
     assert!(is_asked(&mut rig, "b"));
 
     let description = TopologyDescription {
@@ -169,7 +175,7 @@ fn one_member_at_a_time_is_asked_for_the_description_until_it_is_stored() {
     assert!(rig.harness.shard.store_topology_description(update).is_ok());
     let described = rig.harness.shard.describe_streams_group_v1(&GROUP.into(), true);
     assert_eq!(described.topology_description, Some(description));
-    rig.harness.pass(30_000);
+    rig.harness.advance(30_000);
     assert!(!is_asked(&mut rig, "b"));
     rig.restart();
     assert!(is_asked(&mut rig, "b"));

@@ -1,10 +1,11 @@
-//! The threads of three processes at random in one group. They come, go, fall silent, lose answers and are slow to give tasks up; topics
-//! grow and go; standbys are asked for and not; appends fail or are late; the coordinator restarts from its log, from a compacted
-//! one, or from a checkpoint.
+//! Randomized test of one streams group with the threads of three processes. Threads join, leave, crash, lose responses
+//! and revoke slowly; topics are expanded and deleted; the standby count changes; appends fail or are delayed; the
+//! coordinator restarts from its log, a compacted log or a checkpoint.
 //!
-//! Checked at every step, among the threads that the group has as members: no task is active at two; no two threads of a process have the same task; no two
-//! members have the same instance id; an old epoch commits for no task that is another's. Whenever nothing is under way: the group is what its records say. Once the faults have
-//! ended: every task is active, evenly, with its standbys. When all have gone nothing is left.
+//! At every step, among the group's members: no task is active twice; no two threads of a process have the same task;
+//! no two members have the same instance id; an old epoch cannot commit for another member's task. With no append
+//! pending, the group matches its records. After the faults stop, all tasks and standbys are assigned, with active
+//! tasks balanced. After all members leave, no state remains.
 //!
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one. From seed 1,000,000 on, some threads are static members.
 
@@ -33,19 +34,19 @@ const STEPS: usize = 500;
 /// The process of each thread.
 const PROCESSES: [&str; 5] = ["one", "one", "two", "two", "three"];
 
-/// A thread, which does what Kafka Streams' does.
+/// A simulated Kafka Streams thread.
 #[derive(Debug, Clone, Default)]
 struct Thread {
-    /// Set while it runs.
+    /// The member id, while the thread is running.
     id: Option<String>,
     epoch: i32,
-    /// What it works on: active tasks, and standbys.
-    owned: [Set; 2],
-    /// What it was told last. It takes tasks on at once, and gives them up later.
-    told: [Set; 2],
-    /// What it has said that it owns; it says so again after a failure.
-    said: Option<[Set; 2]>,
-    awaited: Option<Token>,
+    /// The running tasks: active, then standby.
+    owned: [TaskSet; 2],
+    /// The last assignment received. New tasks start immediately; revocation is delayed.
+    assigned: [TaskSet; 2],
+    /// The tasks last reported as owned. Cleared after a failure, so that they are reported again.
+    reported: Option<[TaskSet; 2]>,
+    in_flight: Option<Token>,
 }
 
 struct World {
@@ -63,10 +64,10 @@ struct World {
 }
 
 impl Thread {
-    fn hear(&mut self, answer: &StreamsGroupHeartbeatResponse) {
-        self.awaited = None;
-        match ResponseError::try_from_code(answer.error_code) {
-            None => self.epoch = answer.member_epoch,
+    fn handle_response(&mut self, response: &StreamsGroupHeartbeatResponse) {
+        self.in_flight = None;
+        match ResponseError::try_from_code(response.error_code) {
+            None => self.epoch = response.member_epoch,
             Some(
                 ResponseError::UnknownMemberId | ResponseError::FencedMemberEpoch | ResponseError::FencedInstanceId,
             ) => {
@@ -75,22 +76,22 @@ impl Thread {
                     ..Thread::default()
                 };
             }
-            // It tries again until the session of its predecessor has ended.
+            // The thread retries until its predecessor's session expires.
             Some(ResponseError::UnreleasedInstanceId) => {}
-            Some(error) if error.is_retriable() => self.said = None,
-            Some(error) => panic!("{error:?}: {:?}", answer.error_message),
+            Some(error) if error.is_retriable() => self.reported = None,
+            Some(error) => panic!("{error:?}: {:?}", response.error_message),
         }
-        if let Some(told) = told(answer) {
-            for (owned, told) in self.owned.iter_mut().zip(&told) {
-                owned.extend(told.iter().cloned());
+        if let Some(assigned) = assignment(response) {
+            for (owned, assigned) in self.owned.iter_mut().zip(&assigned) {
+                owned.extend(assigned.iter().cloned());
             }
-            self.told = told;
+            self.assigned = assigned;
         }
     }
 
-    fn give_up(&mut self) {
-        if self.awaited.take().is_some() {
-            self.said = None;
+    fn abandon_request(&mut self) {
+        if self.in_flight.take().is_some() {
+            self.reported = None;
         }
     }
 }
@@ -128,7 +129,7 @@ impl World {
         world
     }
 
-    fn number(&mut self) -> u64 {
+    fn next_number(&mut self) -> u64 {
         self.last_number += 1;
         self.last_number
     }
@@ -139,13 +140,13 @@ impl World {
             0..130 => self.send(number),
             130..190 => self.commit(),
             190..220 => self.release(number),
-            220..245 => self.pass(300),
-            245 => self.pass(4_000),
+            220..245 => self.advance(300),
+            245 => self.advance(4_000),
             246..264 => self.start(number),
             264..268 => self.stop(number),
             268..271 => self.threads[number] = Thread::default(),
-            271..280 => self.threads[number].give_up(),
-            280..289 => self.mend_topics(),
+            271..280 => self.threads[number].abandon_request(),
+            280..289 => self.resize_internal_topics(),
             289 => drop(self.topics.grow("lines", 1)),
             290 => self.topics.delete(INTERNAL[number % 2]),
             291..294 => {
@@ -154,7 +155,7 @@ impl World {
                 self.topics.configure(ResourceType::Group, GROUP, name, &value);
             }
             294..298 => {
-                self.run();
+                self.run_effects();
                 for (id, _) in std::mem::take(&mut self.uncommitted) {
                     let error = ResponseError::NotLeaderOrFollower;
                     self.shard.appended(id, Err(error), self.now);
@@ -162,28 +163,28 @@ impl World {
             }
             _ => self.restart(),
         }
-        // At times requests come in while effects wait.
+        // Sometimes let requests arrive while effects are still queued.
         if self.random.random_bool(0.7) {
-            self.run();
+            self.run_effects();
             self.check();
         }
     }
 
     fn start(&mut self, number: usize) {
-        let id = format!("m{}", self.number());
+        let id = format!("m{}", self.next_number());
         self.threads[number].id.get_or_insert(id);
     }
 
     fn stop(&mut self, number: usize) {
         if let Some(id) = std::mem::take(&mut self.threads[number]).id {
-            let token = Token(self.number());
+            let token = Token(self.next_number());
             let instance_id = self.instance_id(number);
             let epoch = if instance_id.is_some() { -2 } else { -1 };
             let request = StreamsGroupHeartbeatRequest {
                 instance_id,
-                ..beat(&id, epoch)
+                ..heartbeat(&id, epoch)
             };
-            post(&mut self.shard, token, &request, self.now);
+            submit(&mut self.shard, token, &request, self.now);
         }
     }
 
@@ -193,28 +194,28 @@ impl World {
 
     fn release(&mut self, number: usize) {
         let thread = &mut self.threads[number];
-        thread.owned = thread.told.clone();
+        thread.owned = thread.assigned.clone();
     }
 
     fn send(&mut self, number: usize) {
-        let (token, instance_id) = (Token(self.number()), self.instance_id(number));
+        let (token, instance_id) = (Token(self.next_number()), self.instance_id(number));
         let thread = &mut self.threads[number];
-        let (Some(id), None) = (&thread.id, thread.awaited) else {
+        let (Some(id), None) = (&thread.id, thread.in_flight) else {
             return;
         };
         let request = match thread.epoch {
-            0 => joining(id, PROCESSES[number]),
-            epoch if thread.said.as_ref() == Some(&thread.owned) => beat(id, epoch),
-            epoch => owning(id, epoch, &thread.owned),
+            0 => join_request(id, PROCESSES[number]),
+            epoch if thread.reported.as_ref() == Some(&thread.owned) => heartbeat(id, epoch),
+            epoch => heartbeat_owning(id, epoch, &thread.owned),
         };
         let request = StreamsGroupHeartbeatRequest { instance_id, ..request };
-        (thread.said, thread.awaited) = (Some(thread.owned.clone()), Some(token));
-        post(&mut self.shard, token, &request, self.now);
-        make_missing(&mut self.shard, &self.topics, self.now);
+        (thread.reported, thread.in_flight) = (Some(thread.owned.clone()), Some(token));
+        submit(&mut self.shard, token, &request, self.now);
+        create_missing_topics(&mut self.shard, &self.topics, self.now);
     }
 
-    /// As an operator would, who has given the source more partitions.
-    fn mend_topics(&mut self) {
+    /// Expands the internal topics to match the source topic, as an operator would.
+    fn resize_internal_topics(&mut self) {
         let image = self.topics.image();
         let size = |name| image.topic(name).map(|topic| topic.partitions.len() as i32);
         for name in INTERNAL {
@@ -224,16 +225,19 @@ impl World {
         }
     }
 
-    fn run(&mut self) {
+    fn run_effects(&mut self) {
         while let Some(effect) = self.shard.poll_effect() {
             match effect {
                 Effect::Append { id, records } => self.uncommitted.push_back((id, records)),
                 Effect::Respond {
                     token,
-                    response: Response::StreamsGroupHeartbeat(answer),
+                    response: Response::StreamsGroupHeartbeat(response),
                 } => {
-                    let mut waiting = self.threads.iter_mut().filter(|it| it.awaited == Some(token));
-                    waiting.next().into_iter().for_each(|thread| thread.hear(&answer));
+                    let mut waiting = self.threads.iter_mut().filter(|it| it.in_flight == Some(token));
+                    waiting
+                        .next()
+                        .into_iter()
+                        .for_each(|thread| thread.handle_response(&response));
                 }
                 other => panic!("nobody has asked for {other:?}"),
             }
@@ -248,21 +252,21 @@ impl World {
     }
 
     fn commit_all(&mut self) {
-        self.run();
+        self.run_effects();
         while !self.uncommitted.is_empty() {
             self.commit();
-            self.run();
+            self.run_effects();
         }
         self.check();
     }
 
-    fn pass(&mut self, ms: u64) {
+    fn advance(&mut self, ms: u64) {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += ms as i64;
         self.shard.tick(self.now);
     }
 
-    /// Some of what was under way has reached the log.
+    /// Restarts the coordinator. A random prefix of the uncommitted appends survives.
     fn restart(&mut self) {
         let checkpoint = self.shard.checkpoint();
         let written = self.random.random_range(0..=self.uncommitted.len());
@@ -278,7 +282,7 @@ impl World {
             self.shard.load_record(key, value.as_deref(), offset).unwrap();
         }
         self.shard.load_finished(self.now);
-        self.threads.iter_mut().for_each(Thread::give_up);
+        self.threads.iter_mut().for_each(Thread::abandon_request);
     }
 
     fn compacted(&self) -> Vec<Record> {
@@ -337,18 +341,18 @@ impl World {
         }
         if self.uncommitted.is_empty() {
             let loaded = streams::StreamsGroup::from_records(&group.id, &group.stored, &self.config).unwrap();
-            for part in group.parts() {
+            for part in group.record_keys() {
                 let Part::Streams(own) = &part else {
                     panic!("{part:?} is left")
                 };
-                // It has no record while it is the first.
+                // The initial assignment epoch has no record.
                 let is_unwritten = !group.stored.contains_key(&part) && described.assignment_epoch == 1;
-                let value = streams.value(own);
+                let value = streams.record_value(own);
                 assert!(
                     is_unwritten || value.as_ref() == group.stored.get(&part),
                     "{part:?} is not stored"
                 );
-                assert_eq!(value, loaded.value(own), "{part:?} is not loaded");
+                assert_eq!(value, loaded.record_value(own), "{part:?} is not loaded");
             }
         }
     }
@@ -356,13 +360,13 @@ impl World {
     fn converge(&mut self) {
         self.start(0);
         for _ in 0..50 {
-            self.mend_topics();
+            self.resize_internal_topics();
             for number in 0..PROCESSES.len() {
                 self.release(number);
                 self.send(number);
             }
             self.commit_all();
-            self.pass(600);
+            self.advance(600);
         }
         self.commit_all();
         let described = describe(&self.shard);
@@ -384,13 +388,13 @@ impl World {
         assert!(sizes(0).max().unwrap() - sizes(0).min().unwrap() <= 1);
     }
 
-    fn end(&mut self) {
+    fn finish(&mut self) {
         (0..PROCESSES.len()).for_each(|number| self.stop(number));
         self.commit_all();
         // Static members stay until their sessions end.
-        self.pass(10_000);
+        self.advance(10_000);
         self.commit_all();
-        self.pass(1_000_000);
+        self.advance(1_000_000);
         self.commit_all();
         let left = (self.shard.group_count(), self.config.member_memory.used());
         assert_eq!((left, self.compacted()), ((0, 0), Vec::new()));
@@ -406,20 +410,20 @@ fn commit_request(member: &str, epoch: i32, topic: &str, partition: i32) -> Offs
         .with_topics(vec![topic.with_partitions(vec![partition])])
 }
 
-/// What was found, if anything.
+/// Runs one seed, and returns the panic message if it fails.
 fn run(seed: u64) -> Option<String> {
     let ran = std::panic::catch_unwind(|| {
         let mut world = World::new(seed);
         (0..STEPS).for_each(|_| world.step());
         world.converge();
-        world.end();
+        world.finish();
     });
     let panic = ran.err()?;
     Some(panic.downcast_ref::<String>().cloned().unwrap_or_default())
 }
 
 #[test]
-fn threads_at_random_never_share_a_task() {
+fn random_workload_preserves_streams_group_invariants() {
     let number = |name| {
         std::env::var(name)
             .ok()
@@ -435,7 +439,7 @@ fn threads_at_random_never_share_a_task() {
 
 #[test]
 fn planted_bugs_are_caught() {
-    // Each with the first seed that has caught it.
+    // Each bug, with the first seed known to catch it and the expected message.
     for (bug, first, sign) in [
         (Bug::HeldTaskGiven, 0, "is active at"),
         (Bug::SilenceTakenForRevocation, 1, "is active at"),
@@ -452,7 +456,7 @@ fn planted_bugs_are_caught() {
 }
 
 #[test]
-fn a_predecessor_that_stays_is_caught() {
+fn detects_planted_bug_that_keeps_replaced_static_member() {
     Defect::plant(Some(Defect::StaticPredecessorKept));
     let is_caught = |seed| run(seed).is_some_and(|found| found.contains("have the instance id"));
     let caught = (FIRST_STATIC_SEED..FIRST_STATIC_SEED + 100).any(is_caught);

@@ -1,4 +1,4 @@
-//! A word count's topology, and short words for what its members do.
+//! A word count topology and request helpers for streams group tests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::group::tests::harness::{GROUP, Harness, uuids};
 use crate::group::*;
 
 /// Tasks, by subtopology and partition.
-pub(super) type Set = BTreeSet<(Arc<str>, i32)>;
+pub(super) type TaskSet = BTreeSet<(Arc<str>, i32)>;
 
 pub(super) const INTERNAL: [&str; 2] = ["counts", "words"];
 
@@ -22,7 +22,7 @@ pub(super) fn internal(name: &str) -> TopicInfo {
     }
 }
 
-/// Subtopology 0 reads `lines` and writes `words`; 1 reads that, and keeps `counts`.
+/// Subtopology 0 reads `lines` and writes `words`. Subtopology 1 reads `words` and has the changelog `counts`.
 pub(super) fn word_count() -> Topology {
     let split = Subtopology {
         subtopology_id: "0".into(),
@@ -42,8 +42,8 @@ pub(super) fn word_count() -> Topology {
     }
 }
 
-/// A heartbeat that says nothing new.
-pub(super) fn beat(member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
+/// A heartbeat without optional fields.
+pub(super) fn heartbeat(member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         group_id: GROUP.into(),
         member_id: member.into(),
@@ -53,8 +53,12 @@ pub(super) fn beat(member: &str, epoch: i32) -> StreamsGroupHeartbeatRequest {
     }
 }
 
-/// One that says which tasks the member has: active ones, and standbys.
-pub(super) fn owning(member: &str, epoch: i32, [active, standby]: &[Set; 2]) -> StreamsGroupHeartbeatRequest {
+/// A heartbeat that reports the owned active and standby tasks.
+pub(super) fn heartbeat_owning(
+    member: &str,
+    epoch: i32,
+    [active, standby]: &[TaskSet; 2],
+) -> StreamsGroupHeartbeatRequest {
     let list = |(id, partition): &(Arc<str>, i32)| TaskIds {
         subtopology_id: Arc::clone(id),
         partitions: vec![*partition],
@@ -63,44 +67,47 @@ pub(super) fn owning(member: &str, epoch: i32, [active, standby]: &[Set; 2]) -> 
         active_tasks: Some(active.iter().map(list).collect()),
         standby_tasks: Some(standby.iter().map(list).collect()),
         warmup_tasks: Some(Vec::new()),
-        ..beat(member, epoch)
+        ..heartbeat(member, epoch)
     }
 }
 
-pub(super) fn joining(member: &str, process: &str) -> StreamsGroupHeartbeatRequest {
+pub(super) fn join_request(member: &str, process: &str) -> StreamsGroupHeartbeatRequest {
     StreamsGroupHeartbeatRequest {
         rebalance_timeout_ms: 15_000,
         topology: Some(word_count()),
         process_id: Some(process.into()),
-        ..owning(member, 0, &Default::default())
+        ..heartbeat_owning(member, 0, &Default::default())
     }
 }
 
-/// The active tasks and the standbys of an answer, if it has any to tell.
-pub(super) fn told(answer: &StreamsGroupHeartbeatResponse) -> Option<[Set; 2]> {
+/// The active and standby tasks in a response, if it has an assignment.
+pub(super) fn assignment(response: &StreamsGroupHeartbeatResponse) -> Option<[TaskSet; 2]> {
     let set = |lists: &Vec<TaskIds>| {
         let tasks = lists.iter().map(|it| (&it.subtopology_id, &it.partitions));
         let tasks = tasks.flat_map(|(id, partitions)| partitions.iter().map(|&it| (Arc::clone(id), it)));
         tasks.collect()
     };
-    Some([set(answer.active_tasks.as_ref()?), set(answer.standby_tasks.as_ref()?)])
+    Some([
+        set(response.active_tasks.as_ref()?),
+        set(response.standby_tasks.as_ref()?),
+    ])
 }
 
-pub(super) fn statuses(answer: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
-    answer.status.iter().flatten().map(|it| it.status_code).collect()
+pub(super) fn statuses(response: &StreamsGroupHeartbeatResponse) -> Vec<i8> {
+    response.status.iter().flatten().map(|it| it.status_code).collect()
 }
 
 pub(super) fn describe(shard: &Shard) -> DescribedGroup {
     shard.describe_streams_group(&GROUP.into())
 }
 
-pub(super) fn post(shard: &mut Shard, token: Token, request: &StreamsGroupHeartbeatRequest, now: Now) {
+pub(super) fn submit(shard: &mut Shard, token: Token, request: &StreamsGroupHeartbeatRequest, now: Now) {
     let checked = CheckedStreamsHeartbeat::new(request, CLIENT).unwrap();
     shard.streams_group_heartbeat(token, &checked, now);
 }
 
-/// Makes the topics that the group asks for; returns their names and partitions.
-pub(super) fn make_missing(shard: &mut Shard, topics: &Topics, now: Now) -> Vec<(String, i32)> {
+/// Creates the group's missing internal topics. Returns their names and partition counts.
+pub(super) fn create_missing_topics(shard: &mut Shard, topics: &Topics, now: Now) -> Vec<(String, i32)> {
     let missing = shard.take_missing_topics(GROUP, now).into_iter();
     let missing: Vec<_> = missing.map(|it| (it.name.to_string(), it.num_partitions)).collect();
     for (name, partitions) in &missing {
@@ -109,7 +116,7 @@ pub(super) fn make_missing(shard: &mut Shard, topics: &Topics, now: Now) -> Vec<
     missing
 }
 
-/// A shard that assigns at once.
+/// A shard with no assignment interval or initial rebalance delay.
 pub(super) struct Rig {
     pub(super) harness: Harness,
     pub(super) topics: Topics,
@@ -117,7 +124,7 @@ pub(super) struct Rig {
 }
 
 impl Rig {
-    /// With the word count's topics, of two partitions.
+    /// Creates a rig with the word count's topics, of two partitions each.
     pub(super) fn ready() -> Self {
         let rig = Self::with(|_| {});
         for name in ["lines", "words", "counts"] {
@@ -126,7 +133,7 @@ impl Rig {
         rig
     }
 
-    /// Without topics.
+    /// Creates a rig without topics.
     pub(super) fn with(change: impl FnOnce(&mut GroupConfig)) -> Self {
         let mut config = GroupConfig::default();
         config.streams.timing.assignment_interval.default_ms = 0;
@@ -153,21 +160,25 @@ impl Rig {
 
     pub(super) fn send(&mut self, request: &StreamsGroupHeartbeatRequest) -> StreamsGroupHeartbeatResponse {
         let token = self.harness.token();
-        post(&mut self.harness.shard, token, request, self.harness.now);
+        submit(&mut self.harness.shard, token, request, self.harness.now);
         self.harness.run();
-        match &self.harness.answers[&token] {
-            Response::StreamsGroupHeartbeat(answer) => answer.clone(),
+        match &self.harness.responses[&token] {
+            Response::StreamsGroupHeartbeat(response) => response.clone(),
             other => panic!("a heartbeat was answered {other:?}"),
         }
     }
 
-    /// The member says that it has what this answer has told it.
-    pub(super) fn confirm(&mut self, answer: &StreamsGroupHeartbeatResponse) -> StreamsGroupHeartbeatResponse {
-        self.send(&owning(&answer.member_id, answer.member_epoch, &told(answer).unwrap()))
+    /// Acknowledges the assignment in `response`.
+    pub(super) fn confirm(&mut self, response: &StreamsGroupHeartbeatResponse) -> StreamsGroupHeartbeatResponse {
+        self.send(&heartbeat_owning(
+            &response.member_id,
+            response.member_epoch,
+            &assignment(response).unwrap(),
+        ))
     }
 
-    pub(super) fn make_missing(&mut self) -> Vec<(String, i32)> {
-        make_missing(&mut self.harness.shard, &self.topics, self.harness.now)
+    pub(super) fn create_missing_topics(&mut self) -> Vec<(String, i32)> {
+        create_missing_topics(&mut self.harness.shard, &self.topics, self.harness.now)
     }
 
     pub(super) fn state(&self) -> String {

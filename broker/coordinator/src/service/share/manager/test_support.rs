@@ -28,14 +28,14 @@ pub fn use_beside_locked_shards(broker: &Arc<impl Broker>, topic_id: Uuid) {
         .expect("the test has set it up");
 
     with_sessions(broker, &member, |sessions| sessions.open(&member, Weak::new())).expect("the test has set it up");
-    let begun = find_or_load(broker, &key, true).expect("the test has set it up");
+    let share = find_or_load(broker, &key, true).expect("the test has set it up");
     assert!(Arc::ptr_eq(
-        &begun,
-        &manager.lasting(&key).expect("the test has set it up")
+        &share,
+        &manager.get_open(&key).expect("the test has set it up")
     ));
-    drop((locked, begun));
+    drop((locked, share));
 
-    // The member has no connection, so one round ends its session, its queue and the task.
+    // The member has no connection, so one maintenance pass closes its session and share-partition, and stops the task.
     assert!(!maintain(&**broker));
     assert!(manager.is_empty() && !manager.is_maintained.load(SeqCst));
 }
