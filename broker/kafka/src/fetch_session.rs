@@ -1,15 +1,14 @@
-//! Incremental fetch sessions (KIP-227): which partitions a consumer fetches, so that it need not say so each time, and
-//! what it was last told of each, so that only changes are answered.
+//! Incremental fetch sessions (KIP-227). A session stores a consumer's partitions and the offsets last sent for each,
+//! so that requests and responses carry only changes.
 //!
-//! Invariant: a session's epoch grows by one with each request, so a request that was lost or doubled is noticed. The
-//! number of sessions is bounded (`max.incremental.fetch.session.cache.slots`), and so are the partitions in all of them
-//! (`weir.max.fetch.session.partitions`), of which one session may have half. Where there is no room a consumer gets
-//! session id 0 and goes on with full fetches; a session that outgrows its room ends with FETCH_SESSION_ID_NOT_FOUND,
-//! after which the consumer asks in full.
+//! Invariant: a session's epoch increases by one per request, which detects lost and duplicated requests. The number of
+//! sessions is limited (`max.incremental.fetch.session.cache.slots`), and so is their total number of partitions
+//! (`weir.max.fetch.session.partitions`), of which one session may use half. At a limit, a new consumer gets session id
+//! 0 and continues with full fetches. A session that grows too large ends with FETCH_SESSION_ID_NOT_FOUND.
 //!
-//! Partitions that do not exist stay in a session and are answered each time, as in Kafka: the consumer does not name
-//! them again, and they may come to be. There are at most [`MAX_UNKNOWN`] of them in a request that has a session.
-//! A partition that a request names twice is asked for once, as it stands there last, as in Kafka.
+//! As in Kafka, unknown partitions stay in the session and appear in every response, because the consumer does not
+//! resend them and they may be created later. A request with a session may name at most [`MAX_UNKNOWN`] of them. For a
+//! duplicated partition the last entry wins, as in Kafka.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -24,7 +23,7 @@ use security::Principal;
 use uuid::Uuid;
 use weir_metrics::{Limit, LimitCounters};
 
-// Released names.
+// Aliases for compatibility with released versions.
 pub use {PartitionRequest as Asked, ReportedOffsets as Told};
 
 /// The epoch of a request that begins a session.
@@ -32,77 +31,70 @@ pub const INITIAL_EPOCH: i32 = 0;
 /// The epoch of a request that ends or has no session.
 pub const FINAL_EPOCH: i32 = -1;
 
-/// An idle session may be dropped for a new one after this long, in milliseconds, as in Kafka.
+/// The idle time after which a session can be evicted for a new one, as in Kafka.
 const MIN_EVICTION_MS: u64 = 120_000;
 
-/// Partitions that do not exist, in a request that makes a session or adds to one.
+/// The maximum number of unknown partitions in a request that creates or extends a session.
 const MAX_UNKNOWN: usize = 1_000;
 
 /// A partition, by topic name or (Fetch v13 on) by id.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct FetchKey {
-    /// Empty where the request names the id.
+    /// Empty if the request uses topic ids.
     pub topic: StrBytes,
-    /// Nil where the request names the topic.
+    /// Nil if the request uses topic names.
     pub topic_id: Uuid,
-    /// The partition.
     pub partition: i32,
 }
 
 /// The fetch parameters for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionRequest {
-    /// Which.
     pub key: FetchKey,
     /// The leader epoch that the consumer believes to be current, −1 for none.
     pub current_leader_epoch: i32,
-    /// Where to read.
     pub fetch_offset: i64,
-    /// The epoch of the last record that it has, −1 for none.
+    /// The epoch of the consumer's last record, −1 for none.
     pub last_fetched_epoch: i32,
-    /// Bytes at most, but for the first batch.
+    /// The size limit, which the first batch may exceed.
     pub max_bytes: i32,
 }
 
 /// The offsets of a partition that were last sent to the consumer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReportedOffsets {
-    /// The high watermark.
     pub high_watermark: i64,
-    /// The log start offset.
     pub log_start_offset: i64,
 }
 
-/// One session.
 #[derive(Debug, Default)]
 pub struct Session {
-    /// In the order in which they are read: that of the first answer; those that give data later go to the end.
+    /// The read order. It starts as that of the first response; partitions that return data move to the end.
     order: Vec<FetchKey>,
     partitions: HashMap<FetchKey, (PartitionRequest, Option<ReportedOffsets>)>,
     next_epoch: i32,
     uses_topic_ids: bool,
     last_used_ms: u64,
-    /// How many of its partitions are counted in [`Sums::partitions`].
+    /// The number of partitions included in [`Totals::partitions`].
     counted: usize,
-    /// It was taken out; a request that found it just before must not add to it.
+    /// Set on removal, so that a request that still holds the session cannot add to it.
     is_closed: bool,
-    /// Whose it is, where there is an authorizer.
+    /// The principal that created the session, if authorization is enabled.
     owner: Option<Principal>,
 }
 
-/// What a request fetches.
+/// The partitions and session of one Fetch request.
 #[derive(Debug)]
 pub struct Fetching {
-    /// The session, if there is one.
     pub session: Option<(i32, Arc<Mutex<Session>>)>,
-    /// Whether only changes are answered.
+    /// Whether the response contains only changed partitions.
     pub incremental: bool,
-    /// The partitions, in the order of reading.
+    /// The partitions, in read order.
     pub asked: Vec<PartitionRequest>,
 }
 
 impl Fetching {
-    /// A session that it has begun is this principal's.
+    /// Makes `principal` the owner of the session, if this request created it.
     pub fn claim(&self, principal: &Principal) {
         if let Some((_, session)) = self.session.as_ref().filter(|_| !self.incremental) {
             session.lock().owner = Some(principal.clone());
@@ -110,55 +102,53 @@ impl Fetching {
     }
 }
 
-/// All sessions.
 #[derive(Debug)]
 pub struct FetchSessions {
     slots: usize,
     max_partitions: usize,
     limits: Arc<LimitCounters>,
-    /// A request that goes on with a session only looks here.
+    /// An incremental fetch needs only this map, unless its partition count changes.
     sessions: DashMap<i32, Arc<Mutex<Session>>>,
-    /// Held by whoever adds or removes a session or counts its partitions, so that the limits hold. Comes before the lock of
-    /// a session.
-    sums: Mutex<Sums>,
+    /// Locked to add, remove or recount a session, so that the limits hold. Acquire it before a session's lock.
+    totals: Mutex<Totals>,
 }
 
 #[derive(Debug, Default)]
-struct Sums {
-    /// In all sessions.
+struct Totals {
+    /// The total over all sessions.
     partitions: usize,
     evicted: u64,
 }
 
 impl FetchSessions {
-    /// At most `slots` sessions, with `max_partitions` in all of them.
+    /// Allows at most `slots` sessions, with `max_partitions` partitions in total.
     pub fn new(slots: usize, max_partitions: usize) -> Self {
         FetchSessions {
             slots,
             max_partitions,
             limits: Arc::default(),
             sessions: DashMap::new(),
-            sums: Mutex::default(),
+            totals: Mutex::default(),
         }
     }
 
-    /// The same, with limits that are reached counted here.
+    /// Counts rejections in `limits`.
     #[must_use]
     pub fn counted_in(self, limits: Arc<LimitCounters>) -> Self {
         FetchSessions { limits, ..self }
     }
 
-    /// Sessions at the moment, and how many were evicted for others.
+    /// The current number of sessions, and the total number of evictions.
     pub fn counts(&self) -> (usize, u64) {
-        // Held while the map is counted: it is counted shard by shard, and a session that goes from one while another comes
-        // to the next would count twice.
-        let sums = self.sums.lock();
-        (self.sessions.len(), sums.evicted)
+        // Hold the lock, because the map is counted shard by shard: a removal from one shard and an insertion into a
+        // later one would both be counted.
+        let totals = self.totals.lock();
+        (self.sessions.len(), totals.evicted)
     }
 
     /// Partitions in all sessions.
     pub fn partitions(&self) -> usize {
-        self.sums.lock().partitions
+        self.totals.lock().partitions
     }
 
     /// Whether this principal has [claimed](Fetching::claim) the session of this id.
@@ -167,11 +157,11 @@ impl FetchSessions {
         found.is_some_and(|session| session.lock().owner.as_ref() == Some(principal))
     }
 
-    /// Finds out what a request fetches. `exists` says whether there is such a partition; `new_id` gives a random
-    /// positive session id.
+    /// Resolves a request's partitions, and creates, updates or closes its session. `exists` checks whether a partition
+    /// exists; `new_id` returns a random session id.
     ///
     /// # Errors
-    /// Of the session: it is not there (any more), its epoch is another, or it names topics in the other way.
+    /// The session does not exist, has another epoch, or differs in its use of topic ids.
     pub fn begin(
         &self,
         request: &FetchRequest,
@@ -186,28 +176,28 @@ impl FetchSessions {
             return Ok(Fetching {
                 session: None,
                 incremental: false,
-                asked: asked_of(request),
+                asked: partitions_of(request),
             });
         }
         if request.session_epoch == INITIAL_EPOCH {
             self.remove(request.session_id);
-            let asked = asked_of(request);
-            let is_small = asked.len() <= self.max_partitions / 2;
+            let requested = partitions_of(request);
+            let is_small = requested.len() <= self.max_partitions / 2;
             if !is_small {
                 self.limits.reached(Limit::MaxFetchSessionPartitions);
             }
-            let fits = is_small && has_few_unknown(&asked, &exists);
-            let session = fits.then(|| self.create(&asked, uses_topic_ids, now_ms, new_id));
+            let fits = is_small && has_few_unknown(&requested, &exists);
+            let session = fits.then(|| self.create(&requested, uses_topic_ids, now_ms, new_id));
             return Ok(Fetching {
                 session: session.flatten(),
                 incremental: false,
-                asked,
+                asked: requested,
             });
         }
-        self.go_on(request, uses_topic_ids, now_ms, exists)
+        self.resume(request, uses_topic_ids, now_ms, exists)
     }
 
-    fn go_on(
+    fn resume(
         &self,
         request: &FetchRequest,
         uses_topic_ids: bool,
@@ -219,13 +209,13 @@ impl FetchSessions {
         let found = found.ok_or(ResponseError::FetchSessionIdNotFound)?;
         let mut session = found.lock();
         session.check(request, uses_topic_ids)?;
-        let named = asked_of(request);
+        let named = partitions_of(request);
         let mut fits = has_few_unknown(&named, &exists);
-        let asked = session.go_on(request, named, now_ms);
-        let is_as_before = session.partitions.len() == session.counted;
+        let requested = session.advance(request, named, now_ms);
+        let is_unchanged = session.partitions.len() == session.counted;
         drop(session);
-        if !is_as_before {
-            let has_room = self.sums.lock().count(&found, self.max_partitions);
+        if !is_unchanged {
+            let has_room = self.totals.lock().recount(&found, self.max_partitions);
             if !has_room {
                 self.limits.reached(Limit::MaxFetchSessionPartitions);
             }
@@ -235,24 +225,24 @@ impl FetchSessions {
             self.remove(id);
             return Err(ResponseError::FetchSessionIdNotFound);
         }
-        if asked.is_empty() {
-            // A session that has nothing left ends, as in Kafka; the answer, with session id 0, says so. What was both
-            // named and forgotten is answered.
+        if requested.is_empty() {
+            // As in Kafka, an empty session ends, which session id 0 signals. Partitions that were both named and
+            // forgotten are still fetched.
             self.remove(id);
             return Ok(Fetching {
                 session: None,
                 incremental: false,
-                asked: asked_of(request),
+                asked: partitions_of(request),
             });
         }
         Ok(Fetching {
             session: Some((id, found)),
             incremental: true,
-            asked,
+            asked: requested,
         })
     }
 
-    /// Nothing of a fetch is answered. The id that its consumer is told: a session that was to begin with it does not.
+    /// Returns the session id for a throttled, empty response. A session that this request created is removed.
     pub fn withhold(&self, fetching: &Fetching) -> i32 {
         let id = fetching.session.as_ref().map_or(0, |(id, _)| *id);
         if fetching.incremental {
@@ -264,20 +254,20 @@ impl FetchSessions {
 
     fn remove(&self, id: i32) {
         if id != 0 {
-            self.remove_from(&mut self.sums.lock(), id);
+            self.remove_from(&mut self.totals.lock(), id);
         }
     }
 
     fn create(
         &self,
-        asked: &[PartitionRequest],
+        requested: &[PartitionRequest],
         uses_topic_ids: bool,
         now_ms: u64,
         mut new_id: impl FnMut() -> i32,
     ) -> Option<(i32, Arc<Mutex<Session>>)> {
-        let mut sums = self.sums.lock();
-        while self.sessions.len() >= self.slots || sums.partitions + asked.len() > self.max_partitions {
-            if !self.evict(&mut sums, now_ms) {
+        let mut totals = self.totals.lock();
+        while self.sessions.len() >= self.slots || totals.partitions + requested.len() > self.max_partitions {
+            if !self.evict(&mut totals, now_ms) {
                 self.limits.reached(if self.sessions.len() >= self.slots {
                     Limit::MaxFetchSessions
                 } else {
@@ -292,9 +282,9 @@ impl FetchSessions {
             last_used_ms: now_ms,
             ..Session::default()
         };
-        asked.iter().for_each(|asked| session.put(asked.clone()));
+        requested.iter().for_each(|requested| session.put(requested.clone()));
         session.counted = session.partitions.len();
-        sums.partitions += session.counted;
+        totals.partitions += session.counted;
         let session = Arc::new(Mutex::new(session));
         loop {
             let id = new_id();
@@ -305,22 +295,22 @@ impl FetchSessions {
         }
     }
 
-    fn remove_from(&self, sums: &mut Sums, id: i32) {
+    fn remove_from(&self, totals: &mut Totals, id: i32) {
         if let Some((_, session)) = self.sessions.remove(&id) {
             let mut session = session.lock();
             session.is_closed = true;
-            sums.partitions -= session.counted;
+            totals.partitions -= session.counted;
         }
     }
 
-    /// Drops the session that was idle longest, if it was idle for long enough.
-    fn evict(&self, sums: &mut Sums, now_ms: u64) -> bool {
+    /// Evicts the least recently used session, if it has been idle long enough.
+    fn evict(&self, totals: &mut Totals, now_ms: u64) -> bool {
         let sessions = self.sessions.iter();
         let oldest = sessions.map(|entry| (entry.lock().last_used_ms, *entry.key())).min();
         match oldest {
             Some((used, id)) if now_ms.saturating_sub(used) >= MIN_EVICTION_MS => {
-                self.remove_from(sums, id);
-                sums.evicted += 1;
+                self.remove_from(totals, id);
+                totals.evicted += 1;
                 true
             }
             _ => false,
@@ -328,13 +318,13 @@ impl FetchSessions {
     }
 }
 
-fn has_few_unknown(asked: &[PartitionRequest], exists: impl Fn(&FetchKey) -> bool) -> bool {
-    asked.iter().filter(|asked| !exists(&asked.key)).count() <= MAX_UNKNOWN
+fn has_few_unknown(requested: &[PartitionRequest], exists: impl Fn(&FetchKey) -> bool) -> bool {
+    requested.iter().filter(|requested| !exists(&requested.key)).count() <= MAX_UNKNOWN
 }
 
-impl Sums {
-    /// Counts a session's partitions anew; false where it has got more than there is room for.
-    fn count(&mut self, session: &Mutex<Session>, max_partitions: usize) -> bool {
+impl Totals {
+    /// Updates the total for a session. Returns `false` if the session has grown beyond a limit.
+    fn recount(&mut self, session: &Mutex<Session>, max_partitions: usize) -> bool {
         let mut session = session.lock();
         let (before, after) = (session.counted, session.partitions.len());
         if session.is_closed || before == after {
@@ -347,12 +337,12 @@ impl Sums {
 }
 
 impl Session {
-    fn put(&mut self, asked: PartitionRequest) {
-        match self.partitions.get_mut(&asked.key) {
-            Some((known, _)) => *known = asked,
+    fn put(&mut self, requested: PartitionRequest) {
+        match self.partitions.get_mut(&requested.key) {
+            Some((known, _)) => *known = requested,
             None => {
-                self.order.push(asked.key.clone());
-                self.partitions.insert(asked.key.clone(), (asked, None));
+                self.order.push(requested.key.clone());
+                self.partitions.insert(requested.key.clone(), (requested, None));
             }
         }
     }
@@ -369,20 +359,20 @@ impl Session {
         }
     }
 
-    fn go_on(&mut self, request: &FetchRequest, named: Vec<PartitionRequest>, now_ms: u64) -> Vec<PartitionRequest> {
+    fn advance(&mut self, request: &FetchRequest, named: Vec<PartitionRequest>, now_ms: u64) -> Vec<PartitionRequest> {
         self.next_epoch = if self.next_epoch == i32::MAX {
             1
         } else {
             self.next_epoch + 1
         };
         self.last_used_ms = now_ms;
-        for asked in named {
-            self.put(asked);
+        for requested in named {
+            self.put(requested);
         }
-        // After that, as in Kafka: what is both named and forgotten is forgotten.
+        // As in Kafka, removals come last, so a partition that is both named and forgotten is removed.
         for forgotten in &request.forgotten_topics_data {
             for &partition in &forgotten.partitions {
-                let topic = own(&forgotten.topic);
+                let topic = copy_name(&forgotten.topic);
                 self.partitions.remove(&FetchKey {
                     topic,
                     topic_id: forgotten.topic_id,
@@ -392,31 +382,33 @@ impl Session {
         }
         let partitions = &self.partitions;
         self.order.retain(|key| partitions.contains_key(key));
-        let asked = self.order.iter().filter_map(|key| self.partitions.get(key));
-        asked.map(|(asked, _)| asked.clone()).collect()
+        let requested = self.order.iter().filter_map(|key| self.partitions.get(key));
+        requested.map(|(requested, _)| requested.clone()).collect()
     }
 
-    /// Whether the consumer does not know this yet.
-    pub fn is_news(&self, key: &FetchKey, told: ReportedOffsets) -> bool {
-        self.partitions.get(key).is_none_or(|(_, known)| *known != Some(told))
+    /// Whether these offsets differ from the ones last sent to the consumer.
+    pub fn is_news(&self, key: &FetchKey, offsets: ReportedOffsets) -> bool {
+        self.partitions
+            .get(key)
+            .is_none_or(|(_, known)| *known != Some(offsets))
     }
 
-    /// Remembers what the consumer is told now; `None` after an error, so that the next answer tells it in any case. A
-    /// partition that gave data is read last the next time, so that none starves; but after the first answer, which only
-    /// sets the order, as in Kafka.
-    pub fn tell(&mut self, answers: &[(FetchKey, Option<ReportedOffsets>, bool)], incremental: bool) {
-        for (key, told, _) in answers {
+    /// Records the offsets in a response; `None` after an error, so that the next response includes the partition.
+    /// Partitions that returned data move to the end of the read order to prevent starvation. As in Kafka, the first
+    /// response only sets the order.
+    pub fn tell(&mut self, results: &[(FetchKey, Option<ReportedOffsets>, bool)], incremental: bool) {
+        for (key, offsets, _) in results {
             if let Some((_, known)) = self.partitions.get_mut(key) {
-                *known = *told;
+                *known = *offsets;
             }
         }
         if !incremental {
-            let place: HashMap<&FetchKey, usize> = answers.iter().map(|(key, ..)| key).zip(0..).collect();
+            let position: HashMap<&FetchKey, usize> = results.iter().map(|(key, ..)| key).zip(0..).collect();
             self.order
-                .sort_by_key(|key| place.get(key).copied().unwrap_or(usize::MAX));
+                .sort_by_key(|key| position.get(key).copied().unwrap_or(usize::MAX));
             return;
         }
-        let gave_data: std::collections::HashSet<&FetchKey> = answers
+        let gave_data: std::collections::HashSet<&FetchKey> = results
             .iter()
             .filter(|(_, _, gave)| *gave)
             .map(|(key, _, _)| key)
@@ -431,13 +423,13 @@ impl Session {
     }
 }
 
-/// The partitions that a request names, each once.
-fn asked_of(request: &FetchRequest) -> Vec<PartitionRequest> {
-    let mut asked: Vec<PartitionRequest> =
+/// The request's partitions, deduplicated.
+fn partitions_of(request: &FetchRequest) -> Vec<PartitionRequest> {
+    let mut requested: Vec<PartitionRequest> =
         Vec::with_capacity(request.topics.iter().map(|topic| topic.partitions.len()).sum());
     for topic in &request.topics {
-        let name = own(&topic.topic);
-        asked.extend(topic.partitions.iter().map(|partition| PartitionRequest {
+        let name = copy_name(&topic.topic);
+        requested.extend(topic.partitions.iter().map(|partition| PartitionRequest {
             key: FetchKey {
                 topic: name.clone(),
                 topic_id: topic.topic_id,
@@ -449,30 +441,30 @@ fn asked_of(request: &FetchRequest) -> Vec<PartitionRequest> {
             max_bytes: partition.partition_max_bytes,
         }));
     }
-    if asked.len() > 1 {
-        keep_last(&mut asked);
+    if requested.len() > 1 {
+        deduplicate(&mut requested);
     }
-    asked
+    requested
 }
 
-/// Leaves of each partition what was said last, where it was named first.
-fn keep_last(asked: &mut Vec<PartitionRequest>) {
-    let mut places: HashMap<FetchKey, usize> = HashMap::with_capacity(asked.len());
-    let mut kept: Vec<PartitionRequest> = Vec::with_capacity(asked.len());
-    for asked in asked.drain(..) {
-        match places.entry(asked.key.clone()) {
-            Entry::Occupied(place) => kept[*place.get()] = asked,
-            Entry::Vacant(place) => {
-                place.insert(kept.len());
-                kept.push(asked);
+/// Keeps each partition's last entry, at the position of its first.
+fn deduplicate(requested: &mut Vec<PartitionRequest>) {
+    let mut positions: HashMap<FetchKey, usize> = HashMap::with_capacity(requested.len());
+    let mut kept: Vec<PartitionRequest> = Vec::with_capacity(requested.len());
+    for requested in requested.drain(..) {
+        match positions.entry(requested.key.clone()) {
+            Entry::Occupied(position) => kept[*position.get()] = requested,
+            Entry::Vacant(position) => {
+                position.insert(kept.len());
+                kept.push(requested);
             }
         }
     }
-    *asked = kept;
+    *requested = kept;
 }
 
 /// A copy that does not hold on to the request's frame.
-fn own(text: &str) -> StrBytes {
+fn copy_name(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_string())
 }
 

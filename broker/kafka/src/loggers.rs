@@ -1,8 +1,8 @@
-//! The levels of what is logged, shown and changed while the broker runs (Kafka's broker loggers).
+//! Log levels that can be read and changed at run time (Kafka's broker loggers).
 //!
-//! Loggers are named as their lines are: by the module, `broker::node`, which stands for what is below it as well, under
-//! `root`, which stands for all. There are those of [`NAMED`], and those that `--log` names. A change lives as long as the
-//! process. Invariant: what is shown is what is in force.
+//! A logger is named after a log target, such as `broker::node`, and covers its submodules; `root` covers everything.
+//! The loggers are those in [`NAMED`] and in `--log`. Changes last until the process exits. Invariant: the reported
+//! levels are the effective ones.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,10 +10,10 @@ use std::fmt;
 use parking_lot::Mutex;
 use tracing::level_filters::LevelFilter;
 
-/// The logger above all others.
+/// The ancestor of all loggers.
 pub const ROOT: &str = "root";
 
-/// The modules that have a logger from the start.
+/// The predefined loggers.
 pub const NAMED: [&str; 14] = [
     "broker",
     "broker::api",
@@ -31,22 +31,17 @@ pub const NAMED: [&str; 14] = [
     "storage::log",
 ];
 
-/// A level, by Kafka's words.
+/// A log level, with Kafka's names.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Level {
-    /// Nothing; only `--log` can say so.
+    /// Can be set only with `--log`.
     Off,
-    /// What ends the broker. Nothing here is logged at it alone: it silences a logger.
+    /// Silences a logger, because nothing is logged at this level.
     Fatal,
-    /// Errors.
     Error,
-    /// And warnings.
     Warn,
-    /// And what happens seldom.
     Info,
-    /// And what happens often.
     Debug,
-    /// All.
     Trace,
 }
 
@@ -60,7 +55,7 @@ impl Level {
         Level::Warn,
     ];
 
-    /// Kafka's word.
+    /// The level's name in Kafka.
     pub fn name(self) -> &'static str {
         match self {
             Level::Off => "OFF",
@@ -96,32 +91,23 @@ impl Level {
     }
 }
 
-/// One change of a logger.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// It gets this level.
     Set(&'a str),
-    /// It gets that of the logger above it.
+    /// Inherits the parent logger's level.
     Unset,
-    /// What is done to a list, which a level is not.
+    /// APPEND or SUBTRACT, which are invalid for a level.
     OfList,
 }
 
-/// Why no logger was changed.
+/// Why a set of logger changes was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LoggerError {
-    /// There is no logger of that name.
     #[error("Logger {0} does not exist")]
     Unknown(String),
-    /// The text is no level.
     #[error("invalid level {level:?} for logger {logger}: use {}", Level::SETTABLE.map(Level::name).join(", "))]
-    NotALevel {
-        /// The logger.
-        logger: String,
-        /// The text.
-        level: String,
-    },
-    /// Nothing stands above the root.
+    NotALevel { logger: String, level: String },
+    /// The root logger has no parent to inherit from.
     #[error("the level of {ROOT} cannot be removed; set a different level instead")]
     Root,
     /// APPEND or SUBTRACT.
@@ -129,26 +115,25 @@ pub enum LoggerError {
     NotAList,
 }
 
-/// Puts directives of a filter in force.
-type Apply = Box<dyn Fn(&str) + Send + Sync>;
+/// Installs a tracing filter, given as directives.
+type ApplyFilter = Box<dyn Fn(&str) + Send + Sync>;
 
-/// The loggers of this process.
 pub struct Loggers {
     levels: Mutex<Levels>,
-    apply: Apply,
+    apply: ApplyFilter,
 }
 
 #[derive(Clone)]
 struct Levels {
     root: Level,
-    /// By module; `None`: that of the one above.
+    /// `None` inherits the parent's level.
     modules: BTreeMap<String, Option<Level>>,
-    /// Directives that are about more than a module, such as those of spans.
+    /// Directives that are not plain module levels, such as span filters.
     others: Vec<String>,
 }
 
 impl Loggers {
-    /// Loggers as the directives say, such as `info,broker::node=debug`. `apply` is given all directives at every change.
+    /// Parses directives such as `info,broker::node=debug`. After each change, `apply` receives all directives.
     pub fn new(directives: &str, apply: impl Fn(&str) + Send + Sync + 'static) -> Self {
         Loggers {
             levels: Mutex::new(Levels::parse(directives)),
@@ -156,17 +141,17 @@ impl Loggers {
         }
     }
 
-    /// Every logger with the level in force, ordered by name.
+    /// Every logger with its effective level, sorted by name.
     pub fn levels(&self) -> Vec<(String, Level)> {
         let levels = self.levels.lock();
         let root = std::iter::once((ROOT.to_owned(), levels.root));
-        let modules = levels.modules.keys().map(|name| (name.clone(), levels.in_force(name)));
+        let modules = levels.modules.keys().map(|name| (name.clone(), levels.effective(name)));
         let mut all: Vec<_> = modules.chain(root).collect();
         all.sort_by(|one, other| one.0.cmp(&other.0));
         all
     }
 
-    /// Changes loggers, all or none; with `validate_only` none.
+    /// Applies the changes atomically, or only checks them if `validate_only`.
     pub fn alter(&self, changes: &[(&str, Change<'_>)], validate_only: bool) -> Result<(), LoggerError> {
         let mut levels = self.levels.lock();
         let mut altered = levels.clone();
@@ -240,15 +225,15 @@ impl Levels {
         Ok(())
     }
 
-    /// The level of a module: its own, or that of the nearest one above it.
-    fn in_force(&self, module: &str) -> Level {
+    /// A module's own level, or that of its nearest ancestor.
+    fn effective(&self, module: &str) -> Level {
         let mut module = module;
         loop {
             if let Some(level) = self.modules.get(module).copied().flatten() {
                 return level;
             }
             match module.rsplit_once("::") {
-                Some((above, _)) => module = above,
+                Some((parent, _)) => module = parent,
                 None => return self.root,
             }
         }
@@ -266,7 +251,7 @@ impl Levels {
 }
 
 impl Default for Loggers {
-    /// Of a process whose log nobody has started: changes are kept, and have no effect.
+    /// For a process without logging: changes are stored but have no effect.
     fn default() -> Self {
         Loggers::new("info", |_| {})
     }

@@ -1,8 +1,8 @@
-//! DescribeAcls, CreateAcls and DeleteAcls, versions 1 to 3. A change is in force at the controller when it is answered, and at the other
-//! nodes as soon as they have the metadata.
+//! DescribeAcls, CreateAcls and DeleteAcls, versions 1 to 3. A change takes effect on the controller before the
+//! response, and on other nodes as soon as they apply the metadata.
 //!
-//! Without an authorizer all are answered SECURITY_DISABLED. Consoles and MirrorMaker ask for rules whenever they look at a cluster, and
-//! take this answer for what it is; an API that is not there is an error to them.
+//! Without an authorizer, all three return SECURITY_DISABLED. Consoles and MirrorMaker always request the ACLs and
+//! handle this error, whereas an unsupported API makes them fail.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 use crate::controller::decide::acls::{create_acls, delete_acls, describe_acls};
 use crate::controller::decide::{ApiError, Decision};
 
@@ -29,9 +29,9 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
         let response = DescribeAclsResponse::default()
             .with_error_code(error.code())
             .with_error_message(error.text());
-        return answer(&request, &response, true);
+        return reply(&request, &response, true);
     }
-    or_close!(check_numbers(
+    or_close!(check_enum_codes(
         context,
         [[
             body.resource_type_filter,
@@ -43,13 +43,13 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     let image = Arc::clone(&context.node.image());
     Outcome::large(move || {
         let response = describe_acls(&image, &body);
-        answer(&request, &response, response.error_code != 0)
+        reply(&request, &response, response.error_code != 0)
     })
 }
 
 pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
     let body: CreateAclsRequest = or_close!(request.decode());
-    let numbers = body.creations.iter().map(|it| {
+    let codes = body.creations.iter().map(|it| {
         [
             it.resource_type,
             it.resource_pattern_type,
@@ -57,11 +57,11 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
             it.permission_type,
         ]
     });
-    or_close!(check_numbers(context, numbers));
+    or_close!(check_enum_codes(context, codes));
     let (count, max_rules) = (body.creations.len(), context.config.load().access.max_rules);
     let decide = move |image: &Image| create_acls(image, &body, max_rules, &mut Uuid::new_v4);
     let limits = context.limits.clone();
-    change(context, request, count, decide, move |request, mut results, error| {
+    update_acls(context, request, count, decide, move |request, mut results, error| {
         results.resize_with(count, AclCreationResult::default);
         fail_remaining(&mut results, error.map_or(Ok(()), Err), |it| {
             (&mut it.error_code, &mut it.error_message)
@@ -70,13 +70,13 @@ pub(super) fn create(context: &Arc<Context>, request: Request) -> Outcome {
             .iter()
             .for_each(|result| limits.named_in(result.error_message.as_deref()));
         let failed = results.iter().any(|result| result.error_code != 0);
-        answer(request, &CreateAclsResponse::default().with_results(results), failed)
+        reply(request, &CreateAclsResponse::default().with_results(results), failed)
     })
 }
 
 pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DeleteAclsRequest = or_close!(request.decode());
-    let numbers = body.filters.iter().map(|it| {
+    let codes = body.filters.iter().map(|it| {
         [
             it.resource_type_filter,
             it.pattern_type_filter,
@@ -84,10 +84,10 @@ pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
             it.permission_type,
         ]
     });
-    or_close!(check_numbers(context, numbers));
+    or_close!(check_enum_codes(context, codes));
     let count = body.filters.len();
     let decide = move |image: &Image| delete_acls(image, &body);
-    change(context, request, count, decide, move |request, mut results, error| {
+    update_acls(context, request, count, decide, move |request, mut results, error| {
         if let Some(error) = error {
             let result = DeleteAclsFilterResult::default()
                 .with_error_code(error.code())
@@ -96,39 +96,39 @@ pub(super) fn delete(context: &Arc<Context>, request: Request) -> Outcome {
         }
         let failed = results.iter().any(|result| result.error_code != 0);
         let response = DeleteAclsResponse::default().with_filter_results(results);
-        answer(request, &response, failed)
+        reply(request, &response, failed)
     })
 }
 
-/// Decides on a thread that may take its time, for each rule is looked at. `respond` gets the results, if it came to any, and the error
-/// that stands in the place of those that are none.
-fn change<R: Send + 'static>(
+/// Runs `decide` on the blocking pool, because it scans every ACL. `respond` receives the results, if any, and the
+/// error that replaces the successful results if the change failed.
+fn update_acls<R: Send + 'static>(
     context: &Arc<Context>,
     request: Request,
     count: usize,
     decide: impl FnOnce(&Image) -> Decision<Vec<R>> + Send + 'static,
     respond: impl FnOnce(&Request, Vec<R>, Option<ApiError>) -> Outcome + Send + 'static,
 ) -> Outcome {
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     if let Err(error) = check_authorizer(context) {
         return respond(&request, Vec::new(), Some(error));
     }
     let context = context.clone();
     Outcome::later(async move {
-        let deciding = context.clone();
+        let shared = context.clone();
         let proposed =
-            tokio::task::spawn_blocking(move || (propose(&deciding, &request, |it| decide(it.image)), request));
-        let Ok((change, request)) = proposed.await else {
+            tokio::task::spawn_blocking(move || (propose(&shared, &request, |it| decide(it.image)), request));
+        let Ok((update_acls, request)) = proposed.await else {
             return Outcome::Close("the ACL update was aborted".into());
         };
-        let (results, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (results, result) = update_acls.applied(&context.node, DEFAULT_TIMEOUT).await;
         respond(&request, results, result.err())
     })
 }
 
-/// Zero is what a client sends for a word that it does not know itself: to Kafka such a request is malformed.
-fn check_numbers(context: &Context, numbers: impl IntoIterator<Item = [i8; 4]>) -> Result<(), Outcome> {
-    match context.access.is_on() && numbers.into_iter().flatten().any(|number| number == 0) {
+/// A client sends 0 (UNKNOWN) for an enum value that it does not recognize. Kafka treats such a request as malformed.
+fn check_enum_codes(context: &Context, codes: impl IntoIterator<Item = [i8; 4]>) -> Result<(), Outcome> {
+    match context.access.is_on() && codes.into_iter().flatten().any(|code| code == 0) {
         true => Err(Outcome::Close(
             "an ACL binding or filter contains an UNKNOWN element".into(),
         )),

@@ -1,4 +1,4 @@
-//! AlterClientQuotas, versions 0 and 1 (KIP-546). It is answered when the quotas are in force here.
+//! AlterClientQuotas, versions 0 and 1 (KIP-546). Responds after the quotas take effect on this node.
 
 use std::sync::Arc;
 
@@ -6,20 +6,20 @@ use kafka_protocol::messages::AlterClientQuotasRequest;
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 use crate::controller::decide::alter_client_quotas;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterClientQuotasRequest = or_close!(request.decode());
-    or_close!(check_names(&context.limits, body.entries.len()));
+    or_close!(check_count(&context.limits, body.entries.len()));
     let change = propose(context, &request, |decide| alter_client_quotas(decide.image, &body));
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
         let failed = fail_remaining(&mut response.entries, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }

@@ -9,8 +9,8 @@ use kafka_protocol::messages::AlterPartitionReassignmentsRequest;
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 use crate::controller::decide::reassign_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -19,21 +19,21 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return rebalance::command(context, request, body);
     }
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     let timeout = Duration::from_millis(body.timeout_ms.max(0) as u64);
     let change = propose(context, &request, |decide| {
         reassign_partitions(decide.image, &body, decide.plain().rules.wants_tie_breakers())
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, timeout.min(DEFAULT_TIMEOUT)).await;
+        let (mut response, result) = change.applied(&context.node, timeout.min(DEFAULT_TIMEOUT)).await;
         if let Err(error) = result {
             response.error_code = error.code();
             response.error_message = error.text();
         }
         let mut partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
         let failed = response.error_code != 0 || partitions.any(|partition| partition.error_code != 0);
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }
 
@@ -46,7 +46,7 @@ mod tests {
     use crate::api::test_node::{TestNode, name};
 
     #[tokio::test]
-    async fn an_answer_does_not_repeat_the_name_at_every_partition() {
+    async fn response_does_not_repeat_topic_name_per_partition() {
         let node = TestNode::start(&[]);
         let partitions = (0..1_000).map(|index| ReassignablePartition::default().with_partition_index(index));
         let topic = ReassignableTopic::default()

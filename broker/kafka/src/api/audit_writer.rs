@@ -1,4 +1,4 @@
-//! Brings the audit log's lines where they belong. What cannot be written waits, and is tried again; into a topic it may then come twice.
+//! Writes audit log lines to the configured target. Failed writes are retried, so a topic may receive a line twice.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,34 +16,32 @@ use super::Context;
 
 const LOG_TARGET: &str = "broker::api::audit_writer";
 
-/// Between two looks for lines.
-const PAUSE: Duration = Duration::from_millis(100);
-/// Before lines are written again that were refused.
-const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// So long a stop waits for the last lines; then they go into the broker's log.
-const LAST_WITHIN: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_secs(1);
+/// How long shutdown waits for pending lines before it writes them to the broker's log instead.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 const CREATE_VERSION: i16 = 7;
 const CREATE_TIMEOUT_MS: i32 = 5_000;
 
 impl Context {
-    /// Writes the audit log, for ever.
+    /// Writes pending audit lines in a loop, for as long as a target is configured.
     pub async fn write_audit(self: Arc<Self>) {
         while self.audit.target().is_some() {
-            let written = self.write_waiting(false).await;
+            let written = self.flush_audit(false).await;
             if let Err(error) = &written {
                 self.audit.not_written();
                 if let Some(repeated) = self.node.may_say("the audit log", error) {
                     tracing::error!(target: LOG_TARGET, %error, repeated, "cannot write the audit log; check weir.audit.to");
                 }
             }
-            tokio::time::sleep(if written.is_ok() { PAUSE } else { RETRY_PAUSE }).await;
+            tokio::time::sleep(if written.is_ok() { POLL_INTERVAL } else { RETRY_BACKOFF }).await;
         }
     }
 
-    /// Writes its last lines. Call it when the connections are closed, and before the node stops.
+    /// Flushes the audit log. Call it after closing the connections and before stopping the node.
     pub async fn end_audit(self: &Arc<Self>) {
         if !matches!(
-            tokio::time::timeout(LAST_WITHIN, self.write_waiting(true)).await,
+            tokio::time::timeout(SHUTDOWN_TIMEOUT, self.flush_audit(true)).await,
             Ok(Ok(()))
         ) {
             while let Some(lines) = Some(self.audit.waiting(true)).filter(|lines| !lines.is_empty()) {
@@ -53,18 +51,18 @@ impl Context {
         }
     }
 
-    pub(super) async fn write_waiting(self: &Arc<Self>, is_last: bool) -> Result<(), String> {
-        let _turn = self.audit_turn.acquire().await;
+    pub(super) async fn flush_audit(self: &Arc<Self>, is_last: bool) -> Result<(), String> {
+        let _guard = self.audit_lock.acquire().await;
         while let Some(target) = self.audit.target().cloned()
             && let Some(lines) = Some(self.audit.waiting(is_last)).filter(|lines| !lines.is_empty())
         {
             let count = lines.len();
             match target {
                 AuditTarget::Topic(topic) => self.produce_lines(&topic, &lines).await?,
-                AuditTarget::Log => apart(move || log(&lines)).await?,
+                AuditTarget::Log => run_blocking(move || log(&lines)).await?,
                 AuditTarget::File(path) => {
                     let append = move || file::append(&path, &lines).map_err(|it| format!("{}: {it}", path.display()));
-                    apart(append).await??;
+                    run_blocking(append).await??;
                 }
             }
             self.audit.written(count);
@@ -72,10 +70,10 @@ impl Context {
         Ok(())
     }
 
-    /// A node's lines stay together in one partition, with its id as their key.
+    /// All lines of a node go to one partition, keyed by the node id.
     async fn produce_lines(self: &Arc<Self>, topic: &str, lines: &[Arc<str>]) -> Result<(), String> {
         if self.node.image().topic(topic).is_none() {
-            self.make_audit_topic(topic).await?;
+            self.create_audit_topic(topic).await?;
         }
         let (node_id, now_ms) = (self.config.load().node_id, self.node.clock().wall_ms());
         let (key, mut batch) = (node_id.to_string(), BatchBuilder::new(Codec::None));
@@ -86,8 +84,8 @@ impl Context {
         produced.map_err(|refused| format!("topic {topic}: {}", refused.error))
     }
 
-    /// With the broker's defaults, whatever `auto.create.topics.enable` says.
-    async fn make_audit_topic(self: &Arc<Self>, name: &str) -> Result<(), String> {
+    /// Uses the broker's defaults, regardless of `auto.create.topics.enable`.
+    async fn create_audit_topic(self: &Arc<Self>, name: &str) -> Result<(), String> {
         let topic = CreatableTopic::default()
             .with_name(StrBytes::from_string(name.to_owned()).into())
             .with_num_partitions(-1)
@@ -95,11 +93,13 @@ impl Context {
         let request = CreateTopicsRequest::default()
             .with_topics(vec![topic])
             .with_timeout_ms(CREATE_TIMEOUT_MS);
-        let question = PeerRequest::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
-        let answer = self.call_self(&question).await;
-        let answer = answer.and_then(|answer| question.read::<CreateTopicsResponse>(answer, CREATE_VERSION));
-        match answer.and_then(|mut answer| answer.topics.pop()?.error_message) {
-            Some(why) if self.node.image().topic(name).is_none() => Err(format!("topic {name}: {}", why.as_str())),
+        let call = PeerRequest::of(ApiKey::CreateTopics, CREATE_VERSION, &request);
+        let response = self.call_self(&call).await;
+        let response = response.and_then(|response| call.read::<CreateTopicsResponse>(response, CREATE_VERSION));
+        match response.and_then(|mut response| response.topics.pop()?.error_message) {
+            Some(message) if self.node.image().topic(name).is_none() => {
+                Err(format!("topic {name}: {}", message.as_str()))
+            }
             _ => Ok(()),
         }
     }
@@ -111,8 +111,7 @@ fn log(lines: &[Arc<str>]) {
         .for_each(|line| tracing::info!(target: LOG_TARGET, "audit {line}"));
 }
 
-/// On a thread that may wait.
-async fn apart<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
+async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, String> {
     tokio::task::spawn_blocking(work)
         .await
         .map_err(|error| error.to_string())

@@ -16,8 +16,8 @@ use weir_network::peers::Cluster;
 use super::Context;
 use crate::controller::describe::{LeaderAndEpoch, PartitionLeaders, View};
 
-/// No broker leads since this epoch. It is never -1, which makes a client forget the epoch that it knows: librdkafka would then check
-/// its position a second time while it fetches, and may pass over what it has fetched ahead.
+/// Reports a partition as leaderless since this epoch. The epoch is never -1, which makes a client forget its known
+/// epoch: librdkafka would then validate its position again while fetching, and might skip prefetched records.
 fn no_leader(since: i32) -> LeaderAndEpoch {
     LeaderAndEpoch {
         leader: -1,
@@ -25,17 +25,17 @@ fn no_leader(since: i32) -> LeaderAndEpoch {
     }
 }
 
-/// Describes the cluster of this moment to who sent a request: with the addresses of the listener that it came by.
+/// Calls `describe` with the current cluster view, using the addresses of the request's listener.
 pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl FnOnce(&View<'_>) -> R) -> R {
     let config = context.config.load();
     let image = context.node.image();
-    // Read after the image: what that has was opened before.
+    // Read the topics after the image: partitions are opened before they appear in the image.
     let leaders = LocalLeaders {
         node: &context.node,
         image: &image,
         topics: context.node.topics().load_full(),
         node_id: config.node_id,
-        astray: &request.connection.astray,
+        misdirected: &request.connection.astray,
         cluster: context.cluster.as_deref(),
         stopped: (image.brokers().map(|broker| broker.id))
             .filter(|id| context.cluster.as_ref().is_some_and(|cluster| cluster.has_left(*id)))
@@ -52,9 +52,10 @@ pub(super) fn describe<R>(context: &Context, request: &Request, describe: impl F
         false if image.hosts_replicas(config.node_id) => Some(config.node_id),
         false => image.replica_hosts().find(|it| !it.fenced).map(|it| it.id),
     };
-    // Any broker passes admin requests on, and waits for an election. librdkafka asks no more once it is told of nobody.
+    // Metadata always names a controller, because librdkafka stops asking if there is none. Any broker forwards admin
+    // requests and waits for an election.
     let controller = match request.header.api.is(ApiKey::Metadata) {
-        // A node whose disk hangs learns of no election, and could not apply a change.
+        // A node with a stalled disk does not see elections and cannot apply a change.
         true if metadata.dir().is_blocked() => {
             let mut others = image.replica_hosts().filter(|it| !it.fenced).map(|it| it.id);
             let other = others.find(|id| *id != config.node_id && !leaders.stopped.contains(id));
@@ -78,18 +79,18 @@ struct LocalLeaders<'a> {
     image: &'a Image,
     topics: Arc<Topics>,
     node_id: i32,
-    astray: &'a MisdirectedRequests,
+    misdirected: &'a MisdirectedRequests,
     cluster: Option<&'a Cluster>,
-    /// The brokers that are no longer named to clients, although they may not be fenced yet.
+    /// Brokers that are no longer advertised to clients, although they may not be fenced yet.
     stopped: Vec<i32>,
 }
 
 impl PartitionLeaders for LocalLeaders<'_> {
     fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch> {
         let local = self.topics.by_id(topic.id);
-        let mut told = topic.partitions.len();
-        let mut is_led = true;
-        let mut leaders = Vec::with_capacity(told);
+        let mut reported = topic.partitions.len();
+        let mut all_have_leader = true;
+        let mut leaders = Vec::with_capacity(reported);
         for (index, partition) in (0..).zip(&topic.partitions) {
             let group = GroupId {
                 topic_id: topic.id,
@@ -97,47 +98,50 @@ impl PartitionLeaders for LocalLeaders<'_> {
             };
             let last_epoch = || self.node.peers().leaders().last_epoch(group);
             if !partition.replicas.contains(&self.node_id) {
-                let known = self.known(topic, index);
+                let known = self.announced_leader(topic, index);
                 if self.node.meta().place.is_none() {
                     leaders.push(LeaderAndEpoch::recorded(partition));
                     continue;
                 }
-                let known = known.filter(|_| self.can_be_led(partition));
+                let known = known.filter(|_| self.has_quorum(partition));
                 let last_epoch = last_epoch();
                 let is_new = || index as usize >= self.cluster.map_or(0, |it| it.partitions_at_start(topic.id));
-                if known.is_none() && last_epoch.is_none() && self.can_be_led(partition) && is_new() {
-                    // It is being created. Producers hash keys by the count, so it must be one that the topic has had.
+                if known.is_none() && last_epoch.is_none() && self.has_quorum(partition) && is_new() {
+                    // The partition is being created. Producers hash keys by the partition count, so report only a
+                    // count that the topic has really had.
                     let before = self.node.partition_count_before(topic.id, index as usize);
-                    told = told.min(before.unwrap_or(told));
+                    reported = reported.min(before.unwrap_or(reported));
                 }
-                let told = known.map(leader_and_epoch);
-                let likely = self.likely(group, partition).filter(|_| self.can_be_led(partition));
-                leaders.push(likely.or(told).unwrap_or(no_leader(last_epoch.unwrap_or(0))));
+                let reported = known.map(leader_and_epoch);
+                let likely = self
+                    .likely_leader(group, partition)
+                    .filter(|_| self.has_quorum(partition));
+                leaders.push(likely.or(reported).unwrap_or(no_leader(last_epoch.unwrap_or(0))));
                 continue;
             }
             let local = local.and_then(|topic| topic.partitions.get(&index));
-            // In this order: it leads before it is no longer being made.
+            // Read in this order: a partition gets its leader before it stops counting as being created.
             let made_at = local.and_then(|partition| partition.made_at());
             let leader = local.and_then(|partition| self.leader_of(partition));
-            is_led &= leader.is_some();
-            if leader.is_none() && self.can_be_led(partition) {
-                told = told.min(made_at.unwrap_or(told));
+            all_have_leader &= leader.is_some();
+            if leader.is_none() && self.has_quorum(partition) {
+                reported = reported.min(made_at.unwrap_or(reported));
             }
-            let likely = || self.likely(local?.id, partition);
+            let likely = || self.likely_leader(local?.id, partition);
             let written = || local.and_then(|partition| partition.reader().latest_epoch());
-            let nobody = || no_leader(last_epoch().max(written()).unwrap_or(0));
-            leaders.push(leader.or_else(likely).unwrap_or_else(nobody));
+            let leaderless = || no_leader(last_epoch().max(written()).unwrap_or(0));
+            leaders.push(leader.or_else(likely).unwrap_or_else(leaderless));
         }
-        // Its partitions go one by one.
-        if !is_led && self.node.is_deleted(topic.id) {
-            told = 0;
+        // A deleted topic's partitions are removed one by one, so report none of them.
+        if !all_have_leader && self.node.is_deleted(topic.id) {
+            reported = 0;
         }
-        leaders.truncate(told);
-        // Naming it would put it back into the list of brokers.
+        leaders.truncate(reported);
+        // Reporting a stopped broker as leader would put it back into the broker list.
         for last in leaders.iter_mut().filter(|it| self.stopped.contains(&it.leader)) {
             *last = no_leader(last.epoch);
         }
-        for index in self.astray.take(topic.id, Instant::now()) {
+        for index in self.misdirected.take(topic.id, Instant::now()) {
             if let Some(other) = leaders.get_mut(index as usize).filter(|it| it.leader != self.node_id) {
                 *other = no_leader(other.epoch);
             }
@@ -146,7 +150,7 @@ impl PartitionLeaders for LocalLeaders<'_> {
     }
 
     fn in_sync(&self, topic: &Topic, index: i32) -> Option<Box<[i32]>> {
-        self.known(topic, index).map(|known| known.in_sync)
+        self.announced_leader(topic, index).map(|known| known.in_sync)
     }
 
     fn leads_though_fenced(&self, broker: i32) -> bool {
@@ -159,22 +163,22 @@ impl PartitionLeaders for LocalLeaders<'_> {
 }
 
 impl LocalLeaders<'_> {
-    /// Whether enough replicas are there to elect a leader.
-    fn can_be_led(&self, partition: &image::Partition) -> bool {
-        let is_there = |id: &&i32| self.image.broker(**id).is_none_or(|broker| !broker.fenced);
-        2 * partition.replicas.iter().filter(is_there).count() > partition.replicas.len()
+    /// Whether enough replicas are unfenced to elect a leader.
+    fn has_quorum(&self, partition: &image::Partition) -> bool {
+        let is_unfenced = |id: &&i32| self.image.broker(**id).is_none_or(|broker| !broker.fenced);
+        2 * partition.replicas.iter().filter(is_unfenced).count() > partition.replicas.len()
     }
 
-    fn likely(&self, group: GroupId, partition: &image::Partition) -> Option<LeaderAndEpoch> {
+    fn likely_leader(&self, group: GroupId, partition: &image::Partition) -> Option<LeaderAndEpoch> {
         self.node.likely_leader(group, partition).map(|it| LeaderAndEpoch {
             leader: it.node_id,
             epoch: it.epoch,
         })
     }
 
-    /// What the leader of a partition has told all nodes.
-    fn known(&self, topic: &Topic, index: i32) -> Option<KnownLeader> {
-        // A node that is alone is told nothing.
+    /// The leadership that the partition's leader has announced to all nodes.
+    fn announced_leader(&self, topic: &Topic, index: i32) -> Option<KnownLeader> {
+        // A standalone node receives no announcements.
         self.node.meta().place?;
         let group = GroupId {
             topic_id: topic.id,
@@ -183,7 +187,7 @@ impl LocalLeaders<'_> {
         self.node.peers().leaders().of(group)
     }
 
-    /// Of a partition with a replica here.
+    /// The leader of a partition that has a local replica.
     fn leader_of(&self, partition: &Partition) -> Option<LeaderAndEpoch> {
         let own = |epoch| LeaderAndEpoch {
             leader: self.node_id,
@@ -194,9 +198,9 @@ impl LocalLeaders<'_> {
                 .known_leader()
                 .map(|(leader, epoch)| LeaderAndEpoch { leader, epoch })
         };
-        // One that is out of service hears of no leader itself.
+        // An offline replica does not learn the leader through Raft.
         let elsewhere = partition.out_of_service().and_then(|_| partition.led_elsewhere());
-        // Nor does one whose disk hangs.
+        // Neither does a replica on a stalled disk.
         let reported = || {
             partition
                 .dir()
@@ -204,15 +208,17 @@ impl LocalLeaders<'_> {
                 .then(|| self.node.peers().leaders().of(partition.id))?
         };
         let elsewhere = elsewhere.or_else(reported).map(leader_and_epoch);
-        elsewhere.or_else(|| epoch_of(partition).map(own)).or_else(other)
+        elsewhere
+            .or_else(|| advertised_epoch(partition).map(own))
+            .or_else(other)
     }
 }
 
-/// The epoch by which clients are sent here. A partition that is out of service can still be read: its clients are to come
-/// here, for what is below the damage and for the error on the rest.
-fn epoch_of(partition: &Partition) -> Option<i32> {
+/// The epoch with which this node is advertised as leader. An offline partition can still be read, so its clients
+/// should come here for the records before the corruption and for an error on the rest.
+fn advertised_epoch(partition: &Partition) -> Option<i32> {
     let is_readable = || {
-        super::leader_epoch_check::is_read_out_of_service(partition)
+        super::leader_epoch_check::serves_reads_offline(partition)
             .then(|| partition.reader().latest_epoch().unwrap_or(0))
     };
     partition.leader_epoch().or_else(is_readable)

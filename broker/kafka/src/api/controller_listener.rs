@@ -16,7 +16,7 @@ use weir_wire::ApiSpec;
 use super::{Context, forward};
 
 /// The APIs of Kafka's controller listener, without those that its nodes use among themselves.
-const SERVED: [ApiKey; 28] = [
+const SERVED_APIS: [ApiKey; 28] = [
     ApiKey::SaslHandshake,
     ApiKey::ApiVersions,
     ApiKey::CreateTopics,
@@ -54,17 +54,17 @@ const CONTROLLERS: i8 = 2;
 /// The name by which requests from the controller listener are recognized. `None` if the node cannot have one.
 pub(super) fn name(config: &BrokerConfig) -> Option<String> {
     let name = config.controller_listener_name();
-    let is_of_clients = config.listeners.clients.iter().any(|it| it.name == name);
-    (config.cluster.is_some() && !is_of_clients).then_some(name)
+    let is_client_listener = config.listeners.clients.iter().any(|it| it.name == name);
+    (config.cluster.is_some() && !is_client_listener).then_some(name)
 }
 
 /// Whether a request has arrived on this node's controller listener.
-pub(super) fn is_origin(context: &Context, request: &Request) -> bool {
-    context.controller_listener.as_deref() == Some(&*request.connection.listener) && !forward::is_passed_on(request)
+pub(super) fn has_received(context: &Context, request: &Request) -> bool {
+    context.controller_listener.as_deref() == Some(&*request.connection.listener) && !forward::is_forwarded(request)
 }
 
 pub(super) fn serves(api: &ApiSpec) -> bool {
-    SERVED.iter().any(|key| api.is(*key))
+    SERVED_APIS.iter().any(|key| api.is(*key))
 }
 
 /// Lists the running nodes that have the controller role. As in Kafka, that requires Alter on the cluster.
@@ -75,7 +75,7 @@ pub(super) fn describe_cluster(
 ) -> DescribeClusterResponse {
     let access = &context.access;
     if !access.allows(&request.connection, Operation::Alter, ResourceType::Cluster, CLUSTER) {
-        return refused(
+        return error_response(
             ResponseError::ClusterAuthorizationFailed,
             "Cluster authorization failed.",
         );
@@ -84,9 +84,9 @@ pub(super) fn describe_cluster(
         CONTROLLERS => {}
         BROKERS => {
             let message = "This is an endpoint of type CONTROLLER. Use a broker's client listener to list the brokers.";
-            return refused(ResponseError::MismatchedEndpointType, message);
+            return error_response(ResponseError::MismatchedEndpointType, message);
         }
-        _ => return refused(ResponseError::UnsupportedEndpointType, "Unsupported endpoint type."),
+        _ => return error_response(ResponseError::UnsupportedEndpointType, "Unsupported endpoint type."),
     }
     let (node, own) = (&context.node, context.node.meta().node_id);
     let image = node.image();
@@ -112,7 +112,7 @@ pub(super) fn describe_cluster(
         .with_brokers(controllers)
 }
 
-fn refused(error: ResponseError, message: &'static str) -> DescribeClusterResponse {
+fn error_response(error: ResponseError, message: &'static str) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(error.code())
         .with_error_message(Some(StrBytes::from_static_str(message)))

@@ -92,7 +92,7 @@ impl Broker for Context {
     async fn call_self(self: &Arc<Self>, request: &PeerRequest) -> Option<Bytes> {
         let api = Api::new(self.clone());
         let response = api
-            .answer_forwarded(&RequestOrigin::default(), request.frame.clone())
+            .handle_forwarded(&RequestOrigin::default(), request.frame.clone())
             .await;
         Some(response.ok()?.slice(size_of::<i32>()..))
     }

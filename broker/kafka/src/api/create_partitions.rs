@@ -1,4 +1,4 @@
-//! CreatePartitions, versions 0 to 3. As with CreateTopics, what is answered as created takes batches at once.
+//! CreatePartitions, versions 0 to 3. New partitions accept writes as soon as the response is sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,31 +8,31 @@ use kafka_protocol::messages::create_partitions_response::CreatePartitionsTopicR
 use kafka_protocol::messages::{CreatePartitionsRequest, CreatePartitionsResponse};
 use weir_network::connection::{Outcome, Request};
 
-use super::metadata_change::{fail_remaining, late, propose, timeout_of};
-use super::throttle::mutations::paid;
-use super::{Context, answer};
+use super::metadata_change::{expired_error, fail_remaining, propose, timeout_of};
+use super::throttle::mutations::apply_quota;
+use super::{Context, reply};
 use crate::controller::decide::{create_partitions, partitions_result};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreatePartitionsRequest = or_close!(request.decode());
-    if let Some(error) = late(body.timeout_ms) {
+    if let Some(error) = expired_error(body.timeout_ms) {
         let failed = |topic: &CreatePartitionsTopic| partitions_result(&topic.name, Some(error.clone()));
         let results = body.topics.iter().map(failed).collect();
         let response = CreatePartitionsResponse::default().with_results(results);
-        return answer(&request, &response, true);
+        return reply(&request, &response, true);
     }
     let authorizer = context.authorizer(&request);
-    let refused = authorizer.take_refused(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
-    let refused: BTreeMap<_, _> = refused
+    let denied = authorizer.take_denied(&mut body.topics, |authorizer, topic| authorizer.topic(&topic.name));
+    let denied: BTreeMap<_, _> = denied
         .into_iter()
         .map(|(topic, error)| (topic.name, error.code()))
         .collect();
     let change = propose(context, &request, |decide| {
-        paid(context, &request, decide.image, create_partitions(decide, &body))
+        apply_quota(context, &request, decide.image, create_partitions(decide, &body))
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;
+        let (mut response, result) = change.applied(&context.node, timeout_of(body.timeout_ms)).await;
         fail_remaining(&mut response.results, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
@@ -41,12 +41,12 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 .with_name(name)
                 .with_error_code(code)
         };
-        response.results.extend(refused.into_iter().map(result));
+        response.results.extend(denied.into_iter().map(result));
         for topic in &response.results {
             context.limits.named_in(topic.error_message.as_deref());
         }
         let failed = response.results.iter().any(|topic| topic.error_code != 0);
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }
 

@@ -1,7 +1,7 @@
 //! CreateTopics, versions 2 to 7.
 //!
-//! A topic that is answered as created takes batches at once; Kafka answers a moment before. What is not in force when
-//! `timeout_ms` is over is answered with 7, and may still take place.
+//! A new topic accepts writes as soon as the response is sent; Kafka responds slightly before that. A creation that has
+//! not taken effect within `timeout_ms` gets REQUEST_TIMED_OUT, but may still complete.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,40 +14,40 @@ use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
 use super::guard::Authorizer;
-use super::metadata_change::{late, propose, timeout_of};
-use super::throttle::mutations::paid;
-use super::{Context, answer, view_owner};
+use super::metadata_change::{expired_error, propose, timeout_of};
+use super::throttle::mutations::apply_quota;
+use super::{Context, reply, view_owner};
 use crate::controller::decide::{ApiError, create_topics, failed_topic};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: CreateTopicsRequest = or_close!(request.decode());
-    if let Some(error) = late(body.timeout_ms) {
+    if let Some(error) = expired_error(body.timeout_ms) {
         let named = |topic: &CreatableTopic| CreatableTopicResult::default().with_name(topic.name.clone());
         let mut response = CreateTopicsResponse::default().with_topics(body.topics.iter().map(named).collect());
-        fail(&mut response, &error);
-        return answer(&request, &response, true);
+        fail_created(&mut response, &error);
+        return reply(&request, &response, true);
     }
     let authorizer = context.authorizer(&request);
-    let refused = authorizer.take_refused(&mut body.topics, authorize);
+    let refused = authorizer.take_denied(&mut body.topics, authorize);
     body.topics
         .iter_mut()
         .for_each(|topic| view_owner::assign(&request, topic));
     let change = propose(context, &request, |decide| {
         let decision = create_topics(decide, &body, &mut Uuid::new_v4);
-        paid(context, &request, decide.image, decision)
+        apply_quota(context, &request, decide.image, decision)
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;
+        let (mut response, result) = change.applied(&context.node, timeout_of(body.timeout_ms)).await;
         if let Err(error) = result {
-            fail(&mut response, &error);
+            fail_created(&mut response, &error);
         }
-        restrict(context.authorizer(&request), &mut response, refused);
+        apply_authorization(context.authorizer(&request), &mut response, refused);
         for topic in &response.topics {
             context.limits.named_in(topic.error_message.as_deref());
         }
         let failed = response.topics.iter().any(|topic| topic.error_code != 0);
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }
 
@@ -56,17 +56,21 @@ fn authorize(authorizer: Authorizer<'_>, topic: &CreatableTopic) -> Result<(), R
     authorizer.topic(&topic.name)?;
     let definitions = topic.configs.iter().filter(|it| it.name.as_str() == weir_view::SETTING);
     let mut views = definitions.filter_map(|it| weir_view::Definition::parse(it.value.as_deref()?).ok());
-    views.try_for_each(|view| authorizer.as_for(ApiKey::Fetch).topic(&view.source))
+    views.try_for_each(|view| authorizer.as_api(ApiKey::Fetch).topic(&view.source))
 }
 
-/// Tells what a new topic has only to who may see its settings, and adds the topics that were refused, each once.
-fn restrict(
+/// Hides a new topic's settings from callers without DescribeConfigs, and adds one result per denied topic.
+fn apply_authorization(
     authorizer: Authorizer<'_>,
     response: &mut CreateTopicsResponse,
     refused: Vec<(CreatableTopic, ResponseError)>,
 ) {
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
-        if let Err(error) = authorizer.quiet().as_for(ApiKey::DescribeConfigs).topic(&topic.name) {
+        if let Err(error) = authorizer
+            .unaudited()
+            .as_api(ApiKey::DescribeConfigs)
+            .topic(&topic.name)
+        {
             (topic.num_partitions, topic.replication_factor) = (-1, -1);
             (topic.configs, topic.topic_config_error_code) = (Some(Vec::new()), error.code());
         }
@@ -76,8 +80,8 @@ fn restrict(
     response.topics.extend(refused.into_iter().map(denied));
 }
 
-/// Turns what was to be answered as created into an error.
-fn fail(response: &mut CreateTopicsResponse, error: &ApiError) {
+/// Replaces every successful result with `error`.
+fn fail_created(response: &mut CreateTopicsResponse, error: &ApiError) {
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code == 0) {
         *topic = failed_topic(&topic.name, error);
     }

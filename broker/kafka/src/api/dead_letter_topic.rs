@@ -34,14 +34,14 @@ fn must_create(context: &Context, topic: &str) -> Result<bool, Refused> {
     let (config, image) = (context.config.load(), context.node.image());
     let prefix = config.settings().text(PREFIX).unwrap_or_default();
     let opt_in = image.overrides(ResourceType::Topic, topic).get(OPT_IN);
-    let why = if !topic.starts_with(&prefix) {
+    let message = if !topic.starts_with(&prefix) {
         format!("the name of topic {topic} does not begin with {prefix} ({PREFIX})")
     } else if opt_in.is_some_and(|text| text.trim().eq_ignore_ascii_case("false")) {
         format!("topic {topic} has {OPT_IN}=false")
     } else {
         return Ok(image.topic(topic).is_none() && config.settings().bool(AUTO_CREATE));
     };
-    Err(Refused::new(ResponseError::InvalidConfig, why))
+    Err(Refused::new(ResponseError::InvalidConfig, message))
 }
 
 async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
@@ -68,10 +68,10 @@ async fn create(context: &Arc<Context>, topic: &str) -> Result<(), Refused> {
     match ResponseError::try_from_code(result.error_code) {
         None | Some(ResponseError::TopicAlreadyExists) => Ok(()),
         Some(error) => {
-            let why = result.error_message.unwrap_or_default();
+            let message = result.error_message.unwrap_or_default();
             Err(Refused::new(
                 error,
-                format!("cannot create topic {topic}. {}", why.as_str()),
+                format!("cannot create topic {topic}. {}", message.as_str()),
             ))
         }
     }

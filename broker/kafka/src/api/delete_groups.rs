@@ -1,5 +1,5 @@
-//! DeleteGroups, versions 0 to 3. Each coordinator deletes its groups; answered once their tombstones are committed.
-//! A share group goes by itself, after its states.
+//! DeleteGroups, versions 0 to 3. Each coordinator deletes its groups, and the response waits for their tombstones to
+//! commit. Each share group is deleted separately, after its share-partition states.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,17 +13,17 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::delete_groups;
 
 use super::Context;
-use super::group_response::{detached, received};
-use super::response_budget::check_names;
+use super::group_response::{await_result, detached};
+use super::response_budget::check_count;
 use super::share_groups::change_offsets;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = or_close!(delete_groups::decode(&request.body, request.header.api_version));
-    or_close!(check_names(&context.limits, body.groups_names.len()));
+    or_close!(check_count(&context.limits, body.groups_names.len()));
     // Kafka answers each group once (`GroupCoordinatorService.deleteGroups` gathers them in a set).
     let groups: BTreeSet<GroupId> = body.groups_names.into_iter().collect();
     let mut results = Vec::with_capacity(groups.len());
-    let mut of_coordinators: BTreeMap<i32, (Arc<Coordinator>, Vec<GroupId>)> = BTreeMap::new();
+    let mut by_coordinator: BTreeMap<i32, (Arc<Coordinator>, Vec<GroupId>)> = BTreeMap::new();
     let mut share_groups = Vec::new();
     for group_id in groups {
         let allowed = context.authorizer(&request).group(&group_id);
@@ -32,22 +32,22 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 share_groups.push((coordinator, group_id));
             }
             Ok(coordinator) => {
-                let entry = of_coordinators.entry(coordinator.index());
+                let entry = by_coordinator.entry(coordinator.index());
                 entry.or_insert_with(|| (coordinator, Vec::new())).1.push(group_id);
             }
-            Err(error) => results.push(result(group_id, error)),
+            Err(error) => results.push(error_result(group_id, error)),
         }
     }
     let delete = |(coordinator, groups): (Arc<Coordinator>, Vec<GroupId>)| {
         let answer = coordinator.call(|shard, token, now| shard.delete_groups(token, &groups, now));
         (groups, answer)
     };
-    let answers: Vec<_> = of_coordinators.into_values().map(delete).collect();
+    let answers: Vec<_> = by_coordinator.into_values().map(delete).collect();
     let header = detached(&request.header);
     Outcome::later(async move {
         let mut outcomes = Vec::new();
         for (groups, answer) in answers {
-            outcomes.push((groups, received(answer).await));
+            outcomes.push((groups, await_result(answer).await));
         }
         for (coordinator, group_id) in share_groups {
             let outcome = change_offsets::delete_group(coordinator, &group_id).await;
@@ -57,7 +57,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             match outcome {
                 Ok(Response::DeleteGroups(deleted)) => results.extend(deleted),
                 Ok(other) => unreachable!("a DeleteGroups is not answered by {other:?}"),
-                Err(error) => results.extend(groups.into_iter().map(|group_id| result(group_id, error))),
+                Err(error) => results.extend(groups.into_iter().map(|group_id| error_result(group_id, error))),
             }
         }
         let failed = results.iter().any(|result| result.error_code != 0);
@@ -66,7 +66,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-fn result(group_id: GroupId, error: ResponseError) -> DeletableGroupResult {
+fn error_result(group_id: GroupId, error: ResponseError) -> DeletableGroupResult {
     DeletableGroupResult::default()
         .with_group_id(group_id)
         .with_error_code(error.code())

@@ -1,8 +1,8 @@
 //! DeleteRecords, versions 0 to 2 (KIP-107).
 //!
-//! Answered once the new log start offsets are durable: what was deleted does not come back. A partition that is named
-//! more than once is deleted up to the last offset that is given for it, and answered once, as in Kafka. Internal topics
-//! are refused (17), and topics that are only compacted (44).
+//! Responds after the new log start offsets are durable, so deleted records never reappear. For a partition that is
+//! named more than once, the last offset wins and there is one result, as in Kafka. Internal topics get
+//! INVALID_TOPIC_EXCEPTION, and compact-only topics POLICY_VIOLATION.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,29 +18,29 @@ use weir_coordinator::error_codes as errors;
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::timeout_of;
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 
-/// Asks for all records (`DeleteRecordsRequest.HIGH_WATERMARK`).
+/// The offset that deletes all records (`DeleteRecordsRequest.HIGH_WATERMARK`).
 const HIGH_WATERMARK: i64 = -1;
-/// The low watermark of a partition of which nothing was deleted.
+/// The low watermark that accompanies an error.
 const NO_LOW_WATERMARK: i64 = -1;
 /// How long to wait for a flush before the deletion is tried again.
 const FLUSH_WAIT: Duration = Duration::from_millis(2);
 
-/// What became of each partition, as far as it is known.
+/// Each partition's new low watermark or error; `None` while pending.
 type Results = Vec<Option<Result<i64, ResponseError>>>;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DeleteRecordsRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    or_close!(check_names(&context.limits, count));
-    let asked = asked(&body);
-    let mut found = Vec::with_capacity(asked.len());
-    for of_topic in asked.chunk_by(|one, next| one.0 == next.0) {
+    or_close!(check_count(&context.limits, count));
+    let requested = requested_offsets(&body);
+    let mut found = Vec::with_capacity(requested.len());
+    for of_topic in requested.chunk_by(|one, next| one.0 == next.0) {
         let allowed = context.authorizer(&request).topic(&of_topic[0].0);
         for (topic, index, _) in of_topic {
-            found.push(allowed.and_then(|()| find(context, topic, *index)));
+            found.push(allowed.and_then(|()| find_partition(context, topic, *index)));
         }
     }
     let mut results: Results = found
@@ -48,13 +48,13 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .map(|found| found.as_ref().err().map(|error| Err(*error)))
         .collect();
     if results.iter().all(Option::is_some) {
-        return respond(&request, &asked, &results);
+        return respond(&request, &requested, &results);
     }
     let deadline = Instant::now() + timeout_of(body.timeout_ms);
-    // All that was answered before: with acks=1 that comes before the high watermark.
+    // Use the log end to cover every acknowledged record: with acks=1, some may be above the high watermark.
     let offsets: Vec<i64> = found
         .iter()
-        .zip(&asked)
+        .zip(&requested)
         .map(|(found, (_, _, offset))| match found {
             Ok(partition) if *offset == HIGH_WATERMARK => partition.reader().end_offset(),
             _ => *offset,
@@ -63,50 +63,50 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         loop {
-            let open: Vec<usize> = (0..asked.len()).filter(|place| results[*place].is_none()).collect();
-            let targets: Vec<_> = open
+            let pending: Vec<usize> = (0..requested.len()).filter(|slot| results[*slot].is_none()).collect();
+            let targets: Vec<_> = pending
                 .iter()
-                .filter_map(|place| Some((found[*place].as_ref().ok()?.clone(), offsets[*place])))
+                .filter_map(|slot| Some((found[*slot].as_ref().ok()?.clone(), offsets[*slot])))
                 .collect();
             let node = context.node.clone();
             let Ok(deleted) = tokio::task::spawn_blocking(move || node.delete_records(&targets)).await else {
                 return Outcome::Close("the DeleteRecords request was aborted".into());
             };
-            let is_over = Instant::now() >= deadline;
-            for (place, deleted) in open.into_iter().zip(deleted) {
-                results[place] = match deleted {
+            let timed_out = Instant::now() >= deadline;
+            for (slot, deleted) in pending.into_iter().zip(deleted) {
+                results[slot] = match deleted {
                     Ok(low_watermark) => Some(Ok(low_watermark)),
-                    Err(DeleteRecordsError::NotSynced) if !is_over => None,
-                    Err(error) => Some(Err(code(&error))),
+                    Err(DeleteRecordsError::NotSynced) if !timed_out => None,
+                    Err(error) => Some(Err(response_error(&error))),
                 };
             }
             if results.iter().all(Option::is_some) {
-                return respond(&request, &asked, &results);
+                return respond(&request, &requested, &results);
             }
             sleep(FLUSH_WAIT).await;
         }
     })
 }
 
-/// Each partition that is named, where it is named first, with the offset that is given last.
-fn asked(body: &DeleteRecordsRequest) -> Vec<(TopicName, i32, i64)> {
-    let mut asked: Vec<(TopicName, i32, i64)> = Vec::new();
-    let mut places = BTreeMap::new();
+/// The distinct partitions in order of first occurrence, each with its last requested offset.
+fn requested_offsets(body: &DeleteRecordsRequest) -> Vec<(TopicName, i32, i64)> {
+    let mut requested_offsets: Vec<(TopicName, i32, i64)> = Vec::new();
+    let mut slots = BTreeMap::new();
     for topic in &body.topics {
         for partition in &topic.partitions {
-            let place = *places
+            let slot = *slots
                 .entry((topic.name.as_str(), partition.partition_index))
                 .or_insert_with(|| {
-                    asked.push((topic.name.clone(), partition.partition_index, partition.offset));
-                    asked.len() - 1
+                    requested_offsets.push((topic.name.clone(), partition.partition_index, partition.offset));
+                    requested_offsets.len() - 1
                 });
-            asked[place].2 = partition.offset;
+            requested_offsets[slot].2 = partition.offset;
         }
     }
-    asked
+    requested_offsets
 }
 
-fn find(context: &Context, topic: &str, index: i32) -> Result<Arc<Partition>, ResponseError> {
+fn find_partition(context: &Context, topic: &str, index: i32) -> Result<Arc<Partition>, ResponseError> {
     let image = context.node.image();
     let exists = image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
     if !exists {
@@ -129,7 +129,7 @@ fn find(context: &Context, topic: &str, index: i32) -> Result<Arc<Partition>, Re
     Ok(partition)
 }
 
-fn code(error: &DeleteRecordsError) -> ResponseError {
+fn response_error(error: &DeleteRecordsError) -> ResponseError {
     match error {
         DeleteRecordsError::NotLeader => ResponseError::NotLeaderOrFollower,
         DeleteRecordsError::Log(error) => errors::of_log(error),
@@ -138,12 +138,12 @@ fn code(error: &DeleteRecordsError) -> ResponseError {
     }
 }
 
-fn respond(request: &Request, asked: &[(TopicName, i32, i64)], results: &Results) -> Outcome {
+fn respond(request: &Request, requested: &[(TopicName, i32, i64)], results: &Results) -> Outcome {
     let mut topics: Vec<DeleteRecordsTopicResult> = Vec::new();
-    let mut places: BTreeMap<&str, usize> = BTreeMap::new();
+    let mut slots: BTreeMap<&str, usize> = BTreeMap::new();
     let mut failed = false;
-    for ((name, index, _), result) in asked.iter().zip(results) {
-        let place = *places.entry(name.as_str()).or_insert_with(|| {
+    for ((name, index, _), result) in requested.iter().zip(results) {
+        let slot = *slots.entry(name.as_str()).or_insert_with(|| {
             topics.push(DeleteRecordsTopicResult::default().with_name(name.clone()));
             topics.len() - 1
         });
@@ -153,14 +153,14 @@ fn respond(request: &Request, asked: &[(TopicName, i32, i64)], results: &Results
             None => (NO_LOW_WATERMARK, ResponseError::RequestTimedOut.code()),
         };
         failed |= error_code != 0;
-        topics[place].partitions.push(
+        topics[slot].partitions.push(
             DeleteRecordsPartitionResult::default()
                 .with_partition_index(*index)
                 .with_low_watermark(low_watermark)
                 .with_error_code(error_code),
         );
     }
-    answer(request, &DeleteRecordsResponse::default().with_topics(topics), failed)
+    reply(request, &DeleteRecordsResponse::default().with_topics(topics), failed)
 }
 
 #[cfg(test)]

@@ -9,52 +9,49 @@ use node::metadata::image::Image;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::guard::{Authorizer, words};
-use super::metadata_change::{fail_remaining, late, propose, timeout_of};
-use super::throttle::mutations::paid;
-use super::{Context, answer};
+use super::guard::{Authorizer, denial_message};
+use super::metadata_change::{expired_error, fail_remaining, propose, timeout_of};
+use super::throttle::mutations::apply_quota;
+use super::{Context, reply};
 use crate::controller::decide::{delete_topics, fail_deletions};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: DeleteTopicsRequest = or_close!(request.decode());
     let version = request.header.api_version;
-    if let Some(error) = late(body.timeout_ms) {
+    if let Some(error) = expired_error(body.timeout_ms) {
         let response = fail_deletions(&body, &error);
-        return answer(&request, &response, true);
+        return reply(&request, &response, true);
     }
     let change = propose(context, &request, |decide| {
-        // By the image that decides: another may not know yet what a name or an id stands for.
-        let refused = match decide.settings.delete_topic_enable {
-            true => take_refused(context.authorizer(&request), decide.image, &mut body),
+        // Authorize against the image that the decision uses: an older image may not know a name or id yet.
+        let denied = match decide.settings.delete_topic_enable {
+            true => take_denied(context.authorizer(&request), decide.image, &mut body),
             false => Vec::new(),
         };
-        let mut decision = paid(context, &request, decide.image, delete_topics(decide, &body, version));
-        decision.response.responses.extend(refused);
+        let mut decision = apply_quota(context, &request, decide.image, delete_topics(decide, &body, version));
+        decision.response.responses.extend(denied);
         decision
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, timeout_of(body.timeout_ms)).await;
+        let (mut response, result) = change.applied(&context.node, timeout_of(body.timeout_ms)).await;
         let failed = fail_remaining(&mut response.responses, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }
 
-/// Takes out and answers the topics that may not be deleted. Whether one is there, and the name of an id, is told to who may describe it.
-fn take_refused(
-    authorizer: Authorizer<'_>,
-    image: &Image,
-    body: &mut DeleteTopicsRequest,
-) -> Vec<DeletableTopicResult> {
-    let is_seen = |name: &str| authorizer.quiet().as_for(ApiKey::Metadata).topic(name).is_ok();
+/// Removes the topics that the caller may not delete, and returns their results. Only a caller with Describe learns
+/// whether a topic exists, or which name an id has.
+fn take_denied(authorizer: Authorizer<'_>, image: &Image, body: &mut DeleteTopicsRequest) -> Vec<DeletableTopicResult> {
+    let is_visible = |name: &str| authorizer.unaudited().as_api(ApiKey::Metadata).topic(name).is_ok();
     let by_name = |authorizer: Authorizer<'_>, name: &TopicName| match image.topic(name) {
-        None if is_seen(name) => Ok(()),
+        None if is_visible(name) => Ok(()),
         _ => authorizer.topic(name),
     };
-    let named = authorizer.take_refused(&mut body.topic_names, by_name);
-    let others = authorizer.take_refused(&mut body.topics, |authorizer, topic| match &topic.name {
+    let named = authorizer.take_denied(&mut body.topic_names, by_name);
+    let others = authorizer.take_denied(&mut body.topics, |authorizer, topic| match &topic.name {
         Some(name) => by_name(authorizer, name),
         None => image
             .topic_by_id(topic.topic_id)
@@ -66,14 +63,14 @@ fn take_refused(
     let others = others
         .into_iter()
         .map(|(topic, error)| ((topic.name, topic.topic_id), error));
-    let refused: BTreeMap<_, _> = named.chain(others).collect();
-    let results = refused.into_iter().map(|((name, id), error)| {
-        let known = image.topic_by_id(id).filter(|known| is_seen(&known.name));
+    let denied: BTreeMap<_, _> = named.chain(others).collect();
+    let results = denied.into_iter().map(|((name, id), error)| {
+        let known = image.topic_by_id(id).filter(|known| is_visible(&known.name));
         DeletableTopicResult::default()
             .with_name(name.or(known.map(|known| TopicName(known.name.to_string().into()))))
             .with_topic_id(id)
             .with_error_code(error.code())
-            .with_error_message(Some(words(error)))
+            .with_error_message(Some(denial_message(error)))
     });
     results.collect()
 }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use kafka_protocol::messages::DescribeClusterRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer, cluster_view, controller_listener};
+use super::{Context, cluster_view, controller_listener, reply};
 use crate::controller::describe::describe_cluster;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeClusterRequest = or_close!(request.decode());
-    let mut response = match controller_listener::is_origin(context, &request) {
+    let mut response = match controller_listener::has_received(context, &request) {
         true => controller_listener::describe_cluster(context, &request, &body),
         false => cluster_view::describe(context, &request, |view| describe_cluster(view, &body)),
     };
     if body.include_cluster_authorized_operations && response.error_code == 0 {
         response.cluster_authorized_operations = context.authorizer(&request).cluster_operations();
     }
-    answer(&request, &response, response.error_code != 0)
+    reply(&request, &response, response.error_code != 0)
 }
 
 #[cfg(test)]

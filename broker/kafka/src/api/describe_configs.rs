@@ -1,7 +1,8 @@
 //! DescribeConfigs, versions 1 to 4.
 //!
-//! Topics, this broker, all brokers (the empty name), groups, subscriptions to client metrics, links, and the broker's loggers.
-//! Errors as in Kafka's `ConfigHelper`: a topic that does not exist is 3, another broker 42.
+//! Describes topics, this broker, the cluster-wide broker defaults (the empty name), groups, client metrics
+//! subscriptions, links and broker loggers. As in Kafka's `ConfigHelper`, a missing topic gets
+//! UNKNOWN_TOPIC_OR_PARTITION and another broker's id gets INVALID_REQUEST.
 //!
 //! Clients cannot reach a controller-only node, so a broker adds that node's part of a link's report to its own.
 
@@ -29,15 +30,15 @@ use weir_network::connection::{Outcome, Request};
 use weir_network::peers::{Forwarded, RequestOrigin};
 use weir_wire::{BodyWriter, EncodeError, Response};
 
-use super::guard::words;
-use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
+use super::guard::denial_message;
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
 use super::{Context, forward};
 use crate::controller::decide::ApiError;
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::Level;
 
-/// So many resources are described on the connection's task; more take long.
-const AT_ONCE: usize = 4;
+/// Larger requests take too long for the connection's task.
+const MAX_INLINE_RESOURCES: usize = 4;
 
 /// The first version with compact types.
 const FIRST_FLEXIBLE: i16 = 4;
@@ -49,16 +50,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeConfigsRequest = or_close!(request.decode());
     let keys = |resource: &DescribeConfigsResource| resource.configuration_keys.as_ref().map_or(0, Vec::len);
     let count = body.resources.iter().map(|resource| 1 + keys(resource)).sum();
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     if !body.resources.iter().any(|it| is_link(it.resource_type))
-        || forward::is_passed_on(&request)
+        || forward::is_forwarded(&request)
         || !has_dedicated_controller(context)
     {
         return respond(context, request, body, Vec::new());
     }
     let context = context.clone();
     Outcome::later(async move {
-        let relayed = ask_controller(&context, &request).await.unwrap_or_default();
+        let relayed = links_from_controller(&context, &request).await.unwrap_or_default();
         respond(&context, request, body, relayed)
     })
 }
@@ -74,10 +75,10 @@ fn has_dedicated_controller(context: &Context) -> bool {
 }
 
 /// The links in the controller's response to the same request. `None` if it does not respond, or is this node.
-async fn ask_controller(context: &Context, request: &Request) -> Option<Vec<DescribeConfigsResult>> {
-    let cluster = context.controlled_by_other()?;
+async fn links_from_controller(context: &Context, request: &Request) -> Option<Vec<DescribeConfigsResult>> {
+    let cluster = context.remote_controller()?;
     let origin = RequestOrigin::on(&request.connection);
-    let Forwarded::Answered(frame) = cluster.forward(origin, forward::frame(request)).await else {
+    let Forwarded::Answered(frame) = cluster.forward(origin, forward::encode_frame(request)).await else {
         return None;
     };
     let (mut bytes, version) = (frame.get(size_of::<i32>()..)?, request.header.api_version);
@@ -94,7 +95,7 @@ fn respond(
     body: DescribeConfigsRequest,
     relayed: Vec<DescribeConfigsResult>,
 ) -> Outcome {
-    if body.resources.len() <= AT_ONCE {
+    if body.resources.len() <= MAX_INLINE_RESOURCES {
         return encode(context, &request, &body, &relayed).into();
     }
     let context = context.clone();
@@ -115,30 +116,29 @@ fn encode(
     out.fields().length(body.resources.len());
     let mut failed = false;
     for resource in &body.resources {
-        let entries = if budget.is_spent() {
+        let entries = if budget.is_exhausted() {
             Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE))
         } else if let Err(error) = context
             .authorizer(request)
-            .configured(resource.resource_type, &resource.resource_name)
+            .config_resource(resource.resource_type, &resource.resource_name)
         {
-            Err(ApiError::new(error, words(error).to_string()))
+            Err(ApiError::new(error, denial_message(error).to_string()))
         } else {
             describe(context, &config, &image, resource, relayed)
         };
         failed |= entries.is_err();
         let result = match entries {
-            Ok(entries) => described(resource, entries, body),
-            Err(error) => of_resource(resource)
+            Ok(entries) => filtered_result(resource, entries, body),
+            Err(error) => empty_result(resource)
                 .with_error_code(error.code())
                 .with_error_message(error.text()),
         };
-        budget.take(out.item(&result)?);
+        budget.consume(out.item(&result)?);
     }
     out.fields().no_tagged_fields();
     Ok(out.finish()?.failed(failed))
 }
 
-/// The properties of a resource.
 fn describe(
     context: &Context,
     config: &BrokerConfig,
@@ -149,7 +149,7 @@ fn describe(
     let name = resource.resource_name.as_str();
     if resource.resource_type == BROKER_LOGGER {
         check_broker(config, name)?;
-        return Ok(context.loggers.levels().into_iter().map(logger).collect());
+        return Ok(context.loggers.levels().into_iter().map(logger_entry).collect());
     }
     let Some(kind) = ResourceType::from_code(resource.resource_type) else {
         return Err(ApiError::invalid_request(format!(
@@ -186,10 +186,10 @@ fn describe(
         ResourceType::ClientMetrics => describe_client_metrics(overrides),
         ResourceType::Link => return Ok(describe_link(context, name, overrides, relayed)),
     };
-    Ok(entries.into_iter().map(result_of).collect())
+    Ok(entries.into_iter().map(config_entry).collect())
 }
 
-/// What is set on it, without secrets, and what this node reports.
+/// The link's settings, with secrets hidden, followed by this node's status report.
 fn describe_link(
     context: &Context,
     link: &str,
@@ -225,7 +225,7 @@ fn check_broker(config: &BrokerConfig, name: &str) -> Result<(), ApiError> {
     }
 }
 
-fn result_of(entry: ConfigEntry) -> DescribeConfigsResourceResult {
+fn config_entry(entry: ConfigEntry) -> DescribeConfigsResourceResult {
     let text = StrBytes::from_string;
     let synonyms = entry.synonyms.into_iter().map(|synonym| {
         DescribeConfigsSynonym::default()
@@ -244,17 +244,17 @@ fn result_of(entry: ConfigEntry) -> DescribeConfigsResourceResult {
         .with_documentation(Some(text(entry.documentation)))
 }
 
-fn logger((name, level): (String, Level)) -> DescribeConfigsResourceResult {
+fn logger_entry((name, level): (String, Level)) -> DescribeConfigsResourceResult {
     DescribeConfigsResourceResult::default()
         .with_name(StrBytes::from_string(name))
         .with_value(Some(StrBytes::from_static_str(level.name())))
         .with_config_source(LOGGER_SOURCE)
-        // Kafka has no words on loggers, and sends them whether it is asked for some or not.
+        // Kafka always sends empty documentation for loggers, even if none was requested.
         .with_documentation(Some(StrBytes::default()))
 }
 
-/// The answer, as much of it as was asked for.
-fn described(
+/// Keeps only the keys, synonyms and documentation that the request asks for.
+fn filtered_result(
     resource: &DescribeConfigsResource,
     mut entries: Vec<DescribeConfigsResourceResult>,
     request: &DescribeConfigsRequest,
@@ -271,13 +271,13 @@ fn described(
             entry.documentation = None;
         }
     }
-    // Where all is well Kafka sends an empty message.
-    of_resource(resource)
+    // On success Kafka sends an empty message, not null.
+    empty_result(resource)
         .with_error_message(Some(StrBytes::default()))
         .with_configs(entries)
 }
 
-fn of_resource(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
+fn empty_result(resource: &DescribeConfigsResource) -> DescribeConfigsResult {
     DescribeConfigsResult::default()
         .with_error_message(Some(StrBytes::new()))
         .with_resource_type(resource.resource_type)

@@ -15,9 +15,9 @@ use super::group_descriptions::describe_each;
 use super::group_response::encode;
 use super::response_budget::encoded_len;
 
-/// The version from which on the operations on a group can be asked for.
+/// The first version that can request authorized operations.
 const AUTHORIZED_OPERATIONS_VERSION: i16 = 3;
-/// The version from which on an error has words.
+/// The first version with an error message.
 const ERROR_MESSAGE_VERSION: i16 = 6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {

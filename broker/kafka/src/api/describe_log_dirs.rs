@@ -1,10 +1,11 @@
-//! DescribeLogDirs, versions 1 to 5 (KIP-113, KIP-827): each data directory, with the size of each partition's
-//! segments. A partition that is not here is left out, as in Kafka; so is the metadata log, which is no topic.
+//! DescribeLogDirs, versions 1 to 5 (KIP-113, KIP-827): each log directory, with the size of its partitions. As in
+//! Kafka, partitions without a local replica are omitted. So is the metadata log, which is not a topic.
 //!
-//! A partition that is out of service says why, in a tagged field of our own ([`node::trouble`]); the first directory has
-//! that field for the metadata log. Unlike Kafka's, a directory that is offline lists its partitions. The lag of a copy is counted in
-//! whole segments. A tie-breaker is listed only while it leads, or if the request has [`TIE_BREAKER_TAG`].
-//! Other tagged fields of the first directory list the tables that cannot be loaded ([`TABLES_TAG`]) and stalled work ([`STALLS_TAG`]).
+//! An offline partition reports the cause in a Weir-specific tagged field ([`node::trouble`]); the first directory has
+//! that field for the metadata log. Unlike in Kafka, an offline directory lists its partitions. The lag of a future
+//! replica is counted in whole segments. A tie-breaker is listed only while it leads, or if the request has
+//! [`TIE_BREAKER_TAG`]. Other tagged fields of the first directory list the tables that cannot be loaded
+//! ([`TABLES_TAG`]) and stalled work ([`STALLS_TAG`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,29 +27,29 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::describe_log_dirs;
 
 use super::Context;
-use super::response_budget::check_names;
+use super::response_budget::check_count;
 
 const LOG_TARGET: &str = "broker::api::describe_log_dirs";
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = or_close!(describe_log_dirs::decode(&request.body, request.header.api_version));
-    // Whoever asks may do so because the disk does not answer.
+    // Run off the connection's task: the caller may be investigating a stalled disk.
     let context = context.clone();
-    Outcome::large(move || answer(&context, &request, &body))
+    Outcome::large(move || respond(&context, &request, &body))
 }
 
-fn answer(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -> Outcome {
+fn respond(context: &Context, request: &Request, body: &DescribeLogDirsRequest) -> Outcome {
     let named = body.topics.iter().flatten().map(|it| 1 + it.partitions.len()).sum();
-    or_close!(check_names(&context.limits, named));
-    let mut asked: Option<BTreeMap<&str, BTreeSet<i32>>> = body.topics.as_ref().map(|_| BTreeMap::new());
+    or_close!(check_count(&context.limits, named));
+    let mut filter: Option<BTreeMap<&str, BTreeSet<i32>>> = body.topics.as_ref().map(|_| BTreeMap::new());
     for topic in body.topics.iter().flatten() {
-        let partitions = asked.get_or_insert_default().entry(topic.topic.as_str()).or_default();
+        let partitions = filter.get_or_insert_default().entry(topic.topic.as_str()).or_default();
         partitions.extend(&topic.partitions);
     }
 
     let node = &context.node;
     let with_tie_breakers = body.unknown_tagged_fields.contains_key(&TIE_BREAKER_TAG);
-    let mut topics = contents(node, asked.as_ref(), with_tie_breakers);
+    let mut topics = partitions_by_dir(node, filter.as_ref(), with_tie_breakers);
     let describe = |dir: &Arc<LogDir>| describe(node, dir, topics.remove(&Arc::as_ptr(dir)).unwrap_or_default());
     let mut results: Vec<_> = node.log_dirs().iter().map(describe).collect();
     let problems = context
@@ -100,9 +101,9 @@ fn table_problems(tables: &Tables) -> Vec<TableProblem> {
 }
 
 /// The partitions in a directory, by the names of their topics.
-type Content = BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>;
+type DirContents = BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>;
 
-fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResult {
+fn describe(node: &Node, dir: &LogDir, content: DirContents) -> DescribeLogDirsResult {
     let path = StrBytes::from_string(dir.whole_path().display().to_string());
     let result = DescribeLogDirsResult::default().with_log_dir(path);
     let topics = content.into_iter().map(|(name, partitions)| {
@@ -119,77 +120,74 @@ fn describe(node: &Node, dir: &LogDir, content: Content) -> DescribeLogDirsResul
             return result.with_error_code(failed);
         }
     };
-    let mut tagged_dir = tagged(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
+    let mut tagged_dir = fault_fields(node.metadata_trouble().filter(|_| dir.is_first()).as_ref());
     tagged_dir.extend(node.meta().place.map(|_| (client::admin::NODE_TAG, Bytes::new())));
     tagged_dir.extend(tagged_strays(space.strays));
     result
         .with_unknown_tagged_fields(tagged_dir)
         .with_topics(topics.collect())
-        .with_total_bytes(bytes(space.total))
-        .with_usable_bytes(bytes(space.free))
+        .with_total_bytes(saturating_i64(space.total))
+        .with_usable_bytes(saturating_i64(space.free))
 }
 
-fn bytes(bytes: u64) -> i64 {
-    i64::try_from(bytes).unwrap_or(i64::MAX)
+fn saturating_i64(saturating_i64: u64) -> i64 {
+    i64::try_from(saturating_i64).unwrap_or(i64::MAX)
 }
 
-/// What is asked for of each directory.
-fn contents(
+/// The requested partitions, grouped by directory.
+fn partitions_by_dir(
     node: &Node,
-    asked: Option<&BTreeMap<&str, BTreeSet<i32>>>,
+    filter: Option<&BTreeMap<&str, BTreeSet<i32>>>,
     with_tie_breakers: bool,
-) -> BTreeMap<*const LogDir, Content> {
-    let is_asked =
-        |topic: &str, index| asked.is_none_or(|asked| asked.get(topic).is_some_and(|it| it.contains(&index)));
+) -> BTreeMap<*const LogDir, DirContents> {
+    let is_requested =
+        |topic: &str, index| filter.is_none_or(|filter| filter.get(topic).is_some_and(|it| it.contains(&index)));
     let image = node.image();
     let is_listed = |group| with_tie_breakers || !image.is_unlisted(group, node.meta().node_id);
-    let mut all: BTreeMap<_, Content> = BTreeMap::new();
-    let mut add = |dir: &Arc<LogDir>, topic: &Arc<str>, told| {
+    let mut all: BTreeMap<_, DirContents> = BTreeMap::new();
+    let mut add = |dir: &Arc<LogDir>, topic: &Arc<str>, entry| {
         let content = all.entry(Arc::as_ptr(dir)).or_default();
-        content.entry(topic.clone()).or_default().push(told);
+        content.entry(topic.clone()).or_default().push(entry);
     };
-    // In this order: a move that ends in between is not told as one that was given up.
+    // Read the moves first, so that a move that completes in between does not appear cancelled.
     let (moves, local) = (node.moves(), node.topics().load_full());
     let listed = local
         .partitions()
         .filter(|it| is_listed(it.id) || it.leader_epoch().is_some());
-    for partition in listed.filter(|it| is_asked(&it.topic, it.id.partition)) {
+    for partition in listed.filter(|it| is_requested(&it.topic, it.id.partition)) {
         let reader = partition.reader();
-        let told = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
-        let here = told()
-            .with_partition_size(bytes(reader.size()))
+        let entry = || DescribeLogDirsPartition::default().with_partition_index(partition.id.partition);
+        let here = entry()
+            .with_partition_size(saturating_i64(reader.size()))
             .with_offset_lag((reader.high_watermark().offset - reader.end_offset()).max(0))
-            .with_unknown_tagged_fields(tagged(partition.trouble().as_ref()));
+            .with_unknown_tagged_fields(fault_fields(partition.trouble().as_ref()));
         add(partition.dir(), &partition.topic, here);
         if let Some(moving) = moves
             .get(&partition.id)
             .filter(|it| !Arc::ptr_eq(&it.to, partition.dir()))
         {
-            let future = told()
-                .with_partition_size(bytes(moving.bytes))
+            let future = entry()
+                .with_partition_size(saturating_i64(moving.bytes))
                 .with_offset_lag((reader.end_offset() - moving.offset.max(reader.start_offset())).max(0))
                 .with_is_future_key(true);
             add(&moving.to, &partition.topic, future);
         }
     }
-    // Those that could never be opened yet have no size, and a reason.
-    for (topic, index, trouble) in node.missing_partitions() {
+    // Partitions that have never been opened report the cause instead of a size.
+    for (topic, index, cause) in node.missing_partitions() {
         let group = image.topic(&topic).map(|it| GroupId::new(it.id, index));
-        if is_asked(&topic, index) && group.is_none_or(is_listed) {
-            let told = DescribeLogDirsPartition::default()
+        if is_requested(&topic, index) && group.is_none_or(is_listed) {
+            let entry = DescribeLogDirsPartition::default()
                 .with_partition_index(index)
-                .with_unknown_tagged_fields(tagged(Some(&trouble)));
-            add(&node.log_dirs()[0], &topic, told);
+                .with_unknown_tagged_fields(fault_fields(Some(&cause)));
+            add(&node.log_dirs()[0], &topic, entry);
         }
     }
     all
 }
 
-fn tagged(trouble: Option<&PartitionFault>) -> BTreeMap<i32, Bytes> {
-    trouble
-        .map(|trouble| (fault::TAG, trouble.tagged()))
-        .into_iter()
-        .collect()
+fn fault_fields(cause: Option<&PartitionFault>) -> BTreeMap<i32, Bytes> {
+    cause.map(|cause| (fault::TAG, cause.tagged())).into_iter().collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! DescribeProducers, version 0 (KIP-664): the idempotent producers that a partition remembers, ordered by id.
 //!
-//! Deviation: the last timestamp is when the last batch was appended; Kafka tells its largest record timestamp.
+//! Deviation: the last timestamp is the last batch's append time; Kafka reports its largest record timestamp.
 
 use std::sync::Arc;
 
@@ -13,9 +13,9 @@ use node::metadata::topic_name::validate_topic_name;
 use storage::producer_state::ProducerStates;
 use weir_network::connection::{Outcome, Request};
 
-use super::guard::words;
-use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
-use super::{Context, answer};
+use super::guard::denial_message;
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
+use super::{Context, reply};
 use crate::controller::decide::ApiError;
 
 /// No transaction is open.
@@ -24,14 +24,14 @@ const NO_OFFSET: i64 = -1;
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeProducersRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum();
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     let mut budget = ResponseBudget::new(&context.limits);
     let topics = body.topics.iter().map(|topic| {
         let error = check_topic(context, &request, &topic.name).err();
         let partitions = topic.partition_indexes.iter().map(|&index| {
             let found = match &error {
                 Some(error) => Err(error.clone()),
-                None if budget.is_spent() => Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned())),
+                None if budget.is_exhausted() => Err(ApiError::new(TOO_LARGE, TOO_LARGE_MESSAGE.to_owned())),
                 None => producers(context, &topic.name, index),
             };
             let partition = PartitionResponse::default()
@@ -39,7 +39,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 .with_error_message(None);
             match found {
                 Ok(producers) => {
-                    budget.take(producers.len() * 2 * size_of::<ProducerState>());
+                    budget.consume(producers.len() * 2 * size_of::<ProducerState>());
                     partition.with_active_producers(producers)
                 }
                 Err(error) => partition.with_error_code(error.code()).with_error_message(error.text()),
@@ -52,7 +52,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let response = DescribeProducersResponse::default().with_topics(topics.collect());
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let failed = partitions.any(|partition| partition.error_code != 0);
-    answer(&request, &response, failed)
+    reply(&request, &response, failed)
 }
 
 fn check_topic(context: &Context, request: &Request, topic: &str) -> Result<(), ApiError> {
@@ -61,7 +61,7 @@ fn check_topic(context: &Context, request: &Request, topic: &str) -> Result<(), 
     context
         .authorizer(request)
         .topic(topic)
-        .map_err(|error| ApiError::new(error, words(error).to_string()))?;
+        .map_err(|error| ApiError::new(error, denial_message(error).to_string()))?;
     match context.node.image().topic(topic) {
         Some(_) => Ok(()),
         None => Err(Refusal::no_topic(topic).into()),
@@ -72,21 +72,21 @@ fn producers(context: &Context, topic: &str, index: i32) -> Result<Vec<ProducerS
     let image = context.node.image();
     let exists = image.topic(topic).is_some_and(|topic| topic.partition(index).is_some());
     if !exists {
-        return Err(ApiError::bare(ResponseError::UnknownTopicOrPartition));
+        return Err(ApiError::code_only(ResponseError::UnknownTopicOrPartition));
     }
     let locator = context.node.locator();
     let partition = locator.find(TopicKey::Name(topic), index).here();
-    let partition = partition.ok_or_else(|| ApiError::bare(ResponseError::NotLeaderOrFollower))?;
+    let partition = partition.ok_or_else(|| ApiError::code_only(ResponseError::NotLeaderOrFollower))?;
     if partition.dir().is_blocked() || partition.out_of_service().is_some() {
-        return Err(ApiError::bare(ResponseError::KafkaStorageError));
+        return Err(ApiError::code_only(ResponseError::KafkaStorageError));
     }
     partition
-        .with_producers(described)
-        .ok_or_else(|| ApiError::bare(ResponseError::NotLeaderOrFollower))
+        .with_producers(to_wire_states)
+        .ok_or_else(|| ApiError::code_only(ResponseError::NotLeaderOrFollower))
 }
 
-fn described(producers: &ProducerStates) -> Vec<ProducerState> {
-    let described = producers.iter().map(|(id, entry)| {
+fn to_wire_states(producers: &ProducerStates) -> Vec<ProducerState> {
+    let to_wire_states = producers.iter().map(|(id, entry)| {
         ProducerState::default()
             .with_producer_id(ProducerId(id))
             .with_producer_epoch(i32::from(entry.epoch()))
@@ -95,7 +95,7 @@ fn described(producers: &ProducerStates) -> Vec<ProducerState> {
             .with_coordinator_epoch(entry.coordinator_epoch())
             .with_current_txn_start_offset(entry.transaction_first_offset().unwrap_or(NO_OFFSET))
     });
-    described.collect()
+    to_wire_states.collect()
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! DescribeQuorum, versions 0 to 2 (KIP-595): the Raft group of the metadata, as this node sees it.
 //!
-//! A request that asks for anything but the metadata's one partition is told that nothing it names is here, as in Kafka.
-//! A voter's address is that of the client's listener or, if the voter has no such listener, that of its controller listener.
+//! If a request names anything but the single metadata partition, every partition gets UNKNOWN_TOPIC_OR_PARTITION, as
+//! in Kafka. A voter's address is that of the client's listener or, if the voter has no such listener, that of its
+//! controller listener.
 
 use std::sync::Arc;
 
@@ -15,13 +16,13 @@ use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 use weir_network::peers::PEER_LISTENER;
 
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeQuorumRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     let is_metadata = matches!(
         body.topics.as_slice(),
         [topic] if *topic.topic_name == *METADATA_TOPIC && matches!(topic.partitions.as_slice(), [one] if one.partition_index == 0)
@@ -29,7 +30,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let response = if is_metadata {
         describe(context, &request.connection.listener)
     } else {
-        nothing_of(&body)
+        reject_all(&body)
     };
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let failed = partitions.any(|partition| partition.error_code != 0);
@@ -40,16 +41,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let members = partitions.flat_map(|it| it.current_voters.iter_mut().chain(&mut it.observers));
         members.for_each(|member| member.replica_directory_id = Uuid::nil());
     }
-    answer(&request, &response, failed)
+    reply(&request, &response, failed)
 }
 
-/// From this version on there are messages, the addresses of the voters, and the ids of their directories.
+/// The first version with error messages, voter addresses and directory ids.
 const NODES_VERSION: i16 = 2;
 
 fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
     let partition = context.node.metadata_partition();
     let Some(epoch) = partition.leader_epoch() else {
-        let data = refused(
+        let data = partition_error(
             0,
             ResponseError::NotLeaderOrFollower,
             "This node is not the leader of the metadata quorum.",
@@ -95,18 +96,18 @@ fn describe(context: &Context, listener: &str) -> DescribeQuorumResponse {
     response(vec![topic(TopicName(METADATA_TOPIC.into()), vec![data])]).with_nodes(nodes.collect())
 }
 
-fn nothing_of(body: &DescribeQuorumRequest) -> DescribeQuorumResponse {
+fn reject_all(body: &DescribeQuorumRequest) -> DescribeQuorumResponse {
     let error = ResponseError::UnknownTopicOrPartition;
-    let topics = body.topics.iter().map(|asked| {
-        let partitions = asked.partitions.iter();
-        let refused = partitions.map(|asked| {
-            refused(
-                asked.partition_index,
+    let topics = body.topics.iter().map(|requested| {
+        let partitions = requested.partitions.iter();
+        let errors = partitions.map(|requested| {
+            partition_error(
+                requested.partition_index,
                 error,
                 "Not the metadata partition: this server does not host this topic-partition.",
             )
         });
-        topic(asked.topic_name.clone(), refused.collect())
+        topic(requested.topic_name.clone(), errors.collect())
     });
     response(topics.collect())
 }
@@ -119,7 +120,7 @@ fn topic(name: TopicName, partitions: Vec<PartitionData>) -> TopicData {
     TopicData::default().with_topic_name(name).with_partitions(partitions)
 }
 
-fn refused(index: i32, error: ResponseError, message: &'static str) -> PartitionData {
+fn partition_error(index: i32, error: ResponseError, message: &'static str) -> PartitionData {
     PartitionData::default()
         .with_partition_index(index)
         .with_leader_epoch(0)

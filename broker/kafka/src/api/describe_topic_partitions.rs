@@ -9,20 +9,20 @@ use kafka_protocol::protocol::StrBytes;
 use security::acl::ResourceType;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer, cluster_view};
+use super::{Context, cluster_view, reply};
 use crate::controller::describe::describe_some_topic_partitions;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeTopicPartitionsRequest = or_close!(request.decode());
     let limit = context.config.load().network.max_request_partition_size_limit;
     let limit = i32::try_from(limit).unwrap_or(i32::MAX);
-    let (authorizer, mut refused) = (context.authorizer(&request), Vec::new());
-    let is_told = |name: &str| {
+    let (authorizer, mut denied) = (context.authorizer(&request), Vec::new());
+    let is_visible = |name: &str| {
         if body.topics.is_empty() {
-            return authorizer.quiet().topic(name).is_ok();
+            return authorizer.unaudited().topic(name).is_ok();
         }
         let error = authorizer.topic(name).err();
-        refused.extend(error.map(|error| {
+        denied.extend(error.map(|error| {
             DescribeTopicPartitionsResponseTopic::default()
                 .with_error_code(error.code())
                 .with_name(Some(StrBytes::from_string(name.to_owned()).into()))
@@ -30,7 +30,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         error.is_none()
     };
     let mut response = cluster_view::describe(context, &request, |view| {
-        describe_some_topic_partitions(view, &body, limit, is_told)
+        describe_some_topic_partitions(view, &body, limit, is_visible)
     });
     for topic in &mut response.topics {
         if let Some(name) = topic
@@ -41,9 +41,9 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             topic.topic_authorized_operations = authorizer.operations(ResourceType::Topic, name);
         }
     }
-    response.topics.extend(refused);
+    response.topics.extend(denied);
     let failed = response.topics.iter().any(|topic| topic.error_code != 0);
-    answer(&request, &response, failed)
+    reply(&request, &response, failed)
 }
 
 #[cfg(test)]

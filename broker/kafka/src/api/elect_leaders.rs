@@ -1,5 +1,5 @@
-//! ElectLeaders, versions 0 to 2 (KIP-183, KIP-460). Any broker takes it: it asks the leaders to hand over, and answers when they
-//! have, or when the request's time is over.
+//! ElectLeaders, versions 0 to 2 (KIP-183, KIP-460). Any broker handles it: it asks the current leaders to transfer
+//! leadership, and responds when they have done so or the request times out.
 
 mod recover;
 mod remote_repair;
@@ -13,19 +13,19 @@ use kafka_protocol::messages::{ElectLeadersRequest, ElectLeadersResponse, TopicN
 use tokio::time::{Instant, timeout_at};
 use weir_network::connection::{Outcome, Request};
 
-use super::response_budget::check_names;
-use super::{Context, answer, cluster_view};
+use super::response_budget::check_count;
+use super::{Context, cluster_view, reply};
 use crate::controller::describe::{Election, Elections, elect_leaders};
 
-/// Before this version an answer has no error of its own.
-const ERROR_CODE_FROM: i16 = 1;
-/// A leader is asked again after this time: it may have changed, or the hand-over failed.
-const ASKED_EACH: Duration = Duration::from_millis(500);
+/// The first version with a top-level error code.
+const ERROR_CODE_VERSION: i16 = 1;
+/// A transfer is requested repeatedly, because it may fail or the leader may change.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ElectLeadersRequest = or_close!(request.decode());
     let topics = body.topic_partitions.iter().flatten();
-    or_close!(check_names(
+    or_close!(check_count(
         &context.limits,
         topics.map(|topic| 1 + topic.partitions.len()).sum()
     ));
@@ -40,41 +40,41 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if wanted.is_empty() {
         return finish(&request, response);
     }
-    let until = Instant::now() + Duration::from_millis(body.timeout_ms.max(0) as u64);
+    let deadline = Instant::now() + Duration::from_millis(body.timeout_ms.max(0) as u64);
     let context = context.clone();
     Outcome::later(async move {
-        let late = hand_over(&context, wanted, until).await;
-        tell_late(&mut response, &late);
+        let timed_out = transfer_leaders(&context, wanted, deadline).await;
+        mark_timed_out(&mut response, &timed_out);
         finish(&request, response)
     })
 }
 
-/// Has the preferred replicas lead; those that do not in time.
-async fn hand_over(context: &Context, mut wanted: Vec<Election>, until: Instant) -> Vec<Election> {
+/// Transfers leadership to the preferred replicas. Returns the elections that timed out.
+async fn transfer_leaders(context: &Context, mut pending: Vec<Election>, deadline: Instant) -> Vec<Election> {
     let leaders = context.node.peers().leaders();
-    let mut ask_at = Instant::now();
+    let mut retry_at = Instant::now();
     loop {
         let reported = leaders.next_report();
-        wanted.retain(|it| leaders.of(it.group).is_none_or(|leader| leader.node_id != it.preferred));
+        pending.retain(|it| leaders.of(it.group).is_none_or(|leader| leader.node_id != it.preferred));
         let now = Instant::now();
-        if wanted.is_empty() || now >= until {
-            return wanted;
+        if pending.is_empty() || now >= deadline {
+            return pending;
         }
-        if now >= ask_at {
-            ask_at = now + ASKED_EACH;
-            for election in &wanted {
+        if now >= retry_at {
+            retry_at = now + RETRY_INTERVAL;
+            for election in &pending {
                 context.node.ask_hand_over(election.group, election.preferred);
             }
         }
-        _ = timeout_at(until.min(ask_at), reported).await;
+        _ = timeout_at(deadline.min(retry_at), reported).await;
     }
 }
 
-fn tell_late(response: &mut ElectLeadersResponse, late: &[Election]) {
-    let late: HashSet<(&TopicName, i32)> = late.iter().map(|it| (&it.topic, it.group.partition)).collect();
+fn mark_timed_out(response: &mut ElectLeadersResponse, timed_out: &[Election]) {
+    let timed_out: HashSet<(&TopicName, i32)> = timed_out.iter().map(|it| (&it.topic, it.group.partition)).collect();
     for topic in &mut response.replica_election_results {
         for partition in &mut topic.partition_result {
-            if partition.error_code == 0 && late.contains(&(&topic.topic, partition.partition_id)) {
+            if partition.error_code == 0 && timed_out.contains(&(&topic.topic, partition.partition_id)) {
                 partition.error_code = ResponseError::RequestTimedOut.code();
             }
         }
@@ -87,11 +87,11 @@ fn finish(request: &Request, mut response: ElectLeadersResponse) -> Outcome {
         .iter()
         .flat_map(|topic| &topic.partition_result);
     let failed = response.error_code != 0 || partitions.any(|partition| partition.error_code != 0);
-    if request.header.api_version < ERROR_CODE_FROM {
-        // Its partitions say what is wrong.
+    if request.header.api_version < ERROR_CODE_VERSION {
+        // Version 0 reports errors only per partition.
         response.error_code = 0;
     }
-    answer(request, &response, failed)
+    reply(request, &response, failed)
 }
 
 #[cfg(test)]
@@ -103,21 +103,21 @@ mod tests {
     use crate::api::test_node::{TestNode, name};
 
     #[tokio::test]
-    async fn a_refusal_is_answered_at_every_version() {
+    async fn error_response_encodes_at_every_version() {
         let node = TestNode::start(&[]);
         for version in 0..=2 {
             let request = ElectLeadersRequest::default().with_timeout_ms(0);
             let response = node.call(version, &request).await;
             assert_eq!(
                 response.error_code != 0,
-                version >= ERROR_CODE_FROM,
+                version >= ERROR_CODE_VERSION,
                 "version {version}"
             );
         }
     }
 
     #[tokio::test]
-    async fn an_answer_does_not_repeat_the_name_at_every_partition() {
+    async fn response_does_not_repeat_topic_name_per_partition() {
         let node = TestNode::start(&[]);
         let topic = TopicPartitions::default()
             .with_topic(name(&"x".repeat(30_000)))

@@ -1,25 +1,25 @@
 //! Fetch, versions 4 to 18.
 //!
-//! Records are not read here: the answer names file ranges, which go to the socket with `sendfile`. A fetch that finds
-//! fewer than `min_bytes` waits, until a high watermark moves or `max_wait_ms` is over. A whole batch is answered even
-//! where it begins before the asked offset or exceeds the limits, if it is the first. `records` is empty, never null.
+//! The handler does not read records: the response holds file ranges, which are sent with `sendfile`. A fetch that
+//! finds fewer than `min_bytes` waits until a high watermark advances or `max_wait_ms` expires. The first batch is
+//! returned whole, even if it starts before the fetch offset or exceeds the limits. `records` is never null.
 //!
-//! With read_committed the records end at the last stable offset, and the answer names the aborted transactions that they may be part
-//! of. Kafka, which looks up their end in a sparse index, may name later ones, too.
+//! With read_committed, the records end at the last stable offset, and the response lists the aborted transactions that
+//! may overlap them. Kafka finds the end of the range in a sparse index, so it may also list later transactions.
 //!
-//! Bytes are counted as in Kafka, which fills the asked size with the first bytes of one more batch: they are not sent, but
-//! count as read. So limits act alike, and a consumer whose `min_bytes` are as many as it takes does not wait in vain.
+//! Kafka fills the requested size with a partial trailing batch. Weir does not send those bytes but counts them, so the
+//! limits behave the same, and a consumer whose `min_bytes` equals its maximum does not wait needlessly.
 //!
-//! An error or a divergence that reading a partition finds is answered at once. Partitions that do not exist are put
-//! aside, as in Kafka: they get their error when the others have theirs, so that a consumer of a topic that is gone does
-//! not ask without pause. So are those that the rules refuse. Where all are put aside, there is nothing to wait for.
+//! A read error or a diverging epoch completes the fetch immediately. As in Kafka, unknown and unauthorized partitions
+//! do not: their errors are returned with the other results, so that a consumer of a deleted topic does not busy-loop.
+//! A fetch of only such partitions does not wait.
 //!
 //! Records in the remote store come from its cache. A miss counts as no records yet, and its download wakes the fetch. With nothing
 //! else to return, a fetch waits for that up to `remote.fetch.max.wait.ms`, even if `max_wait_ms` is shorter. A store that fails gives
 //! KAFKA_STORAGE_ERROR after the wait, where Kafka gives UNKNOWN_SERVER_ERROR.
 //!
-//! Records that the consumer's quota has no room for are left out with all else: the answer says how long to pause, and a session stays
-//! as it was.
+//! If the records exceed the consumer's quota, the response is empty except for the throttle time, and the fetch
+//! session is unchanged.
 
 mod preferred_replica;
 mod read;
@@ -50,35 +50,34 @@ use crate::fetch_session::{FetchKey, Fetching, PartitionRequest, ReportedOffsets
 use preferred_replica::ReplicaSelector;
 use remote::RemoteWait;
 
-/// From this version on topics come by id.
-const TOPIC_IDS_FROM: i16 = 13;
-/// From this version on the broker that asks is named apart.
-const REPLICA_STATE_FROM: i16 = 15;
+/// The first version that identifies topics by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// The first version with the replica id in `replica_state`.
+const REPLICA_STATE_VERSION: i16 = 15;
 
-/// The code of OFFSET_NOT_AVAILABLE.
-const NOT_AVAILABLE: i16 = 78;
+const OFFSET_NOT_AVAILABLE: i16 = 78;
 
-/// So long the other replicas may take to confirm a leader.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for a majority to confirm this node's leadership.
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The longest that a fetch waits, whatever it asks: what waits for ever is held for ever.
+/// Caps `max_wait_ms`, so that a fetch cannot hold resources indefinitely.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
     let mut body: FetchRequest = or_close!(request.decode());
     let Some(isolation) = isolation_of(body.isolation_level) else {
-        return refuse(&request.header, &body, ResponseError::UnknownServerError);
+        return reject(&request.header, &body, ResponseError::UnknownServerError);
     };
     let now = context.node.clock().monotonic_ms();
     let locator = context.node.locator();
     let (authorizer, principal) = (context.authorizer(&request), &request.connection.identity().principal);
-    if authorizer.is_on() && !context.fetch_sessions.is_of(body.session_id, principal) {
-        // It can neither go on with another's session, nor end it.
+    if authorizer.is_enabled() && !context.fetch_sessions.is_of(body.session_id, principal) {
+        // A client may neither use nor close another principal's session.
         body.session_id = 0;
     }
     let exists = |key: &FetchKey| {
-        locate(&locator, key, version).exists() && authorizer.quiet().topic_by(topic_key(key, version)).is_ok()
+        locate(&locator, key, version).exists() && authorizer.unaudited().topic_by_key(topic_key(key, version)).is_ok()
     };
     let began = context
         .fetch_sessions
@@ -94,120 +93,120 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             return response.into_response(&request.header).into();
         }
     };
-    let by_replica = replica_id(&body, version) >= 0;
-    let mut barred = Vec::new();
-    if authorizer.is_on() {
+    let from_replica = replica_id(&body, version) >= 0;
+    let mut auth_errors = Vec::new();
+    if authorizer.is_enabled() {
         fetching.claim(principal);
-        barred = bar(authorizer, &fetching.asked, version, by_replica);
+        auth_errors = authorize(authorizer, &fetching.asked, version, from_replica);
     }
-    let metered = context.metered(&request).map(Box::new);
-    let most = metered.as_ref().map_or(u64::MAX, |client| client.most_read());
+    let metered = context.quota_client(&request).map(Box::new);
+    let quota_cap = metered.as_ref().map_or(u64::MAX, |client| client.most_read());
     let fetch = Fetch {
-        barred,
+        auth_errors,
         metered,
         connection: request.connection.clone(),
         header: request.header,
         limits: Limits {
-            min_bytes: most.min(body.min_bytes.max(0) as u64),
-            max_bytes: most
+            min_bytes: quota_cap.min(body.min_bytes.max(0) as u64),
+            max_bytes: quota_cap
                 .min(body.max_bytes.max(0) as u64)
                 .min(context.config.load().network.fetch_max_bytes as u64),
         },
         isolation,
-        by_replica,
-        selector: if by_replica {
+        from_replica,
+        selector: if from_replica {
             ReplicaSelector::default()
         } else {
-            ReplicaSelector::of(context, &body, version)
+            ReplicaSelector::for_request(context, &body, version)
         },
         fetching,
     };
     if !fetch.may_read_from_disk(context) {
-        let found = fetch.read(context, None);
-        let is_over =
-            (body.max_wait_ms <= 0 && !remote::is_awaited(&found)) || fetch.is_enough(&found, &put_aside(&found));
-        if is_over && !resets_among_others(&found) {
-            return fetch.answer(context, found);
+        let reads = fetch.read(context, None);
+        let is_complete = (body.max_wait_ms <= 0 && !remote::is_pending(&reads))
+            || fetch.is_satisfied(&reads, &missing_flags(&reads));
+        if is_complete && !needs_leader_check(&reads) {
+            return fetch.respond(context, reads);
         }
     }
     let max_wait = Duration::from_millis(body.max_wait_ms.max(0) as u64);
     let deadline = Instant::now() + max_wait.min(MAX_WAIT);
-    let interrupt = context.patience.wait(request.body.len() > SMALL_FRAME);
+    let interrupt = context.fetch_interrupter.subscribe(request.body.len() > SMALL_FRAME);
     let context = context.clone();
     let fetch = Arc::new(Fetch {
         header: detached(&fetch.header),
         ..fetch
     });
     Outcome::later(async move {
-        let mut found = fetch.wait(&context, deadline, interrupt).await;
-        if resets_among_others(&found) {
-            confirm_resets(&mut found).await;
+        let mut reads = fetch.wait(&context, deadline, interrupt).await;
+        if needs_leader_check(&reads) {
+            confirm_leadership(&mut reads).await;
         }
-        fetch.answer(&context, found)
+        fetch.respond(&context, reads)
     })
 }
 
-/// What the rules say of each partition, at every request of a session. Who claims to be a replica needs the right of brokers.
-fn bar(
+/// Authorizes each partition, on every request of a session. A client that claims to be a replica needs ClusterAction.
+fn authorize(
     authorizer: Authorizer<'_>,
-    asked: &[PartitionRequest],
+    requested: &[PartitionRequest],
     version: i16,
-    by_replica: bool,
+    from_replica: bool,
 ) -> Vec<Option<ResponseError>> {
-    if by_replica {
+    if from_replica {
         let is_denied = authorizer.cluster().is_err();
-        return vec![is_denied.then_some(ResponseError::TopicAuthorizationFailed); asked.len()];
+        return vec![is_denied.then_some(ResponseError::TopicAuthorizationFailed); requested.len()];
     }
-    let mut barred = Vec::with_capacity(asked.len());
-    for of_topic in asked.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
-        let error = authorizer.topic_by(topic_key(&of_topic[0].key, version)).err();
-        barred.resize(barred.len() + of_topic.len(), error);
+    let mut auth_errors = Vec::with_capacity(requested.len());
+    for of_topic in requested.chunk_by(|a, b| (&a.key.topic, a.key.topic_id) == (&b.key.topic, b.key.topic_id)) {
+        let error = authorizer.topic_by_key(topic_key(&of_topic[0].key, version)).err();
+        auth_errors.resize(auth_errors.len() + of_topic.len(), error);
     }
-    barred
+    auth_errors
 }
 
-/// Whether consumers would go elsewhere by this answer, of partitions that other nodes have, too: one of those may lead by now, and
-/// have what is asked for.
-fn resets_among_others(found: &[PartitionRead]) -> bool {
-    found.iter().any(|found| found.reset_by.is_some())
+/// Whether a replicated partition returns OFFSET_OUT_OF_RANGE, which resets the consumer's position. Another replica
+/// may have become leader and have that offset.
+fn needs_leader_check(found: &[PartitionRead]) -> bool {
+    found.iter().any(|found| found.unconfirmed.is_some())
 }
 
-/// Lets only those be told that an offset is not there whom a majority confirms as leaders.
-async fn confirm_resets(found: &mut [PartitionRead]) {
-    let until = Instant::now() + CONFIRMED_WITHIN;
-    let asked = found.iter_mut().filter_map(|found| {
-        let told = found.reset_by.take()?.confirm_lead();
-        Some((found, told))
+/// Replaces OFFSET_OUT_OF_RANGE with NOT_LEADER_OR_FOLLOWER unless a majority confirms that this node leads.
+async fn confirm_leadership(found: &mut [PartitionRead]) {
+    let deadline = Instant::now() + LEADER_CHECK_TIMEOUT;
+    let checks = found.iter_mut().filter_map(|found| {
+        let confirmed = found.unconfirmed.take()?.confirm_lead();
+        Some((found, confirmed))
     });
-    for (found, told) in asked.collect::<Vec<_>>() {
-        if !matches!(timeout_at(until, told).await, Ok(Ok(()))) {
-            found.answer = refused(found.answer.index, ResponseError::NotLeaderOrFollower);
+    for (found, confirmed) in checks.collect::<Vec<_>>() {
+        if !matches!(timeout_at(deadline, confirmed).await, Ok(Ok(()))) {
+            found.data = read_error(found.data.index, ResponseError::NotLeaderOrFollower);
         }
     }
 }
 
-/// The broker that asks; negative: a consumer.
+/// The id of the fetching broker; negative for a consumer.
 fn replica_id(request: &FetchRequest, version: i16) -> i32 {
-    if version >= REPLICA_STATE_FROM {
+    if version >= REPLICA_STATE_VERSION {
         request.replica_state.replica_id.0
     } else {
         request.replica_id.0
     }
 }
 
-/// Which of the partitions do not exist: they end no waiting.
-fn put_aside(found: &[PartitionRead]) -> Vec<bool> {
+/// Flags the unknown and unauthorized partitions, whose errors do not end the wait.
+fn missing_flags(found: &[PartitionRead]) -> Vec<bool> {
     found.iter().map(|found| !found.exists).collect()
 }
 
-/// Answers a request that is refused as a whole; before version 13 each partition has the error, too.
-fn refuse(header: &RequestHeader, body: &FetchRequest, error: ResponseError) -> Outcome {
+/// Rejects the whole request. Before version 13, each partition also carries the error.
+fn reject(header: &RequestHeader, body: &FetchRequest, error: ResponseError) -> Outcome {
     let mut response = FetchResponse {
         error_code: error.code(),
         session_id: body.session_id,
         ..FetchResponse::default()
     };
-    if header.api_version < TOPIC_IDS_FROM {
+    if header.api_version < TOPIC_ID_VERSION {
         let topics = body.topics.iter().map(|topic| FetchTopic {
             name: StrBytes::clone(&topic.topic),
             id: topic.topic_id,
@@ -232,91 +231,90 @@ struct Fetch {
     connection: Arc<ConnectionInfo>,
     limits: Limits,
     isolation: Isolation,
-    /// Whether it is a broker that asks, to replicate.
-    by_replica: bool,
+    /// Whether the sender claims to be a follower replica.
+    from_replica: bool,
     selector: ReplicaSelector,
     fetching: Fetching,
-    /// For each partition, why the rules refuse it. Empty without an authorizer.
-    barred: Vec<Option<ResponseError>>,
+    /// Each partition's authorization error. Empty without an authorizer.
+    auth_errors: Vec<Option<ResponseError>>,
     /// The consumer, if it has quotas.
     metered: Option<Box<Client>>,
 }
 
-/// The result of reading one partition.
 struct PartitionRead {
     key: FetchKey,
-    answer: FetchPartition,
-    /// Whether there is such a partition.
+    data: FetchPartition,
+    /// `false` if the partition is unknown or unauthorized.
     exists: bool,
-    /// The partition, where it answers that the offset is out of range, and other nodes have replicas.
-    reset_by: Option<Arc<Partition>>,
-    room: ReadLimit,
+    /// Set if a replicated partition returns OFFSET_OUT_OF_RANGE, until its leadership is confirmed.
+    unconfirmed: Option<Arc<Partition>>,
+    stats: ReadStats,
 }
 
-/// How much of the requested data a partition may return.
+/// The facts about one partition's read that decide whether the fetch keeps waiting.
 #[derive(Default)]
-struct ReadLimit {
+struct ReadStats {
     /// Bytes that count against the request's limit.
     used: u64,
-    /// Bytes that the partition alone could give.
-    there: u64,
-    /// Whether the log has been continued in another segment.
-    is_older: bool,
-    /// Why there is nothing from the remote store.
+    /// Bytes that this partition could return, ignoring the request's limit.
+    available: u64,
+    /// Whether the records are from before the active segment.
+    is_old_segment: bool,
+    /// Why a remote read returned no records.
     remote_wait: Option<RemoteWait>,
 }
 
 impl Fetch {
-    /// Reads again whenever a partition moves, until there is enough, the deadline passes or the wait is interrupted.
+    /// Rereads whenever a partition advances, until the fetch is satisfied, times out or is interrupted.
     async fn wait(
         self: &Arc<Self>,
         context: &Arc<Context>,
         deadline: Instant,
         mut interrupt: FetchInterrupt,
     ) -> Vec<PartitionRead> {
-        let (mut aside, began) = (None, Instant::now());
+        let (mut missing, began) = (None, Instant::now());
         loop {
-            let moved = Arc::new(Notify::new());
+            let wakeup = Arc::new(Notify::new());
             for partition in self.partitions(context) {
-                partition.watch(moved.clone());
+                partition.watch(wakeup.clone());
             }
-            // After the watch is set: what moved before it is seen here, what moves after it wakes.
-            let found = self.read_apart(context, &moved).await;
-            let deadline = match remote::is_awaited(&found) {
+            // Read after registering the watches, so that no update is missed.
+            let reads = self.read_async(context, &wakeup).await;
+            let deadline = match remote::is_pending(&reads) {
                 true => deadline.max(began + remote::max_wait(context).min(MAX_WAIT)),
                 false => deadline,
             };
-            let aside = aside.get_or_insert_with(|| put_aside(&found));
-            if self.is_enough(&found, aside) || Instant::now() >= deadline {
-                return found;
+            let missing = missing.get_or_insert_with(|| missing_flags(&reads));
+            if self.is_satisfied(&reads, missing) || Instant::now() >= deadline {
+                return reads;
             }
             tokio::select! {
-                () = moved.notified() => {}
-                () = tokio::time::sleep_until(deadline) => return found,
-                () = interrupt.over() => return found,
+                () = wakeup.notified() => {}
+                () = tokio::time::sleep_until(deadline) => return reads,
+                () = interrupt.triggered() => return reads,
             }
         }
     }
 
-    /// Reads, on a thread that may wait for the disk where that may be needed.
-    async fn read_apart(self: &Arc<Self>, context: &Arc<Context>, moved: &Arc<Notify>) -> Vec<PartitionRead> {
+    /// Reads on the blocking pool if the read may need disk I/O, and inline otherwise.
+    async fn read_async(self: &Arc<Self>, context: &Arc<Context>, wakeup: &Arc<Notify>) -> Vec<PartitionRead> {
         if !self.may_read_from_disk(context) {
-            return self.read(context, Some(moved));
+            return self.read(context, Some(wakeup));
         }
-        let (fetch, node, woken) = (self.clone(), context.clone(), moved.clone());
-        let read = tokio::task::spawn_blocking(move || fetch.read(&node, Some(&woken)));
-        read.await.unwrap_or_else(|_| self.read(context, Some(moved)))
+        let (fetch, node, notify) = (self.clone(), context.clone(), wakeup.clone());
+        let read = tokio::task::spawn_blocking(move || fetch.read(&node, Some(&notify)));
+        read.await.unwrap_or_else(|_| self.read(context, Some(wakeup)))
     }
 
-    /// Whether finding the records may have to wait for the disk. Sending them is the connection's affair.
+    /// Whether locating the records may block on the disk. The connection handles the I/O for sending them.
     fn may_read_from_disk(&self, context: &Context) -> bool {
         let locator = context.node.locator();
-        self.fetching.asked.iter().any(|asked| {
-            locate(&locator, &asked.key, self.header.api_version)
+        self.fetching.asked.iter().any(|requested| {
+            locate(&locator, &requested.key, self.header.api_version)
                 .here()
                 .is_some_and(|partition| {
-                    let from = asked.fetch_offset;
-                    let may_wait = partition.fetch_may_wait_for(from, asked.max_bytes.max(0) as u64)
+                    let from = requested.fetch_offset;
+                    let may_wait = partition.fetch_may_wait_for(from, requested.max_bytes.max(0) as u64)
                         || self.isolation == Isolation::Committed && partition.reader().aborted_may_wait(from);
                     may_wait && from >= partition.first_local_read()
                 })
@@ -328,33 +326,35 @@ impl Fetch {
         self.fetching
             .asked
             .iter()
-            .filter_map(|asked| locate(&locator, &asked.key, self.header.api_version).here().cloned())
+            .filter_map(|requested| {
+                locate(&locator, &requested.key, self.header.api_version)
+                    .here()
+                    .cloned()
+            })
             .collect()
     }
 
-    /// Whether the answer goes out at once: enough bytes, an error, a divergence, or nothing to wait for. `aside` says
-    /// which partitions did not exist at first.
-    fn is_enough(&self, found: &[PartitionRead], aside: &[bool]) -> bool {
-        let sum = |of: fn(&ReadLimit) -> u64| found.iter().map(|found| of(&found.room)).sum::<u64>();
-        sum(|room| room.used).max(sum(|room| room.there)) >= self.limits.min_bytes
-            || found.iter().any(|found| found.room.is_older)
-            || aside.iter().all(|aside| *aside)
-            || found.iter().zip(aside).any(|(found, aside)| {
-                let answer = &found.answer;
-                // What a follower lacks may be on its way. Clients would retry a failing remote store without pause.
-                let has_failed = !matches!(answer.error_code, 0 | NOT_AVAILABLE) && found.room.remote_wait.is_none();
-                !aside && (has_failed || answer.diverging_epoch.is_some() || answer.preferred_read_replica >= 0)
+    /// Whether to respond now: on enough bytes, an error, a diverging epoch, or if there is nothing to wait for.
+    /// `missing` flags the partitions that did not exist at the first read.
+    fn is_satisfied(&self, found: &[PartitionRead], missing: &[bool]) -> bool {
+        let sum = |of: fn(&ReadStats) -> u64| found.iter().map(|found| of(&found.stats)).sum::<u64>();
+        sum(|stats| stats.used).max(sum(|stats| stats.available)) >= self.limits.min_bytes
+            || found.iter().any(|found| found.stats.is_old_segment)
+            || missing.iter().all(|missing| *missing)
+            || found.iter().zip(missing).any(|(found, missing)| {
+                let data = &found.data;
+                // Keep waiting if a follower lacks the offset, which may arrive soon, or if the remote store fails,
+                // because clients would retry without backoff.
+                let has_failed =
+                    !matches!(data.error_code, 0 | OFFSET_NOT_AVAILABLE) && found.stats.remote_wait.is_none();
+                !missing && (has_failed || data.diverging_epoch.is_some() || data.preferred_read_replica >= 0)
             })
     }
 
-    fn answer(&self, context: &Context, mut found: Vec<PartitionRead>) -> Outcome {
+    fn respond(&self, context: &Context, mut found: Vec<PartitionRead>) -> Outcome {
         let mut response = FetchResponse::default();
         if let Some(client) = &self.metered
-            && let bytes @ 1.. = found
-                .iter()
-                .flat_map(|it| &it.answer.records)
-                .map(Part::len)
-                .sum::<u64>()
+            && let bytes @ 1.. = found.iter().flat_map(|it| &it.data.records).map(Part::len).sum::<u64>()
         {
             let verdict = client.ask(Kind::Consume, bytes as f64);
             response.throttle_time_ms = i32::try_from(verdict.pause_ms).unwrap_or(i32::MAX);
@@ -364,27 +364,29 @@ impl Fetch {
             }
         }
 
-        // What does not exist stands last, as in Kafka, ids that nobody knows before partitions that there are not.
+        // As in Kafka, missing partitions come last: unknown topic ids first, then unknown partitions.
         let unknown_id = ResponseError::UnknownTopicId.code();
-        found.sort_by_key(|found| (!found.exists, found.answer.error_code != unknown_id));
+        found.sort_by_key(|found| (!found.exists, found.data.error_code != unknown_id));
         if let Some((id, session)) = &self.fetching.session {
             response.session_id = *id;
             let mut session = session.lock();
-            let news: Vec<_> = found
+            let updates: Vec<_> = found
                 .iter()
-                .map(|PartitionRead { key, answer, .. }| (key.clone(), told(answer), gave(answer)))
+                .map(|PartitionRead { key, data: respond, .. }| {
+                    (key.clone(), reported_offsets(respond), has_records(respond))
+                })
                 .collect();
             if self.fetching.incremental {
                 found.retain(|found| {
-                    gave(&found.answer)
-                        || told(&found.answer).is_none_or(|told| session.is_news(&found.key, told))
-                        || found.answer.diverging_epoch.is_some()
-                        || found.answer.preferred_read_replica >= 0
+                    has_records(&found.data)
+                        || reported_offsets(&found.data).is_none_or(|offsets| session.is_news(&found.key, offsets))
+                        || found.data.diverging_epoch.is_some()
+                        || found.data.preferred_read_replica >= 0
                 });
             }
-            session.tell(&news, self.fetching.incremental);
+            session.tell(&updates, self.fetching.incremental);
         }
-        let leaders = found.iter().filter_map(|found| found.answer.current_leader);
+        let leaders = found.iter().filter_map(|found| found.data.current_leader);
         let named = leaders.map(|leader| leader.leader_id).collect();
         response.node_endpoints =
             leader_hints::endpoints(context, &self.connection.listener, named, |broker, endpoint| {
@@ -400,45 +402,45 @@ impl Fetch {
     }
 }
 
-/// Where the partition is that a request of this version names so.
+/// Looks up a partition by topic name or id, depending on the request version.
 fn locate<'t>(locator: &'t Locator<'_>, key: &FetchKey, version: i16) -> Located<'t> {
     locator.find(topic_key(key, version), key.partition)
 }
 
 fn topic_key(key: &FetchKey, version: i16) -> TopicKey<'_> {
-    partition_lookup::key(&key.topic, key.topic_id, version >= TOPIC_IDS_FROM)
+    partition_lookup::key(&key.topic, key.topic_id, version >= TOPIC_ID_VERSION)
 }
 
-/// A partition that is here, and answers nothing but an error.
-fn refused(index: i32, error: ResponseError) -> FetchPartition {
-    let mut answer = FetchPartition::error(index, error.code());
-    // Nothing was read: unlike for a partition that does not exist, Kafka then says nothing of transactions.
-    answer.aborted_transactions = None;
-    answer
+/// An error result for a local partition.
+fn read_error(index: i32, error: ResponseError) -> FetchPartition {
+    let mut data = FetchPartition::error(index, error.code());
+    // Kafka sends null aborted transactions after a failed read, unlike for an unknown partition.
+    data.aborted_transactions = None;
+    data
 }
 
-fn gave(answer: &FetchPartition) -> bool {
-    !answer.records.is_empty()
+fn has_records(data: &FetchPartition) -> bool {
+    !data.records.is_empty()
 }
 
-fn told(answer: &FetchPartition) -> Option<ReportedOffsets> {
-    (answer.error_code == 0).then_some(ReportedOffsets {
-        high_watermark: answer.high_watermark,
-        log_start_offset: answer.log_start_offset,
+fn reported_offsets(data: &FetchPartition) -> Option<ReportedOffsets> {
+    (data.error_code == 0).then_some(ReportedOffsets {
+        high_watermark: data.high_watermark,
+        log_start_offset: data.log_start_offset,
     })
 }
 
-/// Groups partitions of one topic that stand beside each other.
-fn by_topic(found: Vec<PartitionRead>) -> Vec<FetchTopic> {
+/// Groups adjacent partitions of the same topic.
+fn by_topic(reads: Vec<PartitionRead>) -> Vec<FetchTopic> {
     let mut topics: Vec<FetchTopic> = Vec::new();
-    for PartitionRead { key, answer, .. } in found {
+    for PartitionRead { key, data, .. } in reads {
         let FetchKey { topic, topic_id, .. } = key;
         match topics.last_mut() {
-            Some(last) if last.name == topic && last.id == topic_id => last.partitions.push(answer),
+            Some(last) if last.name == topic && last.id == topic_id => last.partitions.push(data),
             _ => topics.push(FetchTopic {
                 name: StrBytes::clone(&topic),
                 id: topic_id,
-                partitions: vec![answer],
+                partitions: vec![data],
             }),
         }
     }

@@ -14,34 +14,34 @@ pub(crate) struct FetchInterrupter(Sharded<Signals>);
 #[derive(Debug, Default)]
 struct Signals {
     draining: watch::Sender<bool>,
-    /// Grows when requests wait for memory.
+    /// Incremented whenever requests are waiting for memory.
     pressure: watch::Sender<u64>,
 }
 
 /// One fetch's subscription to interrupts.
 pub(super) struct FetchInterrupt {
     draining: watch::Receiver<bool>,
-    /// Of a request that is worth its memory.
+    /// Set only for large requests.
     pressure: Option<watch::Receiver<u64>>,
 }
 
 impl FetchInterrupter {
-    /// The server stops: all are answered.
+    /// Interrupts all fetches, for shutdown.
     pub(super) fn drain(&self) {
         for signals in self.0.iter() {
             signals.draining.send_replace(true);
         }
     }
 
-    /// Memory for requests is short: large ones are answered.
-    pub(super) fn press(&self) {
+    /// Interrupts the large fetches, to free request memory.
+    pub(super) fn signal_pressure(&self) {
         for signals in self.0.iter() {
             signals.pressure.send_modify(|times| *times += 1);
         }
     }
 
-    /// From now on; `large`: the request holds memory that others may need.
-    pub(super) fn wait(&self, large: bool) -> FetchInterrupt {
+    /// Subscribes to interrupts. A `large` request is also interrupted under memory pressure.
+    pub(super) fn subscribe(&self, large: bool) -> FetchInterrupt {
         let signals = self.0.local();
         FetchInterrupt {
             draining: signals.draining.subscribe(),
@@ -51,8 +51,8 @@ impl FetchInterrupter {
 }
 
 impl FetchInterrupt {
-    /// Comes back when there is no more waiting.
-    pub(super) async fn over(&mut self) {
+    /// Completes when the fetch must stop waiting.
+    pub(super) async fn triggered(&mut self) {
         let FetchInterrupt { draining, pressure } = self;
         let pressed = async {
             match pressure {

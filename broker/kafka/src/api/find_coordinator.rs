@@ -1,11 +1,11 @@
-//! FindCoordinator, versions 0 to 6: one key, from version 4 on several.
+//! FindCoordinator, versions 0 to 6. From version 4, a request can have several keys.
 //!
-//! A group's coordinator is the leader of its partition of `__consumer_offsets`, and that of a transactional id the same of
-//! `__transaction_state`. Deviation: the first request makes that topic and is answered when it takes batches, while Kafka answers
-//! COORDINATOR_NOT_AVAILABLE first and has the client ask again; only where that takes too long, or fails, is it answered so here, too.
+//! A key's coordinator is the leader of its partition of `__consumer_offsets` or `__transaction_state`. Deviation: the
+//! first request creates that topic and waits until it is writable, whereas Kafka returns COORDINATOR_NOT_AVAILABLE and
+//! lets the client retry. Weir returns that error only if the creation fails or times out.
 //!
-//! From version 6 on a key may be that of a share group's partition, whose state is in `__share_group_state`. Unknown types of keys, and
-//! such keys that cannot be read: INVALID_REQUEST.
+//! From version 6, a key may name a share-partition, whose state is in `__share_group_state`. Unknown key types and
+//! malformed share keys get INVALID_REQUEST.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,9 +23,9 @@ use weir_network::connection::{Outcome, Request};
 
 use super::Context;
 use super::group_response::encode;
-use super::guard::{Authorizer, words};
+use super::guard::{Authorizer, denial_message};
 use super::metadata_change::propose;
-use super::response_budget::check_names;
+use super::response_budget::check_count;
 use crate::controller::decide::{ApiError, auto_create_topics};
 
 const LOG_TARGET: &str = "broker::api::find_coordinator";
@@ -33,15 +33,15 @@ const LOG_TARGET: &str = "broker::api::find_coordinator";
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 pub(super) const SHARE: i8 = 2;
-/// The version from which on there are keys of that type.
-pub(super) const SHARES_FROM: i16 = 6;
+/// The first version with share keys.
+pub(super) const SHARE_KEY_VERSION: i16 = 6;
 
-/// The version from which on there are several keys.
+/// The first version with multiple keys.
 const BATCHED_VERSION: i16 = 4;
-/// How long an answer waits for the topic. Clients ask again after an error.
+/// How long a request waits for the internal topic. Clients retry after an error.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(10);
 const NO_ERROR: StrBytes = StrBytes::from_static_str("NONE");
-/// "No broker", and "no port".
+/// The node id and port in an error result.
 const NONE: i32 = -1;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -52,16 +52,19 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     } else {
         vec![body.key]
     };
-    or_close!(check_names(&context.limits, keys.len()));
+    or_close!(check_count(&context.limits, keys.len()));
     match body.key_type {
         GROUP => find(context, request, keys, |context| &context.coordinators.groups),
         TRANSACTION => find(context, request, keys, |context| &context.coordinators.transactions),
-        SHARE if request.header.api_version >= SHARES_FROM => {
+        SHARE if request.header.api_version >= SHARE_KEY_VERSION => {
             find(context, request, keys, |context| &context.coordinators.shares)
         }
         _ => {
             let error = ApiError::invalid_request("Unsupported coordinator type.");
-            answer(&request, keys.into_iter().map(|key| refused(key, &error)).collect())
+            encode_response(
+                &request,
+                keys.into_iter().map(|key| error_result(key, &error)).collect(),
+            )
         }
     }
 }
@@ -69,26 +72,26 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
 /// Selects the coordinators for one key type.
 type ShardsOf<M> = fn(&Context) -> &Shards<M>;
 
-fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, of: ShardsOf<M>) -> Outcome {
-    let authorizer = context.authorizer(&request).quiet();
+fn find<M: Machine>(context: &Arc<Context>, request: Request, keys: Vec<StrBytes>, shards: ShardsOf<M>) -> Outcome {
+    let authorizer = context.authorizer(&request).unaudited();
     let valid = keys
         .iter()
-        .filter(|key| is_valid::<M>(key) && check::<M>(authorizer, key).is_ok());
+        .filter(|key| is_valid::<M>(key) && authorize::<M>(authorizer, key).is_ok());
     let valid: Vec<StrBytes> = valid.cloned().collect();
-    if is_ready(context, of, &valid) {
-        return respond(context, of, &request, keys);
+    if is_ready(context, shards, &valid) {
+        return respond(context, shards, &request, keys);
     }
     let context = Arc::clone(context);
     Outcome::later(async move {
-        let made = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, of, &request, &valid)).await;
-        if made.is_err() {
+        let ready = tokio::time::timeout(CREATE_TIMEOUT, make_ready(&context, shards, &request, &valid)).await;
+        if ready.is_err() {
             tracing::warn!(target: LOG_TARGET, "timed out waiting for topic {} to become ready", M::TOPIC);
         }
-        respond(&context, of, &request, keys)
+        respond(&context, shards, &request, keys)
     })
 }
 
-fn check<M: Machine>(authorizer: Authorizer<'_>, key: &str) -> Result<(), ResponseError> {
+fn authorize<M: Machine>(authorizer: Authorizer<'_>, key: &str) -> Result<(), ResponseError> {
     match M::TOPIC {
         CONSUMER_OFFSETS_TOPIC => authorizer.group(key),
         TRANSACTION_STATE_TOPIC => authorizer.transactional_id(key),
@@ -100,64 +103,63 @@ fn is_valid<M: Machine>(key: &str) -> bool {
     M::TOPIC != SHARE_GROUP_STATE_TOPIC || weir_coordinator::share::Key::parse(key).is_some()
 }
 
-/// Whether clients are sent here. So they are while the broker stops: their connections close at once, and they come back.
-/// An error would have them ask again on a connection that is gone by then, which ends a consumer of kafkajs for good.
-fn serves<M: Machine>(coordinator: &coordinator::Coordinator<M>) -> bool {
+/// Whether to direct clients to this node. This stays true during shutdown, when clients are disconnected and
+/// reconnect. After an error they would retry on a closed connection, which permanently stops a kafkajs consumer.
+fn is_serving<M: Machine>(coordinator: &coordinator::Coordinator<M>) -> bool {
     coordinator.service() == Service::Serving
 }
 
 /// Whether all keys can be answered without waiting.
-fn is_ready<M: Machine>(context: &Context, of: ShardsOf<M>, keys: &[StrBytes]) -> bool {
-    keys.iter().all(|key| match of(context).find(key) {
+fn is_ready<M: Machine>(context: &Context, shards: ShardsOf<M>, keys: &[StrBytes]) -> bool {
+    keys.iter().all(|key| match shards(context).find(key) {
         Ok(coordinator) if coordinator.service() != Service::Elsewhere => {
-            serves(&coordinator) && coordinator.is_writable()
+            is_serving(&coordinator) && coordinator.is_writable()
         }
-        _ => leader_elsewhere(context, of, key).is_some(),
+        _ => remote_leader(context, shards, key).is_some(),
     })
 }
 
-/// Who serves a key.
-struct Server {
+struct RemoteLeader {
     node_id: i32,
-    /// It is taken to run even where it is fenced: others may reach whom the controller does not.
-    is_believed: bool,
+    /// Whether to report the node even if it is fenced: it may be unreachable only for the controller.
+    is_trusted: bool,
 }
 
 /// The other node that serves this key, if it is known.
-fn leader_elsewhere<M: Machine>(context: &Context, of: ShardsOf<M>, key: &str) -> Option<Server> {
-    let index = of(context).partition_of(key)?;
+fn remote_leader<M: Machine>(context: &Context, shards: ShardsOf<M>, key: &str) -> Option<RemoteLeader> {
+    let index = shards(context).partition_of(key)?;
     let image = context.node.image();
     let group = GroupId {
         topic_id: image.topic(M::TOPIC)?.id,
         partition: index,
     };
-    let here = context.node.topics().partition_by_id(group.topic_id, index);
-    let known = here
+    let local = context.node.topics().partition_by_id(group.topic_id, index);
+    let known = local
         .filter(|partition| !partition.dir().is_blocked())
         .and_then(|partition| partition.known_leader())
         .map(|(leader, _)| leader);
     let likely = || Some(context.node.likely_leader(group, image.partition(group)?)?.node_id);
-    let told = || Some(context.node.peers().leaders().of(group)?.node_id);
-    let believed = known.or_else(likely);
-    let (node_id, is_believed) = (believed.or_else(told)?, believed.is_some());
-    (node_id != context.config.load().node_id).then_some(Server { node_id, is_believed })
+    let announced = || Some(context.node.peers().leaders().of(group)?.node_id);
+    let trusted = known.or_else(likely);
+    let (node_id, is_trusted) = (trusted.or_else(announced)?, trusted.is_some());
+    (node_id != context.config.load().node_id).then_some(RemoteLeader { node_id, is_trusted })
 }
 
 /// Whether too few replicas of this key's partition run to elect a leader. An election is waited for, because librdkafka retries
 /// only a few times.
-fn lacks_majority<M: Machine>(context: &Context, of: ShardsOf<M>, key: &str) -> bool {
+fn lacks_majority<M: Machine>(context: &Context, shards: ShardsOf<M>, key: &str) -> bool {
     let image = context.node.image();
-    let partition = || image.topic(M::TOPIC)?.partition(of(context).partition_of(key)?);
+    let partition = || image.topic(M::TOPIC)?.partition(shards(context).partition_of(key)?);
     partition().is_some_and(|partition| {
         let running = partition.replicas.iter().filter(|id| !context.node.has_stopped(**id));
         2 * running.count() <= partition.replicas.len()
     })
 }
 
-/// Makes the topic if it is not there, and waits until the partitions of these keys take batches.
-async fn make_ready<M: Machine>(context: &Context, of: ShardsOf<M>, request: &Request, keys: &[StrBytes]) {
+/// Creates the internal topic if it is missing, and waits until the partitions of these keys are writable.
+async fn make_ready<M: Machine>(context: &Context, shards: ShardsOf<M>, request: &Request, keys: &[StrBytes]) {
     context
-        .pass_on_if(context.node.image().topic(M::TOPIC).is_none(), request)
+        .forward_if(context.node.image().topic(M::TOPIC).is_none(), request)
         .await;
     if context.node.image().topic(M::TOPIC).is_none() {
         if context.node.lacks_controller() {
@@ -167,48 +169,53 @@ async fn make_ready<M: Machine>(context: &Context, of: ShardsOf<M>, request: &Re
         let change = propose(context, request, |decide| {
             auto_create_topics(decide, names, &mut Uuid::new_v4)
         });
-        let (created, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
+        let (created, result) = change.applied(&context.node, CREATE_TIMEOUT).await;
         let refusal = created.into_iter().find_map(|topic| topic.result.err());
         if let Some(error) = refusal.or(result.err()) {
             tracing::warn!(target: LOG_TARGET, %error, "cannot create topic {}", M::TOPIC);
             return;
         }
     }
-    for key in keys.iter().filter(|key| !lacks_majority(context, of, key)) {
-        if let Ok(coordinator) = of(context).find(key) {
-            // An error: it never will. That is answered.
+    for key in keys.iter().filter(|key| !lacks_majority(context, shards, key)) {
+        if let Ok(coordinator) = shards(context).find(key) {
+            // An error means that the partition will not become writable, which `respond` reports.
             let _ = coordinator.writable().await;
         }
     }
 }
 
-fn respond<M: Machine>(context: &Context, of: ShardsOf<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
-    // Among several keys of groups or transactions Kafka has no words for one that the rules refuse.
-    let has_words = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
+fn respond<M: Machine>(context: &Context, shards: ShardsOf<M>, request: &Request, keys: Vec<StrBytes>) -> Outcome {
+    // In batched responses, Kafka sends no message for a denied group or transactional id.
+    let has_message = request.header.api_version < BATCHED_VERSION || M::TOPIC == SHARE_GROUP_STATE_TOPIC;
     let coordinators = keys.into_iter().map(|key| {
         let denied = |error| {
             ApiError::new(
                 error,
-                if has_words {
-                    words(error).to_string()
+                if has_message {
+                    denial_message(error).to_string()
                 } else {
                     String::new()
                 },
             )
         };
-        let allowed = check::<M>(context.authorizer(request), &key).map_err(denied);
-        match allowed.and_then(|()| locate(context, of, &request.connection.listener, &key)) {
+        let allowed = authorize::<M>(context.authorizer(request), &key).map_err(denied);
+        match allowed.and_then(|()| locate(context, shards, &request.connection.listener, &key)) {
             Ok(coordinator) => coordinator.with_key(key),
-            Err(error) => refused(key, &error),
+            Err(error) => error_result(key, &error),
         }
     });
-    answer(request, coordinators.collect())
+    encode_response(request, coordinators.collect())
 }
 
 /// The broker that leads the key's partition, at its address on the client's listener.
-fn locate<M: Machine>(context: &Context, of: ShardsOf<M>, listener: &str, key: &str) -> Result<Coordinator, ApiError> {
-    let unavailable = |why: &str| {
-        let message = format!("The coordinator is not available: {why}");
+fn locate<M: Machine>(
+    context: &Context,
+    shards: ShardsOf<M>,
+    listener: &str,
+    key: &str,
+) -> Result<Coordinator, ApiError> {
+    let unavailable = |reason: &str| {
+        let message = format!("The coordinator is not available: {reason}");
         ApiError::new(ResponseError::CoordinatorNotAvailable, message)
     };
     if !is_valid::<M>(key) {
@@ -217,20 +224,20 @@ fn locate<M: Machine>(context: &Context, of: ShardsOf<M>, listener: &str, key: &
     }
     let config = context.config.load();
     let image = context.node.image();
-    let index = of(context).partition_of(key);
+    let index = shards(context).partition_of(key);
     let partition = index.and_then(|index| image.topic(M::TOPIC)?.partition(index));
     let partition = partition.ok_or_else(|| unavailable(&format!("topic {} does not exist yet.", M::TOPIC)))?;
-    let (leader, is_believed) = match of(context).find(key) {
-        Ok(local) if serves(&local) => (config.node_id, true),
+    let (leader, is_trusted) = match shards(context).find(key) {
+        Ok(local) if is_serving(&local) => (config.node_id, true),
         Ok(local) if local.service() != Service::Elsewhere => {
             return Err(unavailable(&format!(
                 "its partition of {} is loading or offline.",
                 M::TOPIC
             )));
         }
-        _ => leader_elsewhere(context, of, key).map_or((partition.leader, false), |it| (it.node_id, it.is_believed)),
+        _ => remote_leader(context, shards, key).map_or((partition.leader, false), |it| (it.node_id, it.is_trusted)),
     };
-    let broker = image.broker(leader).filter(|broker| is_believed || !broker.fenced);
+    let broker = image.broker(leader).filter(|broker| is_trusted || !broker.fenced);
     let endpoint = broker.and_then(|broker| broker.endpoint(listener));
     let endpoint = endpoint.ok_or_else(|| unavailable("it has no address on this listener."))?;
     Ok(Coordinator::default()
@@ -240,7 +247,7 @@ fn locate<M: Machine>(context: &Context, of: ShardsOf<M>, listener: &str, key: &
         .with_error_message(Some(StrBytes::new())))
 }
 
-fn refused(key: StrBytes, error: &ApiError) -> Coordinator {
+fn error_result(key: StrBytes, error: &ApiError) -> Coordinator {
     Coordinator::default()
         .with_key(key)
         .with_node_id(BrokerId(NONE))
@@ -249,7 +256,7 @@ fn refused(key: StrBytes, error: &ApiError) -> Coordinator {
         .with_error_message(error.text())
 }
 
-fn answer(request: &Request, mut coordinators: Vec<Coordinator>) -> Outcome {
+fn encode_response(request: &Request, mut coordinators: Vec<Coordinator>) -> Outcome {
     let failed = coordinators.iter().any(|coordinator| coordinator.error_code != 0);
     let response = FindCoordinatorResponse::default();
     let response = if request.header.api_version >= BATCHED_VERSION {
@@ -261,7 +268,7 @@ fn answer(request: &Request, mut coordinators: Vec<Coordinator>) -> Outcome {
             .with_host(only.host)
             .with_port(only.port)
             .with_error_code(only.error_code)
-            // Kafka names even no error, where only one key is asked for.
+            // In single-key versions, Kafka sends the message "NONE" on success.
             .with_error_message(Some(
                 only.error_message
                     .filter(|message| !message.is_empty())

@@ -1,4 +1,4 @@
-//! What only the controller answers: another broker passes it on, and gives the answer to the client.
+//! Forwards requests that only the controller can handle, and relays its response to the client.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -16,8 +16,8 @@ use weir_wire::{Part, RequestHeader, Response};
 
 use super::{Api, Context, Handler};
 
-/// The APIs that change the metadata, or are answered of what only the controller knows.
-const OF_CONTROLLER: [ApiKey; 20] = [
+/// The APIs that change the metadata or read state that only the controller has.
+const CONTROLLER_APIS: [ApiKey; 20] = [
     ApiKey::CreateTopics,
     ApiKey::DeleteTopics,
     ApiKey::CreatePartitions,
@@ -39,8 +39,8 @@ const OF_CONTROLLER: [ApiKey; 20] = [
     ApiKey::RenewDelegationToken,
     ApiKey::ExpireDelegationToken,
 ];
-/// The APIs that are acknowledged only when their change is in force on every broker.
-const IN_FORCE_EVERYWHERE: [ApiKey; 7] = [
+/// The APIs that are acknowledged only after every broker has applied their change.
+const SYNC_PROPAGATED_APIS: [ApiKey; 7] = [
     ApiKey::AlterClientQuotas,
     ApiKey::AlterUserScramCredentials,
     ApiKey::ExpireDelegationToken,
@@ -49,7 +49,7 @@ const IN_FORCE_EVERYWHERE: [ApiKey; 7] = [
     ApiKey::AlterConfigs,
     ApiKey::IncrementalAlterConfigs,
 ];
-/// Those of [`OF_CONTROLLER`] that usually append nothing.
+/// The [`CONTROLLER_APIS`] that usually append nothing.
 const NEVER_DELAYED: [ApiKey; 3] = [
     ApiKey::ListPartitionReassignments,
     ApiKey::DescribeQuorum,
@@ -58,33 +58,33 @@ const NEVER_DELAYED: [ApiKey; 3] = [
 /// How long a change waits for a controller that cannot append, and how often it checks.
 const MAX_TRANSFER_WAIT: Duration = Duration::from_secs(3);
 const TRANSFER_POLL: Duration = Duration::from_millis(10);
-/// Where what is passed on has arrived.
-const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// Kafka's number of a broker's loggers, which are its own.
+/// The placeholder local address that marks a forwarded request.
+const FORWARDED_ADDR: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+/// The resource type of broker loggers, which are local to each broker.
 const BROKER_LOGGER: i8 = 8;
 
 impl Context {
-    /// The cluster, where another node decides on the metadata.
-    pub(super) fn controlled_by_other(&self) -> Option<&Arc<Cluster>> {
+    /// Returns the cluster, unless this node is the controller or standalone.
+    pub(super) fn remote_controller(&self) -> Option<&Arc<Cluster>> {
         self.cluster.as_ref().filter(|_| !self.node.is_controller())
     }
 
-    /// Has the controller answer the same request, for what it makes of that, where something is to be made; this broker answers it
-    /// afterwards. Without a controller it does not wait for one, because other requests share the connection.
-    pub(super) async fn pass_on_if(&self, is_missing: bool, request: &Request) {
+    /// If `is_missing`, forwards the request so that the controller auto-creates its topics, and discards the response.
+    /// Does not wait for a controller election, because other requests share the connection.
+    pub(super) async fn forward_if(&self, is_missing: bool, request: &Request) {
         let should_forward = is_missing && !self.node.lacks_controller();
-        if let Some(cluster) = self.controlled_by_other().filter(|_| should_forward) {
+        if let Some(cluster) = self.remote_controller().filter(|_| should_forward) {
             let _ = cluster
-                .forward(RequestOrigin::on(&request.connection), frame(request))
+                .forward(RequestOrigin::on(&request.connection), encode_frame(request))
                 .await;
         }
     }
 }
 
-/// Has a request answered: by the controller if it is for that, else by its handler here.
-pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
+/// Forwards a controller request to the controller, and runs any other request locally.
+pub(super) fn route(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
     let must_propagate = |_: &&Arc<Cluster>| {
-        IN_FORCE_EVERYWHERE.iter().any(|key| request.header.api.is(*key)) && !is_passed_on(&request)
+        SYNC_PROPAGATED_APIS.iter().any(|key| request.header.api.is(*key)) && !is_forwarded(&request)
     };
     let cluster = context.cluster.as_ref().filter(must_propagate);
     let propagation = cluster.map(|cluster| (cluster.clone(), *context.node.applied().borrow()));
@@ -93,13 +93,13 @@ pub(super) fn where_it_belongs(context: &Arc<Context>, request: Request, handler
         false => dispatch(context, request, handler),
     };
     match propagation {
-        Some((cluster, before)) => Outcome::later(once_in_force(context.clone(), cluster, before, outcome)),
+        Some((cluster, before)) => Outcome::later(await_propagation(context.clone(), cluster, before, outcome)),
         None => outcome,
     }
 }
 
 fn dispatch(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
-    match is_for_other(context, &request) {
+    match must_forward(context, &request) {
         true => forward(context, request, handler),
         false => handler(context, request),
     }
@@ -108,7 +108,7 @@ fn dispatch(context: &Arc<Context>, request: Request, handler: Handler) -> Outco
 /// Whether a request would change the metadata while this node is the controller but cannot append, as during a leadership transfer.
 fn is_mid_transfer(context: &Context, request: &Request) -> bool {
     let is_any = |keys: &[ApiKey]| keys.iter().any(|key| request.header.api.is(*key));
-    is_any(&OF_CONTROLLER)
+    is_any(&CONTROLLER_APIS)
         && !is_any(&NEVER_DELAYED)
         && context.cluster.is_some()
         && context.node.is_controller()
@@ -124,8 +124,8 @@ async fn after_transfer(context: Arc<Context>, request: Request, handler: Handle
     dispatch(&context, request, handler)
 }
 
-/// Delays a response until the other brokers have what was applied here after the metadata offset `before`.
-async fn once_in_force(context: Arc<Context>, cluster: Arc<Cluster>, before: i64, mut outcome: Outcome) -> Outcome {
+/// Delays a response until the other brokers have applied the metadata that this node applied after offset `before`.
+async fn await_propagation(context: Arc<Context>, cluster: Arc<Cluster>, before: i64, mut outcome: Outcome) -> Outcome {
     while let Outcome::Later(later) | Outcome::Detached(later) = outcome {
         outcome = later.await;
     }
@@ -136,22 +136,20 @@ async fn once_in_force(context: Arc<Context>, cluster: Arc<Cluster>, before: i64
     outcome
 }
 
-/// Whether a request has come by another broker, and not by a connection.
-pub(super) fn is_passed_on(request: &Request) -> bool {
-    request.connection.local == NOWHERE
+pub(super) fn is_forwarded(request: &Request) -> bool {
+    request.connection.local == FORWARDED_ADDR
 }
 
-/// Whether this request is for the controller, which is elsewhere.
-fn is_for_other(context: &Context, request: &Request) -> bool {
+fn must_forward(context: &Context, request: &Request) -> bool {
     if request.header.api.key == weir_wire::versions::UNREGISTER_CONTROLLER {
         // A controller of an earlier release would close the connection.
-        return context.controlled_by_other().is_some() && super::unregister_controller::is_enabled(context);
+        return context.remote_controller().is_some() && super::unregister_controller::is_enabled(context);
     }
-    let of_controller = |_| OF_CONTROLLER.iter().find(|key| request.header.api.is(**key));
-    let Some(key) = context.controlled_by_other().and_then(of_controller) else {
+    let controller_api = |_| CONTROLLER_APIS.iter().find(|key| request.header.api.is(**key));
+    let Some(key) = context.remote_controller().and_then(controller_api) else {
         return false;
     };
-    let is_of_loggers = || {
+    let alters_loggers = || {
         let body = request.decode::<IncrementalAlterConfigsRequest>();
         body.is_ok_and(|body| {
             body.resources
@@ -160,11 +158,11 @@ fn is_for_other(context: &Context, request: &Request) -> bool {
         })
     };
     match key {
-        ApiKey::IncrementalAlterConfigs => !is_of_loggers(),
+        ApiKey::IncrementalAlterConfigs => !alters_loggers(),
         // A controller of an earlier release would close the connection.
         ApiKey::AddRaftVoter | ApiKey::RemoveRaftVoter => has_level_2(&context.node.image()),
         ApiKey::InitProducerId if context.with_id_reserves().is_some() || context.node.lacks_controller() => false,
-        // One with a transactional id is for its coordinator.
+        // A request with a transactional id is handled by its transaction coordinator.
         ApiKey::InitProducerId => {
             let body = request.decode::<InitProducerIdRequest>();
             body.is_ok_and(|body| body.transactional_id.is_none())
@@ -173,21 +171,21 @@ fn is_for_other(context: &Context, request: &Request) -> bool {
     }
 }
 
-/// Passes a request on. Where no controller is known the broker's own handler says so, in the words of its API.
+/// Forwards a request. If no controller is known, the local handler returns its API's error for that.
 pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
-        let Some(cluster) = context.controlled_by_other() else {
+        let Some(cluster) = context.remote_controller() else {
             return handler(&context, request);
         };
         match cluster
-            .forward(RequestOrigin::on(&request.connection), frame(&request))
+            .forward(RequestOrigin::on(&request.connection), encode_frame(&request))
             .await
         {
             Forwarded::Answered(response) => Response::whole(response).into(),
             Forwarded::NotSent => handler(&context, request),
-            // A controller of an earlier release hangs up on these. This node can say why.
-            Forwarded::Unknown if is_new(&request) && !knows_security(&context.node.image()) => {
+            // An older controller closes the connection on these APIs, so return the local handler's error.
+            Forwarded::Unknown if is_quota_or_scram_change(&request) && !knows_security(&context.node.image()) => {
                 handler(&context, request)
             }
             Forwarded::Unknown => Outcome::Close(
@@ -197,16 +195,16 @@ pub(super) fn forward(context: &Arc<Context>, request: Request, handler: Handler
     })
 }
 
-fn is_new(request: &Request) -> bool {
-    let new = [ApiKey::AlterClientQuotas, ApiKey::AlterUserScramCredentials];
-    new.into_iter().any(|key| request.header.api.is(key))
+fn is_quota_or_scram_change(request: &Request) -> bool {
+    let keys = [ApiKey::AlterClientQuotas, ApiKey::AlterUserScramCredentials];
+    keys.into_iter().any(|key| request.header.api.is(key))
 }
 
-pub(super) fn frame(request: &Request) -> Bytes {
-    let mut frame = BytesMut::with_capacity(request.body.len() + 64);
-    request.header.encode(&mut frame);
-    frame.extend_from_slice(&request.body);
-    frame.freeze()
+pub(super) fn encode_frame(request: &Request) -> Bytes {
+    let mut encode_frame = BytesMut::with_capacity(request.body.len() + 64);
+    request.header.encode(&mut encode_frame);
+    encode_frame.extend_from_slice(&request.body);
+    encode_frame.freeze()
 }
 
 impl ForwardedRequests for Api {
@@ -214,8 +212,8 @@ impl ForwardedRequests for Api {
         self.context.config.load_full()
     }
 
-    fn handle<'a>(&'a self, asker: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
-        Box::pin(self.answer_forwarded(asker, frame))
+    fn handle<'a>(&'a self, origin: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>> {
+        Box::pin(self.handle_forwarded(origin, frame))
     }
 
     fn allocate_producer_ids(&self, broker_id: i32) -> BoxFuture<'_, Option<Range<i64>>> {
@@ -228,14 +226,14 @@ impl ForwardedRequests for Api {
 }
 
 impl Api {
-    pub(super) async fn answer_forwarded(&self, asker: &RequestOrigin, mut frame: Bytes) -> Result<Bytes, String> {
+    pub(super) async fn handle_forwarded(&self, origin: &RequestOrigin, mut frame: Bytes) -> Result<Bytes, String> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| error.to_string())?;
-        let client = asker.client.parse().unwrap_or(NOWHERE);
-        let connection = ConnectionInfo::new(0, client, NOWHERE, asker.listener.as_str().into());
+        let client = origin.client.parse().unwrap_or(FORWARDED_ADDR);
+        let connection = ConnectionInfo::new(0, client, FORWARDED_ADDR, origin.listener.as_str().into());
         let request = Request {
             header,
             body: frame,
-            connection: Arc::new(connection.of(asker.identity())),
+            connection: Arc::new(connection.of(origin.identity())),
             received_at: Instant::now(),
         };
         let mut outcome = self.call(request);
@@ -256,7 +254,7 @@ impl Api {
 fn whole_frame(response: Response) -> Bytes {
     let mut bytes = BytesMut::with_capacity(response.len() as usize);
     for part in response.into_parts() {
-        // What the controller answers has no files in it.
+        // Controller responses contain no file ranges.
         if let Part::Bytes(part) = part {
             bytes.extend_from_slice(&part);
         }

@@ -1,7 +1,7 @@
 //! GetTelemetrySubscriptions, version 0 (KIP-714): which metrics a client is to push, and how often.
 //!
-//! Kafka tells clients of it where a plugin receives what is pushed; here our own metrics do, and clients are told of it
-//! while there is a subscription (`api_versions`).
+//! Kafka advertises this API if a plugin receives the metrics. Weir exports them with its own metrics, and advertises
+//! the API while a subscription exists.
 
 use std::sync::Arc;
 
@@ -11,10 +11,10 @@ use storage::compression::Codec;
 use uuid::Uuid;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::telemetry::ClientIdentity;
 
-/// What pushes may be compressed with, the best first, as Kafka orders them.
+/// The accepted compression types, in Kafka's order of preference.
 const COMPRESSION: [Codec; 4] = [Codec::Zstd, Codec::Lz4, Codec::Gzip, Codec::Snappy];
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -22,7 +22,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let client = identity(&request);
     let now_ms = context.node.clock().monotonic_ms();
     let telemetry = &context.telemetry;
-    let asked = telemetry.subscription(
+    let subscription = telemetry.subscription(
         body.client_instance_id,
         &client,
         &request.connection,
@@ -30,21 +30,21 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         now_ms,
     );
     let max_bytes = context.config.load().network.telemetry_max_bytes;
-    let response = match asked {
-        Ok(asked) => GetTelemetrySubscriptionsResponse::default()
-            .with_client_instance_id(asked.instance_id)
-            .with_subscription_id(asked.subscription_id)
+    let response = match subscription {
+        Ok(subscription) => GetTelemetrySubscriptionsResponse::default()
+            .with_client_instance_id(subscription.instance_id)
+            .with_subscription_id(subscription.subscription_id)
             .with_accepted_compression_types(COMPRESSION.iter().map(|codec| codec.id() as i8).collect())
-            .with_push_interval_ms(asked.interval_ms)
+            .with_push_interval_ms(subscription.interval_ms)
             .with_telemetry_max_bytes(i32::try_from(max_bytes).unwrap_or(i32::MAX))
             .with_delta_temporality(true)
-            .with_requested_metrics(asked.metrics.into_iter().map(StrBytes::from_string).collect()),
+            .with_requested_metrics(subscription.metrics.into_iter().map(StrBytes::from_string).collect()),
         Err(error) => GetTelemetrySubscriptionsResponse::default().with_error_code(error.code()),
     };
-    answer(&request, &response, response.error_code != 0)
+    reply(&request, &response, response.error_code != 0)
 }
 
-/// What the client of a request says of itself.
+/// The client's self-reported id and software, and its address.
 pub(super) fn identity(request: &Request) -> ClientIdentity {
     let software = request.connection.software.get();
     ClientIdentity {

@@ -1,5 +1,5 @@
-//! What the handlers that describe groups share: each group is described by its own coordinator, in the order of the request, for as
-//! long as the answer has room.
+//! Helpers for the APIs that describe groups. Each group is described by its own coordinator, in request order, until
+//! the response budget is used up.
 
 use kafka_protocol::ResponseError;
 use weir_coordinator::group::Shard;
@@ -7,12 +7,13 @@ use weir_network::connection::Outcome;
 
 use super::Context;
 use super::group_response::check_group_id;
-use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names};
+use super::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count};
 
-/// What is told of a group in the place of its description, which would show topics.
+/// The error message that replaces a description that would reveal unauthorized topics.
 pub(super) const HIDDEN_TOPICS: &str = "The group has topics that this client is not authorized to describe.";
 
-/// A description for each id. `refused` makes one of an error and its words; `bytes` is what one takes of the answer's room.
+/// Describes each group. `refused` builds an entry from an error code and message; `bytes` returns an entry's cost in
+/// the response budget.
 ///
 /// # Errors
 /// The request names too many groups, and its connection is closed.
@@ -23,25 +24,25 @@ pub(super) fn describe_each<Id, Described>(
     refused: impl Fn(&Id, i16, Option<&'static str>) -> Described,
     bytes: impl Fn(&Described) -> usize,
 ) -> Result<Vec<Described>, Outcome> {
-    check_names(&context.limits, group_ids.len())?;
+    check_count(&context.limits, group_ids.len())?;
     let mut budget = ResponseBudget::new(&context.limits);
     let described = group_ids.iter().map(|group_id| {
-        if budget.is_spent() {
+        if budget.is_exhausted() {
             return refused(group_id, TOO_LARGE.code(), Some(TOO_LARGE_MESSAGE));
         }
         let group = describe(group_id).unwrap_or_else(|error| refused(group_id, error.code(), None));
-        budget.take(bytes(&group));
+        budget.consume(bytes(&group));
         group
     });
     Ok(described.collect())
 }
 
-/// Looks at the shard of a group that the coordinator assigns for. No such group has the empty id.
-pub(super) fn look_at<T>(
+/// Reads the shard of a consumer, share or streams group. Rejects the empty group id.
+pub(super) fn read_shard<T>(
     context: &Context,
     group_id: &str,
-    look: impl FnOnce(&Shard) -> T,
+    read: impl FnOnce(&Shard) -> T,
 ) -> Result<T, ResponseError> {
     check_group_id(group_id)?;
-    context.coordinators.find(group_id)?.read(look)
+    context.coordinators.find(group_id)?.read(read)
 }

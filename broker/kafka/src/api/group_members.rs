@@ -1,4 +1,4 @@
-//! What the handlers of members' requests share: who asks, whether the protocol is spoken, and what a heartbeat is answered.
+//! Helpers for group member requests: the sender, protocol checks and heartbeat responses.
 
 use kafka_protocol::ResponseError;
 use weir_coordinator::error_codes::limit_of_group;
@@ -7,7 +7,7 @@ use weir_network::connection::Request;
 
 use super::Context;
 
-/// Who has sent a request.
+/// The client that sent a request.
 pub(super) struct Sender<'a> {
     request: &'a Request,
     host: String,
@@ -19,7 +19,7 @@ impl<'a> Sender<'a> {
         Self { request, host }
     }
 
-    /// As a group knows it.
+    /// The sender in the coordinator's representation.
     pub(super) fn client(&self) -> Client<'_> {
         let header = &self.request.header;
         Client {
@@ -30,35 +30,36 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// Whether a protocol is spoken that both the broker's properties and a feature of the cluster can switch off.
+/// Checks that a group protocol is enabled both by the broker's settings and by its cluster feature.
 ///
 /// # Errors
 /// UNSUPPORTED_VERSION.
-pub(super) fn check_switches(
+pub(super) fn check_enabled(
     context: &Context,
     family: Family,
     is_enabled: bool,
     feature: &str,
 ) -> Result<(), GroupError> {
-    let why = if !is_enabled {
+    let message = if !is_enabled {
         format!("The {family} protocol is disabled: it is not in group.coordinator.rebalance.protocols.")
     } else if context.node.image().feature_level(feature) < 1 {
         format!("The {family} protocol is disabled: feature {feature} is at level 0.")
     } else {
         return Ok(());
     };
-    Err(GroupError::new(ResponseError::UnsupportedVersion, why))
+    Err(GroupError::new(ResponseError::UnsupportedVersion, message))
 }
 
-/// Makes the response to a heartbeat for [`respond`](super::group_response::respond), and counts the limit that it tells of. `own` takes
-/// it out of a coordinator's answer, with its error code.
+/// Returns the heartbeat response builder for [`respond`](super::group_response::respond), which also counts limit
+/// errors. `extract` takes the error code and response out of the coordinator's result.
 pub(super) fn heartbeat_response<R: From<GroupError>>(
     context: &Context,
-    own: fn(Response) -> (i16, R),
+    extract: fn(Response) -> (i16, R),
 ) -> impl FnOnce(Result<Response, ResponseError>) -> (R, bool) + Send + use<R> {
     let limits = context.limits.clone();
-    move |answer| {
-        let (error_code, response) = answer.map_or_else(|error| (error.code(), GroupError::from(error).into()), own);
+    move |result| {
+        let (error_code, response) =
+            result.map_or_else(|error| (error.code(), GroupError::from(error).into()), extract);
         limit_of_group(error_code).inspect(|limit| limits.reached(*limit));
         (response, error_code != 0)
     }

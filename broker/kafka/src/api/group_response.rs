@@ -12,7 +12,7 @@ use weir_wire::RequestHeader;
 
 use super::Context;
 
-/// The header of a request whose answer may take minutes, without what holds the memory of its frame.
+/// Copies a header without the client id, which would pin the request's frame during a long wait.
 pub(super) fn detached(header: &RequestHeader) -> RequestHeader {
     RequestHeader {
         client_id: None,
@@ -20,7 +20,7 @@ pub(super) fn detached(header: &RequestHeader) -> RequestHeader {
     }
 }
 
-/// Refuses the empty group id, which no group with members has.
+/// Rejects the empty group id, which a group with members cannot have.
 pub(super) fn check_group_id(group_id: &str) -> Result<(), ResponseError> {
     if group_id.is_empty() {
         Err(ResponseError::InvalidGroupId)
@@ -29,13 +29,13 @@ pub(super) fn check_group_id(group_id: &str) -> Result<(), ResponseError> {
     }
 }
 
-/// What a coordinator answered. One that went out of service meanwhile is no coordinator any more.
-pub(super) async fn received(answer: Result<Answer, ResponseError>) -> Result<Response, ResponseError> {
+/// Waits for the coordinator's result. Returns NOT_COORDINATOR if it was unloaded in the meantime.
+pub(super) async fn await_result(answer: Result<Answer, ResponseError>) -> Result<Response, ResponseError> {
     answer?.await.map_err(|_| ResponseError::NotCoordinator)
 }
 
-/// Answers a request, at once if the coordinator has answered. `response` makes the response, and says whether it
-/// carries an error code; it holds no slice of the request, for the answer may wait as long as members like.
+/// Responds as soon as the coordinator's result is ready. `response` returns the body and whether it has an error. It
+/// must not hold slices of the request, because other members can delay the result indefinitely.
 pub(super) fn respond_detached<R: Encodable>(
     header: &RequestHeader,
     answer: Result<Answer, ResponseError>,
@@ -47,7 +47,7 @@ pub(super) fn respond_detached<R: Encodable>(
     }
 }
 
-/// As [`respond_detached`], where `response` may hold slices of the request: the answer waits only for a commit.
+/// Like [`respond_detached`], but `response` may hold slices of the request: the result waits only for a commit.
 pub(super) fn respond<R: Encodable>(
     header: RequestHeader,
     answer: Result<Answer, ResponseError>,
@@ -64,11 +64,11 @@ pub(super) fn respond<R: Encodable>(
     match answer.try_recv() {
         Ok(answer) => respond(Ok(answer)),
         Err(TryRecvError::Closed) => respond(Err(ResponseError::NotCoordinator)),
-        Err(TryRecvError::Empty) => Outcome::later(async move { respond(received(Ok(answer)).await) }),
+        Err(TryRecvError::Empty) => Outcome::later(async move { respond(await_result(Ok(answer)).await) }),
     }
 }
 
-/// Encodes an answer, marked if it carries an error code at some level.
+/// Encodes a response. `failed` marks a response that has an error code at any nesting level.
 pub(super) fn encode(header: &RequestHeader, body: &impl Encodable, failed: bool) -> Outcome {
     let response = weir_wire::Response::encode(header, body);
     response.map(|response| response.failed(failed)).into()

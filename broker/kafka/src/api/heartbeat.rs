@@ -1,4 +1,5 @@
-//! Heartbeat, versions 0 to 4. While the group is loaded, all is well, as in Kafka: the session starts anew then.
+//! Heartbeat, versions 0 to 4. As in Kafka, a heartbeat succeeds while the coordinator is loading, because sessions
+//! restart after the load.
 
 use std::sync::Arc;
 

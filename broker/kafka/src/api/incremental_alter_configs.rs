@@ -1,7 +1,7 @@
 //! IncrementalAlterConfigs, versions 0 and 1.
 //!
-//! What is changed is in force when it is answered: on open partitions, in the broker's own configuration, and in what is
-//! logged (Kafka's broker loggers, type 8: [`crate::loggers`]), which is a matter of this process and not stored.
+//! Changes take effect before the response: on open partitions, in the broker's configuration and in the log levels.
+//! Log levels (resource type 8, see [`crate::loggers`]) are local to this process and are not persisted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -19,98 +19,98 @@ use tokio::time::{Instant, timeout_at};
 use weir_config::broker::parse_per_ip_overrides;
 use weir_network::connection::{Outcome, Request};
 
-use super::guard::words;
+use super::guard::denial_message;
 use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, log, propose};
-use super::response_budget::check_names;
+use super::response_budget::check_count;
 use super::view_owner::alter_with_takeovers;
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::controller::decide::{ApiError, occurrences, resource_response};
 use crate::controller::describe::BROKER_LOGGER;
 use crate::loggers::{Change, LoggerError};
 
 const LOG_TARGET: &str = "broker::api::incremental_alter_configs";
 
-/// What is done with a property (`AlterConfigOp.OpType`).
+/// The config operations (`AlterConfigOp.OpType`).
 pub(super) const SET: i8 = 0;
 pub(super) const DELETE: i8 = 1;
 pub(super) const APPEND: i8 = 2;
 pub(super) const SUBTRACT: i8 = 3;
 
 const PER_IP_OVERRIDES: &str = "max.connections.per.ip.overrides";
-/// How long the look-up of all hosts may take.
+/// The total time allowed for resolving host names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: IncrementalAlterConfigsRequest = or_close!(request.decode());
     let count = body.resources.iter().map(|resource| 1 + resource.configs.len()).sum();
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     let order = ResourceOrder::of(&body);
-    let mut answered = take_refused(context, &request, &mut body);
+    let mut resolved = take_denied(context, &request, &mut body);
     let (loggers, resources): (Vec<_>, Vec<_>) = std::mem::take(&mut body.resources)
         .into_iter()
         .partition(|resource| resource.resource_type == BROKER_LOGGER);
     body.resources = resources;
-    answered.extend(alter_loggers(context, &request, &loggers, body.validate_only));
+    resolved.extend(alter_loggers(context, &request, &loggers, body.validate_only));
     if body.resources.iter().any(|it| hosts_of(it).next().is_some()) {
         let context = context.clone();
         return Outcome::later(async move {
-            answered.extend(take_unknown_hosts(&mut body).await);
-            alter(&context, request, body, order, answered).await
+            resolved.extend(take_unknown_hosts(&mut body).await);
+            alter(&context, request, body, order, resolved).await
         });
     }
-    Outcome::later(alter(context, request, body, order, answered))
+    Outcome::later(alter(context, request, body, order, resolved))
 }
 
-/// Takes out the resources that the rules refuse, and answers them.
-fn take_refused(
+/// Removes the unauthorized resources, and returns their error responses.
+fn take_denied(
     context: &Context,
     request: &Request,
     body: &mut IncrementalAlterConfigsRequest,
 ) -> Vec<AlterConfigsResourceResponse> {
     let authorizer = context.authorizer(request);
-    let refused = authorizer.take_refused(&mut body.resources, |authorizer, resource| {
+    let denied = authorizer.take_denied(&mut body.resources, |authorizer, resource| {
         let given = resource.configs.iter().filter(|it| it.config_operation != DELETE);
         let settings = given.map(|it| (it.name.as_str(), it.value.as_deref()));
-        authorizer.reconfigured((resource.resource_type, &resource.resource_name), settings)
+        authorizer.config_change((resource.resource_type, &resource.resource_name), settings)
     });
-    let answer = |(resource, error): (AlterConfigsResource, ResponseError)| {
+    let to_response = |(resource, error): (AlterConfigsResource, ResponseError)| {
         AlterConfigsResourceResponse::default()
             .with_error_code(error.code())
-            .with_error_message((resource.resource_type != BROKER_LOGGER).then(|| words(error)))
+            .with_error_message((resource.resource_type != BROKER_LOGGER).then(|| denial_message(error)))
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name)
     };
-    refused.into_iter().map(answer).collect()
+    denied.into_iter().map(to_response).collect()
 }
 
-/// Proposes at once, and answers later, with what was answered before.
+/// Proposes the change immediately. The future merges its results with those in `resolved`, and responds.
 fn alter(
     context: &Arc<Context>,
     request: Request,
     body: IncrementalAlterConfigsRequest,
     order: ResourceOrder,
-    answered: Vec<AlterConfigsResourceResponse>,
+    resolved: Vec<AlterConfigsResourceResponse>,
 ) -> impl Future<Output = Outcome> + Send + use<> {
     let change = propose(context, &request, |decide| {
         alter_with_takeovers(context, &request, decide, body)
     });
     let context = context.clone();
     async move {
-        let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
         fail_remaining(&mut response.responses, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
         for resource in &response.responses {
             context.limits.named_in(resource.error_message.as_deref());
         }
-        response.responses.extend(answered);
+        response.responses.extend(resolved);
         order.restore(&mut response.responses);
         let failed = response.responses.iter().any(|resource| resource.error_code != 0);
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     }
 }
 
-/// The hosts that a change names by name, whose addresses are needed.
+/// The host names in a change to the per-IP connection limits, which must be resolved.
 fn hosts_of(resource: &AlterConfigsResource) -> impl Iterator<Item = String> {
     let values = resource
         .configs
@@ -122,14 +122,14 @@ fn hosts_of(resource: &AlterConfigsResource) -> impl Iterator<Item = String> {
         .filter(|host| host.parse::<IpAddr>().is_err())
 }
 
-/// Takes out the resources that name a host without an address, and answers them. A host for which the system's answer
-/// takes too long passes: it has no limit of its own until it is found.
+/// Removes the resources that name an unresolvable host, and returns their error responses. A host whose lookup times
+/// out is accepted, but its override applies only once it resolves.
 async fn take_unknown_hosts(body: &mut IncrementalAlterConfigsRequest) -> Vec<AlterConfigsResourceResponse> {
     let deadline = Instant::now() + LOOKUP_TIMEOUT;
     let mut refused = Vec::new();
     for resource in std::mem::take(&mut body.resources) {
         let mut problem = None;
-        // After the deadline nothing more is asked.
+        // Start no lookup after the deadline.
         for host in hosts_of(&resource).take_while(|_| Instant::now() < deadline) {
             match timeout_at(deadline, lookup_host((host.as_str(), 0))).await {
                 Ok(Ok(_)) => {}
@@ -159,12 +159,12 @@ struct ResourceOrder(BTreeMap<(i8, StrBytes), usize>);
 
 impl ResourceOrder {
     fn of(request: &IncrementalAlterConfigsRequest) -> Self {
-        let mut places = BTreeMap::new();
-        for (place, resource) in request.resources.iter().enumerate() {
+        let mut positions = BTreeMap::new();
+        for (position, resource) in request.resources.iter().enumerate() {
             let key = (resource.resource_type, resource.resource_name.clone());
-            places.entry(key).or_insert(place);
+            positions.entry(key).or_insert(position);
         }
-        ResourceOrder(places)
+        ResourceOrder(positions)
     }
 
     fn restore(&self, responses: &mut [AlterConfigsResourceResponse]) {
@@ -175,7 +175,7 @@ impl ResourceOrder {
     }
 }
 
-/// Alters the loggers of this process, and answers.
+/// Changes this process's log levels, and returns one response per resource.
 fn alter_loggers(
     context: &Context,
     request: &Request,
@@ -183,14 +183,14 @@ fn alter_loggers(
     validate_only: bool,
 ) -> Vec<AlterConfigsResourceResponse> {
     let counts = occurrences(loggers.iter().map(|resource| &resource.resource_name));
-    let answer = |resource: &AlterConfigsResource| {
+    let alter_one = |resource: &AlterConfigsResource| {
         let altered = match counts[&resource.resource_name] {
             1 => alter_logger(context, request, resource, validate_only),
             _ => Err(ApiError::invalid_request("Each resource may be named at most once.")),
         };
         resource_response(resource, altered.err())
     };
-    loggers.iter().map(answer).collect()
+    loggers.iter().map(alter_one).collect()
 }
 
 fn alter_logger(
@@ -214,10 +214,10 @@ fn alter_logger(
             )));
         }
     }
-    let own = context.config.load().node_id;
-    if resource.resource_name.parse::<i32>() != Ok(own) {
+    let node_id = context.config.load().node_id;
+    if resource.resource_name.parse::<i32>() != Ok(node_id) {
         return Err(ApiError::invalid_request(format!(
-            "Unexpected node id '{}': this is broker {own}.",
+            "Unexpected node id '{}': this is broker {node_id}.",
             &*resource.resource_name
         )));
     }
@@ -226,9 +226,9 @@ fn alter_logger(
             SET => Change::Set(config.value.as_deref().unwrap_or_default()),
             DELETE => Change::Unset,
             APPEND | SUBTRACT => Change::OfList,
-            // Kafka stumbles over it, and has no words for that.
+            // Kafka fails on an unknown operation with this error and no message.
             _ => {
-                return Err(ApiError::bare(ResponseError::UnknownServerError));
+                return Err(ApiError::code_only(ResponseError::UnknownServerError));
             }
         };
         Ok((config.name.as_str(), change))
@@ -236,7 +236,7 @@ fn alter_logger(
     let changes: Vec<_> = changes.collect::<Result<_, _>>()?;
     let altered = context.loggers.alter(&changes, validate_only);
     if altered.is_ok() && !validate_only {
-        log::log(&log::levels(&resource.configs), request);
+        log::log(&log::level_events(&resource.configs), request);
     }
     altered.map_err(|error| {
         let code = match error {

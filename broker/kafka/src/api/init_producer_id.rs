@@ -1,9 +1,9 @@
 //! InitProducerId, versions 0 to 5.
 //!
-//! Without a transactional id: a new producer id with epoch 0, whatever id and epoch the producer had, as in Kafka; an
-//! id without an epoch, or the reverse, is 42.
+//! Without a transactional id, the result is always a new producer id with epoch 0, as in Kafka. A request with an id
+//! but no epoch, or the reverse, gets INVALID_REQUEST.
 //!
-//! With one, its [coordinator](weir_coordinator::transaction) answers.
+//! A request with a transactional id is handled by the [coordinator](weir_coordinator::transaction).
 //!
 //! A standalone broker allocates small blocks of ids on demand. The brokers of a cluster keep a [reserve].
 
@@ -24,7 +24,7 @@ use weir_network::connection::{Outcome, Request};
 use weir_network::peers::{Forwarded, RequestOrigin};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, committed};
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::controller::decide::{
     Decision, PRODUCER_ID_BLOCK_SIZE, ProducerIdBlock, ProducerIdsExhausted, allocate_producer_ids,
 };
@@ -34,17 +34,16 @@ const LOG_TARGET: &str = "broker::api::init_producer_id";
 
 const NO_ID: i64 = -1;
 const NO_EPOCH: i16 = -1;
-/// From this version on clients know PRODUCER_FENCED.
+/// The first version whose clients understand PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 4;
-/// Of a frame's size.
-const SIZE_BYTES: usize = 4;
+const SIZE_PREFIX_BYTES: usize = 4;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: InitProducerIdRequest = or_close!(request.decode());
     let authorizer = context.authorizer(&request);
     let allowed = match &body.transactional_id {
         Some(id) => authorizer.transactional_id(id),
-        None if authorizer.has_some_topic() => Ok(()),
+        None if authorizer.allows_any_topic() => Ok(()),
         None => authorizer.cluster(),
     };
     if let Err(error) = allowed {
@@ -75,25 +74,25 @@ async fn next_id(context: &Context) -> Result<i64, ResponseError> {
     id.unwrap_or(Err(ResponseError::RequestTimedOut))
 }
 
-/// A producer id that nobody has had, for a transaction coordinator. Without reserves, only the controller has any.
+/// Returns an unused producer id for a transaction coordinator. Without reserves, it must come from the controller.
 pub(super) async fn new_id(context: &Context) -> Result<i64, ResponseError> {
-    let controller = context.controlled_by_other();
+    let controller = context.remote_controller();
     let Some(cluster) = controller.filter(|_| context.with_id_reserves().is_none()) else {
         return next_id(context)
             .await
             .map_err(|_| ResponseError::CoordinatorLoadInProgress);
     };
     let request = InitProducerIdRequest::default().with_transactional_id(None);
-    let question = PeerRequest::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
-    let answer = match cluster.forward(RequestOrigin::default(), question.frame.clone()).await {
-        Forwarded::Answered(frame) if frame.len() > SIZE_BYTES => {
-            question.read(frame.slice(SIZE_BYTES..), FENCED_VERSION)
+    let call = PeerRequest::of(ApiKey::InitProducerId, FENCED_VERSION, &request);
+    let response = match cluster.forward(RequestOrigin::default(), call.frame.clone()).await {
+        Forwarded::Answered(frame) if frame.len() > SIZE_PREFIX_BYTES => {
+            call.read(frame.slice(SIZE_PREFIX_BYTES..), FENCED_VERSION)
         }
         _ => None,
     };
-    let given = answer.filter(|answer: &InitProducerIdResponse| answer.error_code == 0);
-    given
-        .map(|answer| answer.producer_id.0)
+    let granted = response.filter(|response: &InitProducerIdResponse| response.error_code == 0);
+    granted
+        .map(|response| response.producer_id.0)
         .ok_or(ResponseError::CoordinatorLoadInProgress)
 }
 
@@ -107,33 +106,33 @@ fn respond(request: &Request, result: Result<Producer, ResponseError>) -> Outcom
         .with_error_code(code)
         .with_producer_id(ProducerId(id))
         .with_producer_epoch(epoch);
-    answer(request, &response, result.is_err())
+    reply(request, &response, result.is_err())
 }
 
-/// The producer ids that this broker has to give.
+/// The producer ids that this broker can assign.
 ///
-/// Invariant: an id is given once, and only when the record of its block has committed. Whoever waits for a block may
-/// go away at any moment: no other waiter depends on it.
+/// Invariant: an id is assigned at most once, and only after its block's record has committed. A task that waits for a
+/// block can be cancelled at any time without affecting other waiters.
 #[derive(Debug, Default)]
 pub(super) struct ProducerIds {
     blocks: Mutex<Blocks>,
     reserve: Reserve,
-    /// Ids that partitions knew at the first block though the metadata had not given them: as after a repair of that. To ask all
-    /// partitions takes too long for every block.
-    remembered: OnceLock<BTreeSet<i64>>,
+    /// Ids that partitions use although the metadata has not allocated them, for example after a metadata repair.
+    /// Collected only for the first block, because scanning all partitions is slow.
+    in_use: OnceLock<BTreeSet<i64>>,
 }
 
 #[derive(Debug, Default)]
 struct Blocks {
-    /// The next id, and the first that is not ours any more.
+    /// The unassigned ids are `next..end`.
     next: i64,
     end: i64,
-    /// A block that was appended, and the end of its record, which is to be committed.
+    /// A block whose record is not yet committed, and the end of that record.
     appended: Option<(ProducerIdBlock, BatchEnd)>,
 }
 
 impl ProducerIds {
-    /// An id, if there is one left.
+    /// Takes an id without waiting, if one is available.
     fn take(&self, context: &Context) -> Option<i64> {
         match context.with_id_reserves() {
             Some(_) => context.take_reserved_id(),
@@ -149,11 +148,11 @@ impl ProducerIds {
         size: u32,
     ) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
         let node = &context.node;
-        let look = || node.producer_ids_from(node.image().next_producer_id());
-        append_block(context, (broker_id, size), self.remembered.get_or_init(look))
+        let scan = || node.producer_ids_from(node.image().next_producer_id());
+        append_block(context, (broker_id, size), self.in_use.get_or_init(scan))
     }
 
-    /// An id, of a new block if need be. All who need it wait for the same one.
+    /// Returns an id, allocating a new block if needed. Concurrent callers wait for the same block.
     async fn next(&self, context: &Context) -> Result<i64, ResponseError> {
         loop {
             let (block, end) = {
@@ -172,7 +171,7 @@ impl ProducerIds {
             };
             let result = committed(&context.node, end).await;
             let mut blocks = self.blocks.lock();
-            // Another waiter may have been here before, and even have used up the block.
+            // Another waiter may already have installed the block, or even used it up.
             if blocks.appended == Some((block, end)) {
                 blocks.appended = None;
                 if result.is_ok() {
@@ -185,11 +184,11 @@ impl ProducerIds {
 }
 
 impl Blocks {
-    /// None of a block from before a link was made: its source may have given the same.
+    /// Ignores a block that predates a cluster link, because the link's source may have assigned the same ids.
     fn take(&mut self, context: &Context) -> Option<i64> {
         let id = self.next;
-        let is_left_behind = context.node.image().next_producer_id() - self.end >= SKIPPED_PRODUCER_IDS;
-        (id < self.end && !is_left_behind).then(|| {
+        let is_stale = context.node.image().next_producer_id() - self.end >= SKIPPED_PRODUCER_IDS;
+        (id < self.end && !is_stale).then(|| {
             self.next += 1;
             id
         })
@@ -199,7 +198,7 @@ impl Blocks {
 fn append_block(
     context: &Context,
     (broker_id, size): (i32, u32),
-    remembered: &BTreeSet<i64>,
+    in_use: &BTreeSet<i64>,
 ) -> Result<(ProducerIdBlock, BatchEnd), ResponseError> {
     let proposal = context.node.propose(|image| {
         let epoch = context
@@ -207,7 +206,7 @@ fn append_block(
             .as_ref()
             .and(context.node.metadata_partition().leader_epoch())
             .unwrap_or(0);
-        let allocated = allocate_producer_ids(image, broker_id, epoch, size, remembered);
+        let allocated = allocate_producer_ids(image, broker_id, epoch, size, in_use);
         match allocated {
             Ok(decision) => Decision {
                 records: decision.records,
@@ -221,7 +220,7 @@ fn append_block(
             tracing::warn!(target: LOG_TARGET, %error, repeated, "cannot allocate producer IDs");
         }
         match errors::of_metadata(&error) {
-            // Clients ask again for this one, and end at the other.
+            // Clients retry COORDINATOR_LOAD_IN_PROGRESS, but treat NOT_CONTROLLER as fatal.
             ResponseError::NotController => ResponseError::CoordinatorLoadInProgress,
             error => error,
         }

@@ -1,7 +1,7 @@
 //! JoinGroup, versions 0 to 9.
 //!
-//! The answer waits for the group's next generation. An answer that nobody waits for any more, because the connection is
-//! gone, is dropped; the member's session runs all the same.
+//! The response waits for the group's next generation. If the connection closes first, the response is dropped, but the
+//! member's session continues.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use super::Context;
 use super::group_members::Sender;
 use super::group_response::{coordinator_of, respond_detached};
 
-/// The version from which on the chosen protocol's name may be null.
+/// The first version in which the protocol name is nullable.
 const NULLABLE_PROTOCOL_VERSION: i16 = 7;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -35,7 +35,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         if version < NULLABLE_PROTOCOL_VERSION {
             response.protocol_name.get_or_insert_default();
         } else {
-            // Kafka's `JoinGroupResponse`: an empty name is none.
+            // Kafka's `JoinGroupResponse` turns an empty name into null.
             response.protocol_name = response.protocol_name.filter(|name| !name.is_empty());
         }
         limit_of_group(response.error_code).inspect(|limit| limits.reached(*limit));

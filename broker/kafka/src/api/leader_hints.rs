@@ -1,5 +1,5 @@
-//! Who leads a partition, and where: told to a client that has asked another broker, or by an old epoch (KIP-951). It goes on there
-//! without asking for metadata first.
+//! Leader hints (KIP-951): a client that uses the wrong broker or a stale epoch gets the current leader and its
+//! address, which saves a Metadata request.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -15,21 +15,21 @@ use weir_network::connection::ConnectionInfo;
 
 use super::{Context, partition_lookup};
 
-/// From this version on a producer is told.
-const PRODUCE_FROM: i16 = 10;
-/// From this version on topics come by id.
-const PRODUCE_TOPIC_IDS_FROM: i16 = 13;
+/// The first Produce version with leader hints.
+const PRODUCE_HINT_VERSION: i16 = 10;
+/// The first Produce version that identifies topics by id.
+const PRODUCE_TOPIC_ID_VERSION: i16 = 13;
 
-/// Whether an error comes with who leads.
-pub(super) fn is_of_leader(error_code: i16) -> bool {
+/// Whether this error carries a leader hint.
+pub(super) fn is_leader_error(error_code: i16) -> bool {
     matches!(
         ResponseError::try_from_code(error_code),
         Some(ResponseError::FencedLeaderEpoch | ResponseError::NotLeaderOrFollower)
     )
 }
 
-/// Whom to name to a client that was refused so. One that does not go where it is sent is named nobody: it has to ask for metadata, where
-/// it is [set right](weir_network::connection::MisdirectedRequests).
+/// The leader to report with a leadership error. A client that ignores hints gets none, which forces a Metadata request
+/// that [corrects its view](weir_network::connection::MisdirectedRequests).
 pub(super) fn hint(
     context: &Context,
     connection: &ConnectionInfo,
@@ -44,35 +44,37 @@ pub(super) fn hint(
         TopicKey::Name(name) => context.node.image().topic(name)?.id,
         TopicKey::Id(id) => id,
     };
-    let is_astray = connection
+    let ignores_hints = connection
         .astray
         .note(GroupId { topic_id, partition }, leader.epoch, Instant::now());
-    (!is_astray).then_some(leader)
+    (!ignores_hints).then_some(leader)
 }
 
-/// Names the leaders of those partitions of an answer that were produced to at the wrong broker.
-pub(super) fn tell_producer(
+/// Adds leader hints to the partitions that failed with a leadership error.
+pub(super) fn add_to_produce(
     context: &Context,
     connection: &ConnectionInfo,
     version: i16,
     response: &mut ProduceResponse,
 ) {
-    let mut named = BTreeSet::new();
+    let mut leaders = BTreeSet::new();
     for topic in &mut response.responses {
-        let key = partition_lookup::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_IDS_FROM);
+        let key = partition_lookup::key(&topic.name, topic.topic_id, version >= PRODUCE_TOPIC_ID_VERSION);
         for partition in &mut topic.partition_responses {
-            if !is_of_leader(partition.error_code) {
+            if !is_leader_error(partition.error_code) {
                 continue;
             }
-            if let Some(leader) = hint(context, connection, key, partition.index).filter(|_| version >= PRODUCE_FROM) {
-                named.insert(leader.node_id);
+            if let Some(leader) =
+                hint(context, connection, key, partition.index).filter(|_| version >= PRODUCE_HINT_VERSION)
+            {
+                leaders.insert(leader.node_id);
                 partition.current_leader = LeaderIdAndEpoch::default()
                     .with_leader_id(leader.node_id.into())
                     .with_leader_epoch(leader.epoch);
             }
         }
     }
-    response.node_endpoints = endpoints(context, &connection.listener, named, |broker, endpoint| {
+    response.node_endpoints = endpoints(context, &connection.listener, leaders, |broker, endpoint| {
         NodeEndpoint::default()
             .with_node_id(broker.id.into())
             .with_host(StrBytes::from_string(endpoint.host.clone()))
@@ -81,18 +83,18 @@ pub(super) fn tell_producer(
     });
 }
 
-/// Where clients of a listener reach these brokers.
+/// The endpoints of `brokers` on a listener.
 pub(super) fn endpoints<T>(
     context: &Context,
     listener: &str,
     brokers: BTreeSet<i32>,
-    tell: impl Fn(&Broker, &BrokerEndpoint) -> T,
+    convert: impl Fn(&Broker, &BrokerEndpoint) -> T,
 ) -> Vec<T> {
     if brokers.is_empty() {
         return Vec::new();
     }
     let image = context.node.image();
     let brokers = brokers.into_iter().filter_map(|id| image.broker(id));
-    let told = brokers.filter_map(|broker| Some(tell(broker, broker.endpoint(listener)?)));
-    told.collect()
+    let endpoints = brokers.filter_map(|broker| Some(convert(broker, broker.endpoint(listener)?)));
+    endpoints.collect()
 }

@@ -1,4 +1,4 @@
-//! LeaveGroup, versions 0 to 5. Answered once it is stored that the group is empty, if it is.
+//! LeaveGroup, versions 0 to 5. If the group becomes empty, the response waits until that state is stored.
 
 use std::sync::Arc;
 

@@ -1,6 +1,5 @@
-//! ListGroups, versions 0 to 5: the groups of all coordinators here, in the states and of the types that are asked for.
-//! Partitions without a coordinator here are left out; one that is loading makes the whole answer
-//! COORDINATOR_LOAD_IN_PROGRESS.
+//! ListGroups, versions 0 to 5: the groups of this node's coordinators, filtered by state and type. If any of them is
+//! loading, the whole request fails with COORDINATOR_LOAD_IN_PROGRESS.
 
 use std::sync::Arc;
 
@@ -24,7 +23,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
     }
-    let authorizer = context.authorizer(&request).quiet();
+    let authorizer = context.authorizer(&request).unaudited();
     response
         .groups
         .retain(|group| authorizer.group(&group.group_id).is_ok());

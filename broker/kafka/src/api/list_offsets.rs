@@ -1,14 +1,14 @@
 //! ListOffsets, versions 1 to 11.
 //!
 //! Special timestamps: −1 latest (the high watermark; the last stable offset for read_committed), −2 earliest, −3 the
-//! record with the largest timestamp (KIP-734), −4 earliest local (KIP-405), −5 latest tiered, −6 earliest pending upload.
-//! Of a topic that is not tiered, −4 is the log start and −5 and −6 answer offset −1 without an error, as Kafka does. Only lookups by
-//! time and −3 wait for the remote store; unlike in Kafka, −3 covers both tiers. One that
-//! is newer than the request's version: UNSUPPORTED_VERSION. A partition that is named twice: INVALID_REQUEST, once.
+//! record with the largest timestamp (KIP-734), −4 earliest local (KIP-405), −5 latest tiered, −6 earliest pending
+//! upload. For a non-tiered topic, −4 is the log start, and −5 and −6 return offset −1 without an error, as in Kafka.
+//! Only lookups by time and −3 wait for the remote store; unlike in Kafka, −3 covers both tiers. A special timestamp
+//! that the request version lacks gets UNSUPPORTED_VERSION. A duplicated partition gets one INVALID_REQUEST.
 //!
-//! What was answered with acks=1 is below the high watermark only when it is synced. Who asks for the end then is answered
-//! after that, at most [`SYNC_TIMEOUT`] later, so that a client finds what it has written, as in Kafka with one replica. A new
-//! leader that does not know by then what is committed says that no offset is available.
+//! The high watermark passes acks=1 writes only after they are synced. A request for the latest offset waits up to
+//! [`SYNC_TIMEOUT`] for that, so that a client sees its own writes, as in Kafka with one replica. A new leader that has
+//! not established its high watermark by then returns OFFSET_NOT_AVAILABLE.
 
 mod remote;
 
@@ -27,18 +27,18 @@ use weir_coordinator::error_codes as errors;
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::list_offsets;
 
-use super::leader_epoch_check::{check_current_epoch, is_beginning};
-use super::partition_lookup::{here, isolation_of};
+use super::leader_epoch_check::{check_current_epoch, is_new_leader};
+use super::partition_lookup::{isolation_of, require_local};
 use super::{Context, remote_epochs};
 use remote::RemoteLookup;
 
-/// From this version on the answer has the leader epoch.
-const LEADER_EPOCH_FROM: i16 = 4;
+/// The first version whose response has the leader epoch.
+const LEADER_EPOCH_VERSION: i16 = 4;
 
-/// Before this version clients do not know OFFSET_NOT_AVAILABLE.
-const NOT_AVAILABLE_FROM: i16 = 5;
+/// The first version whose clients understand OFFSET_NOT_AVAILABLE.
+const NOT_AVAILABLE_VERSION: i16 = 5;
 
-/// How long an answer waits for records that are written and not synced.
+/// How long a request waits for appended records to be synced.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 const LATEST: i64 = -1;
@@ -50,37 +50,37 @@ const EARLIEST_PENDING_UPLOAD: i64 = -6;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body = or_close!(list_offsets::decode(&request.body, request.header.api_version));
-    let (beginning, unsynced) = (beginning(context, &body), unsynced(context, &body));
-    // A look-up by time reads from the disk: not on the connection's task.
-    let by_time = asked(&body).any(|(_, asked)| needs_reading(asked));
+    let (newly_led, unsynced) = (newly_led_partitions(context, &body), uncommitted_ends(context, &body));
+    // A lookup by time reads from disk, so it must not run on the connection's task.
+    let by_time = queries(&body).any(|(_, query)| is_by_time(query));
     let context = context.clone();
-    if !by_time && beginning.is_empty() && unsynced.is_empty() {
-        return respond(&request, &answer(&context, &request, &body).0);
+    if !by_time && newly_led.is_empty() && unsynced.is_empty() {
+        return respond(&request, &resolve(&context, &request, &body).0);
     }
     Outcome::later(async move {
         let synced = async {
-            for partition in beginning {
+            for partition in newly_led {
                 let _ = partition.writable().await;
             }
             for (partition, end) in unsynced {
-                // One that fails meanwhile is answered as it is.
+                // If the partition fails meanwhile, the response reports its current state.
                 let _ = partition.committed(end).await;
             }
         };
         let _ = tokio::time::timeout(SYNC_TIMEOUT, synced).await;
         if !by_time {
-            return respond(&request, &answer(&context, &request, &body).0);
+            return respond(&request, &resolve(&context, &request, &body).0);
         }
         let (reading, timeout_ms) = (context.clone(), body.timeout_ms);
-        let work = tokio::task::spawn_blocking(move || (answer(&reading, &request, &body), request));
+        let work = tokio::task::spawn_blocking(move || (resolve(&reading, &request, &body), request));
         let ((mut response, lookups), request) = match work.await {
             Ok(answered) => answered,
             Err(error) => return Outcome::Close(error.to_string().into()),
         };
         let results = remote::look_up_all(&context, &lookups, timeout_ms).await;
         for (lookup, found) in lookups.iter().zip(results) {
-            let answer = &mut response.topics[lookup.place.0].partitions[lookup.place.1];
-            *answer = partition_answer(answer.partition_index, found, request.header.api_version);
+            let result = &mut response.topics[lookup.slot.0].partitions[lookup.slot.1];
+            *result = partition_response(result.partition_index, found, request.header.api_version);
         }
         respond(&request, &response)
     })
@@ -97,31 +97,31 @@ fn respond(request: &Request, response: &ListOffsetsResponse) -> Outcome {
         .into()
 }
 
-fn asked(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOffsetsPartition)> {
+fn queries(request: &ListOffsetsRequest) -> impl Iterator<Item = (&str, &ListOffsetsPartition)> {
     request.topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
-        partitions.map(|asked| (topic.name.as_str(), asked))
+        partitions.map(|queries| (topic.name.as_str(), queries))
     })
 }
 
-/// The partitions that this node has only begun to lead: where they begin and end is not known yet.
-fn beginning(context: &Context, request: &ListOffsetsRequest) -> Vec<Arc<Partition>> {
+/// The partitions whose offsets are not yet known because this node has just become their leader.
+fn newly_led_partitions(context: &Context, request: &ListOffsetsRequest) -> Vec<Arc<Partition>> {
     let locator = context.node.locator();
-    let partitions = asked(request).filter_map(|(topic, asked)| {
-        let partition = locator.find(TopicKey::Name(topic), asked.partition_index).here()?;
-        is_beginning(partition).then(|| partition.clone())
+    let partitions = queries(request).filter_map(|(topic, query)| {
+        let partition = locator.find(TopicKey::Name(topic), query.partition_index).here()?;
+        is_new_leader(partition).then(|| partition.clone())
     });
     partitions.collect()
 }
 
-/// The partitions whose end is asked for and is not synced, each with its end.
-fn unsynced(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, BatchEnd)> {
+/// The partitions with uncommitted records that the request depends on, each with its log end.
+fn uncommitted_ends(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, BatchEnd)> {
     let locator = context.node.locator();
-    let of_end = asked(request).filter(|(_, asked)| asked.timestamp == LATEST || needs_reading(asked));
-    let partitions = of_end.filter_map(|(topic, asked)| {
-        let partition = locator.find(TopicKey::Name(topic), asked.partition_index).here()?;
+    let of_end = queries(request).filter(|(_, query)| query.timestamp == LATEST || is_by_time(query));
+    let partitions = of_end.filter_map(|(topic, query)| {
+        let partition = locator.find(TopicKey::Name(topic), query.partition_index).here()?;
         let end = partition.uncommitted_end()?;
-        // Who follows has no answer to wait for.
+        // A follower returns an error, so there is nothing to wait for.
         if partition.has_company() && partition.leader_epoch().is_none() {
             return None;
         }
@@ -131,59 +131,63 @@ fn unsynced(context: &Context, request: &ListOffsetsRequest) -> Vec<(Arc<Partiti
     partitions.into_values().collect()
 }
 
-fn needs_reading(partition: &ListOffsetsPartition) -> bool {
+fn is_by_time(partition: &ListOffsetsPartition) -> bool {
     partition.timestamp >= 0 || partition.timestamp == MAX_TIMESTAMP
 }
 
-/// The response by the local logs, and the lookups that the remote store has yet to complete.
-fn answer(context: &Context, request: &Request, body: &ListOffsetsRequest) -> (ListOffsetsResponse, Vec<RemoteLookup>) {
+/// Returns the results from the local logs, and the lookups that still need the remote store.
+fn resolve(
+    context: &Context,
+    request: &Request,
+    body: &ListOffsetsRequest,
+) -> (ListOffsetsResponse, Vec<RemoteLookup>) {
     let mut response = ListOffsetsResponse::default();
     let mut lookups = Vec::new();
-    let repeated = repeated(body);
+    let repeated = duplicates(body);
     let isolation = isolation_of(body.isolation_level);
     let mut refused = HashSet::new();
     for topic in &body.topics {
-        let mut answers = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
+        let mut results = ListOffsetsTopicResponse::default().with_name(topic.name.clone());
         let allowed = context.authorizer(request).topic(&topic.name);
-        for asked in &topic.partitions {
-            let key = (topic.name.as_str(), asked.partition_index);
+        for query in &topic.partitions {
+            let key = (topic.name.as_str(), query.partition_index);
             let found = match isolation {
                 _ if allowed.is_err() => allowed.map(|()| None),
                 None => Err(ResponseError::UnknownServerError),
                 Some(isolation) if !repeated.contains(&key) => {
-                    find(context, key, asked, isolation, request.header.api_version)
+                    find(context, key, query, isolation, request.header.api_version)
                 }
                 Some(_) if refused.insert(key) => Err(ResponseError::InvalidRequest),
                 Some(_) => continue,
             };
-            if let (Ok(local), Some(isolation), true) = (found, isolation, needs_reading(asked))
+            if let (Ok(local), Some(isolation), true) = (found, isolation, is_by_time(query))
                 && let Some(partition) = context.node.topics().partition(key.0, key.1)
                 && partition.remote_pointer().is_some()
             {
                 lookups.push(RemoteLookup {
-                    place: (response.topics.len(), answers.partitions.len()),
+                    slot: (response.topics.len(), results.partitions.len()),
                     limit: Visible::of(partition.reader()).end(isolation),
                     partition,
-                    timestamp: asked.timestamp,
+                    timestamp: query.timestamp,
                     local,
                 });
             }
-            answers.partitions.push(partition_answer(
-                asked.partition_index,
+            results.partitions.push(partition_response(
+                query.partition_index,
                 found,
                 request.header.api_version,
             ));
         }
-        if !answers.partitions.is_empty() {
-            response.topics.push(answers);
+        if !results.partitions.is_empty() {
+            response.topics.push(results);
         }
     }
     (response, lookups)
 }
 
 /// The partitions that a request names more than once.
-fn repeated(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
-    let keys = asked(request).map(|(topic, asked)| (topic, asked.partition_index));
+fn duplicates(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
+    let keys = queries(request).map(|(topic, query)| (topic, query.partition_index));
     let mut seen = HashSet::new();
     keys.filter(|key| !seen.insert(*key)).collect()
 }
@@ -191,24 +195,24 @@ fn repeated(request: &ListOffsetsRequest) -> HashSet<(&str, i32)> {
 fn find(
     context: &Context,
     (topic, partition): (&str, i32),
-    asked: &ListOffsetsPartition,
+    query: &ListOffsetsPartition,
     isolation: Isolation,
     version: i16,
 ) -> Result<Option<TimestampedOffset>, ResponseError> {
-    if !is_supported(asked.timestamp, version) {
+    if !is_supported(query.timestamp, version) {
         return Err(ResponseError::UnsupportedVersion);
     }
     let (locator, topic) = (context.node.locator(), TopicKey::Name(topic));
-    let partition = here(locator.find(topic, partition), topic)?;
-    look_up(context, partition, asked, isolation).map_err(|error| match error {
-        ResponseError::OffsetNotAvailable if version < NOT_AVAILABLE_FROM => ResponseError::LeaderNotAvailable,
+    let partition = require_local(locator.find(topic, partition), topic)?;
+    look_up(context, partition, query, isolation).map_err(|error| match error {
+        ResponseError::OffsetNotAvailable if version < NOT_AVAILABLE_VERSION => ResponseError::LeaderNotAvailable,
         error => errors::unless_deleted(error, &context.node, partition.id.topic_id),
     })
 }
 
 /// Whether a request of this version may ask for this timestamp (Kafka: `ReplicaManager.timestampMinSupportedVersion`).
 fn is_supported(timestamp: i64, version: i16) -> bool {
-    let least = match timestamp {
+    let min_version = match timestamp {
         0.. | LATEST | EARLIEST => 1,
         MAX_TIMESTAMP => 7,
         EARLIEST_LOCAL => 8,
@@ -216,25 +220,25 @@ fn is_supported(timestamp: i64, version: i16) -> bool {
         EARLIEST_PENDING_UPLOAD => 11,
         _ => return false,
     };
-    version >= least
+    version >= min_version
 }
 
-fn partition_answer(
+fn partition_response(
     index: i32,
     found: Result<Option<TimestampedOffset>, ResponseError>,
     version: i16,
 ) -> ListOffsetsPartitionResponse {
-    let answer = ListOffsetsPartitionResponse::default().with_partition_index(index);
+    let result = ListOffsetsPartitionResponse::default().with_partition_index(index);
     match found {
-        Ok(Some(found)) => answer
+        Ok(Some(found)) => result
             .with_timestamp(found.timestamp)
             .with_offset(found.offset)
-            .with_leader_epoch(if version < LEADER_EPOCH_FROM {
+            .with_leader_epoch(if version < LEADER_EPOCH_VERSION {
                 -1
             } else {
                 found.leader_epoch
             }),
-        none => answer
+        none => result
             .with_error_code(none.err().map_or(0, |error| error.code()))
             .with_timestamp(-1)
             .with_offset(-1)
@@ -245,38 +249,38 @@ fn partition_answer(
 fn look_up(
     context: &Context,
     partition: &Arc<Partition>,
-    asked: &ListOffsetsPartition,
+    query: &ListOffsetsPartition,
     isolation: Isolation,
 ) -> Result<Option<TimestampedOffset>, ResponseError> {
-    check_current_epoch(partition, asked.current_leader_epoch)?;
-    if is_beginning(partition) {
+    check_current_epoch(partition, query.current_leader_epoch)?;
+    if is_new_leader(partition) {
         return Err(ResponseError::OffsetNotAvailable);
     }
     let reader = partition.reader();
     reader.check_available().map_err(|error| errors::of_log(&error))?;
     let limit = Visible::of(reader).end(isolation);
     let bound = context.config.load().node.log.max_decompressed_batch_bytes;
-    let found = match asked.timestamp {
-        LATEST => at(reader, partition, limit.offset),
+    let found = match query.timestamp {
+        LATEST => at_offset(reader, partition, limit.offset),
         EARLIEST => match partition.log_start_offset() {
             start if start < reader.start_offset() => {
-                untimed(start, remote_epochs::epoch_of(&context.node, partition, start))
+                without_timestamp(start, remote_epochs::epoch_of(&context.node, partition, start))
             }
-            start => at(reader, partition, start),
+            start => at_offset(reader, partition, start),
         },
-        EARLIEST_LOCAL => at(reader, partition, partition.start_offset()),
+        EARLIEST_LOCAL => at_offset(reader, partition, partition.start_offset()),
         LATEST_TIERED => {
             let pointer = partition
                 .remote_pointer()
                 .filter(|it| it.end() > partition.log_start_offset());
-            return Ok(pointer.and_then(|it| untimed(it.end() - 1, Some(it.last_batch.epoch))));
+            return Ok(pointer.and_then(|it| without_timestamp(it.end() - 1, Some(it.last_batch.epoch))));
         }
         EARLIEST_PENDING_UPLOAD => {
             let pending = partition
                 .start_offset()
                 .max(partition.remote_pointer().map_or(0, |it| it.end()));
             let exists = partition.remote_rules().is_enabled && pending < reader.end_offset();
-            return Ok(at(reader, partition, pending).filter(|_| exists));
+            return Ok(at_offset(reader, partition, pending).filter(|_| exists));
         }
         MAX_TIMESTAMP => reader
             .max_timestamp_from(partition.start_offset(), limit, bound)
@@ -287,27 +291,27 @@ fn look_up(
         _ => return Err(ResponseError::UnsupportedVersion),
     };
     if let Some(damage) = reader.damage() {
-        // What lies behind the damage may be newer, and is not known.
-        let is_behind = found.is_none_or(|found| found.offset >= damage.offset);
-        if is_behind || asked.timestamp == MAX_TIMESTAMP {
+        // The unreadable records after the corruption may have later timestamps.
+        let is_after = found.is_none_or(|found| found.offset >= damage.offset);
+        if is_after || query.timestamp == MAX_TIMESTAMP {
             return Err(ResponseError::KafkaStorageError);
         }
     }
     Ok(found)
 }
 
-/// An end of the log; it has no timestamp. The epoch is the one in which the record there was written, or will be.
-fn at(reader: &LogReader, partition: &Partition, offset: i64) -> Option<TimestampedOffset> {
+/// A result without a timestamp, with the epoch in which the record at `offset` was or will be written.
+fn at_offset(reader: &LogReader, partition: &Partition, offset: i64) -> Option<TimestampedOffset> {
     let is_end = offset >= reader.end_offset();
     let epoch = if is_end {
         partition.leader_epoch()
     } else {
         reader.epoch_of(offset)
     };
-    untimed(offset, epoch.or_else(|| reader.latest_epoch()))
+    without_timestamp(offset, epoch.or_else(|| reader.latest_epoch()))
 }
 
-fn untimed(offset: i64, epoch: Option<i32>) -> Option<TimestampedOffset> {
+fn without_timestamp(offset: i64, epoch: Option<i32>) -> Option<TimestampedOffset> {
     Some(TimestampedOffset {
         timestamp: -1,
         offset,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kafka_protocol::messages::ListPartitionReassignmentsRequest;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::controller::describe::list_partition_reassignments;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -14,5 +14,5 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         return super::alter_partition_reassignments::rebalance::query(context, request, tagged);
     }
     let response = list_partition_reassignments(&context.node.image(), &body);
-    answer(&request, &response, false)
+    reply(&request, &response, false)
 }

@@ -1,6 +1,6 @@
-//! A request that changes the TLS or SASL of a broker's listeners is tried by that broker, where the files are, before the controller stores
-//! it. One that cannot be put in force, or has come to another broker, is refused as a whole. One that cordons some of a broker's several
-//! directories is checked there too. So is one that makes a topic a table ([`table_conversion`]).
+//! Validates config changes on the receiving broker before the controller stores them. TLS and SASL changes must be
+//! sent to the affected broker, which has the files; if one cannot be applied, the whole request is rejected. Also
+//! validates cordoning of log directories and conversions of topics to tables ([`table_conversion`]).
 
 use std::sync::Arc;
 
@@ -16,15 +16,15 @@ use weir_network::connection::{Outcome, Request};
 use weir_network::table_conversion;
 
 use super::incremental_alter_configs::{APPEND, DELETE, SET, SUBTRACT};
-use super::{Context, Handler, answer, forward};
+use super::{Context, Handler, forward, reply};
 
-/// An AlterConfigs or an IncrementalAlterConfigs.
-pub(super) struct Change {
-    /// Else what it does not name is taken back.
+/// An AlterConfigs or IncrementalAlterConfigs request.
+pub(super) struct ConfigChange {
+    /// If false, the settings that the request omits are reset.
     is_incremental: bool,
     resources: Vec<Resource>,
-    /// Whether its broker settings are to be tried.
-    is_tried: bool,
+    /// Whether the broker settings need validation.
+    checks_broker: bool,
     /// The topics to check before they become tables.
     new_tables: Vec<String>,
 }
@@ -32,48 +32,48 @@ pub(super) struct Change {
 struct Resource {
     kind: i8,
     name: StrBytes,
-    /// Each with what is done, and its value.
+    /// The name, operation and value of each setting.
     settings: Vec<(StrBytes, i8, Option<StrBytes>)>,
 }
 
-/// The request, if it is such a one, and of somebody who may send it: others are not told which files there are.
-pub(super) fn changed_by(context: &Context, request: &Request) -> Option<Change> {
-    // What another broker passes on it has tried.
-    let mut change = Change::read(request).filter(|_| !forward::is_passed_on(request))?;
+/// Returns the change if it needs local validation. Skips unauthorized clients, to hide which files exist.
+pub(super) fn change_to_validate(context: &Context, request: &Request) -> Option<ConfigChange> {
+    // The forwarding broker has already validated a forwarded request.
+    let mut change = ConfigChange::read(request).filter(|_| !forward::is_forwarded(request))?;
     let cluster = authorization::ResourceType::Cluster;
-    let may = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
-    let is_of_listeners = change.brokers().next().is_some();
-    // The paths are looked at last: a request may have millions.
-    let is_tried = (is_of_listeners || change.cordons(context).next().is_some())
-        && may()
-        && (is_of_listeners || change.wrong_cordon(context).is_some());
-    (change.is_tried, change.new_tables) = (is_tried, change.conversions(context, request));
-    (is_tried || !change.new_tables.is_empty()).then_some(change)
+    let is_allowed = || (context.access).may(&request.connection, Operation::AlterConfigs, cluster, CLUSTER);
+    let alters_listeners = change.listener_changes().next().is_some();
+    // Check the paths last, because a request may have millions.
+    let checks_broker = (alters_listeners || change.cordons(context).next().is_some())
+        && is_allowed()
+        && (alters_listeners || change.cordon_error(context).is_some());
+    (change.checks_broker, change.new_tables) = (checks_broker, change.conversions(context, request));
+    (checks_broker || !change.new_tables.is_empty()).then_some(change)
 }
 
-/// Refuses the request, or has it go on.
-pub(super) fn try_out(context: &Arc<Context>, request: Request, change: Change, handler: Handler) -> Outcome {
+/// Rejects an invalid change, and routes a valid one.
+pub(super) fn validate(context: &Arc<Context>, request: Request, change: ConfigChange, handler: Handler) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
         if let Some(registry) = context.registry.get()
             && let Some(problem) =
                 table_conversion::problem(&context.node, registry.internal_client(), &change.new_tables).await
         {
-            return change.refuse(&request, &problem);
+            return change.reject(&request, &problem);
         }
-        if !change.is_tried {
-            return forward::where_it_belongs(&context, request, handler);
+        if !change.checks_broker {
+            return forward::route(&context, request, handler);
         }
-        let trying = context.clone();
-        match tokio::task::spawn_blocking(move || (change.problem(&trying), change)).await {
-            Ok((None, _)) => forward::where_it_belongs(&context, request, handler),
-            Ok((Some(problem), change)) => change.refuse(&request, &problem),
+        let shared = context.clone();
+        match tokio::task::spawn_blocking(move || (change.find_problem(&shared), change)).await {
+            Ok((None, _)) => forward::route(&context, request, handler),
+            Ok((Some(problem), change)) => change.reject(&request, &problem),
             Err(error) => Outcome::Close(error.to_string().into()),
         }
     })
 }
 
-impl Change {
+impl ConfigChange {
     fn read(request: &Request) -> Option<Self> {
         let is_incremental = request.header.api.is(ApiKey::IncrementalAlterConfigs);
         let mut resources = Vec::new();
@@ -94,17 +94,17 @@ impl Change {
         } else {
             return None;
         }
-        Some(Change {
+        Some(ConfigChange {
             is_incremental,
             resources,
-            is_tried: false,
+            checks_broker: false,
             new_tables: Vec::new(),
         })
     }
 
-    /// The topics that it makes tables, among those that its sender may change.
+    /// The topics that the request converts to tables, among those that its sender may alter.
     fn conversions(&self, context: &Context, request: &Request) -> Vec<String> {
-        // The command makes its own check and can prompt, and a link copies the setting of a table. This is not access control.
+        // The `weir` CLI has its own check and prompt, and a link copies an existing table. Not access control.
         if matches!(request.header.client_id.as_deref(), Some("weir" | "weir-link")) {
             return Vec::new();
         }
@@ -128,18 +128,18 @@ impl Change {
         converted.map(|topic| topic.name.to_string()).collect()
     }
 
-    /// The brokers whose listeners it changes, each with its id.
-    fn brokers(&self) -> impl Iterator<Item = (i32, &Resource)> {
-        let is_of_listeners = |resource: &&Resource| {
+    /// The broker resources with TLS or SASL changes, each with its broker id.
+    fn listener_changes(&self) -> impl Iterator<Item = (i32, &Resource)> {
+        let alters_listeners = |resource: &&Resource| {
             let mut names = resource.settings.iter().map(|(name, ..)| name);
             resource.kind == ResourceType::Broker.code()
                 && names.any(|name| name.contains("ssl.") || name.contains("sasl."))
         };
-        let brokers = self.resources.iter().filter(is_of_listeners);
-        brokers.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
+        let listener_changes = self.resources.iter().filter(alters_listeners);
+        listener_changes.filter_map(|broker| Some((broker.name.parse().ok()?, broker)))
     }
 
-    /// What it adds to this broker's `cordoned.log.dirs`, if the broker has several directories.
+    /// The values added to this broker's `cordoned.log.dirs`, if it has several log directories.
     fn cordons(&self, context: &Context) -> impl Iterator<Item = &str> + use<'_> {
         let config = context.config.load();
         let (node_id, has_several) = (config.node_id, !config.further_dirs.is_empty());
@@ -151,38 +151,39 @@ impl Change {
         added.filter_map(|(_, _, value)| value.as_deref())
     }
 
-    /// Why this broker's directories cannot be cordoned so.
-    fn wrong_cordon(&self, context: &Context) -> Option<String> {
+    fn cordon_error(&self, context: &Context) -> Option<String> {
         let config = context.config.load();
         self.cordons(context).find_map(|value| config.refuse_cordon(value))
     }
 
-    /// Why the listeners cannot be changed so. What else is wrong with the request the controller says.
-    fn problem(&self, context: &Context) -> Option<String> {
-        if let Some(problem) = self.wrong_cordon(context) {
-            return Some(problem);
+    /// Returns why the cordon or listener changes are invalid. The controller validates everything else.
+    fn find_problem(&self, context: &Context) -> Option<String> {
+        if let Some(find_problem) = self.cordon_error(context) {
+            return Some(find_problem);
         }
-        let (now, image) = (context.config.load_full(), context.node.image());
-        if let Some((other, _)) = self.brokers().find(|(id, _)| *id != now.node_id) {
+        let (current, image) = (context.config.load_full(), context.node.image());
+        if let Some((other, _)) = self.listener_changes().find(|(id, _)| *id != current.node_id) {
             return Some(format!(
                 "send TLS or SASL changes for broker {other} to that broker, which validates them first"
             ));
         }
         let overrides = match self.is_incremental {
-            true => image.overrides(ResourceType::Broker, &now.node_id.to_string()).clone(),
+            true => image
+                .overrides(ResourceType::Broker, &current.node_id.to_string())
+                .clone(),
             false => Overrides::new(),
         };
-        let (_, broker) = self.brokers().next()?;
-        let overrides = broker.applied_to(overrides, |name| now.settings().list(name));
-        let wanted = now.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
-        let checked = context.entrances.get()?.check(&now, &wanted.ok()?);
+        let (_, broker) = self.listener_changes().next()?;
+        let overrides = broker.applied_to(overrides, |name| current.settings().list(name));
+        let updated = current.with_dynamic(image.overrides(ResourceType::Broker, ""), &overrides);
+        let checked = context.entrances.get()?.check(&current, &updated.ok()?);
         checked.err().map(|error| error.to_string())
     }
 
-    fn refuse(&self, request: &Request, problem: &str) -> Outcome {
+    fn reject(&self, request: &Request, problem: &str) -> Outcome {
         let code = ResponseError::InvalidRequest.code();
         let problem = Some(StrBytes::from_string(format!("Nothing was changed: {problem}")));
-        // The two answers have the same fields, and no type in common.
+        // The two response types have the same fields but no common trait.
         macro_rules! refusal {
             ($response:ty, $module:ident) => {{
                 let each = self.resources.iter().map(|resource| {
@@ -193,7 +194,7 @@ impl Change {
                         .with_error_message(problem.clone())
                 });
                 let response = <$response>::default().with_responses(each.collect());
-                answer(request, &response, true)
+                reply(request, &response, true)
             }};
         }
         match self.is_incremental {
@@ -204,7 +205,7 @@ impl Change {
 }
 
 impl Resource {
-    /// `list`: the elements that a setting has now.
+    /// `list` returns the current elements of a list setting.
     fn applied_to(&self, mut overrides: Overrides, list: impl Fn(&str) -> Vec<String>) -> Overrides {
         for (name, operation, value) in &self.settings {
             let (name, value) = (name.to_string(), value.as_deref().unwrap_or_default());

@@ -1,8 +1,8 @@
 //! Metadata, versions 0 to 13.
 //!
-//! Topics that the request names and that do not exist are created, if the request and `auto.create.topics.enable`
-//! allow it. Deviation: they are answered once they take batches, while Kafka answers an error first and has the client
-//! ask again; only where that takes too long are they answered so here, too. So is a topic that another request is making.
+//! Missing topics are created if the request and `auto.create.topics.enable` allow it. Deviation: the response waits
+//! until they are writable, whereas Kafka returns an error and lets the client retry. Weir does that only after a
+//! timeout. It also waits for topics that another request is creating.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,41 +19,40 @@ use weir_network::connection::{Outcome, Request};
 
 use super::guard::Authorizer;
 use super::metadata_change::propose;
-use super::throttle::mutations::paid;
-use super::{Context, answer, cluster_view};
+use super::throttle::mutations::apply_quota;
+use super::{Context, cluster_view, reply};
 use crate::controller::decide::{CreatedTopic, auto_create_topics};
 use crate::controller::describe::{metadata, topics_to_create};
 
 const LOG_TARGET: &str = "broker::api::metadata";
 
-/// How long an answer waits for topics that it creates. Clients ask again after an error, so this is far below their
-/// own patience.
+/// How long a request waits for auto-created topics. Well below client timeouts, because clients retry after an error.
 const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: MetadataRequest = or_close!(request.decode());
     let version = request.header.api_version;
-    if has_foreign_null(&body, version) {
+    if has_invalid_null(&body, version) {
         return Outcome::Close("the Metadata request has a null field that its version does not allow".into());
     }
     let mut missing = match context.config.load().topics.auto_create_topics_enable {
         true => topics_to_create(&context.node.image(), &body, version),
         false => Vec::new(),
     };
-    let authorizer = context.authorizer(&request).quiet();
+    let authorizer = context.authorizer(&request).unaudited();
     missing.retain(|name| may_create(authorizer, name).is_ok());
     if missing.is_empty() {
         let response = cluster_view::describe(context, &request, |view| metadata(view, &body, version));
-        if being_made(context, &response).is_empty() {
+        if pending_partitions(context, &response).is_empty() {
             return finish(context, &request, &body, response, &[]);
         }
     }
-    let is_here = context.controlled_by_other().is_none();
-    let change = is_here.then(|| {
+    let is_controller = context.remote_controller().is_none();
+    let change = is_controller.then(|| {
         let names = missing.iter().map(String::as_str);
         propose(context, &request, |decide| {
             let decision = auto_create_topics(decide, names, &mut Uuid::new_v4);
-            paid(context, &request, decide.image, decision)
+            apply_quota(context, &request, decide.image, decision)
         })
     });
     let context = context.clone();
@@ -61,19 +60,21 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         let describe = || cluster_view::describe(&context, &request, |view| metadata(view, &body, version));
         let mut created = Vec::new();
         if let Some(change) = change {
-            let (made, result) = change.settled(&context.node, CREATE_TIMEOUT).await;
-            created = made;
-            note(&context, &request, &created, result.is_ok());
+            let (topics, result) = change.applied(&context.node, CREATE_TIMEOUT).await;
+            created = topics;
+            audit_created(&context, &request, &created, result.is_ok());
             if let Err(error) = result
                 && let Some(repeated) = context.node.may_say("topics to be made", &error)
             {
                 tracing::warn!(target: LOG_TARGET, %error, repeated, "automatic topic creation has not completed");
             }
         }
-        context.pass_on_if(!is_here && !missing.is_empty(), &request).await;
+        context
+            .forward_if(!is_controller && !missing.is_empty(), &request)
+            .await;
         let leading = async {
-            for partition in being_made(&context, &describe()) {
-                // An error: it never will. That is answered.
+            for partition in pending_partitions(&context, &describe()) {
+                // An error means that the partition will not become writable, which the response reports.
                 let _ = partition.writable().await;
             }
         };
@@ -82,22 +83,22 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-/// Tells the audit log of the topics that were made, or may still be.
-fn note(context: &Context, request: &Request, created: &[CreatedTopic], is_in_force: bool) {
+/// Audits the topics that were auto-created, or whose creation may still complete.
+fn audit_created(context: &Context, request: &Request, created: &[CreatedTopic], is_applied: bool) {
     for topic in created.iter().filter(|topic| topic.result.is_ok()) {
         let act = Act {
             what: request.header.api.name,
             resource: &format!("Topic:{}", topic.name),
             detail: Some("auto-created"),
             client_id: request.header.client_id.as_deref(),
-            ending: if is_in_force { Ending::Done } else { Ending::Unknown },
+            ending: if is_applied { Ending::Done } else { Ending::Unknown },
         };
         context.audit.act_as(Kind::Act, &request.connection, act);
     }
 }
 
-/// The partitions that another request is making, of the topics that this one names and that are answered as unknown.
-fn being_made(context: &Context, response: &MetadataResponse) -> Vec<Arc<Partition>> {
+/// The partitions still being created, of the topics that have an error in `response`.
+fn pending_partitions(context: &Context, response: &MetadataResponse) -> Vec<Arc<Partition>> {
     let unknown = response.topics.iter().filter(|topic| topic.error_code != 0);
     let topics = context.node.topics().load();
     let local = unknown.filter_map(|topic| match &topic.name {
@@ -108,8 +109,8 @@ fn being_made(context: &Context, response: &MetadataResponse) -> Vec<Arc<Partiti
     partitions.filter(|it| it.made_at().is_some()).cloned().collect()
 }
 
-/// Whether something is null that is so only in later versions, which the codec does not mind.
-fn has_foreign_null(body: &MetadataRequest, version: i16) -> bool {
+/// Whether a field is null although only later versions allow that. The codec does not check this.
+fn has_invalid_null(body: &MetadataRequest, version: i16) -> bool {
     let (first_with_null_topics, first_with_null_names) = (1, 10);
     match &body.topics {
         None => version < first_with_null_topics,
@@ -124,26 +125,26 @@ fn finish(
     mut response: MetadataResponse,
     created: &[CreatedTopic],
 ) -> Outcome {
-    log_refusals(created);
+    log_creation_errors(created);
     for refusal in created.iter().filter_map(|topic| topic.result.as_ref().err()) {
         context.limits.named_in(refusal.message.as_deref());
     }
-    tell_refusals(&mut response, created);
+    report_creation_errors(&mut response, created);
     if context.access.is_on() {
-        restrict(context, request, body, &mut response);
+        apply_authorization(context, request, body, &mut response);
     }
     let failed = response
         .topics
         .iter()
         .any(|topic| topic.error_code != 0 || topic.partitions.iter().any(|partition| partition.error_code != 0));
-    answer(request, &response, failed)
+    reply(request, &response, failed)
 }
 
-/// Leaves in an answer what its client may see. Of a topic that is refused nothing is told but what the request has said, not even
-/// whether it is there.
-fn restrict(context: &Context, request: &Request, body: &MetadataRequest, response: &mut MetadataResponse) {
+/// Removes what the client may not see. The entry of a denied topic only echoes the request, and does not reveal
+/// whether the topic exists.
+fn apply_authorization(context: &Context, request: &Request, body: &MetadataRequest, response: &mut MetadataResponse) {
     let (authorizer, image) = (context.authorizer(request), context.node.image());
-    let is_of_all = body.topics.as_ref().is_none_or(Vec::is_empty);
+    let lists_all = body.topics.as_ref().is_none_or(Vec::is_empty);
     let is_by_id = body.topics.iter().flatten().any(|topic| !topic.topic_id.is_nil());
     let creates = body.allow_auto_topic_creation && context.config.load().topics.auto_create_topics_enable;
     let check = |name: &str| match creates && !is_by_id && image.topic(name).is_none() {
@@ -155,8 +156,8 @@ fn restrict(context: &Context, request: &Request, body: &MetadataRequest, respon
         let Some(name) = topic.name.clone().filter(|_| !is_malformed) else {
             return true;
         };
-        let allowed = if is_of_all {
-            authorizer.quiet().topic(&name)
+        let allowed = if lists_all {
+            authorizer.unaudited().topic(&name)
         } else {
             check(&name)
         };
@@ -172,15 +173,15 @@ fn restrict(context: &Context, request: &Request, body: &MetadataRequest, respon
             }
             Ok(()) => {}
         }
-        allowed.is_ok() || !is_of_all
+        allowed.is_ok() || !lists_all
     });
     if body.include_cluster_authorized_operations {
         response.cluster_authorized_operations = authorizer.cluster_operations();
     }
 }
 
-/// One line for a request, however much it names.
-fn log_refusals(created: &[CreatedTopic]) {
+/// Logs one line per request, however many topics failed.
+fn log_creation_errors(created: &[CreatedTopic]) {
     let mut refused = created
         .iter()
         .filter_map(|topic| Some((&topic.name, topic.result.as_ref().err()?)));
@@ -190,20 +191,20 @@ fn log_refusals(created: &[CreatedTopic]) {
     }
 }
 
-/// Kafka answers two reasons why a topic was not created, which clients know as final; any other is "no such topic".
-fn tell_refusals(response: &mut MetadataResponse, created: &[CreatedTopic]) {
-    let told = created.iter().filter_map(|topic| {
+/// Like Kafka, reports only the two creation errors that clients treat as fatal. Any other appears as an unknown topic.
+fn report_creation_errors(response: &mut MetadataResponse, created: &[CreatedTopic]) {
+    let codes = created.iter().filter_map(|topic| {
         let refusal = topic.result.as_ref().err()?;
-        let is_told = matches!(
+        let is_reported = matches!(
             refusal.error,
             ResponseError::InvalidTopicException | ResponseError::InvalidReplicationFactor
         );
-        is_told.then(|| (topic.name.as_str(), refusal.code()))
+        is_reported.then(|| (topic.name.as_str(), refusal.code()))
     });
-    let told: BTreeMap<&str, i16> = told.collect();
+    let codes: BTreeMap<&str, i16> = codes.collect();
     for topic in response.topics.iter_mut().filter(|topic| topic.error_code != 0) {
         let name = topic.name.as_ref().map_or("", |name| name.as_str());
-        if let Some(code) = told.get(name) {
+        if let Some(code) = codes.get(name) {
             topic.error_code = *code;
         }
     }
@@ -211,7 +212,7 @@ fn tell_refusals(response: &mut MetadataResponse, created: &[CreatedTopic]) {
 
 fn may_create(authorizer: Authorizer<'_>, topic: &str) -> Result<(), ResponseError> {
     authorizer.topic(topic)?;
-    authorizer.as_for(ApiKey::CreateTopics).topic(topic)
+    authorizer.as_api(ApiKey::CreateTopics).topic(topic)
 }
 
 #[cfg(test)]

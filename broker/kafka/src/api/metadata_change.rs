@@ -23,30 +23,29 @@ use crate::settings::{BrokerSchema, controller_settings};
 
 const LOG_TARGET: &str = "broker::api::changes";
 
-/// So long who makes a topic waits for the other nodes to lead it.
-const LED_WITHIN: Duration = Duration::from_secs(2);
+/// How long a topic creation waits for partitions on other nodes to get a leader.
+const LEADER_WAIT: Duration = Duration::from_secs(2);
 
-/// How long a request waits that brings no timeout of its own; Kafka's `request.timeout.ms` between broker and
-/// controller.
+/// The timeout for requests that specify none. Matches Kafka's `request.timeout.ms` between broker and controller.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A decision on its way into the metadata log.
+/// A proposed metadata change and its response.
 pub(super) struct Change<R> {
     response: R,
-    /// What has to be committed, unless nothing could be appended.
+    /// The log position that must be committed, or the append error.
     appended: Result<BatchEnd, ApiError>,
-    /// The partitions that it makes.
-    made: Vec<GroupId>,
+    /// The partitions that the change creates.
+    created: Vec<GroupId>,
 }
 
-/// Decides, and appends what was decided, for the client of this request.
+/// Runs `decide` on the latest metadata image, and appends the resulting records.
 pub(super) fn propose<R>(
     context: &Context,
     request: &Request,
     decide: impl FnOnce(&decide::Context<'_>) -> Decision<R>,
 ) -> Change<R> {
     let config = context.config.load();
-    let (mut made, mut events) = (Vec::new(), Vec::new());
+    let (mut created, mut events) = (Vec::new(), Vec::new());
     let mut seen = BatchEnd { offset: 0, epoch: 0 };
     let mut response = None;
     let proposal = context.node.propose(|image| {
@@ -57,7 +56,7 @@ pub(super) fn propose<R>(
             settings: &settings,
             configs: &schema,
         });
-        made = decision.records.iter().filter_map(partition_made).collect();
+        created = decision.records.iter().filter_map(created_partition).collect();
         events = log::events(image, &decision.records);
         seen = BatchEnd {
             offset: image.offset() + 1,
@@ -88,30 +87,30 @@ pub(super) fn propose<R>(
     Change {
         response,
         appended,
-        made,
+        created,
     }
 }
 
-fn partition_made(record: &Record) -> Option<GroupId> {
+fn created_partition(record: &Record) -> Option<GroupId> {
     match record {
-        Record::Partition(made) => Some(GroupId {
-            topic_id: made.topic_id,
-            partition: made.partition_id,
+        Record::Partition(created) => Some(GroupId {
+            topic_id: created.topic_id,
+            partition: created.partition_id,
         }),
         _ => None,
     }
 }
 
 impl<R> Change<R> {
-    /// Waits until the change is in force here: committed, applied, and every partition that it makes takes batches.
-    /// Gives the answer, and the error that its successes are to be turned into if that did not come about.
-    pub(super) async fn settled(self, node: &Node, within: Duration) -> (R, Result<(), ApiError>) {
+    /// Waits until the change is committed and applied locally, and its new partitions are writable. Returns the
+    /// response and, on failure, the error that must replace its successful results.
+    pub(super) async fn applied(self, node: &Node, timeout: Duration) -> (R, Result<(), ApiError>) {
         let end = match self.appended {
             Ok(end) => end,
             Err(error) => return (self.response, Err(error)),
         };
-        let waiting = in_force(node, end, &self.made);
-        let result = tokio::time::timeout(within, waiting).await.unwrap_or_else(|_| {
+        let waiting = wait_applied(node, end, &self.created);
+        let result = tokio::time::timeout(timeout, waiting).await.unwrap_or_else(|_| {
             let message = "Timed out waiting for the metadata change. It may still be applied.";
             Err(ApiError::new(ResponseError::RequestTimedOut, message))
         });
@@ -119,24 +118,24 @@ impl<R> Change<R> {
     }
 }
 
-async fn in_force(node: &Node, end: BatchEnd, made: &[GroupId]) -> Result<(), ApiError> {
+async fn wait_applied(node: &Node, end: BatchEnd, created: &[GroupId]) -> Result<(), ApiError> {
     committed(node, end).await?;
     let mut applied = node.applied();
-    // Its sender lives as long as the node.
+    // Cannot fail: the sender lives as long as the node.
     _ = applied.wait_for(|applied| *applied >= end.offset).await;
-    let led_until = Instant::now() + LED_WITHIN;
-    for id in made {
+    let deadline = Instant::now() + LEADER_WAIT;
+    for id in created {
         let partition = node.topics().partition_by_id(id.topic_id, id.partition);
         let is_writable = match partition {
             Some(partition) => partition.writable().await.is_ok(),
-            None if is_elsewhere(node, *id) => {
-                // It is made all the same where nobody leads it so soon.
-                _ = tokio::time::timeout_at(led_until, led(node, *id)).await;
+            None if has_no_local_replica(node, *id) => {
+                // The creation succeeds even if no leader is elected in time.
+                _ = tokio::time::timeout_at(deadline, wait_for_leader(node, *id)).await;
                 true
             }
             None => false,
         };
-        // A topic that was deleted meanwhile was created all the same.
+        // The creation also counts as successful if the topic has since been deleted.
         if let Some(topic) = node.image().topic_by_id(id.topic_id).filter(|_| !is_writable) {
             return Err(ApiError::new(
                 ResponseError::KafkaStorageError,
@@ -147,8 +146,7 @@ async fn in_force(node: &Node, end: BatchEnd, made: &[GroupId]) -> Result<(), Ap
     Ok(())
 }
 
-/// Whether only other nodes have replicas of a partition.
-fn is_elsewhere(node: &Node, id: GroupId) -> bool {
+fn has_no_local_replica(node: &Node, id: GroupId) -> bool {
     let image = node.image();
     let partition = image
         .topic_by_id(id.topic_id)
@@ -156,8 +154,8 @@ fn is_elsewhere(node: &Node, id: GroupId) -> bool {
     partition.is_some_and(|partition| !partition.replicas.contains(&node.meta().node_id))
 }
 
-/// Waits until another node has said that it leads a partition.
-async fn led(node: &Node, id: GroupId) {
+/// Waits until another node announces that it leads the partition.
+async fn wait_for_leader(node: &Node, id: GroupId) {
     let leaders = node.peers().leaders();
     loop {
         let reported = leaders.next_report();
@@ -168,7 +166,7 @@ async fn led(node: &Node, id: GroupId) {
     }
 }
 
-/// Waits until the metadata log has committed what ends there.
+/// Waits until the metadata log is committed up to `end`.
 pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError> {
     match node.metadata_partition().committed(end).await {
         Ok(Committed::Yes) => Ok(()),
@@ -187,13 +185,11 @@ pub(super) async fn committed(node: &Node, end: BatchEnd) -> Result<(), ApiError
     }
 }
 
-/// What is answered for all that a request with a negative timeout asks for, before anything is decided: its time is over
-/// (Kafka's controller gives such a request up unread).
-pub(super) fn late(timeout_ms: i32) -> Option<ApiError> {
-    (timeout_ms < 0).then_some(ApiError::bare(ResponseError::RequestTimedOut))
+/// A negative timeout has already expired. As in Kafka's controller, all items fail unprocessed.
+pub(super) fn expired_error(timeout_ms: i32) -> Option<ApiError> {
+    (timeout_ms < 0).then_some(ApiError::code_only(ResponseError::RequestTimedOut))
 }
 
-/// A request's `timeout_ms`.
 pub(super) fn timeout_of(timeout_ms: i32) -> Duration {
     Duration::from_millis(timeout_ms.max(0) as u64)
 }

@@ -1,11 +1,11 @@
 //! One file per Kafka API, and the dispatcher.
 //!
-//! Invariant: what ApiVersions advertises has a handler in [`HANDLERS`], at the versions of
-//! [`weir_wire::versions::APIS`]; of what has one only the APIs for clients' metrics, and for other brokers, may be left out. A request for
-//! anything else closes the connection, as in Kafka.
+//! Invariant: every API that ApiVersions advertises has a handler in [`HANDLERS`], at the versions of
+//! [`weir_wire::versions::APIS`]. Only the client metrics APIs and the cluster-only APIs may have a handler without
+//! being advertised. A request for an API without a handler closes the connection, as in Kafka.
 //!
-//! To add an API: a file `api/<name>.rs` with `pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome`,
-//! its `mod` line, its line in [`HANDLERS`], and its row in the table of [`guard`], without which it is not served.
+//! To add an API, create `api/<name>.rs` with `pub(super) fn handle(context: &Arc<Context>, request: Request) ->
+//! Outcome`, and add it to [`HANDLERS`] and to the permissions table in [`guard`]. Without the latter it is not served.
 
 /// Like `?` for a handler: unwraps a decoded request or a passed check, or returns the [`Outcome`] that closes the connection.
 macro_rules! or_close {
@@ -132,8 +132,8 @@ use fetch_interrupt::FetchInterrupter;
 use init_producer_id::ProducerIds;
 use produce::ValidationPool;
 
-/// Answers one request. Runs on the connection's task, in the order of arrival: it does not block, and what takes longer
-/// it returns as [`Outcome::Later`].
+/// Handles one request. Runs on the connection's task, in arrival order, and must not block: it returns slow work as
+/// [`Outcome::Later`].
 type Handler = fn(&Arc<Context>, Request) -> Outcome;
 
 /// Every API that is served, ordered by key.
@@ -224,8 +224,8 @@ const HANDLERS: &[(ApiKey, Handler)] = &[
     (ApiKey::DeleteShareGroupOffsets, share_groups::change_offsets::delete),
 ];
 
-/// Those whose keys the codec does not know.
-const NUMBERED_HANDLERS: &[(i16, Handler)] = &[
+/// The APIs that are missing from the codec's `ApiKey` enum.
+const RAW_KEY_HANDLERS: &[(i16, Handler)] = &[
     (STREAMS_GROUP_HEARTBEAT, streams::heartbeat::handle),
     (STREAMS_GROUP_DESCRIBE, streams::describe::handle),
     (
@@ -235,67 +235,63 @@ const NUMBERED_HANDLERS: &[(i16, Handler)] = &[
     (UNREGISTER_CONTROLLER, unregister_controller::handle),
 ];
 
-/// What handlers work on.
+/// The state shared by all handlers.
 #[derive(Debug)]
 pub struct Context {
-    /// The node: partitions and metadata.
     pub node: Arc<Node>,
-    /// The broker's configuration with the dynamic part that is in force.
+    /// The current broker configuration, including dynamic overrides.
     pub config: Arc<ArcSwap<BrokerConfig>>,
-    /// Who may do what.
+    /// Authorizes requests against the ACLs.
     pub access: Arc<Access>,
-    /// Who has done what, and who was refused: give it to [`weir_metrics::Metrics`], and run [`Context::write_audit`].
+    /// The audit log. Register it with [`weir_metrics::Metrics`], and run [`Context::write_audit`].
     pub audit: Arc<Audit>,
-    /// One writes the audit log at a time.
-    audit_turn: Semaphore,
-    /// The consumers' incremental fetch sessions.
+    /// Serializes writes to the audit log.
+    audit_lock: Semaphore,
     pub fetch_sessions: FetchSessions,
-    /// The consumer groups and transactions of this node: give them to the node's observers.
+    /// This node's coordinators. Register them as an observer of the node.
     pub coordinators: Arc<Coordinators>,
-    /// How often limits were reached: give them to [`weir_metrics::Metrics`].
+    /// Counts how often each limit was reached. Register it with [`weir_metrics::Metrics`].
     pub limits: Arc<LimitCounters>,
-    /// Records that tables have rejected: give them to [`weir_metrics::Metrics`].
+    /// Counts the records that tables rejected. Register it with [`weir_metrics::Metrics`].
     pub rejected_records: Arc<rejected_records::RejectedRecords>,
-    /// The clients' metrics: give them to the node's observers, and to [`weir_metrics::Metrics`].
+    /// Client metrics. Register them as an observer of the node and with [`weir_metrics::Metrics`].
     pub telemetry: Arc<ClientTelemetry>,
-    /// The clients' quotas: give them to the server, and to [`weir_metrics::Metrics`].
+    /// Client quotas. Register them with the server and with [`weir_metrics::Metrics`].
     pub quotas: Arc<Quotas>,
-    /// The levels of what is logged.
+    /// The log levels, which can be changed at run time.
     pub loggers: Loggers,
-    /// The other nodes, where there are any.
+    /// The connections to other nodes. `None` on a standalone broker.
     pub cluster: Option<Arc<Cluster>>,
-    /// The listeners' TLS and logins, once they are made.
+    /// The listeners' TLS and SASL authenticators. Set during startup.
     pub entrances: OnceLock<Arc<Authenticators>>,
-    /// The schema registry, once it is made.
+    /// The schema registry. Set during startup.
     pub registry: OnceLock<Arc<Registry>>,
-    /// The links from other clusters, once they run.
+    /// The cluster links. Set after they have started.
     pub links: OnceLock<Arc<link::Links>>,
-    /// What the watchdog found in its last sample.
+    /// The stalls found in the watchdog's last sample.
     #[doc(hidden)]
     pub stalls: ArcSwap<Vec<client::admin::StallReport>>,
-    /// The tables, once the doors are open.
+    /// The table engine. Set after the gateways have started.
     pub tables: OnceLock<std::sync::Weak<tables::Tables>>,
     /// The name of the controller listener, if the node can have one.
     controller_listener: Option<String>,
-    /// Ends the waiting of fetches.
-    patience: FetchInterrupter,
+    fetch_interrupter: FetchInterrupter,
     producer_ids: ProducerIds,
-    /// What share groups read here.
     share_partitions: SharePartitionManager<Context>,
-    /// One push of metrics is read at a time.
-    telemetry_turns: Semaphore,
-    /// So many groups' regular expressions are matched against the topics at a time.
-    lookup_turns: Semaphore,
-    /// So many wait for that, or have their turn.
-    lookup_places: Arc<Semaphore>,
-    /// So many streams groups have their internal topics made at a time.
-    creation_places: Arc<Semaphore>,
+    /// Allows one PushTelemetry request to be decoded at a time.
+    telemetry_permits: Semaphore,
+    /// Limits how many groups' subscription regexes are matched against the topics concurrently.
+    regex_permits: Semaphore,
+    /// Limits how many regex lookups are queued or running.
+    regex_queue: Arc<Semaphore>,
+    /// Limits how many streams groups create internal topics concurrently.
+    creation_permits: Arc<Semaphore>,
     validation_pool: Arc<ValidationPool>,
 }
 
 impl Context {
-    /// What handlers work on. `config` is the configuration at start; give [`crate::settings::LiveConfig`] to the node's
-    /// observers to keep [`Context::config`] as requests change it, and [`Context::coordinators`] behind it.
+    /// `config` is the startup configuration. To apply dynamic changes to [`Context::config`], register
+    /// [`crate::settings::LiveConfig`] as an observer of the node, followed by [`Context::coordinators`].
     pub fn new(node: Arc<Node>, config: Arc<BrokerConfig>) -> Self {
         let limits = Arc::new(LimitCounters::default());
         let settings = CoordinatorSettings::from(&*config).counted_in(&limits);
@@ -304,7 +300,7 @@ impl Context {
         Context {
             access: Arc::new(Access::new(node.clone(), config.access.policy.clone(), audit.clone())),
             audit,
-            audit_turn: Semaphore::new(1),
+            audit_lock: Semaphore::new(1),
             controller_listener: controller_listener::name(&config),
             quotas: Arc::new(Quotas::new(node.clone(), &config.network.quotas)),
             node,
@@ -320,10 +316,10 @@ impl Context {
             config: Arc::new(ArcSwap::new(config)),
             coordinators: Arc::new(coordinators),
             telemetry: Arc::new(ClientTelemetry::new(limits.clone())),
-            telemetry_turns: Semaphore::new(1),
-            lookup_turns: Semaphore::new(2),
-            lookup_places: Arc::new(Semaphore::new(64)),
-            creation_places: Arc::new(Semaphore::new(16)),
+            telemetry_permits: Semaphore::new(1),
+            regex_permits: Semaphore::new(2),
+            regex_queue: Arc::new(Semaphore::new(64)),
+            creation_permits: Arc::new(Semaphore::new(16)),
             limits,
             rejected_records: Arc::default(),
             loggers: Loggers::default(),
@@ -333,26 +329,24 @@ impl Context {
             links: OnceLock::new(),
             stalls: ArcSwap::default(),
             tables: OnceLock::new(),
-            patience: FetchInterrupter::default(),
+            fetch_interrupter: FetchInterrupter::default(),
             producer_ids: ProducerIds::default(),
             validation_pool: Arc::default(),
         }
     }
 
-    ///  With the loggers of the process.
     pub fn with_loggers(mut self, loggers: Loggers) -> Self {
         self.loggers = loggers;
         self
     }
 
-    /// Among other nodes.
+    /// Sets the cluster that this node belongs to.
     pub fn with_cluster(mut self, cluster: Option<Arc<Cluster>>) -> Self {
         self.cluster = cluster;
         self
     }
 
-    /// Waits until no more batches are appended for clients whose connections are closed already. Call it when they are,
-    /// and before the node stops.
+    /// Waits for the pending appends of closed connections. Call it after closing them, before stopping the node.
     pub async fn stop(&self) {
         self.validation_pool.close().await;
     }
@@ -397,11 +391,10 @@ pub struct Api {
 }
 
 impl Api {
-    /// The dispatcher, over what its handlers work on.
     pub fn new(context: Arc<Context>) -> Self {
         let mut handlers = [None; KEY_SLOTS];
         for (key, handler) in self::handlers() {
-            handlers[key as usize] = guard::before(&context, key, handler);
+            handlers[key as usize] = guard::wrap(&context, key, handler);
         }
         Self { context, handlers }
     }
@@ -412,13 +405,13 @@ impl Api {
             // Clients treat an authorization error as fatal, but try another broker after a disconnect.
             return Outcome::Close(STALE_ACLS.into());
         }
-        if controller_listener::is_origin(&self.context, &request) && !controller_listener::serves(api) {
+        if controller_listener::has_received(&self.context, &request) && !controller_listener::serves(api) {
             return Outcome::Close(format!("API {} is not served on the controller listener", api.name).into());
         }
         match self.handlers.get(api.key as usize).copied().flatten() {
-            Some(handler) => match listener_settings::changed_by(&self.context, &request) {
-                Some(change) => listener_settings::try_out(&self.context, request, change, handler),
-                None => forward::where_it_belongs(&self.context, request, handler),
+            Some(handler) => match listener_settings::change_to_validate(&self.context, &request) {
+                Some(change) => listener_settings::validate(&self.context, request, change, handler),
+                None => forward::route(&self.context, request, handler),
             },
             None => Outcome::Close(format!("API {} is not supported", api.name).into()),
         }
@@ -427,33 +420,33 @@ impl Api {
 
 impl Service for Api {
     fn call(&self, request: Request) -> Outcome {
-        match self.context.metered(&request) {
+        match self.context.quota_client(&request) {
             None => self.dispatch(request),
             Some(client) => throttle::meter(client, request, |request| self.dispatch(request)),
         }
     }
 
     fn drain(&self) {
-        self.context.patience.drain();
+        self.context.fetch_interrupter.drain();
     }
 
     fn press(&self) {
-        self.context.patience.press();
+        self.context.fetch_interrupter.signal_pressure();
     }
 }
 
-/// Answers a request, and marks the answer if it carries an error code at some level.
-fn answer(request: &Request, body: &impl Encodable, failed: bool) -> Outcome {
+/// Encodes a response. `failed` marks a response that has an error code at any nesting level.
+fn reply(request: &Request, body: &impl Encodable, failed: bool) -> Outcome {
     group_response::encode(&request.header, body, failed)
 }
 
 fn handlers() -> impl Iterator<Item = (i16, Handler)> {
     let named = HANDLERS.iter().map(|(key, handler)| (*key as i16, *handler));
-    named.chain(NUMBERED_HANDLERS.iter().copied())
+    named.chain(RAW_KEY_HANDLERS.iter().copied())
 }
 
 /// The APIs that have a handler, ordered by key.
-fn served() -> impl Iterator<Item = &'static ApiSpec> {
+fn served_apis() -> impl Iterator<Item = &'static ApiSpec> {
     APIS.iter().filter(|spec| handlers().any(|(key, _)| key == spec.key))
 }
 
@@ -464,8 +457,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_handler_is_in_the_table_of_versions_once() {
+    fn every_handler_has_exactly_one_version_entry() {
         assert!(handlers().all(|(key, _)| versions::by_key(key).is_some()));
-        assert_eq!(served().count(), handlers().count());
+        assert_eq!(served_apis().count(), handlers().count());
     }
 }

@@ -8,7 +8,7 @@ use consensus::Append;
 
 use super::test_node::{TestNode, batch};
 
-/// Appends a record to the first partition of the topic `t`, and answers its offset once it is committed.
+/// Appends a record to `t-0`, and returns its offset after the commit.
 async fn append(node: &TestNode, value: &[u8]) -> i64 {
     let partition = node.context.node.topics().partition("t", 0).expect("it is open");
     partition.writable().await.expect("it takes batches");

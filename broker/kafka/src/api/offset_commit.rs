@@ -1,8 +1,8 @@
 //! OffsetCommit, versions 2 to 10.
 //!
-//! Answered once the offsets are committed. Partitions that do not exist are refused here with
-//! UNKNOWN_TOPIC_OR_PARTITION; topic ids that nobody has (version 10), with UNKNOWN_TOPIC_ID. The others go to the
-//! coordinator. The answer lists all, in the order of the request.
+//! Responds after the offsets are committed. The handler rejects unknown partitions (UNKNOWN_TOPIC_OR_PARTITION) and,
+//! in version 10, unknown topic ids (UNKNOWN_TOPIC_ID), and passes the rest to the coordinator. The response lists all
+//! partitions in request order.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ use super::Context;
 use super::group_response::{detached, encode, respond};
 use super::guard::Authorizer;
 
-/// The version from which on topics are named by id.
+/// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -31,7 +31,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
     let authorizer = context.authorizer(&request);
     let allowed = authorizer.group(&body.group_id).map(|()| authorizer);
-    let mut response = split(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
+    let mut response = take_invalid(&mut body, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
     if body.topics.is_empty() {
         let failed = has_error(&response);
         return encode(&header, &response, failed);
@@ -43,14 +43,14 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let limits = context.limits.clone();
     respond(header, answer, move |answer| {
-        fill_in(&mut response, answer, &limits);
+        merge_results(&mut response, answer, &limits);
         let failed = has_error(&response);
         (response, failed)
     })
 }
 
-/// Puts what the coordinator has answered into the partitions that were left to it.
-pub(super) fn fill_in(
+/// Copies the coordinator's results into the pending partitions of `response`.
+pub(super) fn merge_results(
     response: &mut OffsetCommitResponse,
     answer: Result<Response, ResponseError>,
     limits: &LimitCounters,
@@ -58,21 +58,21 @@ pub(super) fn fill_in(
     match answer {
         Ok(Response::OffsetCommit(answer)) => {
             let answered = answer.topics.iter().flat_map(|topic| &topic.partitions);
-            for (partition, answered) in open_partitions(response).zip(answered) {
+            for (partition, answered) in pending_partitions(response).zip(answered) {
                 partition.error_code = answered.error_code;
             }
         }
         Ok(other) => unreachable!("an OffsetCommit is not answered by {other:?}"),
-        Err(error) => open_partitions(response).for_each(|partition| partition.error_code = error.code()),
+        Err(error) => pending_partitions(response).for_each(|partition| partition.error_code = error.code()),
     }
     let mut partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
     let limit = partitions.find_map(|partition| limit_of_group(partition.error_code));
     limit.inspect(|limit| limits.reached(*limit));
 }
 
-/// Leaves in the request what the coordinator can commit. Returns the answer, in which the other partitions have their
-/// errors. `allowed` is what the topics have to pass, or why all are refused.
-pub(super) fn split(
+/// Removes unknown and unauthorized partitions from the request, and returns a response with their errors. `allowed` is
+/// the authorizer for the topics, or the error for all of them.
+pub(super) fn take_invalid(
     request: &mut OffsetCommitRequest,
     image: &Image,
     is_by_id: bool,
@@ -86,10 +86,10 @@ pub(super) fn split(
         } else {
             (image.topic(&topic.name), Some(topic.name.as_str()))
         };
-        let barred = allowed.and_then(|authorizer| authorizer.topics(name)).err();
-        let known = known.filter(|_| barred.is_none());
+        let denied = allowed.and_then(|authorizer| authorizer.topics(name)).err();
+        let known = known.filter(|_| denied.is_none());
         if known.is_some() && topic.partitions.is_empty() {
-            // Left out of the answer, as in Kafka.
+            // As in Kafka, the response omits a topic without partitions.
             continue;
         }
         let unknown = match known {
@@ -99,11 +99,11 @@ pub(super) fn split(
         let exists = |partition: &OffsetCommitRequestPartition| {
             known.is_some_and(|known| known.partition(partition.partition_index).is_some())
         };
-        let answered = topic.partitions.iter().map(|partition| {
+        let results = topic.partitions.iter().map(|partition| {
             let error_code = if exists(partition) {
                 0
             } else {
-                barred.unwrap_or(unknown).code()
+                denied.unwrap_or(unknown).code()
             };
             OffsetCommitResponsePartition::default()
                 .with_partition_index(partition.partition_index)
@@ -113,18 +113,18 @@ pub(super) fn split(
             OffsetCommitResponseTopic::default()
                 .with_name(topic.name.clone())
                 .with_topic_id(topic.topic_id)
-                .with_partitions(answered.collect()),
+                .with_partitions(results.collect()),
         );
         topic.partitions.retain(exists);
         if let Some(known) = known.filter(|_| !topic.partitions.is_empty()) {
-            request.topics.push(named(topic, known));
+            request.topics.push(with_name_and_id(topic, known));
         }
     }
     response
 }
 
-/// With its name and its id, whichever the request gave.
-fn named(topic: OffsetCommitRequestTopic, known: &Topic) -> OffsetCommitRequestTopic {
+/// Fills in the topic's name or id, whichever the request lacks.
+fn with_name_and_id(topic: OffsetCommitRequestTopic, known: &Topic) -> OffsetCommitRequestTopic {
     let topic = topic.with_topic_id(known.id);
     if topic.name.is_empty() {
         topic.with_name(TopicName(StrBytes::from_string(known.name.to_string())))
@@ -133,8 +133,8 @@ fn named(topic: OffsetCommitRequestTopic, known: &Topic) -> OffsetCommitRequestT
     }
 }
 
-/// The partitions whose outcome the coordinator tells, in the order of its answer.
-fn open_partitions(response: &mut OffsetCommitResponse) -> impl Iterator<Item = &mut OffsetCommitResponsePartition> {
+/// The partitions that await the coordinator's result, in the order of its response.
+fn pending_partitions(response: &mut OffsetCommitResponse) -> impl Iterator<Item = &mut OffsetCommitResponsePartition> {
     let partitions = response.topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     partitions.filter(|partition| partition.error_code == 0)
 }

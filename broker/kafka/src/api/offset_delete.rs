@@ -1,6 +1,6 @@
-//! OffsetDelete, version 0 (KIP-496). Partitions that do not exist are refused here; the coordinator answers for the rest,
-//! and for the group. Answered once the tombstones are committed. As in Kafka what is refused here comes first, and an
-//! error of the group leaves no partition in the answer.
+//! OffsetDelete, version 0 (KIP-496). The handler rejects unknown partitions and passes the rest to the coordinator.
+//! Responds after the tombstones are committed. As in Kafka, the rejected partitions are listed first, and a response
+//! with a group-level error lists no partitions.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,15 +14,15 @@ use weir_network::connection::{Outcome, Request};
 
 use super::Context;
 use super::group_response::{check_group_id, detached, respond};
-use super::response_budget::check_names;
+use super::response_budget::check_count;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: OffsetDeleteRequest = or_close!(request.decode());
     let count = body.topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    or_close!(check_names(&context.limits, count));
+    or_close!(check_count(&context.limits, count));
     let authorizer = context.authorizer(&request);
     let allowed = authorizer.group(&body.group_id);
-    let refused = take_unknown(&mut body, &context.node.image(), |name| {
+    let rejected = take_unknown(&mut body, &context.node.image(), |name| {
         allowed.and_then(|()| authorizer.topic(name))
     });
     let answer = allowed
@@ -31,7 +31,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .and_then(|coordinator| coordinator.call(|shard, token, now| shard.offset_delete(token, &body, now)));
     respond(detached(&request.header), answer, move |answer| {
         let response = match answer {
-            Ok(Response::OffsetDelete(response)) if response.error_code == 0 => merged(refused, response),
+            Ok(Response::OffsetDelete(response)) if response.error_code == 0 => merged(rejected, response),
             Ok(Response::OffsetDelete(response)) => response,
             Ok(other) => unreachable!("an OffsetDelete is not answered by {other:?}"),
             Err(error) => OffsetDeleteResponse::default().with_error_code(error.code()),
@@ -42,33 +42,33 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-/// Topics of an answer, each once.
+/// The response's topics, deduplicated by name.
 #[derive(Default)]
-struct Topics {
+struct TopicResults {
     topics: Vec<OffsetDeleteResponseTopic>,
-    places: BTreeMap<TopicName, usize>,
+    positions: BTreeMap<TopicName, usize>,
 }
 
-impl Topics {
+impl TopicResults {
     fn add(&mut self, name: TopicName, partitions: Vec<OffsetDeleteResponsePartition>) {
-        let place = *self.places.entry(name.clone()).or_insert_with(|| {
+        let position = *self.positions.entry(name.clone()).or_insert_with(|| {
             self.topics.push(OffsetDeleteResponseTopic::default().with_name(name));
             self.topics.len() - 1
         });
-        self.topics[place].partitions.extend(partitions);
+        self.topics[position].partitions.extend(partitions);
     }
 }
 
-/// Takes out what does not exist or does not pass the check, and answers it.
+/// Removes unknown and unauthorized partitions from the request, and returns their errors.
 fn take_unknown(
     request: &mut OffsetDeleteRequest,
     image: &Image,
     check: impl Fn(&str) -> Result<(), ResponseError>,
-) -> Topics {
-    let mut refused = Topics::default();
+) -> TopicResults {
+    let mut rejected = TopicResults::default();
     for topic in &mut request.topics {
-        let barred = check(&topic.name).err();
-        let known = image.topic(&topic.name).filter(|_| barred.is_none());
+        let denied = check(&topic.name).err();
+        let known = image.topic(&topic.name).filter(|_| denied.is_none());
         let is_unknown = |index: i32| known.is_none_or(|known| known.partition(index).is_none());
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let partitions: Vec<_> = indexes
@@ -76,29 +76,29 @@ fn take_unknown(
             .map(|index| {
                 OffsetDeleteResponsePartition::default()
                     .with_partition_index(index)
-                    .with_error_code(barred.unwrap_or(ResponseError::UnknownTopicOrPartition).code())
+                    .with_error_code(denied.unwrap_or(ResponseError::UnknownTopicOrPartition).code())
             })
             .collect();
         topic
             .partitions
             .retain(|partition| !is_unknown(partition.partition_index));
-        // A topic that does not exist is answered even where none of its partitions is named.
+        // An unknown topic is listed even if the request names none of its partitions.
         if known.is_none() || !partitions.is_empty() {
-            refused.add(topic.name.clone(), partitions);
+            rejected.add(topic.name.clone(), partitions);
         }
     }
     request.topics.retain(|topic| !topic.partitions.is_empty());
-    refused
+    rejected
 }
 
-fn merged(mut refused: Topics, response: OffsetDeleteResponse) -> OffsetDeleteResponse {
-    if refused.topics.is_empty() {
+fn merged(mut rejected: TopicResults, response: OffsetDeleteResponse) -> OffsetDeleteResponse {
+    if rejected.topics.is_empty() {
         return response;
     }
     for topic in response.topics {
-        refused.add(topic.name, topic.partitions);
+        rejected.add(topic.name, topic.partitions);
     }
-    OffsetDeleteResponse::default().with_topics(refused.topics)
+    OffsetDeleteResponse::default().with_topics(rejected.topics)
 }
 
 #[cfg(test)]

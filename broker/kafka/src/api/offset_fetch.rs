@@ -1,11 +1,11 @@
 //! OffsetFetch, versions 1 to 10.
 //!
-//! Up to version 7 a request asks for one group, later for several; each is answered by its own coordinator. Version 10
-//! names topics by id: ids that nobody has are answered UNKNOWN_TOPIC_ID, and of all offsets of a group those of topics
-//! that are gone are left out. Version 1 has no place for the error of a group: every partition carries it.
+//! From version 8 a request can name several groups, each served by its own coordinator. Version 10 identifies topics
+//! by id: unknown ids get UNKNOWN_TOPIC_ID, and a fetch of all offsets omits deleted topics. Version 1 has no
+//! group-level error code, so every partition carries that error.
 //!
-//! A coordinator that another node has replaced may not know it yet, and have older offsets: records would be read twice. So among
-//! several replicas an answer waits until a majority has said that this one led when the offsets were read.
+//! A deposed coordinator could return stale offsets, and records would be consumed twice. With several replicas, the
+//! response therefore waits until a majority confirms that this node was the leader when it read the offsets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,28 +27,27 @@ use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::offset_fetch;
 
 use super::Context;
-use super::group_response::{detached, encode, received};
-use super::response_budget::{ResponseBudget, TOO_LARGE, check_names};
+use super::group_response::{await_result, detached, encode};
+use super::response_budget::{ResponseBudget, TOO_LARGE, check_count};
 
-/// The version from which on topics are named by id.
+/// The first version that identifies topics by id.
 const TOPIC_ID_VERSION: i16 = 10;
-/// The version from which on there are several groups.
+/// The first version with multiple groups.
 const GROUPS_VERSION: i16 = 8;
-/// The version from which on the answer has an error of its own.
+/// The first version with a group-level error code.
 const GROUP_ERROR_VERSION: i16 = 2;
-/// "No offset", and "no epoch".
+/// The offset and epoch in an error result.
 const NONE: i32 = -1;
 
-/// So long the other replicas may take to confirm a coordinator.
-const CONFIRMED_WITHIN: Duration = Duration::from_secs(1);
+/// How long to wait for a majority to confirm the coordinator's leadership.
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// One group in the request.
 struct RequestedGroup {
     request: OffsetFetchRequestGroup,
-    /// What is answered already: topics that are unknown, or refused.
+    /// The results for unknown and unauthorized topics.
     unknown: Vec<OffsetFetchResponseTopics>,
     answer: Result<Answer, ResponseError>,
-    /// Comes once it is known that the coordinator was one when it answered.
+    /// Completes when the coordinator's leadership at the time of the read is confirmed.
     confirmed: Option<oneshot::Receiver<()>>,
 }
 
@@ -61,31 +60,32 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     } else {
         vec![single_group(body)]
     };
-    or_close!(check_names(&context.limits, groups.len()));
+    or_close!(check_count(&context.limits, groups.len()));
     let image = context.node.image();
     let mut budget = ResponseBudget::new(&context.limits);
     let authorizer = context.authorizer(&request);
-    let ask = |mut group: OffsetFetchRequestGroup| {
+    let submit = |mut group: OffsetFetchRequestGroup| {
         let allowed = authorizer.group(&group.group_id);
         let mut unknown = if version >= TOPIC_ID_VERSION {
-            name_topics(&mut group, &image)
+            resolve_topic_ids(&mut group, &image)
         } else {
             Vec::new()
         };
         if let Some(topics) = group.topics.as_mut().filter(|_| allowed.is_ok()) {
-            let refused = authorizer.take_refused(topics, |authorizer, topic| authorizer.topic(&topic.name));
+            let refused = authorizer.take_denied(topics, |authorizer, topic| authorizer.topic(&topic.name));
             unknown.extend(refused.iter().map(|(topic, error)| failed_topic(topic, error.code())));
         }
         let mut confirmed = None;
         let answer = allowed
             .and_then(|()| context.coordinators.find(&group.group_id))
             .and_then(|coordinator| {
-                // What a group has committed is answered whole, be it large; what is named again and again is not.
+                // A fetch of all of a group's offsets may exceed the budget. An explicit list, which can repeat
+                // partitions, may not.
                 let bytes = coordinator.read(|shard| shard.offset_fetch_bytes(&group))?;
-                if budget.is_spent() || (group.topics.is_some() && !budget.has_room(bytes)) {
+                if budget.is_exhausted() || (group.topics.is_some() && !budget.fits(bytes)) {
                     return Err(TOO_LARGE);
                 }
-                budget.take(bytes);
+                budget.consume(bytes);
                 let answer =
                     coordinator.call(|shard, token, now| shard.offset_fetch(token, &group, require_stable, now))?;
                 confirmed = Some(coordinator.confirm());
@@ -98,20 +98,20 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             confirmed,
         }
     };
-    let asked: Vec<RequestedGroup> = groups.into_iter().map(ask).collect();
+    let pending: Vec<RequestedGroup> = groups.into_iter().map(submit).collect();
     drop(image);
     let (header, connection) = (detached(&request.header), request.connection);
     let context = Arc::clone(context);
     Outcome::later(async move {
-        let mut groups = Vec::with_capacity(asked.len());
-        let until = Instant::now() + CONFIRMED_WITHIN;
-        for asked in asked {
-            let is_of_all = asked.request.topics.is_none();
-            let mut group = answered(asked, version, &context, until).await;
-            let authorizer = context.authorizer_on(&connection, header.api).quiet();
+        let mut groups = Vec::with_capacity(pending.len());
+        let deadline = Instant::now() + LEADER_CHECK_TIMEOUT;
+        for pending in pending {
+            let fetches_all = pending.request.topics.is_none();
+            let mut group = group_result(pending, version, &context, deadline).await;
+            let authorizer = context.authorizer_for(&connection, header.api).unaudited();
             group
                 .topics
-                .retain(|topic| !is_of_all || authorizer.topic(&topic.name).is_ok());
+                .retain(|topic| !fetches_all || authorizer.topic(&topic.name).is_ok());
             groups.push(group);
         }
         let failed = groups.iter().any(has_error);
@@ -124,11 +124,16 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-async fn answered(asked: RequestedGroup, version: i16, context: &Context, until: Instant) -> OffsetFetchResponseGroup {
-    let (request, unknown) = (asked.request, asked.unknown);
-    let mut answer = received(asked.answer).await;
-    if let Some(confirmed) = asked.confirmed
-        && !matches!(timeout_at(until, confirmed).await, Ok(Ok(())))
+async fn group_result(
+    pending: RequestedGroup,
+    version: i16,
+    context: &Context,
+    deadline: Instant,
+) -> OffsetFetchResponseGroup {
+    let (request, unknown) = (pending.request, pending.unknown);
+    let mut answer = await_result(pending.answer).await;
+    if let Some(confirmed) = pending.confirmed
+        && !matches!(timeout_at(deadline, confirmed).await, Ok(Ok(())))
     {
         answer = answer.and(Err(ResponseError::NotCoordinator));
     }
@@ -158,8 +163,8 @@ async fn answered(asked: RequestedGroup, version: i16, context: &Context, until:
     group
 }
 
-/// Gives the topics of a request their names; takes out, and answers, those that are unknown.
-fn name_topics(group: &mut OffsetFetchRequestGroup, image: &Image) -> Vec<OffsetFetchResponseTopics> {
+/// Resolves topic ids to names. Removes the unknown topics and returns their errors.
+fn resolve_topic_ids(group: &mut OffsetFetchRequestGroup, image: &Image) -> Vec<OffsetFetchResponseTopics> {
     let mut unknown = Vec::new();
     group.topics.iter_mut().for_each(|topics| {
         topics.retain_mut(|topic| match image.topic_by_id(topic.topic_id) {
@@ -191,7 +196,7 @@ fn failed_topic(topic: &OffsetFetchRequestTopics, error_code: i16) -> OffsetFetc
         .with_partitions(topic.partition_indexes.iter().map(failed).collect())
 }
 
-/// The group of a request of a version that has one.
+/// Converts a single-group request (before version 8) to the batched form.
 fn single_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
     let topics = request.topics.map(|topics| {
         let topic = topics.into_iter().map(|topic| {
@@ -206,7 +211,7 @@ fn single_group(request: OffsetFetchRequest) -> OffsetFetchRequestGroup {
         .with_topics(topics)
 }
 
-/// The response of a version that has one group.
+/// Converts a group's result to the single-group response (before version 8).
 fn single_response(group: OffsetFetchResponseGroup, version: i16) -> OffsetFetchResponse {
     let partition = |partition: OffsetFetchResponsePartitions| {
         OffsetFetchResponsePartition::default()

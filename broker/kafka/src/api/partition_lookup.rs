@@ -6,7 +6,7 @@ use kafka_protocol::error::ResponseError;
 use node::{Isolation, Located, Partition, TopicKey};
 use uuid::Uuid;
 
-/// A topic as a request names it, whose versions do so by name or by id.
+/// Identifies a topic by name or by id, depending on the request version.
 pub(super) fn key(name: &str, id: Uuid, is_by_id: bool) -> TopicKey<'_> {
     match is_by_id {
         true => TopicKey::Id(id),
@@ -14,9 +14,12 @@ pub(super) fn key(name: &str, id: Uuid, is_by_id: bool) -> TopicKey<'_> {
     }
 }
 
-/// The partition, if this broker has it, or why not. A topic is not known by the name, or by the id, that the client gave.
-/// While its disk hangs it is refused, because the request would hang too, and take a thread with it.
-pub(super) fn here<'a>(located: Located<'a>, topic: TopicKey<'_>) -> Result<&'a Arc<Partition>, ResponseError> {
+/// Returns the local partition, or the Kafka error for its absence. Rejects a partition whose disk is stalled, because
+/// the request would block a thread.
+pub(super) fn require_local<'a>(
+    located: Located<'a>,
+    topic: TopicKey<'_>,
+) -> Result<&'a Arc<Partition>, ResponseError> {
     match (located, topic) {
         (Located::Here(partition), _) if partition.dir().is_blocked() => Err(ResponseError::KafkaStorageError),
         (Located::Here(partition), _) => Ok(partition),
@@ -26,7 +29,7 @@ pub(super) fn here<'a>(located: Located<'a>, topic: TopicKey<'_>) -> Result<&'a 
     }
 }
 
-/// A request's `isolation_level`; `None` for one that there is not.
+/// Parses a request's `isolation_level`; `None` if it is invalid.
 pub(super) fn isolation_of(level: i8) -> Option<Isolation> {
     match level {
         0 => Some(Isolation::Uncommitted),

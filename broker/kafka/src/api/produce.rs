@@ -1,11 +1,12 @@
-//! Produce, versions 3 to 13 (0 to 2 are advertised and closed on, as in Kafka).
+//! Produce, versions 3 to 13. As in Kafka, versions 0 to 2 are advertised but close the connection.
 //!
-//! Every batch of a request is checked and appended before this returns, so that requests of one connection append in
-//! the order of their arrival; but for those that take long to decompress or recompress: they, and what the connection
-//! produces after them, go to a bounded pool ([`validation_pool`]), in that order. The same holds for those that
-//! begin a transaction in their partition, and wait for its coordinator ([`transactional`]). acks=0 is not answered, and an error then closes the connection; acks=1 is answered after
-//! the leader's write; acks=all once the high watermark has passed the batch, or with REQUEST_TIMED_OUT after the
-//! request's timeout. A repeat of an idempotent batch is answered as the original, once that is committed.
+//! Batches are validated and appended before the handler returns, so a connection's requests append in arrival order.
+//! Batches that are slow to decompress or recompress, or that need partition verification ([`transactional`]), go to a
+//! bounded pool ([`validation_pool`]), followed in order by the connection's later batches.
+//!
+//! acks=0 gets no response, and an error closes the connection. acks=1 is acknowledged after the leader's write, and
+//! acks=all after the high watermark passes the batch, or with REQUEST_TIMED_OUT. A duplicate of an idempotent batch
+//! gets the original's result after that is committed.
 
 mod conditional;
 mod error;
@@ -37,17 +38,17 @@ use weir_registry::{AT_END, Demand};
 use weir_wire::produce::{self, ProducePartition, ProduceTopic};
 use weir_wire::{ApiSpec, RequestHeader};
 
-use super::partition_lookup::{self, here};
+use super::partition_lookup::{self, require_local};
 use super::{Context, leader_hints};
-use error::{ProduceError, refused, rests_on, tells_log_start};
+use error::{ProduceError, depends_on, includes_log_start, rejected};
 use transactional::{Transactional, Verifications};
 
-const ALL: i16 = -1;
+const ACKS_ALL: i16 = -1;
 
-/// From this version on topics come by id.
-const TOPIC_IDS_FROM: i16 = 13;
-/// From this version on zstd is allowed.
-const ZSTD_FROM: i16 = 7;
+/// The first version that identifies topics by id.
+const TOPIC_ID_VERSION: i16 = 13;
+/// The first version that allows zstd.
+const ZSTD_VERSION: i16 = 7;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
@@ -55,10 +56,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     if body.acks == AT_END && request.connection.identity().is_node() {
         return conditional::handle(context.clone(), request.header, body);
     }
-    let front = look_at_fronts(&body.topics);
-    settle(&mut body.topics);
+    let kind = classify_batches(&body.topics);
+    deduplicate(&mut body.topics);
     let (connection, timeout_ms) = (request.connection.id, body.timeout_ms);
-    let mut work = Work {
+    let mut job = ProduceJob {
         context: context.clone(),
         connection: request.connection.clone(),
         api: request.header.api,
@@ -70,10 +71,10 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         waiting: Vec::new(),
         verifications: None,
     };
-    let transactional = match (front, body.transactional_id) {
+    let transactional = match (kind, body.transactional_id) {
         (Ok(BatchKind::Plain), _) => Ok(None),
         (Ok(BatchKind::Transactional), Some(id)) => {
-            Transactional::of(context, context.authorizer(&request), id, &work.topics, version)
+            Transactional::from_request(context, context.authorizer(&request), id, &job.topics, version)
         }
         (Ok(BatchKind::Transactional), None) => Err((ResponseError::TransactionalIdAuthorizationFailed, None)),
         (Err(error), _) => Err((errors::of_batch(&error), Some(error.to_string()))),
@@ -81,48 +82,48 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let mut unverified = match transactional {
         Ok(transactional) => transactional,
         Err((error, message)) => {
-            work.refuse_rest(error, message.as_deref());
-            return finish(request.header, work, timeout_ms);
+            job.reject_remaining(error, message.as_deref());
+            return finish(request.header, job, timeout_ms);
         }
     };
     let pool = &context.validation_pool;
     let mut weight = None;
-    // Else behind what this connection has in the pool, so that its batches stay in order.
+    // If this connection has work in the pool, queue behind it to keep the batches in order.
     if !pool.is_busy(connection) {
-        work.verifications = unverified
+        job.verifications = unverified
             .as_ref()
             .and_then(|unverified| unverified.verify_locally(context));
-        unverified = unverified.filter(|_| work.verifications.is_none());
+        unverified = unverified.filter(|_| job.verifications.is_none());
         if unverified.is_none() {
-            weight = work.run(context, ValidationSite::Connection);
+            weight = job.run(context, ValidationSite::Connection);
             if weight.is_none() {
-                return finish(request.header, work, timeout_ms);
+                return finish(request.header, job, timeout_ms);
             }
         }
     }
     if pool.is_full() && unverified.is_none() {
-        // It waits for others, or is told to try again.
+        // The request will be queued, or rejected with a retriable error.
         context.limits.reached(Limit::HeavyBatches);
     }
-    let Some(room) = pool.room(request.body.len()) else {
-        work.refuse_rest(ResponseError::RequestTimedOut, None);
-        return finish(request.header, work, timeout_ms);
+    let Some(slot) = pool.try_reserve(request.body.len()) else {
+        job.reject_remaining(ResponseError::RequestTimedOut, None);
+        return finish(request.header, job, timeout_ms);
     };
-    work.hurry();
+    job.request_flush();
     let done = match unverified {
-        None => pool.run(connection, room, weight, work, Work::run_in_pool),
+        None => pool.run(connection, slot, weight, job, ProduceJob::run_in_pool),
         Some(unverified) => {
-            let asked = async move {
-                work.verifications = Some(unverified.verify(&work.context).await);
-                work
+            let verified = async move {
+                job.verifications = Some(unverified.verify(&job.context).await);
+                job
             };
-            pool.run_prepared(connection, room, asked, Work::run_in_pool)
+            pool.run_prepared(connection, slot, verified, ProduceJob::run_in_pool)
         }
     };
     let header = request.header;
     Outcome::later(async move {
         match done.await {
-            Ok(work) => match finish(header, work, timeout_ms) {
+            Ok(job) => match finish(header, job, timeout_ms) {
                 Outcome::Later(later) => later.await,
                 known => known,
             },
@@ -131,42 +132,41 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     })
 }
 
-/// Each topic once, where it is named first, and of a partition that is named twice what is said last; topics without
-/// partitions are left out, all as in Kafka.
-fn settle(topics: &mut Vec<ProduceTopic>) {
+/// As Kafka does, merges duplicate topics at their first position, keeps the last entry of a duplicate partition, and
+/// drops topics without partitions.
+fn deduplicate(topics: &mut Vec<ProduceTopic>) {
     if let [topic] = topics.as_slice()
         && topic.partitions.len() == 1
     {
         return;
     }
-    let mut places = HashMap::new();
-    let mut settled: Vec<ProduceTopic> = Vec::with_capacity(topics.len());
+    let mut positions = HashMap::new();
+    let mut merged: Vec<ProduceTopic> = Vec::with_capacity(topics.len());
     for mut topic in topics.drain(..).filter(|topic| !topic.partitions.is_empty()) {
-        let place = *places.entry((topic.name.clone(), topic.id)).or_insert(settled.len());
-        match settled.get_mut(place) {
+        let position = *positions.entry((topic.name.clone(), topic.id)).or_insert(merged.len());
+        match merged.get_mut(position) {
             Some(known) => known.partitions.append(&mut topic.partitions),
-            None => settled.push(topic),
+            None => merged.push(topic),
         }
     }
-    for topic in &mut settled {
+    for topic in &mut merged {
         let mut seen = HashSet::with_capacity(topic.partitions.len());
         topic.partitions.reverse();
         topic.partitions.retain(|partition| seen.insert(partition.index));
         topic.partitions.reverse();
     }
-    *topics = settled;
+    *topics = merged;
 }
 
 /// Whether a request contains transactional batches.
 enum BatchKind {
     Plain,
-    /// One of them says that it is part of a transaction.
+    /// At least one batch has the transactional flag.
     Transactional,
 }
 
-/// Looks at the first batch of each partition, up to one of a transaction, as Kafka does: where one is not even framed as
-/// a batch, the whole request is refused.
-fn look_at_fronts(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
+/// Like Kafka, inspects each partition's first batch up to a transactional one. Bad framing fails the request.
+fn classify_batches(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
     let partitions = topics.iter().flat_map(|topic| &topic.partitions);
     for batch in partitions.filter_map(|partition| partition.records.as_ref()) {
         check_front(batch)?;
@@ -177,16 +177,16 @@ fn look_at_fronts(topics: &[ProduceTopic]) -> Result<BatchKind, BatchError> {
     Ok(BatchKind::Plain)
 }
 
-/// Answers, once what is to be committed is.
-fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
-    let Work {
+/// Responds after the pending batches are committed.
+fn finish(header: RequestHeader, job: ProduceJob, timeout_ms: i32) -> Outcome {
+    let ProduceJob {
         acks,
         responses,
         waiting,
         context,
         connection,
         ..
-    } = work;
+    } = job;
     let response = ProduceResponse::default().with_responses(responses);
     if acks == 0 {
         return match first_error(&response) {
@@ -195,14 +195,14 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
         };
     }
     if waiting.is_empty() {
-        return answer(&context, &connection, &header, response);
+        return respond(&context, &connection, &header, response);
     }
     let deadline = Instant::now() + Duration::from_millis(timeout_ms.max(0) as u64);
     Outcome::later(async move {
         let mut response = response;
-        // Begun in its turn, when all that arrived with it is written, so that one flush takes that all; and what the
-        // same flush took is found committed, without a wait of its own.
-        for Waiting {
+        // This future first runs after all pipelined requests are appended, so one flush covers them all. Batches that
+        // the same flush has committed need no further wait.
+        for PendingCommit {
             topic,
             partition,
             commit,
@@ -213,27 +213,27 @@ fn finish(header: RequestHeader, work: Work, timeout_ms: i32) -> Outcome {
             }
             let written = commit.partition().clone();
             let outcome = tokio::time::timeout_at(deadline, commit.done()).await;
-            let place = &mut response.responses[topic].partition_responses[partition];
+            let result = &mut response.responses[topic].partition_responses[partition];
             match outcome {
                 Ok(Committed::Yes) => {}
                 Ok(Committed::Never) => {
                     let error =
                         errors::unless_deleted(ResponseError::KafkaStorageError, &context.node, written.id.topic_id);
-                    *place = refused(place.index, error, None);
+                    *result = rejected(result.index, error, None);
                 }
-                Ok(Committed::Overruled) => *place = refused(place.index, ResponseError::NotLeaderOrFollower, None),
+                Ok(Committed::Overruled) => *result = rejected(result.index, ResponseError::NotLeaderOrFollower, None),
                 Ok(Committed::Unknown) if written.leader_epoch().is_some() && written.lacks_replicas() => {
-                    place.error_code = ResponseError::NotEnoughReplicasAfterAppend.code();
+                    result.error_code = ResponseError::NotEnoughReplicasAfterAppend.code();
                 }
-                // It is in the log, and says where, as in Kafka. Where another node leads by now it may still be committed there.
-                Ok(Committed::Unknown) | Err(_) => place.error_code = ResponseError::RequestTimedOut.code(),
+                // The batch is in the log, so keep its offset, as in Kafka. A new leader may still commit it.
+                Ok(Committed::Unknown) | Err(_) => result.error_code = ResponseError::RequestTimedOut.code(),
             }
         }
-        answer(&context, &connection, &header, response)
+        respond(&context, &connection, &header, response)
     })
 }
 
-fn answer(
+fn respond(
     context: &Context,
     connection: &ConnectionInfo,
     header: &RequestHeader,
@@ -241,7 +241,7 @@ fn answer(
 ) -> Outcome {
     let failed = first_error(&response).is_some();
     if failed {
-        leader_hints::tell_producer(context, connection, header.api_version, &mut response);
+        leader_hints::add_to_produce(context, connection, header.api_version, &mut response);
     }
     produce::encode_response(header, response)
         .map(|encoded| encoded.failed(failed))
@@ -253,8 +253,8 @@ fn first_error(response: &ProduceResponse) -> Option<i16> {
     partitions.find_map(|partition| (partition.error_code != 0).then_some(partition.error_code))
 }
 
-/// A batch whose commit the answer waits for, and its place in the answer.
-struct Waiting {
+/// A batch whose commit the response waits for, and its position in the response.
+struct PendingCommit {
     topic: usize,
     partition: usize,
     commit: Commit,
@@ -263,40 +263,40 @@ struct Waiting {
 /// Where batches are validated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ValidationSite {
-    /// On the connection's task, which must not be kept for long: heavy ones are left.
+    /// On the connection's task, which must not be blocked: heavy batches are deferred to the pool.
     Connection,
-    /// On a thread of the pool, with room for the batch.
+    /// On a pool thread, with memory reserved for the batch.
     Pool,
 }
 
-/// A request, as far as its batches are appended.
-struct Work {
+/// A Produce request in progress.
+struct ProduceJob {
     context: Arc<Context>,
     connection: Arc<ConnectionInfo>,
     api: &'static ApiSpec,
     version: i16,
     acks: i16,
     topics: Vec<ProduceTopic>,
-    /// The topic and the partition in it that are next.
+    /// The topic and partition indexes of the next batch.
     next: (usize, usize),
     responses: Vec<TopicProduceResponse>,
-    waiting: Vec<Waiting>,
-    /// Of a request with batches of a transaction.
+    waiting: Vec<PendingCommit>,
+    /// Set if the request has transactional batches.
     verifications: Option<Verifications>,
 }
 
-impl Work {
-    /// Goes on with the request's batches: the next one at this place, those after it as on the connection's task. Stops
-    /// before one that is too heavy for that, with the bytes that it may take.
+impl ProduceJob {
+    /// Appends the remaining batches: the first with the limits of `site`, the rest with those of the connection's
+    /// task. Stops at a batch that exceeds them, and returns the bytes that it may need.
     ///
     /// `context` is passed in because all threads contend for its reference count.
-    fn run(&mut self, context: &Context, mut place: ValidationSite) -> Option<usize> {
+    fn run(&mut self, context: &Context, mut site: ValidationSite) -> Option<usize> {
         let topics = std::mem::take(&mut self.topics);
         let mut stopped = None;
         while stopped.is_none()
             && let Some(topic) = topics.get(self.next.0)
         {
-            stopped = self.topic(context, topic, &mut place);
+            stopped = self.run_topic(context, topic, &mut site);
             if stopped.is_none() {
                 self.next = (self.next.0 + 1, 0);
             }
@@ -305,31 +305,31 @@ impl Work {
         stopped
     }
 
-    /// As [`Work::run`], in the pool: the rest may take its time, and nobody may look at the answer for long.
-    fn run_in_pool(&mut self, place: ValidationSite) -> Option<usize> {
-        let stopped = self.run(&self.context.clone(), place);
-        self.hurry();
+    /// Like [`ProduceJob::run`], but requests a flush, because later batches and the response may be slow.
+    fn run_in_pool(&mut self, site: ValidationSite) -> Option<usize> {
+        let stopped = self.run(&self.context.clone(), site);
+        self.request_flush();
         stopped
     }
 
-    /// Has flushed what it has appended.
-    fn hurry(&self) {
+    /// Requests a flush of the batches appended so far.
+    fn request_flush(&self) {
         self.waiting.iter().for_each(|waiting| waiting.commit.hurry());
     }
 
-    /// Answers what is not appended yet with an error.
-    fn refuse_rest(&mut self, error: ResponseError, message: Option<&str>) {
+    /// Fails every batch that has not been appended yet.
+    fn reject_remaining(&mut self, error: ResponseError, message: Option<&str>) {
         for topic in std::mem::take(&mut self.topics).iter().skip(self.next.0) {
             for produced in topic.partitions.iter().skip(self.responses_of(topic).len()) {
                 self.connection.sequence.note_refused(topic, produced, error);
-                let response = refused(produced.index, error, message.map(String::from));
+                let response = rejected(produced.index, error, message.map(String::from));
                 self.responses_of(topic).push(response);
             }
             self.next.0 += 1;
         }
     }
 
-    /// The answers for the topic that is next.
+    /// The partition responses of the current topic.
     fn responses_of(&mut self, topic: &ProduceTopic) -> &mut Vec<PartitionProduceResponse> {
         if self.responses.len() == self.next.0 {
             let response = TopicProduceResponse::default()
@@ -341,74 +341,74 @@ impl Work {
         &mut self.responses[self.next.0].partition_responses
     }
 
-    fn topic(&mut self, context: &Context, topic: &ProduceTopic, place: &mut ValidationSite) -> Option<usize> {
+    fn run_topic(&mut self, context: &Context, run_topic: &ProduceTopic, site: &mut ValidationSite) -> Option<usize> {
         let locator = context.node.locator();
-        let key = partition_lookup::key(&topic.name, topic.id, self.version >= TOPIC_IDS_FROM);
-        let allowed = context.authorizer_on(&self.connection, self.api).topic_by(key);
-        self.responses_of(topic);
-        for produced in &topic.partitions[self.next.1..] {
-            let response = match allowed.and_then(|()| here(locator.find(key, produced.index), key)) {
-                Ok(partition) => match self.in_order(partition, topic, produced, *place) {
+        let key = partition_lookup::key(&run_topic.name, run_topic.id, self.version >= TOPIC_ID_VERSION);
+        let allowed = context.authorizer_for(&self.connection, self.api).topic_by_key(key);
+        self.responses_of(run_topic);
+        for produced in &run_topic.partitions[self.next.1..] {
+            let response = match allowed.and_then(|()| require_local(locator.find(key, produced.index), key)) {
+                Ok(partition) => match self.run_in_order(partition, run_topic, produced, *site) {
                     Ok(response) => response,
                     Err(weight) => return Some(weight),
                 },
                 Err(error) => {
-                    self.connection.sequence.note_refused(topic, produced, error);
-                    refused(produced.index, error, None)
+                    self.connection.sequence.note_refused(run_topic, produced, error);
+                    rejected(produced.index, error, None)
                 }
             };
-            *place = ValidationSite::Connection;
-            self.responses_of(topic).push(response);
+            *site = ValidationSite::Connection;
+            self.responses_of(run_topic).push(response);
             self.next.1 += 1;
         }
         None
     }
 
-    /// As [`Work::partition`], unless the batch follows one that was turned away, or lost with an earlier lead.
-    fn in_order(
+    /// Like [`ProduceJob::run_partition`], but rejects a batch after one that was rejected or lost in an election.
+    fn run_in_order(
         &mut self,
         partition: &Arc<Partition>,
         topic: &ProduceTopic,
         produced: &ProducePartition,
-        place: ValidationSite,
+        site: ValidationSite,
     ) -> Result<PartitionProduceResponse, usize> {
-        let lead = || {
+        let term = || {
             Some((
                 partition.id,
                 partition.has_company().then(|| partition.leader_epoch())??,
             ))
         };
-        // Of a producer that it does not know a partition takes any sequence.
+        // A partition accepts any sequence number from an unknown producer.
         let is_new = |id| partition.with_producers(|known| known.get(id).is_none()) == Some(true);
-        let lead_before = lead();
+        let term_before = term();
         if let Some(error) = self
             .connection
             .sequence
-            .error_behind(topic, produced, lead_before, is_new)
+            .error_behind(topic, produced, term_before, is_new)
         {
-            return Ok(refused(produced.index, error, None));
+            return Ok(rejected(produced.index, error, None));
         }
-        let response = self.partition(partition, produced, place)?;
+        let response = self.run_partition(partition, produced, site)?;
         let sequence = &self.connection.sequence;
         let is_gap = response.error_code == ResponseError::OutOfOrderSequenceNumber.code();
-        if is_gap && let Some(error) = sequence.error_behind(topic, produced, lead(), |_| true) {
-            return Ok(refused(produced.index, error, None));
+        if is_gap && let Some(error) = sequence.error_behind(topic, produced, term(), |_| true) {
+            return Ok(rejected(produced.index, error, None));
         }
-        sequence.note_answered(topic, produced, lead_before.or_else(lead), response.error_code);
+        sequence.note_answered(topic, produced, term_before.or_else(term), response.error_code);
         Ok(response)
     }
 
-    /// The answer for a partition, or the bytes that its batch may take if it is too heavy for this place.
-    fn partition(
+    /// Returns the partition's response, or the bytes that its batch may need if it is too heavy for `site`.
+    fn run_partition(
         &mut self,
-        partition: &Arc<Partition>,
+        run_partition: &Arc<Partition>,
         produced: &ProducePartition,
-        place: ValidationSite,
+        site: ValidationSite,
     ) -> Result<PartitionProduceResponse, usize> {
-        match self.append(partition, produced, place) {
+        match self.append(run_partition, produced, site) {
             Ok((response, commit)) => {
                 if let Some(commit) = commit {
-                    self.waiting.push(Waiting {
+                    self.waiting.push(PendingCommit {
                         topic: self.next.0,
                         partition: self.next.1,
                         commit,
@@ -416,59 +416,59 @@ impl Work {
                 }
                 Ok(response)
             }
-            Err(Stop::TooHeavy(weight)) => Err(weight),
-            Err(Stop::Refused(ProduceError {
+            Err(NotAppended::TooHeavy(weight)) => Err(weight),
+            Err(NotAppended::Rejected(ProduceError {
                 error,
                 message,
                 records,
                 limit,
-                of_request,
-                rests_on,
+                is_request_error,
+                depends_on,
             })) => {
-                self.waiting.extend(rests_on.map(|end| Waiting {
+                self.waiting.extend(depends_on.map(|end| PendingCommit {
                     topic: self.next.0,
                     partition: self.next.1,
-                    commit: Commit::new(partition.clone(), end),
+                    commit: Commit::new(run_partition.clone(), end),
                 }));
                 limit.inspect(|limit| self.context.limits.reached(*limit));
-                let mut response = refused(produced.index, error, message);
+                let mut response = rejected(produced.index, error, message);
                 response.record_errors = records;
-                if !of_request && tells_log_start(error) {
-                    response.log_start_offset = partition.log_start_offset();
+                if !is_request_error && includes_log_start(error) {
+                    response.log_start_offset = run_partition.log_start_offset();
                 }
                 Ok(response)
             }
         }
     }
 
-    /// Appends a batch; with it comes what to wait for before it may be answered.
+    /// Appends a batch. Also returns the commit to wait for before acknowledging it, if any.
     fn append(
         &self,
         partition: &Arc<Partition>,
         produced: &ProducePartition,
-        place: ValidationSite,
-    ) -> Result<(PartitionProduceResponse, Option<Commit>), Stop> {
+        site: ValidationSite,
+    ) -> Result<(PartitionProduceResponse, Option<Commit>), NotAppended> {
         let node = &self.context.node;
         let settings = partition.settings();
         let records = produced.records.as_ref().ok_or(ResponseError::InvalidRecord)?;
-        let zstd_allowed = self.version >= ZSTD_FROM;
+        let zstd_allowed = self.version >= ZSTD_VERSION;
         let admitted = self
             .verifications
             .as_ref()
-            .map(|verifications| verifications.of(partition, produced));
-        let refused = if !matches!(self.acks, ALL | 0 | 1) {
+            .map(|verifications| verifications.get(partition, produced));
+        let refused = if !matches!(self.acks, ACKS_ALL | 0 | 1) {
             Some(ResponseError::InvalidRequiredAcks)
         } else if is_internal_topic(&partition.topic) {
-            // Only the broker itself writes there: a foreign record could not be read back (Kafka:
+            // Only the broker writes to internal topics, because it could not load a client's records (Kafka:
             // `ReplicaManager.appendRecordsToLeader` without `internalTopicsAllowed`).
             Some(ResponseError::InvalidTopicException)
-        } else if self.acks == ALL && partition.leader_epoch().is_some() && partition.lacks_replicas() {
+        } else if self.acks == ACKS_ALL && partition.leader_epoch().is_some() && partition.lacks_replicas() {
             Some(ResponseError::NotEnoughReplicas)
         } else {
             None
         };
         if let Some(error) = refused {
-            // What the request itself has wrong comes first.
+            // Request-level errors take precedence.
             only_batch(records, zstd_allowed)?;
             return Err(error.into());
         }
@@ -479,7 +479,7 @@ impl Work {
             })?;
         }
         if settings.row_check != node::RowCheck::None && tables::is_view(&node.image(), &partition.topic) {
-            return Err(Stop::Refused(ProduceError {
+            return Err(NotAppended::Rejected(ProduceError {
                 message: Some(tables::view_is_read_only(&partition.topic)),
                 ..ProduceError::from(ResponseError::PolicyViolation)
             }));
@@ -488,17 +488,17 @@ impl Work {
         let admitted = admitted.transpose()?.unwrap_or_default();
         let max_record_bytes = || validation_pool::max_record_bytes(&self.context, &partition.topic);
         let mut batch =
-            validation_pool::validate(records, &settings.rules, max_record_bytes, zstd_allowed, now_ms, place)?;
+            validation_pool::validate(records, &settings.rules, max_record_bytes, zstd_allowed, now_ms, site)?;
         batch.admitted = admitted;
         row_validation::check(&self.context, partition, &batch, now_ms, || {
             Layout::of(&node.image(), &partition.topic)
         })?;
         if settings.checks_schemas {
             let demand = Demand::OfTopic(&partition.topic);
-            schema_validation::check(&self.context, partition, &batch, now_ms, place, demand)?;
+            schema_validation::check(&self.context, partition, &batch, now_ms, site, demand)?;
         }
         if settings.row_check == node::RowCheck::Schema {
-            schema_validation::check(&self.context, partition, &batch, now_ms, place, Demand::Rows)?;
+            schema_validation::check(&self.context, partition, &batch, now_ms, site, Demand::Rows)?;
         }
         let append = || {
             if settings.log.compact
@@ -510,32 +510,34 @@ impl Work {
                 tables::skip_reused_offsets(node, partition)?;
             }
             match self.acks {
-                ALL => node.append_awaited(partition, &batch),
+                ACKS_ALL => node.append_awaited(partition, &batch),
                 _ => node.append(partition, &batch),
             }
         };
         let append = || match append() {
-            Err(AppendError::NotReady) if partition.established_epoch().is_some() => match place {
+            Err(AppendError::NotReady) if partition.established_epoch().is_some() => match site {
                 ValidationSite::Connection => Err(AppendError::Held),
                 ValidationSite::Pool => node.append_after_journal_sync(partition, append),
             },
             appended => appended,
         };
         let appended = match append() {
-            Err(AppendError::Held) if place == ValidationSite::Connection => return Err(Stop::TooHeavy(records.len())),
-            Err(AppendError::Held) => table_wait::when_released(&self.context, partition, append),
+            Err(AppendError::Held) if site == ValidationSite::Connection => {
+                return Err(NotAppended::TooHeavy(records.len()));
+            }
+            Err(AppendError::Held) => table_wait::retry_while_blocked(&self.context, partition, append),
             appended => appended,
         };
         let appended = match appended {
             Ok(appended) => appended,
             Err(error) => {
-                return Err(Stop::Refused(ProduceError {
+                return Err(NotAppended::Rejected(ProduceError {
                     error: errors::unless_deleted(errors::of_append(&error), node, partition.id.topic_id),
                     message: Some(error.to_string()),
-                    records: row_validation::named(&error),
+                    records: row_validation::record_errors(&error),
                     limit: errors::limit_of_append(&error),
-                    of_request: false,
-                    rests_on: rests_on(&error),
+                    is_request_error: false,
+                    depends_on: depends_on(&error),
                 }));
             }
         };
@@ -547,12 +549,12 @@ impl Work {
         };
         let stamped = batch.header.attributes.timestamp_type() == TimestampType::LogAppendTime;
         let log_append_time = match append_time {
-            // A repeat is told the first one's timestamp whatever its type, as in Kafka; it is the same batch.
+            // As in Kafka, a duplicate gets the original's timestamp, whatever the timestamp type.
             Some(first) if stamped => first,
             None if !stamped => -1,
             _ => batch.header.max_timestamp,
         };
-        let waits = self.acks == ALL || append_time.is_some();
+        let waits = self.acks == ACKS_ALL || append_time.is_some();
         let response = PartitionProduceResponse::default()
             .with_index(produced.index)
             .with_base_offset(base_offset)
@@ -563,17 +565,15 @@ impl Work {
     }
 }
 
-/// Why a batch is not appended here.
-enum Stop {
-    /// It is refused.
-    Refused(ProduceError),
-    /// It is for the pool, and may take so many bytes there.
+enum NotAppended {
+    Rejected(ProduceError),
+    /// The batch must be handled in the pool, where it may need this many bytes.
     TooHeavy(usize),
 }
 
-impl<R: Into<ProduceError>> From<R> for Stop {
+impl<R: Into<ProduceError>> From<R> for NotAppended {
     fn from(refusal: R) -> Self {
-        Stop::Refused(refusal.into())
+        NotAppended::Rejected(refusal.into())
     }
 }
 

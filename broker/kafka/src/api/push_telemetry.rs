@@ -1,7 +1,7 @@
-//! PushTelemetry, version 0 (KIP-714): metrics of a client, which become series of our own.
+//! PushTelemetry, version 0 (KIP-714): receives a client's metrics, which Weir exports with its own.
 //!
-//! One push at a time is decompressed and read, on a thread of its own. Deviation: what is no OTLP is refused
-//! (INVALID_RECORD), while Kafka leaves that to its plugin.
+//! Pushes are decompressed and decoded one at a time, on the blocking pool. Deviation: invalid OTLP gets
+//! INVALID_RECORD, whereas Kafka leaves validation to its plugin.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use weir_metrics::Limit;
 use weir_network::connection::{Outcome, Request};
 
 use super::get_telemetry_subscriptions::identity;
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::telemetry::Push;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -33,7 +33,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     }
     let context = context.clone();
     Outcome::later(async move {
-        let Ok(_one_at_a_time) = context.telemetry_turns.acquire().await else {
+        let Ok(_one_at_a_time) = context.telemetry_permits.acquire().await else {
             return Outcome::Close("the broker is shutting down".into());
         };
         let telemetry = context.telemetry.clone();
@@ -41,11 +41,11 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
             let push = push_of(&body, max_bytes);
             telemetry.take(&push, &client, now_ms)
         });
-        let taken = match work.await {
-            Ok(taken) => taken,
+        let result = match work.await {
+            Ok(result) => result,
             Err(error) => return Outcome::Close(error.to_string().into()),
         };
-        respond(&request, taken.map_err(|_| ResponseError::InvalidRecord))
+        respond(&request, result.map_err(|_| ResponseError::InvalidRecord))
     })
 }
 
@@ -63,5 +63,5 @@ fn push_of(body: &PushTelemetryRequest, max_bytes: usize) -> Push<'_> {
 fn respond(request: &Request, result: Result<(), ResponseError>) -> Outcome {
     let error_code = result.err().map_or(0, |error| error.code());
     let response = PushTelemetryResponse::default().with_error_code(error_code);
-    answer(request, &response, error_code != 0)
+    reply(request, &response, error_code != 0)
 }

@@ -1,7 +1,7 @@
 //! AddRaftVoter and RemoveRaftVoter, version 0 (KIP-853): the operator changes the voters of the metadata quorum.
 //!
-//! Both are answered after the Raft group has changed. Deviations: the listeners in AddRaftVoter are ignored, because the node has
-//! registered its peer address; a removal that would leave too few voters in sync is refused with INVALID_REQUEST.
+//! Both respond after the Raft membership has changed. Deviations: the listeners in AddRaftVoter are ignored, because
+//! the node has registered its peer address; a removal that would leave too few voters in sync gets INVALID_REQUEST.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,11 +17,10 @@ use tokio::time::{sleep, timeout};
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::controller::decide::{ApiError, Decision};
 
-/// Between two looks at the Raft group.
-const POLL: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 pub(super) fn add(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AddRaftVoterRequest = or_close!(request.decode());
@@ -32,9 +31,9 @@ pub(super) fn add(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let (context, limit) = (context.clone(), timeout_of(body.timeout_ms).min(DEFAULT_TIMEOUT));
     Outcome::later(async move {
-        let (code, message) = fields(run(&context, &request, body.cluster_id, change, limit).await);
+        let (code, message) = error_fields(apply_change(&context, &request, body.cluster_id, change, limit).await);
         let response = AddRaftVoterResponse::default().with_error_code(code);
-        answer(&request, &response.with_error_message(message), code != 0)
+        reply(&request, &response.with_error_message(message), code != 0)
     })
 }
 
@@ -47,17 +46,18 @@ pub(super) fn remove(context: &Arc<Context>, request: Request) -> Outcome {
     };
     let context = context.clone();
     Outcome::later(async move {
-        let (code, message) = fields(run(&context, &request, body.cluster_id, change, DEFAULT_TIMEOUT).await);
+        let (code, message) =
+            error_fields(apply_change(&context, &request, body.cluster_id, change, DEFAULT_TIMEOUT).await);
         let response = RemoveRaftVoterResponse::default().with_error_code(code);
-        answer(&request, &response.with_error_message(message), code != 0)
+        reply(&request, &response.with_error_message(message), code != 0)
     })
 }
 
-fn fields(result: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
+fn error_fields(result: Result<(), ApiError>) -> (i16, Option<StrBytes>) {
     result.map_or_else(|error| (error.code(), error.text()), |()| (0, None))
 }
 
-async fn run(
+async fn apply_change(
     context: &Context,
     request: &Request,
     cluster_id: Option<StrBytes>,
@@ -79,7 +79,7 @@ async fn run(
         return Err(ApiError::new(ResponseError::UnsupportedVersion, message));
     }
     if !has_level_2(&node.image()) {
-        return Err(refusal(VoterChangeError::NotUpgraded));
+        return Err(to_api_error(VoterChangeError::NotUpgraded));
     }
     if !node.is_controller() {
         let message = "The metadata quorum has no leader.";
@@ -87,20 +87,20 @@ async fn run(
     }
     let state = node
         .quorum_state()
-        .ok_or_else(|| refusal(VoterChangeError::InProgress))?;
+        .ok_or_else(|| to_api_error(VoterChangeError::InProgress))?;
     let proposed = propose(context, request, |decide| {
         let decision = change_voters(decide.image, &state, change);
         Decision {
             records: decision.records,
-            response: decision.response.map_err(refusal),
+            response: decision.response.map_err(to_api_error),
         }
     });
     let changed = async {
-        let (decided, committed) = proposed.settled(node, DEFAULT_TIMEOUT).await;
+        let (decided, committed) = proposed.applied(node, DEFAULT_TIMEOUT).await;
         decided.and(committed)?;
         // A leader that removes itself learns the result as a learner.
         while node.metadata_voters().contains(&change.node_id) != change.votes || node.are_voters_changing() {
-            sleep(POLL).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     };
@@ -110,8 +110,8 @@ async fn run(
     })
 }
 
-/// With the code that Kafka has for the same case.
-fn refusal(error: VoterChangeError) -> ApiError {
+/// Uses the error code that Kafka returns in the same case.
+fn to_api_error(error: VoterChangeError) -> ApiError {
     let code = match error {
         VoterChangeError::NotUpgraded => ResponseError::UnsupportedVersion,
         VoterChangeError::InProgress | VoterChangeError::NotReady(_) => ResponseError::RequestTimedOut,

@@ -11,7 +11,7 @@ use weir_metrics::{Collector, Kind, TextWriter};
 
 const LOG_TARGET: &str = "broker::api::rejected_records";
 
-/// The least time between two warnings about one topic and reason.
+/// The minimum interval between warnings for one topic and reason.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// Beyond this many series, the one that was logged longest ago is dropped.
 const MAX_SERIES: usize = 1000;

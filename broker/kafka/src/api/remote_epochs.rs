@@ -6,8 +6,8 @@ use std::task::{Poll, Waker};
 use node::tiering::remote::Manifest;
 use node::{Node, Partition};
 
-/// Where an epoch ends, and the largest known epoch that is not above it. Without the manifest, an epoch that ended in the remote log
-/// ends at the local start: no client truncates because of that.
+/// Returns the largest known epoch up to `epoch`, and its end offset. If the manifest is not cached, an epoch that
+/// ended in the remote log is reported to end at the local log start, which never makes a client truncate.
 pub(super) fn end_of_epoch(node: &Node, partition: &Partition, epoch: i32) -> (i32, i64) {
     let local = partition.reader().end_offset_for_epoch(epoch);
     let manifest = is_remote(partition, epoch).then(|| cached_manifest(node, partition));
@@ -38,7 +38,7 @@ pub(super) async fn load(node: &Node, partition: &Partition, epoch: i32) {
     }
 }
 
-/// Whether the epoch is older than all that the local log knows, and there is a remote log.
+/// Whether there is a remote log and the epoch precedes the local log's first epoch.
 fn is_remote(partition: &Partition, epoch: i32) -> bool {
     let reader = partition.reader();
     let is_older = || {

@@ -9,14 +9,14 @@ use kafka_protocol::messages::{
 use kafka_protocol::protocol::StrBytes;
 use weir_network::connection::{Outcome, Request};
 
-use super::{Context, answer};
+use super::{Context, reply};
 
 const LOG_TARGET: &str = "broker::api::without_sasl";
 
 const ILLEGAL_SASL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
 pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
-    // Most clients say no more than that the login failed.
+    // Log the cause, because most clients report only that authentication failed.
     let peer = request.connection.peer;
     if let Some(repeated) = context.node.may_say("SASL", &peer.ip()) {
         tracing::warn!(
@@ -29,7 +29,7 @@ pub(super) fn handshake(context: &Arc<Context>, request: Request) -> Outcome {
     }
     or_close!(request.decode::<SaslHandshakeRequest>());
     let response = SaslHandshakeResponse::default().with_error_code(ILLEGAL_SASL_STATE);
-    answer(&request, &response, true)
+    reply(&request, &response, true)
 }
 
 pub(super) fn authenticate(context: &Arc<Context>, request: Request) -> Outcome {
@@ -41,10 +41,10 @@ pub(super) fn authenticate(context: &Arc<Context>, request: Request) -> Outcome 
     let response = SaslAuthenticateResponse::default()
         .with_error_code(ILLEGAL_SASL_STATE)
         .with_error_message(Some(StrBytes::from_string(message)));
-    answer(&request, &response, true)
+    reply(&request, &response, true)
 }
 
-/// What the listener of a request speaks.
+/// The security protocol of the request's listener.
 fn protocol(context: &Context, request: &Request) -> security::Protocol {
     let config = context.config.load();
     let mut listeners = config.listeners.all();
@@ -58,15 +58,15 @@ mod tests {
     use crate::api::test_node::TestNode;
 
     #[tokio::test]
-    async fn a_login_is_refused_at_every_version() {
+    async fn rejects_sasl_at_every_version() {
         let node = TestNode::start(&[]);
         for version in 0..=1 {
-            let answer = node.call(version, &SaslHandshakeRequest::default()).await;
-            assert_eq!((answer.error_code, answer.mechanisms), (34, vec![]));
+            let response = node.call(version, &SaslHandshakeRequest::default()).await;
+            assert_eq!((response.error_code, response.mechanisms), (34, vec![]));
         }
         for version in 0..=2 {
-            let answer = node.call(version, &SaslAuthenticateRequest::default()).await;
-            assert_eq!(answer.error_code, 34);
+            let response = node.call(version, &SaslAuthenticateRequest::default()).await;
+            assert_eq!(response.error_code, 34);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! SyncGroup, versions 0 to 5.
 //!
-//! The answer waits until the leader's assignment is stored. From version 5 on the protocol must be named (KIP-559):
-//! INCONSISTENT_GROUP_PROTOCOL.
+//! The response waits until the leader's assignment is stored. From version 5, a request without the protocol type and
+//! name gets INCONSISTENT_GROUP_PROTOCOL (KIP-559).
 
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ use weir_network::connection::{Outcome, Request};
 use super::Context;
 use super::group_response::{coordinator_of, respond_detached};
 
-/// The version from which on type and name of the protocol are mandatory.
+/// The first version that requires the protocol type and name.
 const NAMED_PROTOCOL_VERSION: i16 = 5;
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {

@@ -1,7 +1,7 @@
-//! A node in memory behind the handlers, for their tests: a simulated disk, and a flusher on a thread of its own.
+//! An in-memory node for handler tests, with a simulated disk and a flusher thread.
 //!
-//! `TestNode::start(&[("num.partitions", "3")])`, then `node.call(version, &request).await` encodes the request, hands it
-//! to the service as a connection would, waits for the answer and decodes it.
+//! After `TestNode::start(&[("num.partitions", "3")])`, `node.call(version, &request).await` encodes the request,
+//! passes it to the service as a connection would, and decodes the response.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -31,7 +31,7 @@ pub const NODE_ID: i32 = 1;
 /// A running node with its handlers. Stops when dropped.
 pub struct TestNode {
     pub context: Arc<Context>,
-    /// Cause failures with it.
+    /// For injecting disk faults.
     pub disk: SimulatedDisk,
     api: Api,
     threads: Option<NodeThreads>,
@@ -43,7 +43,7 @@ impl TestNode {
         Self::restart(SimulatedDisk::new(1), properties)
     }
 
-    /// Starts a node on a disk that another one left.
+    /// Starts a node on the disk of a previous node.
     pub fn restart(disk: SimulatedDisk, properties: &[(&str, &str)]) -> Self {
         Self::open(disk, properties, 0)
     }
@@ -53,7 +53,7 @@ impl TestNode {
         Self::open_at(disk, properties, reserve_bytes, Arc::new(SystemClock::default()))
     }
 
-    /// The same, with a clock of the test's own.
+    /// Like [`Self::open`], with a custom clock.
     pub fn open_at(
         disk: SimulatedDisk,
         properties: &[(&str, &str)],
@@ -92,7 +92,7 @@ impl TestNode {
         }
     }
 
-    /// The answer to a request.
+    /// Sends a request and decodes its response.
     pub async fn call<R: CodecRequest>(&self, version: i16, request: &R) -> R::Response {
         match self.outcome(R::KEY, version, request).await {
             Outcome::Ready(response) => decode(response, version),
@@ -100,12 +100,12 @@ impl TestNode {
         }
     }
 
-    /// What becomes of a request: anything but [`Outcome::Later`], which is waited for.
+    /// Sends a request and returns its final outcome.
     pub async fn outcome(&self, key: i16, version: i16, body: &impl Encodable) -> Outcome {
         self.settled(request(key, version, body)).await
     }
 
-    /// The answer to a request of a client that came by this listener.
+    /// Like [`Self::call`], on the given listener.
     pub async fn call_by<R: CodecRequest>(&self, listener: &str, version: i16, body: &R) -> R::Response {
         let mut request = request(R::KEY, version, body);
         request.connection = connection(listener);
@@ -115,7 +115,7 @@ impl TestNode {
         }
     }
 
-    /// The same, for a request that is made already.
+    /// Dispatches a prebuilt request and returns its final outcome.
     pub async fn settled(&self, request: Request) -> Outcome {
         let mut outcome = self.api.call(request);
         loop {
@@ -127,7 +127,7 @@ impl TestNode {
         }
     }
 
-    /// From here on nothing is synced, or committed, but by `node.flusher().pass()`.
+    /// Afterwards, only `node.flusher().pass()` syncs and commits.
     pub fn stop_flusher(&mut self) {
         if let Some(threads) = &mut self.threads {
             threads.stop_flushers();
@@ -153,7 +153,7 @@ impl TestNode {
         assert_eq!(response.topics[0].error_code, 0, "{response:?}");
     }
 
-    /// The service, for requests that are not of the codec.
+    /// The service, for requests that the codec cannot encode.
     pub fn api(&self) -> &Api {
         &self.api
     }
@@ -176,12 +176,12 @@ pub fn batch(value: &[u8]) -> ProducedBatch {
     ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes)
 }
 
-/// A topic's name, as messages have it.
+/// Converts to the codec's topic name type.
 pub fn name(name: &str) -> TopicName {
     TopicName(text(name))
 }
 
-/// A text, as messages have it.
+/// Converts to the codec's string type.
 pub fn text(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
@@ -217,7 +217,7 @@ pub fn register(node: &Node, config: &BrokerConfig) {
     node.propose(|image| register_broker(image, &registration)).unwrap();
 }
 
-/// A request as a connection hands it over.
+/// Builds a request as a connection would deliver it.
 pub fn request(key: i16, version: i16, body: &impl Encodable) -> Request {
     let api = weir_wire::versions::by_key(key).unwrap();
     let header = CodecHeader::default()
@@ -254,7 +254,7 @@ fn connection(listener: &str) -> Arc<ConnectionInfo> {
     })
 }
 
-/// Decodes the answer to such a request.
+/// Decodes the response to a request built by [`request`].
 pub fn decode<R: Decodable + kafka_protocol::protocol::HeaderVersion>(
     response: weir_wire::Response,
     version: i16,

@@ -1,9 +1,9 @@
-//! Requests of clients that have quotas: what they use is counted, the answer says how long to pause, and the connection is not read
+//! Enforces client quotas: charges each request, reports the throttle time in the response, and mutes the connection
 //! for that long (KIP-219).
 //!
-//! A produce counts when it arrives, so that the next one waits already; with acks=0 the pause is all that its client notices. Time is
-//! what threads spend on a request, without its waits. Fetches ask before they answer, and changes of topics before they are made
-//! ([`mutations`]).
+//! A Produce is charged on arrival, so the next one is already delayed; with acks=0 the client notices only the muting.
+//! Request time is thread time, excluding waits. Fetches check their quota before responding, and topic changes before
+//! they are applied ([`mutations`]).
 
 pub(super) mod mutations;
 
@@ -26,9 +26,9 @@ use super::group_response::detached;
 
 impl Context {
     /// The client of this request, if it has any quota.
-    pub(super) fn metered(&self, request: &Request) -> Option<Client> {
+    pub(super) fn quota_client(&self, request: &Request) -> Option<Client> {
         let client_id = request.header.client_id.as_deref().unwrap_or_default();
-        // That is asked before a login, too, when everybody is anonymous.
+        // ApiVersions is also sent before authentication, when every client is anonymous.
         let is_known =
             |_: &Client| !request.header.api.is(ApiKey::ApiVersions) || request.connection.shown.get().is_some();
         self.quotas
@@ -37,13 +37,13 @@ impl Context {
     }
 }
 
-/// Has a request handled, and counts it.
+/// Handles a request and charges it to the client's quotas.
 pub(super) fn meter(client: Client, request: Request, handle: impl FnOnce(Request) -> Outcome) -> Outcome {
     let mut meter = Meter {
         client,
         header: detached(&request.header),
         connection: request.connection.clone(),
-        worked: Duration::ZERO,
+        busy_time: Duration::ZERO,
         pause_ms: 0,
     };
     if request.header.api.is(ApiKey::Produce) {
@@ -51,30 +51,30 @@ pub(super) fn meter(client: Client, request: Request, handle: impl FnOnce(Reques
         meter.mute(meter.pause_ms);
     }
     let outcome = meter.time(|| handle(request));
-    meter.follow(outcome)
+    meter.track(outcome)
 }
 
-/// A request on its way to its answer.
+/// Tracks the quota usage of one request until its response.
 struct Meter {
     client: Client,
     header: RequestHeader,
     connection: Arc<ConnectionInfo>,
-    worked: Duration,
-    /// The pause that began when it arrived.
+    busy_time: Duration,
+    /// The throttle time that started when the request arrived.
     pause_ms: u64,
 }
 
 impl Meter {
-    fn follow(mut self, outcome: Outcome) -> Outcome {
+    fn track(mut self, outcome: Outcome) -> Outcome {
         match outcome {
             Outcome::Ready(mut response) => {
-                let mut pause_ms = self.client.charge(Kind::Request, self.worked.as_secs_f64() * 100.0);
+                let mut pause_ms = self.client.charge(Kind::Request, self.busy_time.as_secs_f64() * 100.0);
                 if self.header.api.is(ApiKey::ShareFetch) {
                     pause_ms = pause_ms.max(self.client.charge(Kind::Consume, response.len() as f64));
                 }
-                let told = response.throttle(&self.header, pause_ms.max(self.pause_ms));
-                if told > self.pause_ms {
-                    self.mute(told);
+                let reported_ms = response.throttle(&self.header, pause_ms.max(self.pause_ms));
+                if reported_ms > self.pause_ms {
+                    self.mute(reported_ms);
                 }
                 Outcome::Ready(response)
             }
@@ -82,7 +82,7 @@ impl Meter {
             Outcome::Detached(later) => Outcome::detached(self.wait(later)),
             Outcome::Large(build) => Outcome::large(move || {
                 let outcome = self.time(build);
-                self.follow(outcome)
+                self.track(outcome)
             }),
             Outcome::Silent | Outcome::Close(_) => outcome,
         }
@@ -90,13 +90,13 @@ impl Meter {
 
     async fn wait(mut self, mut later: Pin<Box<dyn Future<Output = Outcome> + Send>>) -> Outcome {
         let outcome = poll_fn(|cx| self.time(|| later.as_mut().poll(cx))).await;
-        self.follow(outcome)
+        self.track(outcome)
     }
 
     fn time<T>(&mut self, work: impl FnOnce() -> T) -> T {
         let begun = Instant::now();
         let done = work();
-        self.worked += begun.elapsed();
+        self.busy_time += begun.elapsed();
         done
     }
 

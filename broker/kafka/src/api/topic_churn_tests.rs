@@ -15,12 +15,12 @@ use kafka_protocol::messages::{
 
 use super::test_node::{TestNode, batch, name, text};
 
-/// As many partitions a topic has at first, and then.
+/// A topic's partition count before and after its expansion.
 const PARTITIONS: [usize; 2] = [3, 5];
 const ROUNDS: usize = 100;
 
-/// Makes, grows and deletes topics, one after the other.
-async fn change(node: &TestNode) {
+/// Creates, expands and deletes topics in a loop.
+async fn churn(node: &TestNode) {
     for round in 0..ROUNDS {
         let topic = format!("t{}", round % 3);
         node.create_topic(&topic, PARTITIONS[0] as i32, &[]).await;
@@ -47,8 +47,8 @@ async fn change(node: &TestNode) {
     }
 }
 
-/// Leaders and counts, by both APIs that tell them.
-async fn ask_for_partitions(node: &TestNode) {
+/// Checks that every listed topic has a valid partition count and leaders.
+async fn check_metadata(node: &TestNode) {
     let all = MetadataRequest::default().with_topics(None);
     for topic in node.call(12, &all).await.topics {
         assert!(PARTITIONS.contains(&topic.partitions.len()), "{topic:?}");
@@ -68,9 +68,9 @@ async fn ask_for_partitions(node: &TestNode) {
     }
 }
 
-/// What is asked of a partition that goes is answered, or the partition is not there or not led here any more: anything
-/// else stops a client.
-async fn ask_for_records(node: &TestNode) {
+/// A request for a partition that is being deleted must succeed, or get UNKNOWN_TOPIC_OR_PARTITION or
+/// NOT_LEADER_OR_FOLLOWER. Other errors are fatal for clients.
+async fn check_data_apis(node: &TestNode) {
     let asked = [-1, -2, -3, 0].map(|timestamp| {
         let partition = ListOffsetsPartition::default().with_timestamp(timestamp);
         ListOffsetsTopic::default()
@@ -106,25 +106,25 @@ async fn ask_for_records(node: &TestNode) {
     assert!(matches!(code, 0 | 3 | 6), "Produce: {code}");
 }
 
-async fn ask_for_coordinator(node: &TestNode, group: usize) {
+async fn check_coordinator(node: &TestNode, group: usize) {
     let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![text(&format!("group-{group}"))]);
     let response = node.call(4, &request).await;
     assert_eq!(response.coordinators[0].error_code, 0, "{response:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_topic_is_there_as_a_whole_or_not_at_all() {
-    // The topic of groups is there before: it has another number of partitions.
+async fn clients_never_see_a_partial_topic() {
+    // The offsets topic is listed too, so its partition count must be in `PARTITIONS`.
     let node = Arc::new(TestNode::start(&[("offsets.topic.num.partitions", "5")]));
     let is_over = Arc::new(AtomicBool::new(false));
-    let asking = (0..3).map(|asker| {
+    let clients = (0..3).map(|client| {
         let (node, is_over) = (node.clone(), is_over.clone());
         tokio::spawn(async move {
             for round in 0.. {
-                match asker {
-                    0 => ask_for_partitions(&node).await,
-                    1 => ask_for_records(&node).await,
-                    _ => ask_for_coordinator(&node, round).await,
+                match client {
+                    0 => check_metadata(&node).await,
+                    1 => check_data_apis(&node).await,
+                    _ => check_coordinator(&node, round).await,
                 }
                 if is_over.load(Ordering::Relaxed) {
                     break;
@@ -132,10 +132,10 @@ async fn a_topic_is_there_as_a_whole_or_not_at_all() {
             }
         })
     });
-    let asking: Vec<_> = asking.collect();
-    change(&node).await;
+    let clients: Vec<_> = clients.collect();
+    churn(&node).await;
     is_over.store(true, Ordering::Relaxed);
-    for asker in asking {
-        asker.await.unwrap();
+    for client in clients {
+        client.await.unwrap();
     }
 }

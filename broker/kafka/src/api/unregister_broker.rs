@@ -1,5 +1,5 @@
-//! UnregisterBroker, version 0: the data directory of a broker that has stopped is given up. One that holds nothing leaves the
-//! cluster; else the next empty directory with its id takes its replicas over.
+//! UnregisterBroker, version 0: abandons the data directory of a stopped broker. A broker without replicas leaves the
+//! cluster. Otherwise, the next broker that starts with its id and an empty directory takes over its replicas.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use node::metadata::decide::{GivenUp, give_up};
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::controller::decide::{ApiError, Decision};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -17,7 +17,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     unregister(context, request, body.broker_id.0)
 }
 
-/// Gives up a node's data directory, and responds.
+/// Abandons a node's data directory, and responds.
 pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32) -> Outcome {
     let refusal = context.node.refuses_to_give_up(node_id);
     let change = propose(context, &request, |decide| match refusal {
@@ -39,14 +39,14 @@ pub(super) fn unregister(context: &Arc<Context>, request: Request, node_id: i32)
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (decided, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (decided, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
         let response = match decided.and(result) {
             Ok(()) => UnregisterBrokerResponse::default().with_error_message(None),
             Err(error) => UnregisterBrokerResponse::default()
                 .with_error_code(error.code())
                 .with_error_message(error.text()),
         };
-        answer(&request, &response, response.error_code != 0)
+        reply(&request, &response, response.error_code != 0)
     })
 }
 
@@ -56,16 +56,16 @@ mod tests {
     use crate::api::test_node::TestNode;
 
     #[tokio::test]
-    async fn a_broker_that_lives_is_not_given_up() {
+    async fn rejects_running_and_unknown_brokers() {
         let node = TestNode::start(&[]);
-        let ask = |id: i32| UnregisterBrokerRequest::default().with_broker_id(id.into());
-        let own = node.call(0, &ask(1)).await;
+        let request = |id: i32| UnregisterBrokerRequest::default().with_broker_id(id.into());
+        let own = node.call(0, &request(1)).await;
         assert_eq!(own.error_code, ResponseError::PolicyViolation.code());
         assert!(
             own.error_message
                 .is_some_and(|text| text.contains("stop it, and retry"))
         );
-        let unknown = node.call(0, &ask(77)).await;
+        let unknown = node.call(0, &request(77)).await;
         assert_eq!(unknown.error_code, ResponseError::BrokerIdNotRegistered.code());
     }
 }

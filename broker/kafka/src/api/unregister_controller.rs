@@ -11,7 +11,7 @@ use node::metadata::image::Roles;
 use weir_network::connection::{Outcome, Request};
 
 use super::unregister_broker::unregister;
-use super::{Context, answer};
+use super::{Context, reply};
 use crate::controller::decide::ApiError;
 
 /// Kafka's CONTROLLER_ID_NOT_REGISTERED, which the codec lacks.
@@ -27,7 +27,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let response = UnregisterBrokerResponse::default()
         .with_error_code(error.code())
         .with_error_message(error.text());
-    answer(&request, &response, true)
+    reply(&request, &response, true)
 }
 
 /// Whether `metadata.version` allows this API.
@@ -38,8 +38,9 @@ pub(super) fn is_enabled(context: &Context) -> bool {
 fn check(context: &Context, node_id: i32) -> Result<(), ApiError> {
     let image = context.node.image();
     if !is_enabled(context) {
-        let why = format!("This requires {METADATA_VERSION} {CONTROLLER_UNREGISTRATION}: run `weir cluster upgrade`.");
-        Err(ApiError::new(ResponseError::UnsupportedVersion, why))
+        let message =
+            format!("This requires {METADATA_VERSION} {CONTROLLER_UNREGISTRATION}: run `weir cluster upgrade`.");
+        Err(ApiError::new(ResponseError::UnsupportedVersion, message))
     } else if !context.node.is_controller() {
         Err(ApiError::new(ResponseError::NotController, "No controller is active."))
     } else if node_id == context.config.load().node_id {
@@ -47,11 +48,11 @@ fn check(context: &Context, node_id: i32) -> Result<(), ApiError> {
             "The active controller cannot unregister itself.",
         ))
     } else if image.broker(node_id).is_none() || image.roles(node_id) == Roles::Broker {
-        let why = format!("Controller ID {node_id} is not currently registered.");
-        Err(ApiError::new(NOT_REGISTERED, why))
+        let message = format!("Controller ID {node_id} is not currently registered.");
+        Err(ApiError::new(NOT_REGISTERED, message))
     } else if image.roles(node_id) == Roles::Combined {
-        let why = format!("Node {node_id} is also a broker: unregister the broker instead.");
-        Err(ApiError::invalid_request(why))
+        let message = format!("Node {node_id} is also a broker: unregister the broker instead.");
+        Err(ApiError::invalid_request(message))
     } else {
         Ok(())
     }
@@ -63,7 +64,7 @@ mod tests {
     use crate::api::test_node::TestNode;
 
     #[tokio::test]
-    async fn the_active_controller_and_unknown_nodes_are_refused() {
+    async fn rejects_active_controller_and_unknown_nodes() {
         let node = TestNode::start(&[]);
         let code = |id| check(&node.context, id).unwrap_err().code();
         assert_eq!((code(1), code(77)), (ResponseError::InvalidRequest.code(), 136));

@@ -1,4 +1,4 @@
-//! UpdateFeatures, versions 0 to 2 (KIP-584). Kafka does not look at its timeout; we answer within our own.
+//! UpdateFeatures, versions 0 to 2 (KIP-584). Like Kafka, Weir ignores the request's timeout.
 
 use std::sync::Arc;
 
@@ -7,27 +7,27 @@ use node::metadata::features::{WEIR, WEIR_VERSION};
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, propose};
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 use crate::controller::decide::{refuse_features, update_features};
 
 pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: UpdateFeaturesRequest = or_close!(request.decode());
-    or_close!(check_names(&context.limits, body.feature_updates.len()));
+    or_close!(check_count(&context.limits, body.feature_updates.len()));
     let version = request.header.api_version;
     let change = propose(context, &request, |decide| {
-        let asked = body.feature_updates.iter().filter(|it| *it.feature == *WEIR_VERSION);
-        let level = asked.map(|it| it.max_version_level).max();
+        let updates = body.feature_updates.iter().filter(|it| *it.feature == *WEIR_VERSION);
+        let level = updates.map(|it| it.max_version_level).max();
         let raised = level.filter(|level| (decide.image.feature_level(WEIR_VERSION) + 1..=WEIR.max).contains(level));
-        let among = context.cluster.as_ref().zip(raised);
-        match among.and_then(|(cluster, level)| cluster.holds_back(decide.image, level)) {
+        let upgrade = context.cluster.as_ref().zip(raised);
+        match upgrade.and_then(|(cluster, level)| cluster.holds_back(decide.image, level)) {
             Some(problem) => refuse_features(WEIR_VERSION, &problem),
             None => update_features(decide.image, &body, version),
         }
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
         if let Err(error) = result {
             response = response
                 .with_error_code(error.code())
@@ -35,6 +35,6 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
                 .with_results(Vec::new());
         }
         let failed = response.error_code != 0;
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }

@@ -1,8 +1,8 @@
 //! DescribeUserScramCredentials and AlterUserScramCredentials, version 0 (KIP-554).
 //!
-//! From a node of the cluster the second means something else: create the first users, if there are none.
+//! An alter request from a cluster node only creates the initial users, if there are none.
 //!
-//! With [`SEALED_USERS_TAG`] the first also returns all credentials for a backup, encrypted with a key of the broker's.
+//! With [`SEALED_USERS_TAG`], a describe also returns all credentials for a backup, encrypted with the broker's key.
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use weir_coordinator::service::{Broker, PeerRequest};
 use weir_network::connection::{Outcome, Request};
 
 use super::metadata_change::{DEFAULT_TIMEOUT, fail_remaining, propose};
-use super::response_budget::check_names;
-use super::{Context, answer};
+use super::response_budget::check_count;
+use super::{Context, reply};
 use crate::controller::decide::{ApiError, add_first_user, alter_users};
 use crate::controller::describe::describe_users;
 
 pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeUserScramCredentialsRequest = or_close!(request.decode());
-    or_close!(check_names(&context.limits, body.users.as_ref().map_or(0, Vec::len)));
+    or_close!(check_count(&context.limits, body.users.as_ref().map_or(0, Vec::len)));
     let context = context.clone();
     Outcome::large(move || {
         let mut response = describe_users(&context.node.image(), &body);
@@ -39,11 +39,11 @@ pub(super) fn describe(context: &Arc<Context>, request: Request) -> Outcome {
             }
         }
         let failed = response.error_code != 0 || response.results.iter().any(|it| it.error_code != 0);
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }
 
-/// The error is for the client, and names no path.
+/// The error is sent to the client, so it contains no path.
 fn seal_users(context: &Context) -> Result<Vec<u8>, String> {
     let (setting, node) = (sealed_users::KEY_FILE, context.node.meta().node_id);
     let path = context.config.load().settings().text(setting);
@@ -58,7 +58,7 @@ fn seal_users(context: &Context) -> Result<Vec<u8>, String> {
 
 pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AlterUserScramCredentialsRequest = or_close!(request.decode());
-    or_close!(check_names(
+    or_close!(check_count(
         &context.limits,
         body.deletions.len() + body.upsertions.len()
     ));
@@ -71,29 +71,30 @@ pub(super) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     });
     let context = context.clone();
     Outcome::later(async move {
-        let (mut response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (mut response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
         let failed = fail_remaining(&mut response.results, result, |it| {
             (&mut it.error_code, &mut it.error_message)
         });
-        answer(&request, &response, failed)
+        reply(&request, &response, failed)
     })
 }
 
 impl Context {
-    /// Has the controller make this user, with both mechanisms, unless the cluster has any. Success says that it has one now.
+    /// Asks the controller to create this user with both SCRAM mechanisms, unless the cluster has users. On success, at
+    /// least one user exists.
     pub async fn add_first_user(self: &Arc<Self>, user: &str, password: &str) -> Result<(), ApiError> {
         self.add_first_users(&[(user, password)]).await
     }
 
-    /// The same for several names with their passwords, which are created all or none.
+    /// Like [`Self::add_first_user`], for several users, which are created atomically.
     pub async fn add_first_users(self: &Arc<Self>, users: &[(&str, &str)]) -> Result<(), ApiError> {
         let credentials = users
             .iter()
             .flat_map(|(user, password)| Hash::ALL.map(|hash| credential_of(user, password, hash, USUAL_ITERATIONS)));
         let body = AlterUserScramCredentialsRequest::default().with_upsertions(credentials.collect());
-        let question = PeerRequest::of(ApiKey::AlterUserScramCredentials, 0, &body);
-        let frame = self.call_self(&question).await;
-        let response = frame.and_then(|frame| question.read::<AlterUserScramCredentialsResponse>(frame, 0));
+        let call = PeerRequest::of(ApiKey::AlterUserScramCredentials, 0, &body);
+        let frame = self.call_self(&call).await;
+        let response = frame.and_then(|frame| call.read::<AlterUserScramCredentialsResponse>(frame, 0));
         let Some(result) = response.and_then(|mut response| response.results.pop()) else {
             return Err(ApiError::new(
                 ResponseError::NotController,

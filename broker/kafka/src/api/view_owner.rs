@@ -21,7 +21,7 @@ pub(super) fn assign(request: &Request, topic: &mut CreatableTopic) {
         .configs
         .retain(|it| !VIEW_OWNER_SETTINGS.contains(&it.name.as_str()));
     if topic.configs.iter().any(|it| it.name.as_str() == SETTING) {
-        topic.configs.extend(settings(request).map(|(name, value)| {
+        topic.configs.extend(owner_settings(request).map(|(name, value)| {
             CreatableTopicConfig::default()
                 .with_name(name.into())
                 .with_value(Some(value.into()))
@@ -42,7 +42,7 @@ pub(super) fn alter_with_takeovers(
     for (result, is_takeover) in decision.response.responses.iter().zip(takeovers) {
         if is_takeover && result.error_code == 0 && !body.validate_only {
             let record = |(name, value)| Record::config(ResourceType::Topic, &result.resource_name, name, Some(&value));
-            decision.records.extend(settings(request).map(record));
+            decision.records.extend(owner_settings(request).map(record));
         }
     }
     decision
@@ -57,20 +57,20 @@ fn extract_takeover(context: &Context, request: &Request, image: &Image, resourc
     let Some(view) = text.and_then(|text| Definition::parse(text).ok()) else {
         return false;
     };
-    let [(name, principal), _] = settings(request);
+    let [(name, principal), _] = owner_settings(request);
     let is_takeover = |it: &mut AlterableConfig| {
         (it.name.as_str(), it.config_operation, it.value.as_deref()) == (name, SET, Some(principal.as_str()))
             && principal.len() <= MAX_STRING_LEN
             && context
                 .authorizer(request)
-                .as_for(ApiKey::Fetch)
+                .as_api(ApiKey::Fetch)
                 .topic(&view.source)
                 .is_ok()
     };
     resource.configs.extract_if(.., is_takeover).count() > 0
 }
 
-fn settings(request: &Request) -> [(&'static str, String); 2] {
+fn owner_settings(request: &Request) -> [(&'static str, String); 2] {
     let ([principal, host], connection) = (VIEW_OWNER_SETTINGS, &request.connection);
     [
         (principal, connection.identity().principal.to_string()),

@@ -1,4 +1,4 @@
-//! What the tests of decisions and answers share: a small cluster, and a schema of a few properties.
+//! Fixtures for the controller's tests: a small cluster, and a schema with a few properties.
 
 use kafka_protocol::messages::TopicName;
 use kafka_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
@@ -57,7 +57,7 @@ impl ConfigSchema for Schema {
     }
 }
 
-/// The newest image, and what decisions need beside it.
+/// The latest image and the other inputs of decisions.
 pub(super) struct Cluster {
     pub(super) image: Image,
     pub(super) settings: Settings,
@@ -67,7 +67,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// A cluster of brokers 1 to `brokers`.
-    pub(super) fn of(brokers: i32) -> Self {
+    pub(super) fn new(brokers: i32) -> Self {
         let internal = InternalTopicSettings {
             num_partitions: 5,
             replication_factor: 3,
@@ -100,7 +100,6 @@ impl Cluster {
         cluster
     }
 
-    /// Decides, and applies the records.
     pub(super) fn decide<R>(
         &mut self,
         decide: impl FnOnce(&Context<'_>, &mut dyn FnMut() -> Uuid) -> Decision<R>,

@@ -1,12 +1,12 @@
-//! The cluster's metadata as a pure state machine: records, the image they make, the decisions that make records,
-//! and the answers that are read from the image.
+//! The controller as a pure state machine: [`decide`] turns admin requests into metadata records, and [`describe`]
+//! builds responses from the metadata image.
 //!
-//! Invariant: an [`image::Image`] is a function of the records applied to it, in order, and of nothing else. Nothing
-//! below this module reads a clock, a random number, a disk or a socket; topic ids come in as arguments.
+//! Invariant: an [`image::Image`] depends only on the sequence of records applied to it. No submodule uses a clock,
+//! randomness, a disk or a socket; topic ids are passed in.
 //!
-//! The way of a change: a function of [`decide`] reads the newest image (with everything that was appended, committed
-//! or not) and gives records and an answer; the records are appended to `__cluster_metadata` as **one** batch, so that
-//! the change is whole or absent; once the batch commits, the image with it is published and the answer is sent.
+//! A function of [`decide`] reads the latest image, including uncommitted records, and returns records and a response.
+//! The records are appended to `__cluster_metadata` as **one** batch, so the change is atomic. After the batch commits,
+//! the new image is published and the response is sent.
 
 pub mod decide;
 pub mod describe;

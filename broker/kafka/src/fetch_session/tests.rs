@@ -31,7 +31,7 @@ fn offsets(fetching: &Fetching) -> Vec<(i32, i64)> {
 }
 
 #[test]
-fn a_session_remembers_what_is_fetched() {
+fn session_tracks_updated_and_forgotten_partitions() {
     let sessions = FetchSessions::new(10, 1_000);
     let full = sessions
         .begin(&request(0, 0, &[(0, 5), (1, 6)]), 12, 0, |_| true, || 7)
@@ -56,7 +56,7 @@ fn a_session_remembers_what_is_fetched() {
 }
 
 #[test]
-fn what_is_named_and_forgotten_at_once_is_forgotten() {
+fn partition_both_added_and_forgotten_is_removed() {
     let sessions = FetchSessions::new(10, 1_000);
     sessions
         .begin(&request(0, 0, &[(0, 5), (1, 6)]), 12, 0, |_| true, || 7)
@@ -73,7 +73,7 @@ fn what_is_named_and_forgotten_at_once_is_forgotten() {
 }
 
 #[test]
-fn a_lost_or_doubled_request_is_noticed() {
+fn rejects_wrong_session_id_epoch_or_topic_id_mode() {
     let sessions = FetchSessions::new(10, 1_000);
     sessions
         .begin(&request(0, 0, &[(0, 0)]), 12, 0, |_| true, || 7)
@@ -92,7 +92,7 @@ fn a_lost_or_doubled_request_is_noticed() {
 }
 
 #[test]
-fn without_a_slot_there_is_no_session_until_one_was_idle_for_long() {
+fn full_cache_evicts_only_idle_sessions() {
     let sessions = FetchSessions::new(1, 1_000);
     assert!(
         sessions
@@ -135,20 +135,20 @@ fn a_final_epoch_ends_the_session() {
 }
 
 #[test]
-fn only_news_is_told_and_who_gave_data_goes_last() {
+fn tracks_reported_offsets_and_rotates_read_order() {
     let sessions = FetchSessions::new(1, 1_000);
     let full = sessions
         .begin(&request(0, 0, &[(0, 0), (1, 0)]), 12, 0, |_| true, || 1)
         .unwrap();
     let (_, session) = full.session.unwrap();
-    let told = ReportedOffsets {
+    let sent = ReportedOffsets {
         high_watermark: 3,
         log_start_offset: 0,
     };
     let key = full.asked[0].key.clone();
-    assert!(session.lock().is_news(&key, told));
+    assert!(session.lock().is_news(&key, sent));
     let other = full.asked[1].key.clone();
-    let first = [(other, Some(told), false), (key.clone(), Some(told), true)];
+    let first = [(other, Some(sent), false), (key.clone(), Some(sent), true)];
     session.lock().tell(&first, false);
     session.lock().tell(&[], true);
     assert_eq!(
@@ -158,14 +158,14 @@ fn only_news_is_told_and_who_gave_data_goes_last() {
     );
     session.lock().tell(&[first[1].clone(), first[0].clone()], false);
     assert_eq!(session.lock().order[0], key);
-    session.lock().tell(&[(key.clone(), Some(told), true)], true);
-    assert!(!session.lock().is_news(&key, told));
+    session.lock().tell(&[(key.clone(), Some(sent), true)], true);
+    assert!(!session.lock().is_news(&key, sent));
     assert_eq!(
         offsets(&sessions.begin(&request(1, 1, &[]), 12, 0, |_| true, || 2).unwrap()),
         [(1, 0), (0, 0)]
     );
     session.lock().tell(&[(key.clone(), None, false)], true);
-    assert!(session.lock().is_news(&key, told));
+    assert!(session.lock().is_news(&key, sent));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn partitions_in_sessions_are_limited() {
     let gone = Err(ResponseError::FetchSessionIdNotFound);
     assert_eq!((begin(2, 2, 5..6, 0), sessions.partitions()), (gone, 5));
     assert_eq!((begin(2, 3, 0..0, 0), sessions.counts().0), (gone, 1));
-    // A session too large, a new one and one more partition for which there is no room.
+    // Three rejections: an oversized session, a new session, and a session that grew.
     assert_eq!(sessions.limits.get(Limit::MaxFetchSessionPartitions), 3);
     assert_eq!(sessions.limits.get(Limit::MaxFetchSessions), 0);
     let mut forget = request(1, 1, &[]);
@@ -199,7 +199,7 @@ fn partitions_in_sessions_are_limited() {
 }
 
 #[test]
-fn a_session_has_few_partitions_that_do_not_exist() {
+fn limits_unknown_partitions_per_request() {
     let sessions = FetchSessions::new(10, 10_000);
     let begin = |session, epoch, count| {
         let partitions: Vec<_> = (0..count).map(|partition| (partition, 0)).collect();
@@ -207,15 +207,15 @@ fn a_session_has_few_partitions_that_do_not_exist() {
         let began = sessions.begin(&request, 12, 0, |key| key.partition < 5, || 1);
         began.map(|fetching| (fetching.session.is_some(), fetching.asked.len()))
     };
-    let most = MAX_UNKNOWN as i32 + 5;
-    assert_eq!(begin(0, 0, most + 1), Ok((false, MAX_UNKNOWN + 6)));
-    assert_eq!(begin(0, 0, most), Ok((true, MAX_UNKNOWN + 5)));
-    assert_eq!(begin(1, 1, most + 1), Err(ResponseError::FetchSessionIdNotFound));
+    let max = MAX_UNKNOWN as i32 + 5;
+    assert_eq!(begin(0, 0, max + 1), Ok((false, MAX_UNKNOWN + 6)));
+    assert_eq!(begin(0, 0, max), Ok((true, MAX_UNKNOWN + 5)));
+    assert_eq!(begin(1, 1, max + 1), Err(ResponseError::FetchSessionIdNotFound));
     assert_eq!(sessions.partitions(), 0);
 }
 
 #[test]
-fn a_partition_that_is_named_twice_is_asked_for_once_as_said_last() {
+fn last_entry_of_duplicate_partition_wins() {
     let sessions = FetchSessions::new(10, 10);
     let twice = request(0, FINAL_EPOCH, &[(1, 3), (0, 5), (1, 6), (0, 7)]);
     let fetching = sessions.begin(&twice, 12, 0, |_| true, || 1).unwrap();
@@ -223,7 +223,7 @@ fn a_partition_that_is_named_twice_is_asked_for_once_as_said_last() {
 }
 
 #[test]
-fn sums_are_right_after_connections_that_came_at_once() {
+fn totals_stay_correct_under_concurrency() {
     let sessions = FetchSessions::new(3, 10);
     let ids = std::sync::atomic::AtomicI32::new(1);
     let new_id = || ids.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
@@ -235,7 +235,7 @@ fn sums_are_right_after_connections_that_came_at_once() {
     let consume = || {
         for _ in 0..500 {
             if let Some(id) = begin(0, INITIAL_EPOCH, &[(0, 0), (1, 0)]) {
-                // It grows, and ends where there is no room.
+                // Grow the session, which closes it if that exceeds the limit.
                 begin(id, 1, &[(2, 0), (3, 0)]);
                 begin(id, FINAL_EPOCH, &[]);
             }

@@ -17,7 +17,7 @@ fn level(loggers: &Loggers, name: &str) -> Option<Level> {
 }
 
 #[test]
-fn what_the_command_line_says_is_shown() {
+fn reports_levels_from_log_directives() {
     let (all, _) = loggers("info,broker::node=debug,hyper=WARN,[span]=trace");
     assert_eq!(all.levels().len(), NAMED.len() + 2);
     assert_eq!(level(&all, ROOT), Some(Level::Info));
@@ -29,7 +29,7 @@ fn what_the_command_line_says_is_shown() {
 }
 
 #[test]
-fn a_module_has_the_level_of_the_one_above_unless_it_has_its_own() {
+fn module_inherits_parent_level_unless_set() {
     let (all, applied) = loggers("info,[span]=trace");
     all.alter(
         &[("broker", Change::Set("WARN")), ("broker::api", Change::Set("TRACE"))],
@@ -51,7 +51,7 @@ fn a_module_has_the_level_of_the_one_above_unless_it_has_its_own() {
 }
 
 #[test]
-fn all_or_nothing_is_changed() {
+fn invalid_change_leaves_all_levels_unchanged() {
     let (all, applied) = loggers("info");
     for (change, error) in [
         (("nobody", Change::Set("INFO")), LoggerError::Unknown("nobody".into())),

@@ -1,26 +1,26 @@
-//! The part of the configuration that the controller decides by.
+//! The broker settings that the controller's decisions use.
 
 use node::metadata::decide::{InternalTopicSettings, Settings};
 use node::metadata::image::Image;
 use node::metadata::quorum::topic_default;
 use weir_config::{BrokerConfig, Origin, Value};
 
-/// From so many brokers on new topics get as many replicas, where nobody has said how many: any one broker may be lost then.
-const REPLICAS: usize = 3;
+/// The replication factor if none is configured and there are this many brokers. It tolerates one broker failure.
+const AUTO_REPLICAS: usize = 3;
 
-/// What decisions on this image depend on.
+/// The controller settings that apply to this image.
 pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
     // A controller-only node takes the brokers' value for each of these settings that it does not set itself.
-    let of_brokers = |name: &str| {
+    let inherited = |name: &str| {
         let inherits = config.is_controller_only() && config.settings().origin(name) == Origin::Default;
         i32::try_from(inherits.then(|| topic_default(image, name))??).ok()
     };
-    let int = |name: &str| of_brokers(name).unwrap_or_else(|| int(config, name));
+    let int = |name: &str| inherited(name).unwrap_or_else(|| int(config, name));
     let name = "default.replication.factor";
     let brokers = image.replica_hosts().filter(|broker| broker.has_registered());
     let default_replication_factor = match config.settings().origin(name) {
-        Origin::Default if of_brokers(name).is_none() && brokers.count() >= REPLICAS => REPLICAS as i16,
-        _ => short(int(name)),
+        Origin::Default if inherited(name).is_none() && brokers.count() >= AUTO_REPLICAS => AUTO_REPLICAS as i16,
+        _ => saturating_i16(int(name)),
     };
     Settings {
         node_id: config.node_id,
@@ -32,25 +32,25 @@ pub fn controller_settings(config: &BrokerConfig, image: &Image) -> Settings {
         max_client_metrics_subscriptions: config.topics.max_client_metrics_subscriptions,
         offsets_topic: InternalTopicSettings {
             num_partitions: int("offsets.topic.num.partitions"),
-            replication_factor: short(int("offsets.topic.replication.factor")),
+            replication_factor: saturating_i16(int("offsets.topic.replication.factor")),
             segment_bytes: int("offsets.topic.segment.bytes"),
         },
         transaction_topic: InternalTopicSettings {
             num_partitions: int("transaction.state.log.num.partitions"),
-            replication_factor: short(int("transaction.state.log.replication.factor")),
+            replication_factor: saturating_i16(int("transaction.state.log.replication.factor")),
             segment_bytes: int("transaction.state.log.segment.bytes"),
         },
         transaction_topic_min_isr: int("transaction.state.log.min.isr"),
         share_topic: InternalTopicSettings {
             num_partitions: int("share.coordinator.state.topic.num.partitions"),
-            replication_factor: short(int("share.coordinator.state.topic.replication.factor")),
+            replication_factor: saturating_i16(int("share.coordinator.state.topic.replication.factor")),
             segment_bytes: int("share.coordinator.state.topic.segment.bytes"),
         },
         share_topic_min_isr: int("share.coordinator.state.topic.min.isr"),
     }
 }
 
-/// An INT of the table that has a default.
+/// Reads an INT setting that has a default.
 fn int(config: &BrokerConfig, name: &str) -> i32 {
     match config.settings().value(name) {
         Value::Int(value) => i32::try_from(value).unwrap_or(i32::MAX),
@@ -58,6 +58,6 @@ fn int(config: &BrokerConfig, name: &str) -> i32 {
     }
 }
 
-fn short(value: i32) -> i16 {
+fn saturating_i16(value: i32) -> i16 {
     i16::try_from(value).unwrap_or(i16::MAX)
 }

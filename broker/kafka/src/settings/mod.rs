@@ -1,7 +1,7 @@
-//! The seam between configuration, controller and node: what properties mean to each, and how a change takes effect.
+//! Translates the broker configuration for the controller, and applies dynamic changes.
 //!
-//! Invariant: nothing here checks a value that was checked when it was set, and no value that is stored can stop the
-//! node: one that no longer passes counts as not set.
+//! Invariant: values are validated when set. A stored value that became invalid counts as unset, and never stops the
+//! node.
 
 mod controller;
 mod observers;

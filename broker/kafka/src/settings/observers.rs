@@ -1,4 +1,4 @@
-//! Who is told when topics come and go and configuration changes.
+//! Observers of topic creation, topic deletion and configuration changes.
 
 use std::sync::Arc;
 
@@ -9,12 +9,11 @@ use node::{Partition, TopicObserver};
 use uuid::Uuid;
 use weir_config::BrokerConfig;
 
-/// Several observers as one, told in order: a node has one.
+/// Notifies several observers in order, because a node accepts only one.
 #[derive(Default)]
 pub struct Observers(Vec<Arc<dyn TopicObserver>>);
 
 impl Observers {
-    /// These, in this order.
     pub fn new(observers: Vec<Arc<dyn TopicObserver>>) -> Self {
         Observers(observers)
     }
@@ -34,8 +33,7 @@ impl TopicObserver for Observers {
     }
 }
 
-/// Puts in force what requests set on brokers. Let it come first among [`Observers`], so that the others find the
-/// configuration as it is to be.
+/// Applies dynamic broker settings. Put it first among the [`Observers`], so that the others see the new values.
 #[derive(Debug)]
 pub struct LiveConfig {
     config: Arc<ArcSwap<BrokerConfig>>,
@@ -47,11 +45,11 @@ impl LiveConfig {
         LiveConfig { config }
     }
 
-    /// A broker's configuration with what requests have set, according to this image.
+    /// A broker's configuration with the dynamic overrides in `image`.
     pub fn of(config: &BrokerConfig, image: &Image) -> BrokerConfig {
-        let of_all = image.overrides(ResourceType::Broker, "");
+        let cluster_wide = image.overrides(ResourceType::Broker, "");
         let own = image.overrides(ResourceType::Broker, &config.node_id.to_string());
-        with_sound(config, BrokerConfig::with_dynamic, of_all, own)
+        with_sound(config, BrokerConfig::with_dynamic, cluster_wide, own)
     }
 }
 
@@ -61,9 +59,9 @@ impl TopicObserver for LiveConfig {
     fn removed(&self, _: &str, _: Uuid) {}
 
     fn configured(&self, image: &Image) {
-        let now = self.config.load();
-        let config = Self::of(&now, image);
-        if config != **now {
+        let current = self.config.load();
+        let config = Self::of(&current, image);
+        if config != **current {
             self.config.store(Arc::new(config));
         }
     }

@@ -27,7 +27,7 @@ fn settings(properties: &[(&str, &str)], topic: &[(&str, &str)], broker: &[(&str
 }
 
 #[test]
-fn the_defaults_are_kafkas_and_synced() {
+fn defaults_match_kafka_with_synced_durability() {
     let settings = settings(&[], &[], &[]);
     assert_eq!(settings.durability, Durability::Synced);
     assert_eq!(
@@ -46,7 +46,7 @@ fn the_defaults_are_kafkas_and_synced() {
 }
 
 #[test]
-fn a_topics_own_values_win_over_the_brokers() {
+fn topic_overrides_take_precedence_over_broker_settings() {
     let own = [
         ("compression.type", "gzip"),
         ("compression.gzip.level", "9"),
@@ -76,7 +76,7 @@ fn a_topics_own_values_win_over_the_brokers() {
 }
 
 #[test]
-fn a_stored_value_that_is_no_longer_allowed_counts_as_not_set() {
+fn invalid_stored_value_counts_as_unset() {
     let broker = [
         ("message.max.bytes", "7000"),
         ("no.such.property", "1"),
@@ -90,7 +90,7 @@ fn a_stored_value_that_is_no_longer_allowed_counts_as_not_set() {
 }
 
 #[test]
-fn more_topics_than_are_remembered() {
+fn settings_stay_correct_beyond_cache_capacity() {
     let topics = ConfiguredTopics::new(config(&[]).node);
     for _ in 0..2 {
         for size in 1..600 {
@@ -102,7 +102,7 @@ fn more_topics_than_are_remembered() {
 }
 
 #[test]
-fn what_the_controller_decides_by() {
+fn derives_controller_settings_from_broker_config() {
     let config = config(&[("num.partitions", "7"), ("transaction.state.log.num.partitions", "3")]);
     let alone = Image::empty("cluster");
     let settings = controller_settings(&config, &alone);
@@ -124,7 +124,7 @@ fn what_the_controller_decides_by() {
 }
 
 #[test]
-fn new_topics_survive_a_loss_where_nobody_says_otherwise() {
+fn replication_factor_defaults_to_3_with_three_brokers() {
     let replicas = |brokers: i32, set: &[(&str, &str)]| {
         let mut image = Image::empty("cluster");
         for node_id in 1..=brokers {
@@ -144,7 +144,7 @@ fn new_topics_survive_a_loss_where_nobody_says_otherwise() {
 }
 
 #[test]
-fn what_a_resource_may_have() {
+fn schema_validates_settings_per_resource_type() {
     let (config, image) = (config(&[]), Image::empty("cluster"));
     let schema = BrokerSchema {
         config: &config,
@@ -169,7 +169,7 @@ fn what_a_resource_may_have() {
     check(ResourceType::Group, "g", &[("consumer.session.timeout.ms", "5")], &[]).unwrap_err();
     check(ResourceType::Group, "g", &[("retention.ms", "5")], &[]).unwrap_err();
     check(ResourceType::ClientMetrics, "m", &[("interval.ms", "1000")], &[]).unwrap();
-    // What is left over from an older release stays, and stands in nobody's way.
+    // An obsolete setting from an older release does not block other changes.
     let left_over = ("gone", "1");
     check(
         ResourceType::Topic,
@@ -203,9 +203,9 @@ fn what_a_resource_may_have() {
 }
 
 #[derive(Default)]
-struct Counting(AtomicUsize);
+struct Counter(AtomicUsize);
 
-impl TopicObserver for Counting {
+impl TopicObserver for Counter {
     fn opened(&self, _: &Arc<Partition>) {}
     fn removed(&self, _: &str, _: Uuid) {
         self.0.fetch_add(1, Ordering::Relaxed);
@@ -216,8 +216,8 @@ impl TopicObserver for Counting {
 }
 
 #[test]
-fn every_observer_is_told() {
-    let all = [Arc::new(Counting::default()), Arc::new(Counting::default())];
+fn notifies_every_observer() {
+    let all = [Arc::new(Counter::default()), Arc::new(Counter::default())];
     let observers = Observers::new(all.iter().map(|one| one.clone() as Arc<dyn TopicObserver>).collect());
     observers.removed("t", Uuid::nil());
     observers.configured(&Image::empty("cluster"));

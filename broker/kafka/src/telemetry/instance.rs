@@ -1,4 +1,4 @@
-//! One client that is asked for metrics, or pushes them (Kafka: `ClientMetricsInstance`).
+//! The telemetry state of one client (Kafka: `ClientMetricsInstance`).
 
 use std::sync::{Arc, Weak};
 
@@ -8,22 +8,21 @@ use weir_network::connection::ConnectionInfo;
 
 use super::Push;
 
-/// A client.
 #[derive(Debug, Default)]
 pub(super) struct Instance {
     pub(super) subscription_id: i32,
-    /// The version of all subscriptions that this one is of.
+    /// The version of the subscription list that `matched` refers to.
     pub(super) version: u64,
-    /// The places of the subscriptions of that version that it matches.
+    /// The indexes of the subscriptions that match this client.
     pub(super) matched: Arc<[usize]>,
     pub(super) interval_ms: i32,
-    /// The connection that it first came by. When that closes the client is forgotten.
+    /// The client's first connection. The instance is discarded after it closes.
     pub(super) connection: Weak<ConnectionInfo>,
     pub(super) expires_ms: u64,
-    asked_ms: Option<u64>,
+    subscribed_ms: Option<u64>,
     pushed_ms: Option<u64>,
     is_terminating: bool,
-    /// What its last request was refused for.
+    /// The error of the client's last request.
     last_error: Option<ResponseError>,
 }
 
@@ -32,30 +31,28 @@ impl Instance {
         self.connection.strong_count() > 0
     }
 
-    /// It asks for its subscription.
-    pub(super) fn ask(&mut self, now_ms: u64) -> Result<(), ResponseError> {
-        let is_mended = matches!(
+    pub(super) fn on_get_subscription(&mut self, now_ms: u64) -> Result<(), ResponseError> {
+        let needs_refresh = matches!(
             self.last_error,
             Some(ResponseError::UnknownSubscriptionId | ResponseError::UnsupportedCompressionType)
         );
-        if self.is_due(self.asked_ms.max(self.pushed_ms), now_ms) {
-            self.asked_ms = Some(now_ms);
-        } else if !is_mended {
+        if self.is_due(self.subscribed_ms.max(self.pushed_ms), now_ms) {
+            self.subscribed_ms = Some(now_ms);
+        } else if !needs_refresh {
             return Err(ResponseError::ThrottlingQuotaExceeded);
         }
         self.last_error = None;
         Ok(())
     }
 
-    /// It pushes.
-    pub(super) fn push(&mut self, push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
-        let checked = self.check(push, now_ms);
-        self.is_terminating = push.terminating;
+    pub(super) fn on_push(&mut self, on_push: &Push<'_>, now_ms: u64) -> Result<(), ResponseError> {
+        let checked = self.check(on_push, now_ms);
+        self.is_terminating = on_push.terminating;
         self.last_error = checked.err();
         checked
     }
 
-    /// What it pushed could not be taken.
+    /// Records that the last push could not be decoded.
     pub(super) fn failed_to_export(&mut self) {
         self.last_error = Some(ResponseError::InvalidRecord);
     }
@@ -64,8 +61,8 @@ impl Instance {
         if self.is_terminating {
             return Err(ResponseError::InvalidRequest);
         }
-        // Clients push at any time after they have asked, lest all push at once; then at the interval.
-        let is_first = self.asked_ms > self.pushed_ms;
+        // The first push after subscribing is exempt from the interval, because clients add jitter.
+        let is_first = self.subscribed_ms > self.pushed_ms;
         if is_first || self.is_due(self.pushed_ms, now_ms) {
             self.pushed_ms = Some(now_ms);
         } else if !push.terminating {

@@ -1,13 +1,13 @@
-//! Clients' metrics (KIP-714): who is asked for which, when they push, and what they push.
+//! Client metrics (KIP-714): subscriptions, client instances and pushed metrics.
 //!
-//! [`ClientTelemetry`] is pure but for its lock: times and ids come in as arguments. A client asks for its subscription
-//! (GetTelemetrySubscriptions) and then pushes at the interval that it is told; who comes sooner is told so. What is pushed
-//! is OTLP ([`otlp`]) and becomes series of our own metrics ([`series`]). The order of the checks is that of Kafka's
-//! `ClientMetricsManager`. Invariant: clients, series and their bytes are bounded, whatever clients say they are.
+//! [`ClientTelemetry`] is deterministic: times and ids are passed in. A client requests its subscription
+//! (GetTelemetrySubscriptions) and then pushes at the given interval; earlier requests are throttled. Pushes are OTLP
+//! ([`otlp`]) and are exported with the broker's metrics ([`series`]). Checks run in the order of Kafka's
+//! `ClientMetricsManager`. Invariant: the number of clients and series, and their bytes, are bounded for any input.
 //!
-//! Kafka keeps a client until its connection closes or it is silent for three intervals; so do we. Its series stay a while
-//! longer, so that a last push is seen by whoever scrapes. Kafka keeps with each client the metrics that it is to push;
-//! here a client has the subscriptions that it matches, for a subscription can name thousands.
+//! As in Kafka, a client is dropped when its connection closes or after three idle intervals. Its series stay longer,
+//! so that the last push is scraped. Kafka stores the requested metrics per client. Weir stores only the matching
+//! subscriptions, because one can name thousands of metrics.
 
 mod instance;
 pub mod otlp;
@@ -36,56 +36,52 @@ use weir_network::connection::ConnectionInfo;
 
 use instance::Instance;
 use otlp::MalformedMetrics;
-use series::{AllSeries, cut};
+use series::{AllSeries, truncate};
 
-// Released names.
+// An alias for compatibility with released versions.
 pub use MetricsSubscription as Asked;
 
-/// Clients that are remembered. The one that is due to be forgotten first makes room (Kafka: 16,384).
+/// The maximum number of tracked clients, as in Kafka. The one that expires first is evicted.
 pub const MAX_INSTANCES: usize = 16_384;
-/// A client is remembered at least this long after its last request.
-const LEAST_EXPIRY_MS: u64 = 60_000;
-/// Bytes that a push may decompress to.
+/// The minimum time for which a client is tracked after its last request.
+const MIN_EXPIRY_MS: u64 = 60_000;
+/// The maximum decompressed size of a push.
 pub const MAX_DECOMPRESSED_BYTES: usize = 8 << 20;
-/// Stands for all metrics in a subscription.
-const ALL: &str = "*";
-/// The name and the version of software that has not told them, as Kafka has it.
+const ALL_METRICS: &str = "*";
+/// Kafka's placeholder for an unreported software name or version.
 const UNKNOWN: &str = "unknown";
 
-/// What a client says of itself, and where it comes from.
+/// A client's self-reported identity, and its address.
 #[derive(Debug, Clone)]
 pub struct ClientIdentity {
-    /// Its id, which it chooses.
     pub client_id: String,
-    /// Its software, if it has told: name and version.
+    /// The software name and version, if reported.
     pub software: Option<(String, String)>,
-    /// Its address.
     pub source: SocketAddr,
 }
 
 /// The metrics that a client should push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetricsSubscription {
-    /// The client's instance id: its own, or a new one.
+    /// The instance id from the request, or a newly assigned one.
     pub instance_id: Uuid,
     /// Changes with the subscription.
     pub subscription_id: i32,
-    /// Prefixes of metrics' names; `*` alone stands for all.
+    /// Metric name prefixes; a single `*` selects all metrics.
     pub metrics: Vec<String>,
     /// How often to push, in milliseconds.
     pub interval_ms: i32,
 }
 
-/// What a client pushes.
+/// A PushTelemetry request.
 #[derive(Debug)]
 pub struct Push<'a> {
-    /// The client.
     pub instance_id: Uuid,
-    /// The subscription that it follows.
+    /// The id of the subscription that the client last received.
     pub subscription_id: i32,
-    /// It is its last push.
+    /// Whether this is the client's last push.
     pub terminating: bool,
-    /// Kafka's number of a codec.
+    /// Kafka's compression codec id.
     pub compression_type: i8,
     /// The metrics, compressed.
     pub metrics: &'a [u8],
@@ -93,55 +89,55 @@ pub struct Push<'a> {
     pub max_bytes: usize,
 }
 
-/// The clients' metrics.
+/// Tracks client metrics subscriptions, client instances and their series.
 pub struct ClientTelemetry {
-    /// One lock, not a map in shards: a client and when it is forgotten change together, and it comes once an interval.
+    /// One lock instead of a sharded map: instances and expiries change together, and clients call once per interval.
     state: Mutex<State>,
-    /// One lock as well: pushes are read one at a time.
+    /// One lock is enough, because pushes are decoded one at a time.
     series: Mutex<AllSeries>,
     limits: Arc<LimitCounters>,
-    /// Some subscription names metrics.
-    is_asking: AtomicBool,
+    /// Whether any subscription requests metrics.
+    wants_metrics: AtomicBool,
 }
 
 #[derive(Default)]
 struct State {
     /// Ordered by name.
-    subscriptions: Arc<[Arc<Stored>]>,
-    /// Grows whenever they change.
+    subscriptions: Arc<[Arc<SubscriptionEntry>]>,
+    /// Incremented whenever the subscriptions change.
     version: u64,
     instances: BTreeMap<Uuid, Instance>,
-    /// When each instance is forgotten.
+    /// The instances, ordered by expiry time.
     expiries: BTreeSet<(u64, Uuid)>,
 }
 
-/// A subscription, and what it was read from.
-struct Stored {
+/// A parsed subscription and its source settings.
+struct SubscriptionEntry {
     name: String,
     overrides: Overrides,
-    /// `None`: it makes no sense, and has no effect.
+    /// `None` if the settings are invalid, in which case they are ignored.
     subscription: Option<Subscription>,
 }
 
 impl ClientTelemetry {
-    /// Without subscriptions, and with what it refuses counted here.
+    /// Starts without subscriptions. Rejections are counted in `limits`.
     pub fn new(limits: Arc<LimitCounters>) -> Self {
         ClientTelemetry {
             state: Mutex::default(),
             series: Mutex::default(),
             limits,
-            is_asking: AtomicBool::new(false),
+            wants_metrics: AtomicBool::new(false),
         }
     }
 
-    /// Whether any client is asked for metrics. Clients are told of these APIs only then: one that finds them asks at each
-    /// connection, and librdkafka logs a line each time.
+    /// Whether any subscription requests metrics. Only then are the telemetry APIs advertised, because clients call
+    /// them on every connection, and librdkafka logs a line each time.
     pub fn has_subscriptions(&self) -> bool {
-        self.is_asking.load(Ordering::Relaxed)
+        self.wants_metrics.load(Ordering::Relaxed)
     }
 
-    /// What a client is to push. `new_id` is for one that has no instance id (the nil one) yet. A client that asks again
-    /// before its interval is over is refused, unless its last push was refused for what another answer would mend.
+    /// Returns a client's subscription. `new_id` replaces a nil instance id. A repeated request within the interval is
+    /// throttled, unless the last push failed with an error that requires a new subscription.
     pub fn subscription(
         &self,
         instance_id: Uuid,
@@ -153,7 +149,7 @@ impl ClientTelemetry {
         let instance_id = if instance_id.is_nil() { new_id() } else { instance_id };
         let mut state = self.state.lock();
         let instance = state.instance(instance_id, client, connection, now_ms);
-        instance.ask(now_ms)?;
+        instance.on_get_subscription(now_ms)?;
         let (subscription_id, interval_ms) = (instance.subscription_id, instance.interval_ms);
         let matched = instance.matched.clone();
         Ok(MetricsSubscription {
@@ -164,7 +160,7 @@ impl ClientTelemetry {
         })
     }
 
-    /// Checks a push, and remembers that it came; [`ClientTelemetry::take`] takes what it brings.
+    /// Validates a push and records its time. [`ClientTelemetry::take`] then stores its metrics.
     pub fn check_push(
         &self,
         push: &Push<'_>,
@@ -178,22 +174,21 @@ impl ClientTelemetry {
         let mut state = self.state.lock();
         state
             .instance(push.instance_id, client, connection, now_ms)
-            .push(push, now_ms)
+            .on_push(push, now_ms)
     }
 
-    /// Takes the metrics of a push that was found to be good. Works for as long as they are large: not on a thread that
-    /// serves others.
+    /// Decodes and stores the metrics of a validated push. This can be slow, so call it on a blocking thread.
     pub fn take(&self, push: &Push<'_>, client: &ClientIdentity, now_ms: u64) -> Result<(), MalformedMetrics> {
         if push.metrics.is_empty() {
             return Ok(());
         }
-        let taken = self.decode(push, client, now_ms);
-        if taken.is_err()
+        let result = self.decode(push, client, now_ms);
+        if result.is_err()
             && let Some(instance) = self.state.lock().instances.get_mut(&push.instance_id)
         {
             instance.failed_to_export();
         }
-        taken
+        result
     }
 
     fn decode(&self, push: &Push<'_>, client: &ClientIdentity, now_ms: u64) -> Result<(), MalformedMetrics> {
@@ -203,7 +198,7 @@ impl ClientTelemetry {
             codec => Some(decompress(codec, push.metrics, MAX_DECOMPRESSED_BYTES).map_err(|_| MalformedMetrics)?),
         };
         let bytes = bytes.as_deref().unwrap_or(push.metrics);
-        // The whole is looked through before anything of it counts.
+        // Validate the whole payload before storing any of it.
         otlp::for_each_point(bytes, &mut |_| {})?;
         let interval_ms = {
             let state = self.state.lock();
@@ -212,23 +207,23 @@ impl ClientTelemetry {
         };
         let mut series = self.series.lock();
         series.expire(now_ms);
-        let mut of_client = series.of_client(push.instance_id, client, now_ms + expiry_ms(interval_ms));
-        let mut has_room = true;
-        otlp::for_each_point(bytes, &mut |point| has_room &= of_client.take(point))?;
-        if !has_room {
+        let mut writer = series.writer(push.instance_id, client, now_ms + expiry_ms(interval_ms));
+        let mut all_stored = true;
+        otlp::for_each_point(bytes, &mut |point| all_stored &= writer.record(point))?;
+        if !all_stored {
             self.limits.reached(Limit::ClientMetrics);
         }
         Ok(())
     }
 
-    /// Takes over the subscriptions, if any has changed; the others are not read again.
+    /// Updates the subscriptions from the image, parsing only the changed ones.
     fn set_subscriptions(&self, image: &Image) {
-        // Nobody else changes them: there is one observer of the metadata. Patterns are not read under the lock.
+        // The metadata observer is the only writer, so patterns can be compiled outside the lock.
         let known = self.state.lock().subscriptions.clone();
         let read = |(name, overrides): (&str, &Overrides)| {
-            let same = |it: &&Arc<Stored>| it.name == name && it.overrides == *overrides;
+            let same = |it: &&Arc<SubscriptionEntry>| it.name == name && it.overrides == *overrides;
             let unchanged = known.iter().find(same).cloned();
-            unchanged.unwrap_or_else(|| Arc::new(Stored::read(name, overrides)))
+            unchanged.unwrap_or_else(|| Arc::new(SubscriptionEntry::parse(name, overrides)))
         };
         let subscriptions: Arc<[_]> = image.resources(ResourceType::ClientMetrics).map(read).collect();
         let mut pairs = subscriptions.iter().zip(&*known);
@@ -236,21 +231,21 @@ impl ClientTelemetry {
             return;
         }
         let mut valid = subscriptions.iter().filter_map(|stored| stored.subscription.as_ref());
-        let is_asking = valid.any(|subscription| !subscription.metrics.is_empty());
-        self.is_asking.store(is_asking, Ordering::Relaxed);
+        let wants_metrics = valid.any(|subscription| !subscription.metrics.is_empty());
+        self.wants_metrics.store(wants_metrics, Ordering::Relaxed);
         let mut state = self.state.lock();
         state.subscriptions = subscriptions;
         state.version += 1;
     }
 }
 
-impl Stored {
-    fn read(name: &str, overrides: &Overrides) -> Self {
+impl SubscriptionEntry {
+    fn parse(name: &str, overrides: &Overrides) -> Self {
         let subscription = Subscription::new(overrides);
         if let Err(error) = &subscription {
             tracing::warn!(target: LOG_TARGET, name, %error, "ignoring an invalid client metrics subscription");
         }
-        Stored {
+        SubscriptionEntry {
             name: name.to_owned(),
             overrides: overrides.clone(),
             subscription: subscription.ok(),
@@ -258,15 +253,15 @@ impl Stored {
     }
 }
 
-/// Kafka reserves nil for none, and one for `__cluster_metadata`.
+/// Kafka reserves UUID 0 for "none" and UUID 1 for `__cluster_metadata`.
 const MAX_RESERVED_ID: u128 = 1;
 
 fn expiry_ms(interval_ms: i32) -> u64 {
-    LEAST_EXPIRY_MS.max(3 * u64::from(interval_ms.unsigned_abs()))
+    MIN_EXPIRY_MS.max(3 * u64::from(interval_ms.unsigned_abs()))
 }
 
 impl State {
-    /// The client as it is known, or as it is from now on, with the subscription of the moment.
+    /// Returns a client's instance, recreating it if it is missing, disconnected or has outdated subscriptions.
     fn instance(
         &mut self,
         id: Uuid,
@@ -282,11 +277,11 @@ impl State {
                 Some(known) => known.connection.clone(),
                 None => Arc::downgrade(connection),
             };
-            self.forget(id);
+            self.remove(id);
             while self.instances.len() >= MAX_INSTANCES
                 && let Some(&(_, first)) = self.expiries.first()
             {
-                self.forget(first);
+                self.remove(first);
             }
             let instance = self.subscribe(id, client, connection);
             self.instances.insert(id, instance);
@@ -304,9 +299,9 @@ impl State {
     fn subscribe(&self, id: Uuid, client: &ClientIdentity, connection: Weak<ConnectionInfo>) -> Instance {
         let known = self.subscriptions.iter().map(|stored| stored.subscription.as_ref());
         let (mut matched, mut interval_ms) = (Vec::new(), DEFAULT_INTERVAL_MS);
-        for (place, subscription) in known.enumerate() {
-            if let Some(subscription) = subscription.filter(|it| is_meant(it, id, client)) {
-                matched.push(place);
+        for (index, subscription) in known.enumerate() {
+            if let Some(subscription) = subscription.filter(|it| matches_client(it, id, client)) {
+                matched.push(index);
                 interval_ms = interval_ms.min(subscription.interval_ms);
             }
         }
@@ -323,18 +318,18 @@ impl State {
         instance
     }
 
-    /// The metrics of the subscriptions at these places.
+    /// The metrics of the subscriptions at these indexes.
     fn metrics_of(&self, matched: &[usize]) -> Vec<String> {
-        let matched = matched.iter().filter_map(|place| self.subscriptions.get(*place));
+        let matched = matched.iter().filter_map(|index| self.subscriptions.get(*index));
         let metrics = matched.filter_map(|stored| stored.subscription.as_ref());
         let metrics: BTreeSet<&String> = metrics.flat_map(|subscription| &subscription.metrics).collect();
-        match metrics.contains(&ALL.to_owned()) {
-            true => vec![ALL.to_owned()],
+        match metrics.contains(&ALL_METRICS.to_owned()) {
+            true => vec![ALL_METRICS.to_owned()],
             false => metrics.into_iter().cloned().collect(),
         }
     }
 
-    fn forget(&mut self, id: Uuid) {
+    fn remove(&mut self, id: Uuid) {
         if let Some(instance) = self.instances.remove(&id) {
             self.expiries.remove(&(instance.expires_ms, id));
         }
@@ -345,14 +340,13 @@ impl State {
             if expires_ms > now_ms {
                 break;
             }
-            self.forget(id);
+            self.remove(id);
         }
     }
 }
 
-/// Whether a subscription is for this client. Of what it says of itself no more is looked at than is kept of it: a pattern
-/// takes time for each byte.
-fn is_meant(subscription: &Subscription, id: Uuid, client: &ClientIdentity) -> bool {
+/// Whether a subscription's patterns match a client. Values are truncated first, to bound the matching time.
+fn matches_client(subscription: &Subscription, id: Uuid, client: &ClientIdentity) -> bool {
     subscription.patterns.iter().all(|(field, pattern)| {
         let software = client.software.as_ref();
         let value = match field {
@@ -363,7 +357,7 @@ fn is_meant(subscription: &Subscription, id: Uuid, client: &ClientIdentity) -> b
             ClientField::SourceAddress => client.source.ip().to_string(),
             ClientField::SourcePort => client.source.port().to_string(),
         };
-        pattern.is_match(cut(&value).as_bytes())
+        pattern.is_match(truncate(&value).as_bytes())
     })
 }
 

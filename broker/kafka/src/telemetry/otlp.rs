@@ -1,9 +1,8 @@
-//! The part of OTLP's `MetricsData` that clients push: numbers, with their attributes.
+//! Decodes the subset of OTLP's `MetricsData` that clients push: numeric data points and their attributes.
 //!
-//! Reads the protocol buffers where they lie, and hands out each number as it is met: a message of a megabyte makes no
-//! structures of a hundred, however many empty elements it claims. What is not needed is skipped, histograms among it: no
-//! client pushes any. Invariant: never panics, never allocates, and takes time in proportion to the bytes: a resource is read
-//! once, however many numbers it has.
+//! Parses the protobuf in place and visits each data point, so that a message with many empty elements cannot expand in
+//! memory. Skips unused fields, including histograms, which no client pushes. Invariant: never panics or allocates, and
+//! runs in linear time: a resource is parsed once for all its data points.
 //!
 //! ```text
 //! MetricsData     1 resource_metrics*
@@ -22,39 +21,35 @@
 
 use std::fmt;
 
-/// Attributes of a resource that its numbers have; more are left out.
+/// Further resource attributes are ignored.
 pub const MAX_RESOURCE_ATTRIBUTES: usize = 16;
 
-/// Bytes that are no metrics.
+/// The payload is not valid OTLP.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("malformed OTLP metrics")]
 pub struct MalformedMetrics;
 
-/// How a number is to be taken.
+/// How a data point updates its series.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NumberKind {
-    /// It replaces the one before.
+    /// Replaces the previous value.
     Gauge,
-    /// A sum that only grows, since the client began.
+    /// A monotonic total since the client started.
     Cumulative,
-    /// What was added to such a sum since the last push.
+    /// The increase of a monotonic total since the last push.
     Delta,
 }
 
-/// One number.
 #[derive(Debug, Clone, Copy)]
 pub struct Point<'a, 'r> {
-    /// Name of the metric.
     pub name: &'a str,
-    /// How it is to be taken.
     pub kind: NumberKind,
-    /// The number.
     pub value: f64,
     resource: &'r Resource<'a>,
     point: &'a [u8],
 }
 
-/// What all numbers of a resource have in common.
+/// The attributes shared by all data points of a resource.
 #[derive(Debug, Default)]
 struct Resource<'a> {
     attributes: [Option<(&'a str, AttributeValue<'a>)>; MAX_RESOURCE_ATTRIBUTES],
@@ -64,25 +59,20 @@ impl<'a> Resource<'a> {
     fn read(message: &'a [u8]) -> Result<Self, MalformedMetrics> {
         let mut resource = Resource::default();
         let mut free = resource.attributes.iter_mut();
-        attributes(message, 1, &mut |name, value| {
-            if let Some(place) = free.next() {
-                *place = Some((name, value));
+        read_attributes(message, 1, &mut |name, value| {
+            if let Some(slot) = free.next() {
+                *slot = Some((name, value));
             }
         })?;
         Ok(resource)
     }
 }
 
-/// The value of an attribute.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum AttributeValue<'a> {
-    /// A text.
     Text(&'a str),
-    /// A boolean.
     Bool(bool),
-    /// A whole number.
     Int(i64),
-    /// A number.
     Double(f64),
 }
 
@@ -98,17 +88,20 @@ impl fmt::Display for AttributeValue<'_> {
 }
 
 impl<'a> Point<'a, '_> {
-    /// Its attributes, those of its resource first.
-    pub fn for_each_attribute(&self, see: &mut dyn FnMut(&'a str, AttributeValue<'a>)) -> Result<(), MalformedMetrics> {
+    /// Visits the resource's attributes, then the data point's own.
+    pub fn for_each_attribute(
+        &self,
+        visit: &mut dyn FnMut(&'a str, AttributeValue<'a>),
+    ) -> Result<(), MalformedMetrics> {
         for (name, value) in self.resource.attributes.iter().flatten() {
-            see(name, *value);
+            visit(name, *value);
         }
-        attributes(self.point, 7, see)
+        read_attributes(self.point, 7, visit)
     }
 }
 
-/// Hands out every number. An error may come after some were.
-pub fn for_each_point<'a>(bytes: &'a [u8], see: &mut dyn FnMut(Point<'a, '_>)) -> Result<(), MalformedMetrics> {
+/// Visits every data point. May fail after some have been visited.
+pub fn for_each_point<'a>(bytes: &'a [u8], visit: &mut dyn FnMut(Point<'a, '_>)) -> Result<(), MalformedMetrics> {
     fields(bytes, &mut |field| match field {
         (1, Field::Bytes(resource_metrics)) => {
             let mut resource: &[u8] = &[];
@@ -121,7 +114,7 @@ pub fn for_each_point<'a>(bytes: &'a [u8], see: &mut dyn FnMut(Point<'a, '_>)) -
             let resource = Resource::read(resource)?;
             fields(resource_metrics, &mut |field| match field {
                 (2, Field::Bytes(scope_metrics)) => fields(scope_metrics, &mut |field| match field {
-                    (2, Field::Bytes(metric)) => read_metric(metric, &resource, see),
+                    (2, Field::Bytes(metric)) => read_metric(metric, &resource, visit),
                     _ => Ok(()),
                 }),
                 _ => Ok(()),
@@ -134,7 +127,7 @@ pub fn for_each_point<'a>(bytes: &'a [u8], see: &mut dyn FnMut(Point<'a, '_>)) -
 fn read_metric<'a>(
     metric: &'a [u8],
     resource: &Resource<'a>,
-    see: &mut dyn FnMut(Point<'a, '_>),
+    visit: &mut dyn FnMut(Point<'a, '_>),
 ) -> Result<(), MalformedMetrics> {
     let (mut name, mut data) = ("", None);
     fields(metric, &mut |field| {
@@ -149,9 +142,9 @@ fn read_metric<'a>(
     let Some((data, kind)) = data else { return Ok(()) };
     fields(data, &mut |field| {
         if let (1, Field::Bytes(point)) = field {
-            attributes(point, 7, &mut |_, _| {})?;
-            if let Some(value) = number(point)? {
-                see(Point {
+            read_attributes(point, 7, &mut |_, _| {})?;
+            if let Some(value) = point_value(point)? {
+                visit(Point {
                     name,
                     kind,
                     value,
@@ -164,7 +157,7 @@ fn read_metric<'a>(
     })
 }
 
-/// A sum that may shrink is shown as it is.
+/// A non-monotonic sum is treated as a gauge.
 fn kind_of(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
     const DELTA: u64 = 1;
     let (mut temporality, mut is_monotonic) = (0, false);
@@ -183,23 +176,23 @@ fn kind_of(sum: &[u8]) -> Result<NumberKind, MalformedMetrics> {
     })
 }
 
-fn number(point: &[u8]) -> Result<Option<f64>, MalformedMetrics> {
-    let mut number = None;
+fn point_value(point: &[u8]) -> Result<Option<f64>, MalformedMetrics> {
+    let mut point_value = None;
     fields(point, &mut |field| {
         match field {
-            (4, Field::Fixed64(bits)) => number = Some(f64::from_bits(bits)),
-            (6, Field::Fixed64(bits)) => number = Some(bits as i64 as f64),
+            (4, Field::Fixed64(bits)) => point_value = Some(f64::from_bits(bits)),
+            (6, Field::Fixed64(bits)) => point_value = Some(bits as i64 as f64),
             _ => {}
         }
         Ok(())
     })?;
-    Ok(number)
+    Ok(point_value)
 }
 
-fn attributes<'a>(
+fn read_attributes<'a>(
     message: &'a [u8],
     number: u64,
-    see: &mut dyn FnMut(&'a str, AttributeValue<'a>),
+    visit: &mut dyn FnMut(&'a str, AttributeValue<'a>),
 ) -> Result<(), MalformedMetrics> {
     fields(message, &mut |field| {
         let (found, Field::Bytes(attribute)) = field else {
@@ -218,7 +211,7 @@ fn attributes<'a>(
             Ok(())
         })?;
         if let Some(value) = value {
-            see(key, value);
+            visit(key, value);
         }
         Ok(())
     })
@@ -253,10 +246,10 @@ enum Field<'a> {
     Fixed32,
 }
 
-/// Hands out the fields of a message: number and content.
+/// Visits each field of a message with its field number.
 fn fields<'a>(
     mut message: &'a [u8],
-    see: &mut dyn FnMut((u64, Field<'a>)) -> Result<(), MalformedMetrics>,
+    visit: &mut dyn FnMut((u64, Field<'a>)) -> Result<(), MalformedMetrics>,
 ) -> Result<(), MalformedMetrics> {
     while !message.is_empty() {
         let key = varint(&mut message)?;
@@ -273,23 +266,23 @@ fn fields<'a>(
                 take(&mut message, 4)?;
                 Field::Fixed32
             }
-            // Groups are of protocol buffers that nobody writes any more.
+            // The deprecated group wire types are not supported.
             _ => return Err(MalformedMetrics),
         };
         if key >> 3 == 0 {
             return Err(MalformedMetrics);
         }
-        see((key >> 3, field))?;
+        visit((key >> 3, field))?;
     }
     Ok(())
 }
 
 fn varint(message: &mut &[u8]) -> Result<u64, MalformedMetrics> {
     let mut value = 0;
-    for place in 0..10 {
+    for i in 0..10 {
         let (&byte, rest) = message.split_first().ok_or(MalformedMetrics)?;
         *message = rest;
-        value |= u64::from(byte & 0x7f) << (7 * place);
+        value |= u64::from(byte & 0x7f) << (7 * i);
         if byte < 0x80 {
             return Ok(value);
         }

@@ -1,8 +1,7 @@
-//! What clients pushed, as series of our metrics.
+//! Stores pushed client metrics as Prometheus series.
 //!
-//! Invariant: at most [`MAX_SERIES`] of at most [`MAX_BYTES`], what is known of their clients included, and of one client
-//! [`MAX_SERIES_OF_CLIENT`]; what is beyond is dropped and counted, what is there goes on. A client without a series is not
-//! remembered.
+//! Invariant: there are at most [`MAX_SERIES`] series, [`MAX_SERIES_PER_CLIENT`] per client, within [`MAX_BYTES`].
+//! Beyond a limit, new series are dropped and counted; existing ones still update. Clients without series are omitted.
 
 use std::collections::BTreeMap;
 
@@ -13,23 +12,21 @@ use weir_metrics::{Kind, TextWriter};
 use super::ClientIdentity;
 use super::otlp::{NumberKind, Point};
 
-/// Series of all clients.
 pub(super) const MAX_SERIES: usize = 20_000;
-/// Series of one client.
-pub(super) const MAX_SERIES_OF_CLIENT: usize = 1_000;
-/// Bytes of all names and labels, and of what is known of clients.
+pub(super) const MAX_SERIES_PER_CLIENT: usize = 1_000;
+/// The memory limit for all names, labels and client entries.
 pub(super) const MAX_BYTES: usize = 16 << 20;
-/// Attributes of one series; more are left out.
+/// Further attributes of a series are ignored.
 const MAX_ATTRIBUTES: usize = 16;
-/// Bytes of a name, or of a label's value; what is longer is cut.
-const MAX_TEXT: usize = 255;
-/// About the bytes of a series beside its texts.
+/// Longer names and label values are truncated.
+const MAX_TEXT_BYTES: usize = 255;
+/// The approximate size of a series without its strings.
 const SERIES_BYTES: usize = 128;
-/// About the bytes of a client beside its texts.
+/// The approximate size of a client entry without its strings.
 const CLIENT_BYTES: usize = 512;
 
-/// The labels that a series has beside its attributes.
-const OWN_LABELS: [&str; 5] = [
+/// The labels that every series has in addition to its attributes.
+const FIXED_LABELS: [&str; 5] = [
     "metric",
     "client_instance_id",
     "client_id",
@@ -40,14 +37,13 @@ const OWN_LABELS: [&str; 5] = [
 /// Name of the metric, and its attributes.
 type Key = (String, Vec<(String, String)>);
 
-/// The series of all clients.
 #[derive(Debug, Default)]
 pub(super) struct AllSeries {
     pub(super) clients: BTreeMap<Uuid, ClientSeries>,
     count: usize,
     pub(super) bytes: usize,
     dropped: u64,
-    /// No client expires before: spares the walk.
+    /// No client expires before this time, so `expire` can skip its scan.
     next_expiry_ms: u64,
 }
 
@@ -57,13 +53,13 @@ pub(super) struct ClientSeries {
     software: (String, String),
     gauges: BTreeMap<Key, f64>,
     sums: BTreeMap<Key, f64>,
-    /// Its own, and those of its series.
+    /// The size of this entry, including its series.
     bytes: usize,
     expires_ms: u64,
 }
 
-/// The series of one client, to be added to.
-pub(super) struct OfClient<'a> {
+/// Records data points for one client.
+pub(super) struct SeriesWriter<'a> {
     all: &'a mut AllSeries,
     id: Uuid,
     client: &'a ClientIdentity,
@@ -71,7 +67,7 @@ pub(super) struct OfClient<'a> {
 }
 
 impl AllSeries {
-    /// Forgets the clients from which nothing came for long.
+    /// Removes the series of expired clients.
     pub(super) fn expire(&mut self, now_ms: u64) {
         if now_ms < self.next_expiry_ms {
             return;
@@ -91,13 +87,13 @@ impl AllSeries {
         self.next_expiry_ms = next_expiry_ms;
     }
 
-    /// Those of a client, which stay until then.
-    pub(super) fn of_client<'a>(&'a mut self, id: Uuid, client: &'a ClientIdentity, expires_ms: u64) -> OfClient<'a> {
+    /// Returns a writer for a client's series, and extends their expiry to `expires_ms`.
+    pub(super) fn writer<'a>(&'a mut self, id: Uuid, client: &'a ClientIdentity, expires_ms: u64) -> SeriesWriter<'a> {
         if let Some(known) = self.clients.get_mut(&id) {
             known.expires_ms = expires_ms;
             self.next_expiry_ms = self.next_expiry_ms.min(expires_ms);
         }
-        OfClient {
+        SeriesWriter {
             all: self,
             id,
             client,
@@ -105,7 +101,6 @@ impl AllSeries {
         }
     }
 
-    /// Writes all that is there.
     pub(super) fn collect(&self, instances: usize, out: &mut TextWriter) {
         let help = "Client instances tracked for client telemetry";
         out.gauge("weir_client_instances", help, instances);
@@ -129,9 +124,9 @@ impl AllSeries {
     }
 }
 
-impl OfClient<'_> {
-    /// Takes a number; whether there was room.
-    pub(super) fn take(&mut self, point: Point<'_, '_>) -> bool {
+impl SeriesWriter<'_> {
+    /// Records a data point. Returns `false` if a limit prevents that.
+    pub(super) fn record(&mut self, point: Point<'_, '_>) -> bool {
         let key = key_of(&point);
         let known = self.all.clients.get_mut(&self.id);
         if let Some(value) = known.and_then(|client| client.values_of(point.kind).get_mut(&key)) {
@@ -146,16 +141,16 @@ impl OfClient<'_> {
         is_added
     }
 
-    /// Adds a series, and the client with its first; whether there was room.
+    /// Adds a series, and its client if that is new. Returns `false` at a limit.
     fn add(&mut self, kind: NumberKind, key: Key, value: f64) -> bool {
         let all = &mut *self.all;
         let attributes = key.1.iter().map(|(name, value)| name.len() + value.len());
-        let of_series = SERIES_BYTES + key.0.len() + attributes.sum::<usize>();
+        let series_bytes = SERIES_BYTES + key.0.len() + attributes.sum::<usize>();
         let known = all.clients.get(&self.id);
-        let of_client = known.map_or(0, |client| client.gauges.len() + client.sums.len());
+        let count = known.map_or(0, |client| client.gauges.len() + client.sums.len());
         let new = known.is_none().then(|| ClientSeries::new(self.client, self.expires_ms));
-        let bytes = of_series + new.as_ref().map_or(0, |client| client.bytes);
-        if of_client >= MAX_SERIES_OF_CLIENT || all.count >= MAX_SERIES || all.bytes + bytes > MAX_BYTES {
+        let bytes = series_bytes + new.as_ref().map_or(0, |client| client.bytes);
+        if count >= MAX_SERIES_PER_CLIENT || all.count >= MAX_SERIES || all.bytes + bytes > MAX_BYTES {
             return false;
         }
         if let Some(new) = new {
@@ -164,7 +159,7 @@ impl OfClient<'_> {
         }
         if let Some(client) = all.clients.get_mut(&self.id) {
             client.values_of(kind).insert(key, value);
-            client.bytes += of_series;
+            client.bytes += series_bytes;
         }
         all.bytes += bytes;
         all.count += 1;
@@ -173,13 +168,12 @@ impl OfClient<'_> {
 }
 
 impl ClientSeries {
-    /// A client without series.
     fn new(client: &ClientIdentity, expires_ms: u64) -> Self {
         let (name, version) = match &client.software {
-            Some((name, version)) => (cut(name), cut(version)),
+            Some((name, version)) => (truncate(name), truncate(version)),
             None => ("", ""),
         };
-        let client_id = cut(&client.client_id);
+        let client_id = truncate(&client.client_id);
         ClientSeries {
             client_id: client_id.to_owned(),
             software: (name.to_owned(), version.to_owned()),
@@ -204,7 +198,7 @@ impl ClientSeries {
         let id = topic_id::encode(id);
         for ((metric, attributes), value) in values {
             let own = [metric, &id, &self.client_id, &self.software.0, &self.software.1];
-            let own = OWN_LABELS.into_iter().zip(own.map(String::as_str));
+            let own = FIXED_LABELS.into_iter().zip(own.map(String::as_str));
             let attributes = attributes.iter().map(|(name, value)| (name.as_str(), value.as_str()));
             let labels: Vec<(&str, &str)> = own.chain(attributes).collect();
             out.sample(&labels, value);
@@ -216,25 +210,27 @@ fn key_of(point: &Point<'_, '_>) -> Key {
     let mut attributes = BTreeMap::new();
     let seen = point.for_each_attribute(&mut |name, value| {
         if attributes.len() < MAX_ATTRIBUTES {
-            attributes.insert(label(name), cut(&value.to_string()).to_owned());
+            attributes.insert(label(name), truncate(&value.to_string()).to_owned());
         }
     });
     debug_assert!(seen.is_ok(), "a point is handed out once its attributes were read");
-    (cut(point.name).to_owned(), attributes.into_iter().collect())
+    (truncate(point.name).to_owned(), attributes.into_iter().collect())
 }
 
-/// The name of an attribute, as a label that Prometheus takes and that none of our own is.
+/// Converts an attribute name to a valid Prometheus label that does not collide with [`FIXED_LABELS`].
 fn label(name: &str) -> String {
     let is_good = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let name: String = cut(name).chars().map(|c| if is_good(c) { c } else { '_' }).collect();
-    let is_taken = OWN_LABELS.contains(&name.as_str()) || name.starts_with("__");
+    let name: String = truncate(name)
+        .chars()
+        .map(|c| if is_good(c) { c } else { '_' })
+        .collect();
+    let is_taken = FIXED_LABELS.contains(&name.as_str()) || name.starts_with("__");
     match name.starts_with(|c: char| c.is_ascii_digit()) || name.is_empty() || is_taken {
         true => format!("attribute_{name}"),
         false => name,
     }
 }
 
-/// As much of a text as is kept.
-pub(super) fn cut(text: &str) -> &str {
-    &text[..text.floor_char_boundary(MAX_TEXT)]
+pub(super) fn truncate(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MAX_TEXT_BYTES)]
 }

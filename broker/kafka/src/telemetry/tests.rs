@@ -10,7 +10,7 @@ use weir_metrics::{Collector, Limit, LimitCounters, TextWriter};
 use weir_network::connection::ConnectionInfo;
 
 use super::otlp::{AttributeValue, MAX_RESOURCE_ATTRIBUTES, MalformedMetrics, NumberKind, for_each_point};
-use super::series::{MAX_BYTES, MAX_SERIES, MAX_SERIES_OF_CLIENT};
+use super::series::{MAX_BYTES, MAX_SERIES, MAX_SERIES_PER_CLIENT};
 use super::{ClientIdentity, ClientTelemetry, MAX_INSTANCES, Push};
 
 fn varint(mut value: u64) -> Vec<u8> {
@@ -81,7 +81,7 @@ fn connection() -> Arc<ConnectionInfo> {
     })
 }
 
-/// Subscriptions as the metadata has them.
+/// An image with these subscription settings.
 fn image(subscriptions: &[(&str, &str, &str)]) -> Image {
     let records: Vec<_> = subscriptions
         .iter()
@@ -115,7 +115,7 @@ impl Rig {
         }
     }
 
-    fn ask(&self, id: u128, now_ms: u64) -> Result<super::MetricsSubscription, ResponseError> {
+    fn subscribe(&self, id: u128, now_ms: u64) -> Result<super::MetricsSubscription, ResponseError> {
         let new_id = || Uuid::from_u128(77);
         self.telemetry
             .subscription(Uuid::from_u128(id), &client(), &self.connection, new_id, now_ms)
@@ -151,7 +151,7 @@ const UNSUPPORTED: i16 = 76;
 const TOO_LARGE: i16 = 118;
 
 #[test]
-fn a_client_is_asked_for_what_all_its_subscriptions_want() {
+fn client_gets_the_union_of_matching_subscriptions() {
     let rig = Rig::new(&[
         ("all", "metrics", "org.b,org.a"),
         ("java", "metrics", "org.c"),
@@ -164,29 +164,29 @@ fn a_client_is_asked_for_what_all_its_subscriptions_want() {
         ("other", "metrics", "org.d"),
         ("other", "match", "client_id=producer"),
     ]);
-    let asked = rig.ask(0, 0).unwrap();
+    let asked = rig.subscribe(0, 0).unwrap();
     assert_eq!((asked.instance_id, asked.interval_ms), (Uuid::from_u128(77), 1000));
     assert_eq!(asked.metrics, ["org.a", "org.b", "org.c"]);
     rig.telemetry
         .set_subscriptions(&image(&[("all", "metrics", "*"), ("one", "metrics", "org.a")]));
-    // What changed is told at once.
-    let changed = rig.ask(77, 1).unwrap();
+    // After a subscription change, the request is not throttled.
+    let changed = rig.subscribe(77, 1).unwrap();
     assert_eq!((changed.metrics, changed.interval_ms), (vec!["*".to_owned()], 300_000));
     assert_ne!(changed.subscription_id, asked.subscription_id);
-    assert_ne!(rig.ask(78, 1).unwrap().subscription_id, changed.subscription_id);
+    assert_ne!(rig.subscribe(78, 1).unwrap().subscription_id, changed.subscription_id);
     rig.telemetry.set_subscriptions(&image(&[]));
-    assert_eq!(rig.ask(77, 2).unwrap().metrics, Vec::<String>::new());
+    assert_eq!(rig.subscribe(77, 2).unwrap().metrics, Vec::<String>::new());
 }
 
 #[test]
-fn who_comes_before_the_interval_is_over_is_told_so() {
+fn throttles_requests_within_the_push_interval() {
     let rig = Rig::new(&[("all", "interval.ms", "1000")]);
-    let id = rig.ask(5, 0).unwrap().subscription_id;
-    assert_eq!(rig.ask(5, 999), Err(ResponseError::ThrottlingQuotaExceeded));
+    let id = rig.subscribe(5, 0).unwrap().subscription_id;
+    assert_eq!(rig.subscribe(5, 999), Err(ResponseError::ThrottlingQuotaExceeded));
     assert_eq!(rig.push(&push(5, id, b""), 1), 0);
     assert_eq!(rig.push(&push(5, id, b""), 1_000), THROTTLED);
     assert_eq!(rig.push(&push(5, id, b""), 1_001), 0);
-    assert_eq!(rig.ask(5, 2_000), Err(ResponseError::ThrottlingQuotaExceeded));
+    assert_eq!(rig.subscribe(5, 2_000), Err(ResponseError::ThrottlingQuotaExceeded));
     let last = Push {
         terminating: true,
         ..push(5, id, b"")
@@ -196,61 +196,61 @@ fn who_comes_before_the_interval_is_over_is_told_so() {
 }
 
 #[test]
-fn pushes_are_checked_as_kafka_checks_them() {
+fn push_validation_matches_kafka() {
     let rig = Rig::new(&[]);
     assert_eq!(rig.push(&push(0, 0, b""), 0), INVALID);
     assert_eq!(rig.push(&push(1, 0, b""), 0), INVALID);
-    let id = rig.ask(5, 0).unwrap().subscription_id;
+    let id = rig.subscribe(5, 0).unwrap().subscription_id;
     assert_eq!(rig.push(&push(5, id ^ 1, b""), 0), UNKNOWN_SUBSCRIPTION);
-    // The error is mended by asking, the interval is not.
-    rig.ask(5, 1).unwrap();
-    assert_eq!(rig.ask(5, 2), Err(ResponseError::ThrottlingQuotaExceeded));
+    // This error allows one early subscription request, but does not reset the interval.
+    rig.subscribe(5, 1).unwrap();
+    assert_eq!(rig.subscribe(5, 2), Err(ResponseError::ThrottlingQuotaExceeded));
     assert_eq!(rig.push(&push(5, id, b""), 2), THROTTLED);
     for (compression_type, expected) in [(-1, UNSUPPORTED), (5, UNSUPPORTED), (4, 0)] {
         let client = (10 + compression_type) as u128;
-        let subscription_id = rig.ask(client, 0).unwrap().subscription_id;
+        let subscription_id = rig.subscribe(client, 0).unwrap().subscription_id;
         let push = Push {
             compression_type,
             ..push(client, subscription_id, b"")
         };
         assert_eq!(rig.push(&push, 0), expected, "{compression_type}");
     }
-    let id = rig.ask(6, 0).unwrap().subscription_id;
+    let id = rig.subscribe(6, 0).unwrap().subscription_id;
     assert_eq!(rig.push(&push(6, id, &[0; 101]), 0), TOO_LARGE);
 }
 
 #[test]
-fn a_client_is_forgotten_with_its_connection_or_after_three_intervals() {
+fn client_expires_on_disconnect_or_after_three_intervals() {
     let mut rig = Rig::new(&[("all", "interval.ms", "100000")]);
-    rig.ask(5, 0).unwrap();
+    rig.subscribe(5, 0).unwrap();
     assert!(rig.text().contains("weir_client_instances 1"));
     rig.connection = connection();
     assert!(rig.text().contains("weir_client_instances 0"));
-    rig.ask(5, 1).unwrap();
-    assert!(rig.ask(5, 2).is_err());
-    rig.ask(6, 300_001).unwrap();
+    rig.subscribe(5, 1).unwrap();
+    assert!(rig.subscribe(5, 2).is_err());
+    rig.subscribe(6, 300_001).unwrap();
     assert!(rig.text().contains("weir_client_instances 2"), "{}", rig.text());
-    rig.ask(6, 300_002).unwrap_err();
+    rig.subscribe(6, 300_002).unwrap_err();
     assert!(rig.text().contains("weir_client_instances 1"));
 }
 
 #[test]
-fn more_clients_than_are_remembered() {
+fn evicts_oldest_clients_at_the_instance_limit() {
     let rig = Rig::new(&[]);
     for id in 0..MAX_INSTANCES as u128 + 10 {
-        rig.ask(id + 2, id as u64).unwrap();
+        rig.subscribe(id + 2, id as u64).unwrap();
     }
     assert_eq!(rig.telemetry.state.lock().instances.len(), MAX_INSTANCES);
     assert_eq!(rig.telemetry.state.lock().expiries.len(), MAX_INSTANCES);
-    // The first were forgotten, and may ask at once.
-    rig.ask(2, 20_000).unwrap();
-    rig.ask(100, 20_000).unwrap_err();
+    // The oldest clients were evicted, so they are not throttled.
+    rig.subscribe(2, 20_000).unwrap();
+    rig.subscribe(100, 20_000).unwrap_err();
 }
 
 #[test]
-fn what_is_pushed_becomes_series() {
+fn exports_pushed_metrics_as_series() {
     let rig = Rig::new(&[]);
-    rig.ask(5, 0).unwrap();
+    rig.subscribe(5, 0).unwrap();
     let metrics = [
         gauge("org.queue", 1.5),
         sum("org.sent", 7, 1, 1),
@@ -280,25 +280,25 @@ fn what_is_pushed_becomes_series() {
     ] {
         assert!(text.lines().any(|found| found == line), "{line}\n{text}");
     }
-    // They go some time after the last push.
+    // A client's series expire after its last push.
     rig.telemetry.take(&push(6, 0, &data), &client(), 900_000).unwrap();
     assert!(!rig.text().contains("AAAAAAAAAAAAAAAAAAAABQ"));
     assert!(rig.text().contains("weir_client_metric_series 4"));
 }
 
 #[test]
-fn one_client_cannot_make_series_without_end() {
+fn limits_series_per_client() {
     let rig = Rig::new(&[]);
-    let metrics: Vec<_> = (0..MAX_SERIES_OF_CLIENT + 5)
+    let metrics: Vec<_> = (0..MAX_SERIES_PER_CLIENT + 5)
         .map(|number| gauge(&format!("m{number}"), 1.0))
         .collect();
     let data = metrics_data(&metrics);
     rig.telemetry.take(&push(5, 0, &data), &client(), 0).unwrap();
     assert_eq!(rig.limits.get(Limit::ClientMetrics), 1);
     let text = rig.text();
-    assert!(text.contains(&format!("weir_client_metric_series {MAX_SERIES_OF_CLIENT}")));
+    assert!(text.contains(&format!("weir_client_metric_series {MAX_SERIES_PER_CLIENT}")));
     assert!(text.contains("weir_client_metrics_dropped_total 5"));
-    // What is there goes on.
+    // Existing series are still updated.
     rig.telemetry
         .take(&push(5, 0, &metrics_data(&[gauge("m3", 8.0)])), &client(), 0)
         .unwrap();
@@ -306,13 +306,13 @@ fn one_client_cannot_make_series_without_end() {
 }
 
 #[test]
-fn clients_are_remembered_within_the_bounds() {
+fn series_stay_within_count_and_byte_limits() {
     let rig = Rig::new(&[]);
     let long = ClientIdentity {
         client_id: "c".repeat(1_000),
         ..client()
     };
-    // No numbers, no client.
+    // A push without data points stores nothing.
     rig.telemetry.take(&push(5, 0, &metrics_data(&[])), &long, 0).unwrap();
     assert!(rig.telemetry.series.lock().clients.is_empty());
     let data = metrics_data(&[gauge("m", 1.0)]);
@@ -331,7 +331,7 @@ fn clients_are_remembered_within_the_bounds() {
 }
 
 #[test]
-fn a_large_resource_is_read_once_for_all_its_numbers() {
+fn large_resource_is_parsed_once_for_all_points() {
     let attributes: Vec<u8> = (0..20_000).flat_map(|_| attribute(1, "k", text("v"))).collect();
     let points: Vec<u8> = (0..20_000).flat_map(|_| bytes(1, &fixed(4, 0))).collect();
     let metric = bytes(2, &[bytes(1, b"m"), bytes(5, &points)].concat());
@@ -347,19 +347,19 @@ fn a_large_resource_is_read_once_for_all_its_numbers() {
 }
 
 #[test]
-fn subscriptions_that_stay_as_they_are_change_nothing_for_clients() {
+fn unchanged_subscriptions_keep_client_state() {
     let subscriptions = [("all", "interval.ms", "1000"), ("all", "metrics", "org.a")];
     let rig = Rig::new(&subscriptions);
-    rig.ask(5, 0).unwrap();
+    rig.subscribe(5, 0).unwrap();
     rig.telemetry.set_subscriptions(&image(&subscriptions));
-    assert_eq!(rig.ask(5, 1), Err(ResponseError::ThrottlingQuotaExceeded));
+    assert_eq!(rig.subscribe(5, 1), Err(ResponseError::ThrottlingQuotaExceeded));
     rig.telemetry
         .set_subscriptions(&image(&[("all", "interval.ms", "1000"), ("all", "metrics", "org.b")]));
-    assert_eq!(rig.ask(5, 1).unwrap().metrics, ["org.b"]);
+    assert_eq!(rig.subscribe(5, 1).unwrap().metrics, ["org.b"]);
 }
 
 #[test]
-fn labels_are_what_prometheus_takes() {
+fn sanitizes_prometheus_labels() {
     let rig = Rig::new(&[]);
     let long = "x".repeat(1_000);
     let names = ["client_id", "a.b", "9", "", "__name__", "é"];
@@ -391,7 +391,7 @@ fn labels_are_what_prometheus_takes() {
 }
 
 #[test]
-fn what_is_no_metrics_changes_nothing() {
+fn malformed_push_stores_nothing() {
     let rig = Rig::new(&[]);
     let good = metrics_data(&[gauge("org.queue", 1.0)]);
     let bad = [good.clone(), vec![0x0a, 0x7f]].concat();
@@ -410,7 +410,7 @@ fn what_is_no_metrics_changes_nothing() {
 }
 
 #[test]
-fn values_of_attributes() {
+fn decodes_attribute_value_types() {
     let values = [
         text("t"),
         integer(2, 1),
@@ -442,7 +442,7 @@ fn values_of_attributes() {
 
 proptest! {
     #[test]
-    fn bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         _ = for_each_point(&bytes, &mut |point| _ = point.for_each_attribute(&mut |_, _| {}));
     }
 

@@ -1,4 +1,5 @@
-//! The first users: `weir.admin.user` and `weir.initial.users`, created by a start that finds no users. Later starts need no password, and change none.
+//! Creates the initial users (`weir.admin.user`, `weir.initial.users`) at startup if the cluster has none. Later
+//! startups neither need nor change passwords.
 
 use std::env;
 use std::sync::Arc;
@@ -16,12 +17,12 @@ use crate::controller::decide::ApiError;
 
 const LOG_TARGET: &str = "broker::users::first";
 
-const VARIABLE: &str = "WEIR_ADMIN_PASSWORD";
-/// So long a start waits for the user; then it serves, and goes on asking.
-const AWAITED: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_millis(200);
+const PASSWORD_ENV_VAR: &str = "WEIR_ADMIN_PASSWORD";
+/// How long startup waits for the users. After that, creation is retried in the background.
+const STARTUP_WAIT: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Why the first user cannot be made.
+/// The initial user could not be created.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot create the user {user}: {problem}")]
 pub struct FirstUserError {
@@ -44,38 +45,39 @@ pub async fn make(context: &Arc<Context>) -> Result<(), FirstUserError> {
         }
         return Ok(());
     }
-    let made = async {
-        let users = users_of(&config)?;
-        let obstacle = obstacle(context, users.len());
-        let making = tokio::spawn(insist(context.clone(), users));
+    let result = async {
+        let users = initial_users(&config)?;
+        let obstacle = creation_blocker(context, users.len());
+        let task = tokio::spawn(create_with_retries(context.clone(), users));
         if let Some(obstacle) = obstacle {
             tracing::warn!(target: LOG_TARGET, "cannot create the first user {user} yet: {obstacle}");
             return Ok(());
         }
-        match timeout(AWAITED, making).await {
+        match timeout(STARTUP_WAIT, task).await {
             Ok(Ok(Err(refused))) => Err(refused.to_string()),
             _ => Ok(()),
         }
     };
-    made.await.map_err(|problem| FirstUserError {
+    result.await.map_err(|problem| FirstUserError {
         user: user.to_owned(),
         problem,
     })
 }
 
 /// Names and passwords, the admin user first.
-fn users_of(config: &UsersConfig) -> Result<Vec<(String, Zeroizing<String>)>, String> {
+fn initial_users(config: &UsersConfig) -> Result<Vec<(String, Zeroizing<String>)>, String> {
     let mut users = Vec::new();
     if let Some(admin) = &config.admin {
-        users.push((admin.clone(), password_of(config)?));
+        users.push((admin.clone(), admin_password(config)?));
     }
     let others = (config.initial.iter()).filter(|(name, _)| config.admin.as_deref() != Some(name));
     users.extend(others.map(|(name, password)| (name.to_owned(), Zeroizing::new(password.to_owned()))));
     Ok(users)
 }
 
-/// Why so many users cannot be created yet. Below level 2 the controller may be of a release that would create only the first.
-fn obstacle(context: &Context, users: usize) -> Option<&'static str> {
+/// Why this many users cannot be created yet. Below `weir.version` 2, the controller may run a release that would
+/// create only the first.
+fn creation_blocker(context: &Context, users: usize) -> Option<&'static str> {
     let image = context.node.image();
     if !knows_security(&image) {
         return Some(NOT_UPGRADED);
@@ -83,12 +85,12 @@ fn obstacle(context: &Context, users: usize) -> Option<&'static str> {
     (users > 1 && context.cluster.is_some() && !has_level_2(&image)).then_some(NEEDS_LEVEL_2)
 }
 
-/// Retries until this node has a user, or the controller refuses for good.
-async fn insist(context: Arc<Context>, users: Vec<(String, Zeroizing<String>)>) -> Result<(), ApiError> {
+/// Retries until this node sees a user, or the controller rejects the credentials.
+async fn create_with_retries(context: Arc<Context>, users: Vec<(String, Zeroizing<String>)>) -> Result<(), ApiError> {
     let users: Vec<(&str, &str)> = users.iter().map(|it| (it.0.as_str(), it.1.as_str())).collect();
     let (user, mut is_granted) = (users[0].0, false);
     while !has_users(&context) {
-        if !is_granted && obstacle(&context, users.len()).is_none() {
+        if !is_granted && creation_blocker(&context, users.len()).is_none() {
             match context.add_first_users(&users).await {
                 Ok(()) => is_granted = true,
                 Err(error) if error.error == ResponseError::UnacceptableCredential => return Err(error),
@@ -100,7 +102,7 @@ async fn insist(context: Arc<Context>, users: Vec<(String, Zeroizing<String>)>) 
             }
         }
         if !has_users(&context) {
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
     }
     for (user, _) in users.into_iter().filter(|(user, _)| exists(&context, user)) {
@@ -117,14 +119,14 @@ fn exists(context: &Context, user: &str) -> bool {
     context.node.image().credentials().of_user(user).next().is_some()
 }
 
-fn password_of(config: &UsersConfig) -> Result<Zeroizing<String>, String> {
+fn admin_password(config: &UsersConfig) -> Result<Zeroizing<String>, String> {
     if let Some(path) = &config.admin_password_file {
         return password::of_file(path).map_err(|error| format!("{} {error}", path.display()));
     }
-    match env::var_os(VARIABLE).filter(|it| !it.is_empty()) {
-        Some(text) => password::read(text.as_encoded_bytes()).map_err(|error| format!("{VARIABLE} {error}")),
+    match env::var_os(PASSWORD_ENV_VAR).filter(|it| !it.is_empty()) {
+        Some(text) => password::read(text.as_encoded_bytes()).map_err(|error| format!("{PASSWORD_ENV_VAR} {error}")),
         None => Err(format!(
-            "provide its password with --admin-password-file or the environment variable {VARIABLE}"
+            "provide its password with --admin-password-file or the environment variable {PASSWORD_ENV_VAR}"
         )),
     }
 }

@@ -1,6 +1,6 @@
-//! The users and delegation tokens that the cluster keeps, as logins see them.
+//! Provides the cluster's users and delegation tokens to SASL authentication.
 //!
-//! Invariant: a login is judged by the metadata as this node has it at that moment; no copy is kept that could be older.
+//! Invariant: every authentication reads this node's current metadata image. There is no cache that could be stale.
 
 pub mod first;
 
@@ -18,15 +18,15 @@ use crate::controller::decide;
 
 const LOG_TARGET: &str = "broker::users";
 
-/// What the listeners of a node check logins against.
+/// The credential store for a node's listeners.
 pub fn credentials(node: &Arc<Node>, config: &BrokerConfig) -> Arc<dyn Credentials> {
-    Arc::new(Stored {
+    Arc::new(MetadataCredentials {
         node: node.clone(),
         tokens: config.users.tokens.clone(),
     })
 }
 
-/// Has the controller remove delegation tokens whose time is over; any other node does nothing. No login depends on it.
+/// On the controller, removes expired delegation tokens. This is only cleanup: authentication checks the expiry itself.
 pub fn remove_expired_tokens(node: &Node) {
     if node.is_controller()
         && !node.image().delegation_tokens().is_empty()
@@ -37,12 +37,12 @@ pub fn remove_expired_tokens(node: &Node) {
     }
 }
 
-struct Stored {
+struct MetadataCredentials {
     node: Arc<Node>,
     tokens: Option<TokenConfig>,
 }
 
-impl Credentials for Stored {
+impl Credentials for MetadataCredentials {
     fn scram(&self, user: &str, hash: Hash) -> Option<Credential> {
         let image = self.node.image();
         let record = image.credentials().get(user, hash.id())?;
@@ -70,7 +70,7 @@ impl Credentials for Stored {
         })
     }
 
-    /// The cluster's id is random, and a listener with SASL tells it only to who has logged in.
+    /// The cluster id is random, and a SASL listener reveals it only to authenticated clients.
     fn decoy_seed(&self) -> Vec<u8> {
         self.node.meta().cluster_id.clone().into_bytes()
     }

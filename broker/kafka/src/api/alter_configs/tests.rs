@@ -35,7 +35,7 @@ fn topic_overrides(node: &TestNode) -> Vec<(String, String)> {
 }
 
 #[tokio::test]
-async fn a_resource_has_what_it_is_given_and_nothing_else() {
+async fn replaces_all_overrides_of_a_resource() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[("retention.ms", "5000"), ("flush.ms", "7")])
         .await;
@@ -50,7 +50,7 @@ async fn a_resource_has_what_it_is_given_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn what_is_wrong_is_named_as_kafka_names_it() {
+async fn invalid_requests_get_kafka_error_codes() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let request = ResponseError::InvalidRequest.code();

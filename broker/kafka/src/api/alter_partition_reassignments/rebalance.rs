@@ -18,36 +18,36 @@ use weir_network::connection::{Outcome, Request};
 use weir_network::peers::Cluster;
 
 use crate::api::metadata_change::{DEFAULT_TIMEOUT, propose, timeout_of};
-use crate::api::{Context, answer};
+use crate::api::{Context, reply};
 use crate::controller::decide::ApiError;
 
 pub(in crate::api) fn query(context: &Arc<Context>, request: Request, tagged: &[u8]) -> Outcome {
     let (context, query) = (context.clone(), decode::<Query>(tagged));
     Outcome::later(async move {
-        let (error_code, message, fields) = parts(report(context, query).await);
+        let (error_code, message, fields) = response_fields(report(context, query).await);
         let response = ListPartitionReassignmentsResponse::default()
             .with_error_code(error_code)
             .with_error_message(message)
             .with_unknown_tagged_fields(fields);
-        answer(&request, &response, error_code != 0)
+        reply(&request, &response, error_code != 0)
     })
 }
 
 pub(super) fn command(context: &Arc<Context>, request: Request, body: AlterPartitionReassignmentsRequest) -> Outcome {
     let context = context.clone();
     Outcome::later(async move {
-        let (error_code, message, fields) = parts(run(&context, &request, &body).await);
+        let (error_code, message, fields) = response_fields(run_command(&context, &request, &body).await);
         let response = AlterPartitionReassignmentsResponse::default()
             .with_error_code(error_code)
             .with_error_message(message)
             .with_unknown_tagged_fields(fields);
-        answer(&request, &response, error_code != 0)
+        reply(&request, &response, error_code != 0)
     })
 }
 
 async fn report(context: Arc<Context>, query: Option<Query>) -> Result<Report, ApiError> {
     let query = query.ok_or_else(|| invalid("The rebalance query is malformed."))?;
-    let cluster = as_controller(&context)?.clone();
+    let cluster = require_controller(&context)?.clone();
     let build = move || {
         let node = &context.node;
         let preview = (query != Query::Status).then(|| cluster.preview_rebalance(node, query == Query::Plan));
@@ -57,7 +57,7 @@ async fn report(context: Arc<Context>, query: Option<Query>) -> Result<Report, A
     built.map_err(|error| ApiError::new(ResponseError::UnknownServerError, error.to_string()))
 }
 
-async fn run(
+async fn run_command(
     context: &Context,
     request: &Request,
     body: &AlterPartitionReassignmentsRequest,
@@ -67,16 +67,16 @@ async fn run(
     let command = command
         .filter(|_| body.topics.is_empty())
         .ok_or_else(|| invalid("The rebalance command is malformed, or names topics."))?;
-    let cluster = as_controller(context)?;
+    let cluster = require_controller(context)?;
     let change = propose(context, request, |decide| carry_out(decide.image, &command));
     let timeout = timeout_of(body.timeout_ms).min(DEFAULT_TIMEOUT);
-    let (decided, committed) = change.settled(&context.node, timeout).await;
+    let (decided, committed) = change.applied(&context.node, timeout).await;
     committed?;
     decided?;
     Ok(Report::new(&context.node.image(), &cluster.rebalance_settings(), None))
 }
 
-fn as_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
+fn require_controller(context: &Context) -> Result<&Arc<Cluster>, ApiError> {
     match &context.cluster {
         None => Err(invalid(
             "This broker is not part of a cluster, so there is nothing to rebalance.",
@@ -95,7 +95,7 @@ fn invalid(message: &'static str) -> ApiError {
 }
 
 /// A response's error code, message and tagged fields.
-fn parts(result: Result<Report, ApiError>) -> (i16, Option<StrBytes>, BTreeMap<i32, Bytes>) {
+fn response_fields(result: Result<Report, ApiError>) -> (i16, Option<StrBytes>, BTreeMap<i32, Bytes>) {
     match result {
         Ok(report) => (0, None, BTreeMap::from([(REBALANCE_TAG, encode(&report).into())])),
         Err(error) => (error.code(), error.text(), BTreeMap::new()),

@@ -4,7 +4,7 @@ use super::*;
 use crate::api::test_node::{TestNode, name, text};
 
 #[tokio::test]
-async fn a_replica_is_where_it_lies_and_nowhere_else() {
+async fn single_dir_broker_accepts_only_its_own_dir() {
     let node = TestNode::start(&[]);
     node.create_topic("a", 2, &[]).await;
     let dir = |path: &str, topic: &str, partitions: &[i32]| {
@@ -22,13 +22,13 @@ async fn a_replica_is_where_it_lies_and_nowhere_else() {
     ];
     for version in 1..=2 {
         let request = AlterReplicaLogDirsRequest::default().with_dirs(dirs.clone());
-        let answer = node.call(version, &request).await;
-        let told = answer.results.iter().flat_map(|topic| {
+        let response = node.call(version, &request).await;
+        let codes = response.results.iter().flat_map(|topic| {
             let partitions = topic.partitions.iter();
             partitions.map(|it| (topic.topic_name.as_str(), it.partition_index, it.error_code))
         });
         assert_eq!(
-            told.collect::<Vec<_>>(),
+            codes.collect::<Vec<_>>(),
             [("a", 0, 57), ("a", 1, 0), ("a", 7, 3), ("none", 0, 3)]
         );
     }

@@ -13,10 +13,10 @@ use weir_wire::{Part, RequestHeader};
 use super::is_software_name;
 use crate::api::test_node::{TestNode, text};
 
-/// Starting a node takes longer than asking it.
+/// Shared, because starting a node is much slower than a request.
 static NODE: LazyLock<TestNode> = LazyLock::new(|| TestNode::start(&[]));
 
-fn ask(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
+fn send(version: i16, body: &[u8]) -> (Bytes, Arc<ConnectionInfo>) {
     let mut frame = BytesMut::new();
     frame.put_slice(&[0, 18]);
     frame.put_i16(version);
@@ -72,9 +72,9 @@ fn body(version: i16, name: &str, software_version: &str) -> BytesMut {
 }
 
 #[test]
-fn lists_what_is_served_at_every_version() {
+fn lists_apis_and_features_at_every_version() {
     for version in 0..=4 {
-        let (mut bytes, connection) = ask(version, &body(version, "apache-kafka-java", "4.3.0"));
+        let (mut bytes, connection) = send(version, &body(version, "apache-kafka-java", "4.3.0"));
         let response = ApiVersionsResponse::decode(&mut bytes, version).unwrap();
         assert_eq!(response.error_code, 0);
         assert!(
@@ -109,9 +109,9 @@ fn lists_what_is_served_at_every_version() {
 }
 
 #[tokio::test]
-async fn metrics_are_spoken_of_while_somebody_wants_them() {
+async fn advertises_telemetry_apis_only_with_a_subscription() {
     let node = TestNode::start(&[]);
-    let told = async || {
+    let advertised = async || {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(text("client"))
             .with_client_software_version(text("1"));
@@ -131,17 +131,17 @@ async fn metrics_are_spoken_of_while_somebody_wants_them() {
         let request = IncrementalAlterConfigsRequest::default().with_resources(vec![resource]);
         assert_eq!(node.call(1, &request).await.responses[0].error_code, 0);
     };
-    assert_eq!(told().await, 0);
+    assert_eq!(advertised().await, 0);
     subscribe(Some("*")).await;
-    assert_eq!(told().await, 2);
-    // One that wants nothing is as none.
+    assert_eq!(advertised().await, 2);
+    // A subscription without metrics does not count.
     subscribe(Some("")).await;
-    assert_eq!(told().await, 0);
+    assert_eq!(advertised().await, 0);
     subscribe(Some("org.apache.kafka.producer.")).await;
-    assert_eq!(told().await, 2);
+    assert_eq!(advertised().await, 2);
     subscribe(None).await;
-    assert_eq!(told().await, 0);
-    // Who was told of them before may go on.
+    assert_eq!(advertised().await, 0);
+    // The APIs are still served, for clients that saw them earlier.
     assert_eq!(
         node.call(0, &GetTelemetrySubscriptionsRequest::default())
             .await
@@ -151,15 +151,15 @@ async fn metrics_are_spoken_of_while_somebody_wants_them() {
 }
 
 #[test]
-fn unknown_versions_are_answered_in_version_0() {
+fn unsupported_version_gets_v0_error_response() {
     for version in [6, 99, i16::MAX, -1] {
-        let (bytes, _) = ask(version, b"anything");
+        let (bytes, _) = send(version, b"anything");
         assert_eq!(&bytes[..], [0, 35, 0, 0, 0, 1, 0, 18, 0, 0, 0, 5]);
     }
 }
 
 #[test]
-fn a_client_that_intends_another_broker_is_told_to_bootstrap_again() {
+fn wrong_cluster_or_node_id_gets_rebootstrap_required() {
     let error = |cluster_id: Option<&str>, node_id: i32| {
         let mut out = weir_wire::Writer::new(BytesMut::new(), true);
         out.string("client");
@@ -167,7 +167,7 @@ fn a_client_that_intends_another_broker_is_told_to_bootstrap_again() {
         out.nullable_string(cluster_id);
         out.i32(node_id);
         out.no_tagged_fields();
-        ApiVersionsResponse::decode(&mut ask(5, &out.bytes).0, 4)
+        ApiVersionsResponse::decode(&mut send(5, &out.bytes).0, 4)
             .unwrap()
             .error_code
     };
@@ -178,9 +178,9 @@ fn a_client_that_intends_another_broker_is_told_to_bootstrap_again() {
 }
 
 #[test]
-fn malformed_software_names_are_refused() {
+fn rejects_malformed_software_names() {
     for (name, version) in [("", "1"), ("a", ""), ("-a", "1"), ("a.", "1"), ("a b", "1"), ("ä", "1")] {
-        let (mut bytes, connection) = ask(4, &body(4, name, version));
+        let (mut bytes, connection) = send(4, &body(4, name, version));
         assert_eq!(
             ApiVersionsResponse::decode(&mut bytes, 4).unwrap().error_code,
             42,

@@ -1,4 +1,4 @@
-//! Who comes by a listener is told the addresses that brokers have there, by every API that names one.
+//! Every API that returns broker addresses uses those of the client's listener.
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::{
@@ -8,30 +8,30 @@ use kafka_protocol::messages::{
 
 use crate::api::test_node::{NODE_ID, TestNode, name, text};
 
-const TWO: [(&str, &str); 2] = [
+const TWO_LISTENERS: [(&str, &str); 2] = [
     ("listeners", "INSIDE://:0,OUTSIDE://:0"),
     ("listener.security.protocol.map", "INSIDE:PLAINTEXT,OUTSIDE:PLAINTEXT"),
 ];
 
 #[tokio::test]
-async fn each_listener_tells_its_own_address() {
-    let node = TestNode::start(&TWO);
+async fn each_listener_advertises_its_own_address() {
+    let node = TestNode::start(&TWO_LISTENERS);
     node.create_topic("t", 1, &[]).await;
     for (listener, port) in [("INSIDE", 9092), ("OUTSIDE", 9093)] {
         let only = (NODE_ID, "test".to_owned(), port);
         for version in 0..=13 {
             let metadata = node.call_by(listener, version, &MetadataRequest::default()).await;
             let brokers = metadata.brokers.iter();
-            let told: Vec<_> = brokers.map(|it| (it.node_id.0, it.host.to_string(), it.port)).collect();
-            assert_eq!(told, std::slice::from_ref(&only));
+            let actual: Vec<_> = brokers.map(|it| (it.node_id.0, it.host.to_string(), it.port)).collect();
+            assert_eq!(actual, std::slice::from_ref(&only));
         }
 
         let cluster = node.call_by(listener, 2, &DescribeClusterRequest::default()).await;
         let brokers = cluster.brokers.iter();
-        let told: Vec<_> = brokers
+        let actual: Vec<_> = brokers
             .map(|it| (it.broker_id.0, it.host.to_string(), it.port))
             .collect();
-        assert_eq!(told, std::slice::from_ref(&only));
+        assert_eq!(actual, std::slice::from_ref(&only));
 
         let one_key = FindCoordinatorRequest::default().with_key(text("g"));
         let found = node.call_by(listener, 3, &one_key).await;
@@ -48,14 +48,14 @@ async fn each_listener_tells_its_own_address() {
         let quorum = DescribeQuorumRequest::default().with_topics(vec![topic]);
         let quorum = node.call_by(listener, 2, &quorum).await;
         let voters = quorum.nodes[0].listeners.iter();
-        let told: Vec<_> = voters.map(|it| (it.name.to_string(), i32::from(it.port))).collect();
-        assert_eq!(told, [(listener.to_owned(), port)]);
+        let actual: Vec<_> = voters.map(|it| (it.name.to_string(), i32::from(it.port))).collect();
+        assert_eq!(actual, [(listener.to_owned(), port)]);
     }
 }
 
 #[tokio::test]
-async fn a_fetch_that_asks_for_another_leader_is_told_the_address_on_its_listener() {
-    let node = TestNode::start(&TWO);
+async fn fetch_leader_hint_uses_the_client_listener() {
+    let node = TestNode::start(&TWO_LISTENERS);
     node.create_topic("t", 1, &[]).await;
     let id = node.context.node.topics().load().by_name("t").unwrap().id;
     let partition = FetchPartition::default()
@@ -66,9 +66,9 @@ async fn a_fetch_that_asks_for_another_leader_is_told_the_address_on_its_listene
     for (listener, port) in [("INSIDE", 9092), ("OUTSIDE", 9093)] {
         let answer = node.call_by(listener, 17, &fetch).await;
         let endpoints = answer.node_endpoints.iter();
-        let told: Vec<_> = endpoints
+        let actual: Vec<_> = endpoints
             .map(|it| (it.node_id.0, it.host.to_string(), it.port))
             .collect();
-        assert_eq!(told, [(NODE_ID, "test".to_owned(), port)], "{answer:?}");
+        assert_eq!(actual, [(NODE_ID, "test".to_owned(), port)], "{answer:?}");
     }
 }

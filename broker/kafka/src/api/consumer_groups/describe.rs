@@ -11,18 +11,18 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_protocol;
 use crate::api::Context;
-use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
+use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, read_shard};
 use crate::api::group_response::encode;
 use crate::api::response_budget::encoded_len;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ConsumerGroupDescribeRequest = or_close!(request.decode());
-    let is_on = check_protocol(context).map_err(ResponseError::from);
+    let enabled = check_protocol(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
-        is_on
+        enabled
             .and_then(|()| authorizer.group(id))
-            .and_then(|()| look_at(context, id, |shard| shard.describe_consumer_group(id)))
+            .and_then(|()| read_shard(context, id, |shard| shard.describe_consumer_group(id)))
     };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         DescribedGroup::default()

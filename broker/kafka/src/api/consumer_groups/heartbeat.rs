@@ -1,7 +1,7 @@
 //! ConsumerGroupHeartbeat, versions 0 and 1.
 //!
-//! Where the group's regular expressions have to be matched against the topics, that is done afterwards, on a thread that may block.
-//! They match the topics that the member may describe whose heartbeat has begun that, as in Kafka.
+//! Subscription regexes are resolved after the heartbeat, on the blocking pool. As in Kafka, they match only topics
+//! that the sender of the triggering heartbeat may describe.
 //!
 //! A response that revokes partitions because the member has just changed its subscription is held for [`REVOCATION_HOLD`].
 
@@ -19,7 +19,7 @@ use weir_wire::ApiSpec;
 use super::check_protocol;
 use crate::api::Context;
 use crate::api::group_members::{Sender, heartbeat_response};
-use crate::api::group_response::{detached, encode, received, respond};
+use crate::api::group_response::{await_result, detached, encode, respond};
 
 /// librdkafka 2.12 stops sending heartbeats for good if the application unsubscribes after a revocation has arrived and before it has
 /// polled for it. An application that calls subscribe and unsubscribe in a row hits that window if the response to its first call
@@ -36,7 +36,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         CheckedHeartbeat::new(&body, sender.client(), &context.config.load().groups.consumer)
     };
     let answer = match check_protocol(context).and_then(check) {
-        Ok(checked) => ask(context, &request, &body, &checked),
+        Ok(checked) => call_coordinator(context, &request, &body, &checked),
         Err(refusal) => return encode(&request.header, &ConsumerGroupHeartbeatResponse::from(refusal), true),
     };
     let response = heartbeat_response(context, |answer| match answer {
@@ -48,7 +48,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         return respond(header, answer, response);
     }
     Outcome::later(async move {
-        let (response, failed) = response(received(answer).await);
+        let (response, failed) = response(await_result(answer).await);
         // A member stays in its epoch until it has revoked.
         if response.assignment.is_some() && response.member_epoch == epoch {
             tokio::time::sleep(REVOCATION_HOLD).await;
@@ -63,7 +63,7 @@ fn changes_subscription(request: &ConsumerGroupHeartbeatRequest) -> bool {
     has_subscription && request.member_epoch > 0 && request.rebalance_timeout_ms == -1
 }
 
-fn ask(
+fn call_coordinator(
     context: &Arc<Context>,
     request: &Request,
     body: &ConsumerGroupHeartbeatRequest,
@@ -73,14 +73,14 @@ fn ask(
     let mut lookup = None;
     let handle = |shard: &mut Shard, token, now: Now| {
         shard.consumer_group_heartbeat(token, checked, now);
-        // Where too many wait, a later heartbeat begins it.
-        if let Ok(place) = Arc::clone(&context.lookup_places).try_acquire_owned() {
-            lookup = shard.take_lookup(&body.group_id, now).map(|lookup| (lookup, place));
+        // If the queue is full, a later heartbeat starts the lookup.
+        if let Ok(permit) = Arc::clone(&context.regex_queue).try_acquire_owned() {
+            lookup = shard.take_lookup(&body.group_id, now).map(|lookup| (lookup, permit));
         }
     };
     let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
     if let Some(lookup) = lookup {
-        tokio::spawn(look_up(
+        tokio::spawn(resolve_regexes(
             Arc::clone(context),
             (Arc::clone(&request.connection), request.header.api),
             coordinator,
@@ -90,17 +90,17 @@ fn ask(
     answer
 }
 
-async fn look_up(
+async fn resolve_regexes(
     context: Arc<Context>,
     (connection, api): (Arc<ConnectionInfo>, &'static ApiSpec),
     coordinator: Arc<Coordinator>,
-    (lookup, _place): (Lookup, OwnedSemaphorePermit),
+    (lookup, _queue_slot): (Lookup, OwnedSemaphorePermit),
 ) {
-    let _turn = context.lookup_turns.acquire().await;
-    let asking = Arc::clone(&context);
-    let is_seen = move |topic: &str| asking.authorizer_on(&connection, api).quiet().topic(topic).is_ok();
-    // It fails only when the broker stops.
-    let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_seen)).await;
+    let _permit = context.regex_permits.acquire().await;
+    let shared = Arc::clone(&context);
+    let is_visible = move |topic: &str| shared.authorizer_for(&connection, api).unaudited().topic(topic).is_ok();
+    // The task fails only during shutdown.
+    let _ = tokio::task::spawn_blocking(move || coordinator.look_up_among(lookup, is_visible)).await;
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The APIs of consumer groups (KIP-848). Both are answered UNSUPPORTED_VERSION while the protocol is switched off.
+//! The consumer group APIs (KIP-848). Both return UNSUPPORTED_VERSION while the protocol is disabled.
 
 pub(super) mod describe;
 pub(super) mod heartbeat;
@@ -7,10 +7,10 @@ use node::metadata::features::GROUP_VERSION;
 use weir_coordinator::group::{Family, GroupError};
 
 use super::Context;
-use super::group_members::check_switches;
+use super::group_members::check_enabled;
 
-/// Whether the consumer protocol is spoken.
+/// Checks that the consumer group protocol is enabled.
 fn check_protocol(context: &Context) -> Result<(), GroupError> {
     let is_enabled = context.config.load().groups.consumer.is_enabled;
-    check_switches(context, Family::Consumer, is_enabled, GROUP_VERSION)
+    check_enabled(context, Family::Consumer, is_enabled, GROUP_VERSION)
 }

@@ -1,4 +1,4 @@
-//! Groups of members, and coordinators that come and go.
+//! Group membership, and coordinator restarts, failures and shutdown.
 
 use std::time::Duration;
 
@@ -21,12 +21,12 @@ const POWER_CUT: CrashOptions = CrashOptions {
     names: Keep::Nothing,
 };
 
-/// A member that has its assignment, alone in generation 1.
-fn settled_member(rig: &Rig) -> String {
-    settled_member_with(rig, "subscription".into())
+/// Joins and syncs the only member of generation 1.
+fn stable_member(rig: &Rig) -> String {
+    stable_member_with(rig, "subscription".into())
 }
 
-fn settled_member_with(rig: &Rig, metadata: Vec<u8>) -> String {
+fn stable_member_with(rig: &Rig, metadata: Vec<u8>) -> String {
     let refused = rig.call(9, &join_request(GROUP, ""));
     assert_eq!(refused.error_code, ResponseError::MemberIdRequired.code());
     let member = refused.member_id.to_string();
@@ -34,14 +34,14 @@ fn settled_member_with(rig: &Rig, metadata: Vec<u8>) -> String {
     request.protocols[0].metadata = metadata.into();
     let mut join = rig.send(ApiKey::JoinGroup as i16, 9, &request);
     assert!(!rig.poll(&mut join), "an empty group waits for more members");
-    rig.pass(3_000);
-    let joined = rig.answer::<JoinGroupRequest>(join, 9);
+    rig.advance(3_000);
+    let joined = rig.response::<JoinGroupRequest>(join, 9);
     assert_eq!((joined.error_code, joined.generation_id), (0, 1));
     assert_eq!(joined.leader.as_str(), member);
     let mut sync = rig.send(ApiKey::SyncGroup as i16, 5, &sync_request(&member));
     assert!(!rig.poll(&mut sync), "the assignment is not stored yet");
     rig.flush();
-    let synced = rig.answer::<SyncGroupRequest>(sync, 5);
+    let synced = rig.response::<SyncGroupRequest>(sync, 5);
     assert_eq!((synced.error_code, &synced.assignment[..]), (0, &b"assignment"[..]));
     member
 }
@@ -73,9 +73,9 @@ fn state(rig: &Rig) -> String {
 }
 
 #[test]
-fn the_life_of_a_group() {
+fn group_joins_commits_leaves_and_is_deleted() {
     let rig = Rig::start(&[]);
-    let member = settled_member(&rig);
+    let member = stable_member(&rig);
     assert_eq!(heartbeat(&rig, &member), 0);
     assert_eq!(state(&rig), "Stable");
     let listed = rig
@@ -133,24 +133,24 @@ fn the_life_of_a_group() {
 }
 
 #[test]
-fn a_silent_member_is_expired_by_the_timers() {
+fn member_expires_after_session_timeout() {
     let rig = Rig::start(&[]);
-    let member = settled_member(&rig);
+    let member = stable_member(&rig);
     assert!(rig.context.coordinators.next_deadline().is_some());
-    rig.pass(9_000);
+    rig.advance(9_000);
     assert_eq!(heartbeat(&rig, &member), 0);
-    rig.pass(9_000);
+    rig.advance(9_000);
     assert_eq!(state(&rig), "Stable");
-    rig.pass(1_000);
+    rig.advance(1_000);
     rig.flush();
     assert_eq!(state(&rig), "Empty");
     assert_eq!(heartbeat(&rig, &member), ResponseError::UnknownMemberId.code());
 }
 
 #[test]
-fn a_power_cut_keeps_members_and_commits() {
+fn members_and_offsets_survive_power_loss() {
     let rig = Rig::start(&[]);
-    let member = settled_member(&rig);
+    let member = stable_member(&rig);
     assert_eq!(rig.commit("other", &[(0, 7), (3, 9)]), [0, 0]);
     rig.disk.crash(POWER_CUT);
     let rig = Rig::open(rig.disk.clone(), &[]);
@@ -160,7 +160,7 @@ fn a_power_cut_keeps_members_and_commits() {
 }
 
 #[test]
-fn every_version_of_every_api_is_answered() {
+fn group_apis_respond_at_every_version() {
     let rig = Rig::start(&[]);
     for version in 0..=9 {
         let mut request = join_request("versions", "");
@@ -169,7 +169,7 @@ fn every_version_of_every_api_is_answered() {
         }
         let mut pending = rig.send(ApiKey::JoinGroup as i16, version, &request);
         if version >= 4 {
-            let response = rig.answer::<JoinGroupRequest>(pending, version);
+            let response = rig.response::<JoinGroupRequest>(pending, version);
             assert_eq!(response.error_code, ResponseError::MemberIdRequired.code());
         } else {
             assert!(!rig.poll(&mut pending));
@@ -239,7 +239,7 @@ fn every_version_of_every_api_is_answered() {
 }
 
 #[test]
-fn find_coordinator_tells_this_broker_or_why_not() {
+fn find_coordinator_returns_this_broker_for_valid_keys() {
     let rig = Rig::open(storage::disk::simulated::SimulatedDisk::new(1), &[]);
     for version in 0..=3 {
         let request = FindCoordinatorRequest::default().with_key(text(GROUP));
@@ -273,9 +273,9 @@ fn find_coordinator_tells_this_broker_or_why_not() {
 }
 
 #[test]
-fn a_partition_that_fails_answers_everyone() {
+fn sync_failure_fails_requests_with_not_coordinator() {
     let rig = Rig::start(&[]);
-    let member = settled_member(&rig);
+    let member = stable_member(&rig);
     let mut join = rig.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
     assert!(!rig.poll(&mut join), "a rebalance waits for the member");
     let commit = rig.send(
@@ -291,10 +291,10 @@ fn a_partition_that_fails_answers_everyone() {
     rig.flush();
     let not_coordinator = ResponseError::NotCoordinator.code();
     assert_eq!(
-        rig.answer::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
+        rig.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
         not_coordinator
     );
-    assert_eq!(rig.answer::<JoinGroupRequest>(join, 3).error_code, not_coordinator);
+    assert_eq!(rig.response::<JoinGroupRequest>(join, 3).error_code, not_coordinator);
     assert_eq!(heartbeat(&rig, &member), not_coordinator);
     assert_eq!(rig.commit("other", &[(0, 1)]), [not_coordinator]);
     assert_eq!(rig.fetch_topics(GROUP, None).groups[0].error_code, not_coordinator);
@@ -303,7 +303,7 @@ fn a_partition_that_fails_answers_everyone() {
 }
 
 #[test]
-fn a_stop_answers_who_waits() {
+fn shutdown_completes_pending_requests() {
     let rig = Rig::start(&[]);
     let mut join = rig.send(ApiKey::JoinGroup as i16, 3, &join_request(GROUP, ""));
     let mut commit = rig.send(
@@ -318,18 +318,18 @@ fn a_stop_answers_who_waits() {
     );
     rig.flush();
     assert_eq!(
-        rig.answer::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
+        rig.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
         0
     );
     let not_coordinator = ResponseError::NotCoordinator.code();
-    assert_eq!(rig.answer::<JoinGroupRequest>(join, 3).error_code, not_coordinator);
+    assert_eq!(rig.response::<JoinGroupRequest>(join, 3).error_code, not_coordinator);
     assert_eq!(rig.commit(GROUP, &[(0, 2)]), [not_coordinator]);
-    // Who looks for the coordinator finds it, and tries again there: kafkajs gives up where there is none.
+    // FindCoordinator still succeeds, because kafkajs gives up if there is no coordinator.
     assert_eq!(rig.find_coordinator(GROUP).coordinators[0].error_code, 0);
 }
 
 #[tokio::test]
-async fn the_timers_run_by_themselves() {
+async fn timer_task_completes_the_initial_rebalance() {
     let properties = [
         ("offsets.topic.num.partitions", "1"),
         ("group.initial.rebalance.delay.ms", "50"),
@@ -345,10 +345,10 @@ async fn the_timers_run_by_themselves() {
 }
 
 #[test]
-fn a_group_that_is_named_again_and_again_is_answered_as_long_as_there_is_room() {
+fn repeated_group_is_described_until_response_limit() {
     let rig = Rig::start(&[]);
-    // As much as a member may bring, and more names than there is room for.
-    let member = settled_member_with(&rig, vec![7; 900_000]);
+    // Nearly the maximum member metadata, described more often than fits into a response.
+    let member = stable_member_with(&rig, vec![7; 900_000]);
     assert!(!member.is_empty());
     let request = DescribeGroupsRequest::default().with_groups(vec![group_id(GROUP); 100]);
     let groups = rig.call(6, &request).groups;
@@ -366,7 +366,7 @@ fn a_group_that_is_named_again_and_again_is_answered_as_long_as_there_is_room() 
 }
 
 #[test]
-fn each_group_is_deleted_and_answered_once() {
+fn delete_groups_deduplicates_ids() {
     let rig = Rig::start(&[]);
     assert_eq!(rig.commit(GROUP, &[(0, 1), (1, 1)]), [0, 0]);
     let names = [GROUP, "none", GROUP, "none"].map(group_id);
@@ -382,7 +382,7 @@ fn each_group_is_deleted_and_answered_once() {
 }
 
 #[test]
-fn segments_of_groups_may_be_small() {
+fn offsets_topic_supports_small_segments() {
     let rig = Rig::start(&[("offsets.topic.segment.bytes", "2000")]);
     for offset in 0..100 {
         assert_eq!(rig.commit(GROUP, &[(0, offset)]), [0]);
@@ -398,7 +398,7 @@ fn segments_of_groups_may_be_small() {
 }
 
 #[test]
-fn what_members_bring_is_limited() {
+fn enforces_member_metadata_and_group_memory_limits() {
     let limits = [
         ("weir.max.member.metadata.bytes", "1000"),
         ("weir.max.group.memory.bytes", "5200"),
@@ -412,14 +412,14 @@ fn what_members_bring_is_limited() {
         line.and_then(|line| line.split(' ').nth(1)?.parse::<usize>().ok())
             .unwrap()
     };
-    // At a version that needs no member id first.
+    // Version 3 skips the MEMBER_ID_REQUIRED round trip.
     let join = |group: &str, metadata: usize| {
         let mut request = join_request(group, "");
         request.protocol_type = text("consumer");
         request.protocols[0].metadata = vec![7; metadata].into();
         rig.send(ApiKey::JoinGroup as i16, 3, &request)
     };
-    let refused = |pending| rig.answer::<JoinGroupRequest>(pending, 3).error_code;
+    let refused = |pending| rig.response::<JoinGroupRequest>(pending, 3).error_code;
     let policy = ResponseError::PolicyViolation.code();
     assert_eq!(
         refused(join("large", 996)),
@@ -446,17 +446,17 @@ fn what_members_bring_is_limited() {
     let limits = &rig.context.limits;
     assert_eq!(limits.get(Limit::MaxMemberMetadataBytes), 1);
     assert_eq!(limits.get(Limit::MaxGroupMemoryBytes), 1);
-    rig.pass(3_000);
-    let joined = rig.answer::<JoinGroupRequest>(waiting.remove(0), 3);
+    rig.advance(3_000);
+    let joined = rig.response::<JoinGroupRequest>(waiting.remove(0), 3);
     assert_eq!(joined.error_code, 0);
-    // Who is in may come again, as it is or with less.
+    // An existing member may rejoin with the same or less metadata.
     let mut again = join_request("g0", &joined.member_id);
     again.protocols[0].metadata = vec![8; 900].into();
     let mut pending = rig.send(ApiKey::JoinGroup as i16, 3, &again);
     assert!(rig.poll(&mut pending));
-    assert_eq!(rig.answer::<JoinGroupRequest>(pending, 3).error_code, 0);
+    assert_eq!(rig.response::<JoinGroupRequest>(pending, 3).error_code, 0);
     assert_eq!(memory(&rig), used - 90);
-    // An assignment takes room as well.
+    // Assignments count against the limit too.
     let assignment = SyncGroupRequestAssignment::default()
         .with_member_id(joined.member_id.clone())
         .with_assignment(vec![9; 2_000].into());
@@ -466,7 +466,7 @@ fn what_members_bring_is_limited() {
         .with_member_id(joined.member_id.clone())
         .with_assignments(vec![assignment]);
     assert_eq!(rig.call(2, &sync).error_code, policy);
-    // Who leaves makes room.
+    // A member that leaves frees its memory.
     let leave = LeaveGroupRequest::default()
         .with_group_id(group_id("g0"))
         .with_member_id(joined.member_id);
@@ -477,9 +477,9 @@ fn what_members_bring_is_limited() {
 }
 
 #[test]
-fn members_that_are_loaded_count() {
+fn reloaded_members_count_toward_group_memory() {
     let rig = Rig::start(&[]);
-    settled_member_with(&rig, vec![7; 5_000]);
+    stable_member_with(&rig, vec![7; 5_000]);
     let rig = {
         rig.disk.crash(POWER_CUT);
         Rig::open(rig.disk.clone(), &[])

@@ -1,4 +1,4 @@
-//! Checkpoints and what follows them in the log.
+//! Loading a coordinator from its checkpoint and the log tail.
 
 use std::time::Instant;
 
@@ -28,30 +28,30 @@ fn commit_some(rig: &Rig, from: i64, count: i64) {
     }
 }
 
-fn cut_and_open(rig: &Rig) -> Rig {
+fn crash_and_reopen(rig: &Rig) -> Rig {
     rig.disk.crash(POWER_CUT);
     Rig::open(rig.disk.clone(), &[])
 }
 
 #[test]
-fn checkpoint_and_tail_give_what_the_whole_log_gives() {
+fn checkpoint_plus_tail_equals_full_replay() {
     let rig = Rig::start(&[]);
     commit_some(&rig, 0, 30);
     write_checkpoint(&rig.coordinator());
     commit_some(&rig, 30, 10);
     let before = rig.state();
-    let rig = cut_and_open(&rig);
+    let rig = crash_and_reopen(&rig);
     assert_eq!(rig.state(), before);
     assert!(checkpoint_offset(&rig.coordinator()) > 0, "the checkpoint was used");
     rig.disk.remove_file(&rig.directory().join(CHECKPOINT_FILE)).unwrap();
     rig.disk.sync_dir(&rig.directory()).unwrap();
-    let rig = cut_and_open(&rig);
+    let rig = crash_and_reopen(&rig);
     assert!(checkpoint_offset(&rig.coordinator()) == 0);
     assert_eq!(rig.state(), before);
 }
 
 #[test]
-fn a_checkpoint_that_is_not_of_this_log_is_ignored() {
+fn ignores_corrupt_or_mismatched_checkpoint() {
     let rig = Rig::start(&[]);
     commit_some(&rig, 0, 10);
     write_checkpoint(&rig.coordinator());
@@ -71,17 +71,17 @@ fn a_checkpoint_that_is_not_of_this_log_is_ignored() {
         Vec::new(),
     ] {
         replace_file(&rig.disk, &path, &bad).unwrap();
-        rig = cut_and_open(&rig);
+        rig = crash_and_reopen(&rig);
         assert!(checkpoint_offset(&rig.coordinator()) == 0);
         assert_eq!(rig.state(), state);
     }
     replace_file(&rig.disk, &path, &good).unwrap();
-    rig = cut_and_open(&rig);
+    rig = crash_and_reopen(&rig);
     assert!(checkpoint_offset(&rig.coordinator()) > 0);
     assert_eq!(rig.state(), state);
 }
 
-/// One round after the other, until none is due.
+/// Runs the log cleaner until it is idle.
 fn clean(rig: &Rig) {
     let settings = CleanerSettings {
         map_bytes: 1 << 20,
@@ -103,7 +103,7 @@ fn clean(rig: &Rig) {
 }
 
 #[test]
-fn a_checkpoint_older_than_a_cleaning_is_not_used_and_another_is_made() {
+fn ignores_checkpoint_older_than_compaction() {
     let properties = [
         ("offsets.topic.segment.bytes", "4000"),
         ("log.cleaner.delete.retention.ms", "0"),
@@ -114,7 +114,7 @@ fn a_checkpoint_older_than_a_cleaning_is_not_used_and_another_is_made() {
     write_checkpoint(&rig.coordinator());
     let applied = checkpoint_offset(&rig.coordinator());
     let state = rig.state();
-    // The offset of a partition goes, and so does in time the tombstone that says so.
+    // Delete one offset; compaction then also removes its tombstone.
     let gone = OffsetDeleteRequestPartition::default().with_partition_index(1);
     let gone = OffsetDeleteRequestTopic::default()
         .with_name(topic_name(TOPIC))
@@ -127,7 +127,7 @@ fn a_checkpoint_older_than_a_cleaning_is_not_used_and_another_is_made() {
         for offset in 0..30 {
             assert_eq!(rig.commit(GROUP, &[(2, 100 * round + offset)]), [0]);
         }
-        rig.pass(1_000);
+        rig.advance(1_000);
         clean(&rig);
     }
     let reader = partition(&rig.coordinator()).reader().clone();
@@ -142,7 +142,7 @@ fn a_checkpoint_older_than_a_cleaning_is_not_used_and_another_is_made() {
     assert!(checkpoint_offset(&rig.coordinator()) == 0, "the old one was used");
     assert_eq!(rig.state(), before);
     assert_eq!(rig.fetch(GROUP, 1), -1, "the offset is back");
-    // One that was made before, and is passed while the node runs, is made anew at the stop though nothing was committed.
+    // A checkpoint written after the compaction is used again.
     write_checkpoint(&rig.coordinator());
     let first = checkpoint_offset(&rig.coordinator());
     for offset in 0..60 {
@@ -158,10 +158,10 @@ fn a_checkpoint_older_than_a_cleaning_is_not_used_and_another_is_made() {
     assert_eq!(rig.fetch(GROUP, 2), 59);
 }
 
-/// `WEIR_LOAD_COMMITS` sets the number of commits (100,000 by default): after 10 M a start must still load the group
-/// within a second, so what is read must not depend on it.
+/// `WEIR_LOAD_COMMITS` sets the number of commits (100,000 by default). Loading must take under a second even after 10
+/// million, so the replayed tail must be bounded.
 #[test]
-fn loading_does_not_take_longer_with_the_number_of_commits() {
+fn replayed_tail_is_bounded_regardless_of_commit_count() {
     const WIDTH: i32 = 100;
     let commits: i64 = std::env::var("WEIR_LOAD_COMMITS").map_or(100_000, |count| count.parse().unwrap());
     let rig = Rig::start(&[]);
@@ -176,7 +176,7 @@ fn loading_does_not_take_longer_with_the_number_of_commits() {
                 .all(|partition| partition.error_code == 0)
         );
         if round % 50 == 0 {
-            rig.pass(1_000);
+            rig.advance(1_000);
             rig.context.coordinators.housekeep();
         }
     }
@@ -203,8 +203,8 @@ fn loading_does_not_take_longer_with_the_number_of_commits() {
     );
 }
 
-/// Appends a batch to the group's partition as only the broker itself may.
-fn append_foreign(rig: &Rig, key: &[u8], value: Option<&[u8]>) {
+/// Appends a record directly to the group's offsets partition, bypassing the coordinator.
+fn append_raw(rig: &Rig, key: &[u8], value: Option<&[u8]>) {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(0, Some(key), value, &[]);
     let bytes = batch.build();
@@ -216,17 +216,17 @@ fn append_foreign(rig: &Rig, key: &[u8], value: Option<&[u8]>) {
 }
 
 #[test]
-fn records_that_make_no_sense_are_left_out_and_counted() {
+fn skips_and_counts_malformed_records() {
     let rig = Rig::start(&[]);
     commit_some(&rig, 0, 3);
     // A key without a version, a commit whose value has an unknown version, and one that ends inside a field.
     let offset_key = [0, 1, 0, 1, b'g', 0, 1, b't', 0, 0, 0, 0];
-    append_foreign(&rig, b"", Some(b"v"));
-    append_foreign(&rig, &offset_key, Some(&[0, 99]));
-    append_foreign(&rig, &offset_key[..7], Some(b"v"));
+    append_raw(&rig, b"", Some(b"v"));
+    append_raw(&rig, &offset_key, Some(&[0, 99]));
+    append_raw(&rig, &offset_key[..7], Some(b"v"));
     commit_some(&rig, 3, 3);
     let before = rig.state();
-    let rig = cut_and_open(&rig);
+    let rig = crash_and_reopen(&rig);
     assert!(rig.coordinator().is_serving());
     assert_eq!(rig.state(), before);
     assert_eq!(rig.fetch(GROUP, 1), 5);
@@ -236,14 +236,14 @@ fn records_that_make_no_sense_are_left_out_and_counted() {
 }
 
 #[test]
-fn a_batch_that_is_damaged_ends_the_load() {
+fn corrupt_batch_fails_the_load() {
     let rig = Rig::start(&[]);
     commit_some(&rig, 0, 3);
-    let rig = cut_and_open(&rig);
+    let rig = crash_and_reopen(&rig);
     let reader = partition(&rig.coordinator()).reader().clone();
     let path = rig.directory().join("00000000000000000000.log");
     let len = read_file(&rig.disk, &path).unwrap().len();
-    // A bit of the last record's value: all lengths are as they were, only the CRC tells.
+    // Flip a bit in the last record's value, which only the CRC can detect.
     let digit = reader.size() - 6;
     assert!(digit < len as u64);
     rig.disk.flip_bit(&path, digit, 0).unwrap();

@@ -1,4 +1,4 @@
-//! The group APIs from request to disk and back, on one node in memory.
+//! End-to-end tests of the group APIs on one in-memory node.
 
 mod lifecycle;
 mod loading;

@@ -15,7 +15,7 @@ use super::rig::{GROUP, PARTITIONS, Rig, TOPIC, commit_request, group_id, text, 
 use crate::api::test_node::request;
 
 #[test]
-fn a_commit_is_shown_and_answered_only_once_it_is_synced() {
+fn commit_is_visible_and_acknowledged_only_after_sync() {
     let rig = Rig::start(&[]);
     assert_eq!(rig.commit(GROUP, &[(0, 5)]), [0]);
     let mut commit = rig.send(ApiKey::OffsetCommit as i16, 9, &commit_request(GROUP, TOPIC, &[(0, 6)]));
@@ -24,11 +24,11 @@ fn a_commit_is_shown_and_answered_only_once_it_is_synced() {
         .with_group_id(group_id(GROUP))
         .with_topics(None);
     let shown = rig.send(ApiKey::OffsetFetch as i16, 6, &fetch);
-    let shown = rig.answer::<OffsetFetchRequest>(shown, 6);
+    let shown = rig.response::<OffsetFetchRequest>(shown, 6);
     assert_eq!(shown.topics[0].partitions[0].committed_offset, 5);
     rig.flush();
     assert_eq!(
-        rig.answer::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
+        rig.response::<OffsetCommitRequest>(commit, 9).topics[0].partitions[0].error_code,
         0
     );
     assert_eq!(rig.fetch(GROUP, 0), 6);
@@ -48,7 +48,7 @@ fn commits_of_one_partition_are_pipelined() {
     rig.flush();
     for pending in pending {
         assert_eq!(
-            rig.answer::<OffsetCommitRequest>(pending, 9).topics[0].partitions[0].error_code,
+            rig.response::<OffsetCommitRequest>(pending, 9).topics[0].partitions[0].error_code,
             0
         );
     }
@@ -56,7 +56,7 @@ fn commits_of_one_partition_are_pipelined() {
 }
 
 #[test]
-fn what_does_not_exist_is_refused_one_by_one() {
+fn rejects_invalid_partitions_individually() {
     let rig = Rig::start(&[]);
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     assert_eq!(
@@ -75,7 +75,7 @@ fn what_does_not_exist_is_refused_one_by_one() {
 }
 
 #[test]
-fn old_and_new_versions_agree() {
+fn commits_and_fetches_offsets_at_every_version() {
     let rig = Rig::start(&[]);
     for version in 2..=9 {
         let offset = i64::from(version);
@@ -102,12 +102,12 @@ fn old_and_new_versions_agree() {
 }
 
 #[test]
-fn topics_by_id() {
+fn commits_and_fetches_offsets_by_topic_id() {
     let rig = Rig::start(&[]);
     let id = rig.context.node.image().topic(TOPIC).unwrap().id;
     let unknown = Uuid::from_u128(0xabcd);
     let topics = [(id, &[(1, 77)][..]), (unknown, &[(0, 1)][..])];
-    let committed: OffsetCommitResponse = call_10(&rig, ApiKey::OffsetCommit, commit_10(&topics));
+    let committed: OffsetCommitResponse = call_v10(&rig, ApiKey::OffsetCommit, commit_v10(&topics));
     let codes: Vec<_> = committed
         .topics
         .iter()
@@ -115,7 +115,7 @@ fn topics_by_id() {
         .collect();
     assert_eq!(codes, [(id, 0), (unknown, ResponseError::UnknownTopicId.code())]);
 
-    let fetched: OffsetFetchResponse = call_10(&rig, ApiKey::OffsetFetch, fetch_10(Some(&[id, unknown])));
+    let fetched: OffsetFetchResponse = call_v10(&rig, ApiKey::OffsetFetch, fetch_v10(Some(&[id, unknown])));
     let partitions: Vec<_> = fetched.groups[0]
         .topics
         .iter()
@@ -132,13 +132,13 @@ fn topics_by_id() {
         [(id, 77, 0), (unknown, -1, ResponseError::UnknownTopicId.code())]
     );
 
-    let all: OffsetFetchResponse = call_10(&rig, ApiKey::OffsetFetch, fetch_10(None));
+    let all: OffsetFetchResponse = call_v10(&rig, ApiKey::OffsetFetch, fetch_v10(None));
     assert_eq!(all.groups[0].topics.len(), 1);
     assert_eq!(all.groups[0].topics[0].topic_id, id);
 }
 
 /// Sends a request of version 10, which the codec cannot encode.
-fn call_10<R: kafka_protocol::protocol::Decodable>(rig: &Rig, key: ApiKey, body: Bytes) -> R {
+fn call_v10<R: kafka_protocol::protocol::Decodable>(rig: &Rig, key: ApiKey, body: Bytes) -> R {
     let mut request = request(key as i16, 9, &OffsetFetchRequest::default());
     request.header.api_version = 10;
     request.body = body;
@@ -152,7 +152,7 @@ fn call_10<R: kafka_protocol::protocol::Decodable>(rig: &Rig, key: ApiKey, body:
     R::decode(&mut bytes, 10).unwrap()
 }
 
-fn commit_10(topics: &[(Uuid, &[(i32, i64)])]) -> Bytes {
+fn commit_v10(topics: &[(Uuid, &[(i32, i64)])]) -> Bytes {
     let mut body = BytesMut::new();
     put_text(&mut body, GROUP);
     body.put_i32(-1);
@@ -176,7 +176,7 @@ fn commit_10(topics: &[(Uuid, &[(i32, i64)])]) -> Bytes {
 }
 
 /// Asks for partition 1 of these topics, or for all.
-fn fetch_10(topics: Option<&[Uuid]>) -> Bytes {
+fn fetch_v10(topics: Option<&[Uuid]>) -> Bytes {
     let mut body = BytesMut::new();
     body.put_u8(2);
     put_text(&mut body, GROUP);
@@ -201,7 +201,7 @@ fn put_text(body: &mut BytesMut, text: &str) {
 }
 
 #[test]
-fn a_deleted_topic_takes_its_offsets_along() {
+fn deleting_a_topic_deletes_its_offsets() {
     let rig = Rig::start(&[]);
     assert_eq!(rig.commit(GROUP, &[(0, 5)]), [0]);
     let delete = DeleteTopicsRequest::default()
@@ -215,7 +215,7 @@ fn a_deleted_topic_takes_its_offsets_along() {
 }
 
 #[test]
-fn more_groups_than_allowed_are_refused() {
+fn rejects_groups_beyond_the_limit() {
     let rig = Rig::start(&[("weir.max.groups", "2")]);
     assert_eq!(
         (rig.commit("a", &[(0, 1)]), rig.commit("b", &[(0, 1)])),
@@ -227,7 +227,7 @@ fn more_groups_than_allowed_are_refused() {
 }
 
 #[test]
-fn offsets_that_are_asked_for_again_and_again_are_answered_as_long_as_there_is_room() {
+fn repeated_offsets_are_fetched_until_response_limit() {
     let rig = Rig::start(&[]);
     let mut request = commit_request(GROUP, TOPIC, &[(0, 5)]);
     let metadata = "m".repeat(4_000);
@@ -246,21 +246,21 @@ fn offsets_that_are_asked_for_again_and_again_are_answered_as_long_as_there_is_r
             .with_topics(topics)
     };
     let fetch = |groups: Vec<OffsetFetchRequestGroup>| rig.call(8, &OffsetFetchRequest::default().with_groups(groups));
-    let answered = fetch(vec![group(None), group(Some(vec![0; 3])), group(None)]);
-    let counts = answered.groups.iter().map(|group| group.topics[0].partitions.len());
+    let response = fetch(vec![group(None), group(Some(vec![0; 3])), group(None)]);
+    let counts = response.groups.iter().map(|group| group.topics[0].partitions.len());
     assert_eq!(counts.collect::<Vec<_>>(), [1, 3, 1]);
     let no_room = ResponseError::PolicyViolation.code();
-    let answered = fetch(vec![group(Some(vec![0; 20_000])), group(Some(vec![0]))]);
-    let errors: Vec<_> = answered.groups.iter().map(|group| group.error_code).collect();
+    let response = fetch(vec![group(Some(vec![0; 20_000])), group(Some(vec![0]))]);
+    let errors: Vec<_> = response.groups.iter().map(|group| group.error_code).collect();
     assert_eq!(errors, [no_room, 0], "a partition 20,000 times is 80 MB of metadata");
-    let answered = fetch(vec![group(None); 20_000]);
-    let whole = answered.groups.iter().take_while(|group| group.error_code == 0).count();
+    let response = fetch(vec![group(None); 20_000]);
+    let whole = response.groups.iter().take_while(|group| group.error_code == 0).count();
     assert!((2_500..5_000).contains(&whole), "{whole}");
-    assert!(answered.groups[whole..].iter().all(|group| group.error_code == no_room));
+    assert!(response.groups[whole..].iter().all(|group| group.error_code == no_room));
 }
 
 #[test]
-fn a_groups_records_are_not_limited_by_max_message_bytes() {
+fn group_records_ignore_max_message_bytes() {
     use kafka_protocol::messages::ConsumerGroupHeartbeatRequest;
 
     let properties = [("message.max.bytes", "100")];

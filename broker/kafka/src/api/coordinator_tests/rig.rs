@@ -1,4 +1,4 @@
-//! A node without threads: the test flushes it, moves its clock and cuts its power.
+//! A node without threads. The test controls its flushes, clock and crashes.
 
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -32,7 +32,7 @@ pub(super) const TOPIC: &str = "t";
 /// Partitions of [`TOPIC`].
 pub(super) const PARTITIONS: i32 = 4;
 
-/// Steps after which an answer is given up.
+/// The maximum number of node steps to wait for a response.
 const MAX_STEPS: usize = 10_000;
 
 #[derive(Default)]
@@ -56,11 +56,11 @@ pub(super) struct Rig {
     runtime: tokio::runtime::Runtime,
 }
 
-/// An answer on its way.
+/// A response that may not be ready yet.
 pub(super) struct Pending(Outcome);
 
 impl Pending {
-    /// The whole frame of an answer that is there.
+    /// The frame of a ready response.
     pub(super) fn into_bytes(self) -> Bytes {
         let Outcome::Ready(response) = self.0 else {
             panic!("no answer but {:?}", self.0)
@@ -82,7 +82,7 @@ impl Rig {
         rig
     }
 
-    /// A node on what a disk holds.
+    /// Opens a node on an existing disk.
     pub(super) fn open(disk: SimulatedDisk, properties: &[(&str, &str)]) -> Self {
         let all: Vec<_> = [("offsets.topic.num.partitions", "3")]
             .iter()
@@ -126,18 +126,17 @@ impl Rig {
         rig
     }
 
-    /// Syncs all that is written.
+    /// Syncs all pending writes.
     pub(super) fn flush(&self) {
         while self.context.node.go_on() {}
     }
 
-    /// Lets time pass, and the timers fire.
-    pub(super) fn pass(&self, ms: u64) {
+    /// Advances the clock and fires the due timers.
+    pub(super) fn advance(&self, ms: u64) {
         self.clock.0.fetch_add(ms, Ordering::Relaxed);
         self.context.coordinators.tick();
     }
 
-    /// Sends a request.
     pub(super) fn send(&self, key: i16, version: i16, body: &impl Encodable) -> Pending {
         self.send_raw(request(key, version, body))
     }
@@ -147,7 +146,7 @@ impl Rig {
         Pending(self.api.call(request))
     }
 
-    /// The answer, if it is there.
+    /// Returns whether the response is ready.
     pub(super) fn poll(&self, pending: &mut Pending) -> bool {
         let _runtime = self.runtime.enter();
         let mut task = TaskContext::from_waker(Waker::noop());
@@ -160,8 +159,8 @@ impl Rig {
         true
     }
 
-    /// The answer, which must be there.
-    pub(super) fn answer<R: CodecRequest>(&self, mut pending: Pending, version: i16) -> R::Response {
+    /// Decodes the response. Panics if it is not ready.
+    pub(super) fn response<R: CodecRequest>(&self, mut pending: Pending, version: i16) -> R::Response {
         assert!(self.poll(&mut pending), "the answer is not there yet");
         match pending.0 {
             Outcome::Ready(response) => decode(response, version),
@@ -169,12 +168,12 @@ impl Rig {
         }
     }
 
-    /// Sends a request and flushes until it is answered.
+    /// Sends a request and flushes until its response is ready.
     pub(super) fn call<R: CodecRequest>(&self, version: i16, body: &R) -> R::Response {
         let mut pending = self.send(R::KEY, version, body);
         for _ in 0..MAX_STEPS {
             if self.poll(&mut pending) {
-                return self.answer::<R>(pending, version);
+                return self.response::<R>(pending, version);
             }
             self.context.node.go_on();
         }

@@ -16,7 +16,7 @@ fn grow(topics: &[(&str, i32)]) -> CreatePartitionsRequest {
 }
 
 #[tokio::test]
-async fn added_partitions_take_batches_at_once() {
+async fn added_partitions_are_writable_immediately() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     for version in 0..=3 {

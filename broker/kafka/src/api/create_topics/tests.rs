@@ -20,30 +20,30 @@ fn create(topics: Vec<CreatableTopic>) -> CreateTopicsRequest {
 }
 
 #[tokio::test]
-async fn a_created_topic_takes_batches_at_once() {
+async fn created_topic_is_writable_immediately() {
     let node = TestNode::start(&[]);
     for version in 2..=7 {
         let created = format!("t{version}");
         let response = node.call(version, &create(vec![topic(&created, 3)])).await;
-        let answered = &response.topics[0];
-        assert_eq!((answered.name.as_str(), answered.error_code), (created.as_str(), 0));
+        let result = &response.topics[0];
+        assert_eq!((result.name.as_str(), result.error_code), (created.as_str(), 0));
         for index in 0..3 {
             let partition = node.context.node.topics().partition(&created, index).unwrap();
             assert!(partition.is_writable());
         }
         let id = node.context.node.image().topic(&created).unwrap().id;
         if version >= 5 {
-            assert_eq!((answered.num_partitions, answered.replication_factor), (3, 1));
-            let configs = answered.configs.as_ref().unwrap();
+            assert_eq!((result.num_partitions, result.replication_factor), (3, 1));
+            let configs = result.configs.as_ref().unwrap();
             let retention = configs.iter().find(|config| config.name.as_str() == "retention.ms");
             assert_eq!(retention.unwrap().value.as_deref(), Some("604800000"));
         }
-        assert_eq!(answered.topic_id, if version >= 7 { id } else { uuid::Uuid::nil() });
+        assert_eq!(result.topic_id, if version >= 7 { id } else { uuid::Uuid::nil() });
     }
 }
 
 #[tokio::test]
-async fn each_topic_is_answered_on_its_own() {
+async fn topics_succeed_or_fail_independently() {
     let node = TestNode::start(&[("weir.max.partitions", "10")]);
     node.create_topic("there", 1, &[]).await;
     let assigned = CreatableTopic::default()
@@ -70,7 +70,7 @@ async fn each_topic_is_answered_on_its_own() {
 }
 
 #[tokio::test]
-async fn validating_creates_nothing() {
+async fn validate_only_creates_nothing() {
     let node = TestNode::start(&[]);
     let response = node
         .call(7, &create(vec![topic("t", 1)]).with_validate_only(true))
@@ -80,7 +80,7 @@ async fn validating_creates_nothing() {
 }
 
 #[tokio::test]
-async fn what_is_not_in_force_in_time_is_a_timeout() {
+async fn timed_out_creation_may_still_complete() {
     let mut node = TestNode::start(&[]);
     node.stop_flusher();
     let request = create(vec![topic("t", 100), topic("no good", 1)]).with_timeout_ms(1);
@@ -89,13 +89,13 @@ async fn what_is_not_in_force_in_time_is_a_timeout() {
     assert_eq!(errors, [7, 17]);
     assert!(response.topics[0].topic_id.is_nil());
     while node.context.node.flusher().pass() {}
-    // It took place all the same, as an answer in time tells.
+    // The topic was created anyway, so a retry gets TOPIC_ALREADY_EXISTS.
     let response = node.call(7, &create(vec![topic("t", 100)])).await;
     assert_eq!(response.topics[0].error_code, 36);
 }
 
 #[tokio::test]
-async fn a_broken_disk_is_a_storage_error() {
+async fn disk_failure_returns_storage_error() {
     let node = TestNode::start(&[]);
     node.disk.fail_next(Fault::SyncDataError, Path::new("/data"), 1_000_000);
     let response = node.call(5, &create(vec![topic("t", 1)])).await;

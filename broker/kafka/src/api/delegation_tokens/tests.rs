@@ -64,8 +64,8 @@ impl Client<'_> {
         (answer.error_code, answer.expiry_timestamp_ms)
     }
 
-    /// The owners of the tokens that it is shown, ordered.
-    async fn sees(&self, owners: Option<&[&str]>) -> Vec<String> {
+    /// The sorted owners of the tokens that this client can describe.
+    async fn visible(&self, owners: Option<&[&str]>) -> Vec<String> {
         let owner = |name: &&str| {
             DescribeDelegationTokenOwner::default()
                 .with_principal_type(text("User"))
@@ -80,7 +80,7 @@ impl Client<'_> {
     }
 }
 
-/// Whom the token lets in at that time.
+/// The user that the token authenticates at `now_ms`, if any.
 fn login(node: &TestNode, token: &CreateDelegationTokenResponse, now_ms: i64) -> Option<String> {
     let stored = credentials(&node.context.node, &node.context.config.load());
     let server = Server::new(&Properties::default(), stored).unwrap();
@@ -89,7 +89,7 @@ fn login(node: &TestNode, token: &CreateDelegationTokenResponse, now_ms: i64) ->
 }
 
 #[tokio::test]
-async fn only_who_has_logged_in_by_other_means_may_ask_at_every_version() {
+async fn token_apis_require_non_token_authentication() {
     let (with_key, without) = (TestNode::start(&[KEY]), TestNode::start(&[]));
     for (client, code, unknown) in [
         (Client(&with_key, "ANONYMOUS", Proof::Nothing), 64, 64),
@@ -115,36 +115,36 @@ async fn only_who_has_logged_in_by_other_means_may_ask_at_every_version() {
 }
 
 #[tokio::test]
-async fn a_token_lives_as_its_owner_and_its_renewers_say() {
+async fn only_owner_and_renewers_can_renew_or_expire() {
     let node = TestNode::start(&[KEY]);
     let (alice, bob, eve) = (user(&node, "alice"), user(&node, "bob"), user(&node, "eve"));
     assert_eq!(alice.create("", &["Group:bob"]).await.error_code, 67);
     let token = alice.create("", &["User:bob"]).await;
-    let (made, hmac) = (token.issue_timestamp_ms, &token.hmac);
+    let (issued, hmac) = (token.issue_timestamp_ms, &token.hmac);
     assert_eq!(
         (token.expiry_timestamp_ms, token.max_timestamp_ms),
-        (made + DAY, made + 7 * DAY)
+        (issued + DAY, issued + 7 * DAY)
     );
-    assert_eq!(login(&node, &token, made + DAY).as_deref(), Some("alice"));
-    assert_eq!(login(&node, &token, made + DAY + 1), None);
+    assert_eq!(login(&node, &token, issued + DAY).as_deref(), Some("alice"));
+    assert_eq!(login(&node, &token, issued + DAY + 1), None);
 
     assert_eq!((eve.renew(hmac, 1).await.0, eve.expire(hmac, -1).await.0), (63, 63));
     let (code, until) = bob.renew(hmac, i64::MAX).await;
-    assert!(code == 0 && (made + DAY..made + 2 * DAY).contains(&until));
-    assert_eq!(bob.expire(hmac, i64::MAX).await, (0, made + 7 * DAY));
-    assert!(login(&node, &token, made + 7 * DAY).is_some());
+    assert!(code == 0 && (issued + DAY..issued + 2 * DAY).contains(&until));
+    assert_eq!(bob.expire(hmac, i64::MAX).await, (0, issued + 7 * DAY));
+    assert!(login(&node, &token, issued + 7 * DAY).is_some());
 
     let (code, ended) = alice.expire(hmac, -1).await;
-    assert!(code == 0 && (made..made + DAY).contains(&ended));
-    assert_eq!(login(&node, &token, made), None);
+    assert!(code == 0 && (issued..issued + DAY).contains(&ended));
+    assert_eq!(login(&node, &token, issued), None);
     assert_eq!(alice.renew(hmac, 1).await.0, 62);
 }
 
 #[tokio::test]
-async fn a_token_that_has_expired_does_not_come_back_and_is_removed() {
+async fn expired_token_cannot_be_renewed_and_is_removed() {
     let node = TestNode::start(&[KEY]);
     let token = user(&node, "alice").create("", &[]).await;
-    let (image, config) = (node.context.node.image().clone(), settings(&node.context).unwrap());
+    let (image, config) = (node.context.node.image().clone(), token_config(&node.context).unwrap());
     let (end, alice) = (token.expiry_timestamp_ms, Principal::user("alice"));
     for change in [TokenChange::Renew(DAY), TokenChange::Expire(DAY)] {
         let at = |now_ms| change_token(&image, &config, (&token.token_id, &alice), change, now_ms).response;
@@ -158,7 +158,7 @@ async fn a_token_that_has_expired_does_not_come_back_and_is_removed() {
 }
 
 #[tokio::test]
-async fn rules_say_who_makes_and_sees_the_tokens_of_others() {
+async fn acls_control_creating_and_describing_other_users_tokens() {
     let authorizer = (
         "authorizer.class.name",
         "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -192,19 +192,19 @@ async fn rules_say_who_makes_and_sees_the_tokens_of_others() {
         ("bob", "bob"),
         ("carol", "bob"),
     ] {
-        assert_eq!(user(&node, name).sees(None).await, [sees]);
+        assert_eq!(user(&node, name).visible(None).await, [sees]);
     }
-    assert!(eve.sees(None).await.is_empty() && eve.sees(Some(&["bob"])).await.is_empty());
+    assert!(eve.visible(None).await.is_empty() && eve.visible(Some(&["bob"])).await.is_empty());
     allow("eve", Operation::Describe, ResourceType::DelegationToken, &own.token_id).await;
-    assert_eq!(eve.sees(None).await, ["bob"]);
+    assert_eq!(eve.visible(None).await, ["bob"]);
     allow("eve", Operation::DescribeTokens, ResourceType::User, "User:alice").await;
-    assert_eq!(eve.sees(None).await, ["alice", "bob"]);
-    assert_eq!(eve.sees(Some(&["carol"])).await, ["bob"]);
-    assert!(eve.sees(Some(&[])).await.is_empty());
+    assert_eq!(eve.visible(None).await, ["alice", "bob"]);
+    assert_eq!(eve.visible(Some(&["carol"])).await, ["bob"]);
+    assert!(eve.visible(Some(&[])).await.is_empty());
 }
 
 #[tokio::test]
-async fn tokens_are_bounded_and_no_user_takes_all() {
+async fn enforces_token_size_total_and_per_user_limits() {
     let node = TestNode::start(&[KEY, ("weir.max.delegation.tokens", "3")]);
     let long = format!("User:{}", "x".repeat(2048));
     assert_eq!(user(&node, "a").create("", &[&long]).await.error_code, 44);

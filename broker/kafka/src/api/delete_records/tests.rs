@@ -39,7 +39,7 @@ const OUT_OF_RANGE: i16 = 1;
 const UNKNOWN: i16 = 3;
 
 #[tokio::test]
-async fn the_start_moves_up_to_the_high_watermark_and_never_back() {
+async fn log_start_advances_monotonically_up_to_high_watermark() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 2, &[]).await;
     append(&node, "t", 10).await;
@@ -52,7 +52,7 @@ async fn the_start_moves_up_to_the_high_watermark_and_never_back() {
         [(9, -1, UNKNOWN), (1, 0, 0), (-1, -1, UNKNOWN)]
     );
     assert_eq!(delete(&node, "nobody", &[(0, 1)]).await, [(0, -1, UNKNOWN)]);
-    // The last offset that is given for a partition counts.
+    // For a duplicated partition, the last offset wins.
     assert_eq!(delete(&node, "t", &[(0, 99), (0, 5)]).await, [(0, 5, 0)]);
     assert_eq!(delete(&node, "t", &[(0, -1)]).await, [(0, 10, 0)]);
     assert_eq!(delete(&node, "t", &[]).await, []);
@@ -63,9 +63,9 @@ async fn the_start_moves_up_to_the_high_watermark_and_never_back() {
     );
 }
 
-/// As after a produce with acks=1, whose answer comes before the sync.
+/// Simulates acks=1 writes, which are acknowledged before they are synced.
 #[tokio::test]
-async fn what_is_written_and_not_committed_is_waited_for() {
+async fn waits_for_uncommitted_records() {
     let mut node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     append(&node, "t", 1).await;
@@ -89,7 +89,7 @@ async fn what_is_written_and_not_committed_is_waited_for() {
 }
 
 #[tokio::test]
-async fn what_is_only_compacted_or_internal_is_refused() {
+async fn rejects_compact_only_and_internal_topics() {
     let node = TestNode::start(&[]);
     node.create_topic("compact", 1, &[("cleanup.policy", "compact")]).await;
     node.create_topic("both", 1, &[("cleanup.policy", "compact,delete")])
@@ -103,14 +103,14 @@ async fn what_is_only_compacted_or_internal_is_refused() {
 }
 
 #[tokio::test]
-async fn a_deletion_waits_for_what_is_only_in_memory_and_outlives_a_power_cut() {
+async fn deletion_with_write_caching_survives_power_loss() {
     let node = TestNode::start(&[]);
     let caching = [("write.caching", "true"), ("flush.ms", "100000")];
     node.create_topic("t", 1, &caching).await;
     append(&node, "t", 8).await;
     assert_eq!(delete(&node, "t", &[(0, 6)]).await, [(0, 6, 0)]);
     let disk = node.disk.clone();
-    // Without an orderly stop: nothing but what was synced is left.
+    // Crash without a clean shutdown, so that only synced data survives.
     let mut node = node;
     node.stop_flusher();
     disk.crash(storage::disk::simulated::CrashOptions {

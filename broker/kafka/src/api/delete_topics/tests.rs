@@ -15,7 +15,7 @@ fn by_name(version: i16, topics: &[&str]) -> DeleteTopicsRequest {
 }
 
 #[tokio::test]
-async fn a_deleted_topic_is_gone_and_can_be_created_again() {
+async fn deleted_topic_can_be_recreated() {
     let node = TestNode::start(&[]);
     for version in 1..=6 {
         node.create_topic("t", 2, &[]).await;
@@ -31,7 +31,7 @@ async fn a_deleted_topic_is_gone_and_can_be_created_again() {
 }
 
 #[tokio::test]
-async fn a_topic_is_deleted_by_its_id() {
+async fn deletes_topic_by_id() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let id = node.context.node.image().topic("t").unwrap().id;
@@ -46,7 +46,7 @@ async fn a_topic_is_deleted_by_its_id() {
 }
 
 #[tokio::test]
-async fn deleting_can_be_switched_off() {
+async fn rejects_deletion_if_disabled() {
     let node = TestNode::start(&[("delete.topic.enable", "false")]);
     node.create_topic("t", 1, &[]).await;
     for (version, error) in [(1, 42), (6, 73)] {

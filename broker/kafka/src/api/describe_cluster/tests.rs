@@ -3,7 +3,7 @@ use kafka_protocol::messages::DescribeClusterRequest;
 use crate::api::test_node::{NODE_ID, TestNode};
 
 #[tokio::test]
-async fn the_node_is_broker_and_controller() {
+async fn standalone_node_is_broker_and_controller() {
     let node = TestNode::start(&[]);
     for version in 0..=2 {
         let response = node.call(version, &DescribeClusterRequest::default()).await;

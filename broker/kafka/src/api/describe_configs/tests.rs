@@ -11,7 +11,7 @@ const LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
 
-fn of(resources: &[(i8, &str)], keys: Option<&[&str]>) -> DescribeConfigsRequest {
+fn describe(resources: &[(i8, &str)], keys: Option<&[&str]>) -> DescribeConfigsRequest {
     let keys: Option<Vec<_>> = keys.map(|keys| keys.iter().map(|key| text(key)).collect());
     let resources = resources.iter().map(|(kind, resource)| {
         DescribeConfigsResource::default()
@@ -32,12 +32,12 @@ fn value<'r>(result: &'r DescribeConfigsResult, name: &str) -> (Option<&'r str>,
 }
 
 #[tokio::test]
-async fn topic_and_broker_at_every_version() {
+async fn describes_topics_and_brokers_at_every_version() {
     let node = TestNode::start(&[("log.retention.hours", "1")]);
     node.create_topic("t", 1, &[("max.message.bytes", "5000")]).await;
     let own = NODE_ID.to_string();
     for version in 1..=4 {
-        let request = of(&[(TOPIC, "t"), (BROKER, &own), (BROKER, "")], None)
+        let request = describe(&[(TOPIC, "t"), (BROKER, &own), (BROKER, "")], None)
             .with_include_synonyms(true)
             .with_include_documentation(version >= 3);
         let response = node.call(version, &request).await;
@@ -64,26 +64,26 @@ async fn topic_and_broker_at_every_version() {
 }
 
 #[tokio::test]
-async fn only_the_names_that_are_asked_for() {
+async fn returns_only_requested_keys() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let response = node
-        .call(4, &of(&[(TOPIC, "t")], Some(&["retention.ms", "unknown"])))
+        .call(4, &describe(&[(TOPIC, "t")], Some(&["retention.ms", "unknown"])))
         .await;
     let [entry] = &response.results[0].configs[..] else {
         panic!()
     };
     assert_eq!(entry.name.as_str(), "retention.ms");
     assert!(entry.synonyms.is_empty() && entry.documentation.is_none());
-    let every = node.call(4, &of(&[(TOPIC, "t")], Some(&[]))).await;
+    let every = node.call(4, &describe(&[(TOPIC, "t")], Some(&[]))).await;
     assert!(every.results[0].configs.len() > 30);
 }
 
 #[tokio::test]
-async fn groups_metrics_and_loggers() {
+async fn describes_groups_client_metrics_and_loggers() {
     let node = TestNode::start(&[]);
     let own = NODE_ID.to_string();
-    let request = of(&[(GROUP, "g"), (CLIENT_METRICS, "m"), (LOGGER, &own)], None);
+    let request = describe(&[(GROUP, "g"), (CLIENT_METRICS, "m"), (LOGGER, &own)], None);
     let response = node.call(4, &request).await;
     assert_eq!(errors(&response), [0, 0, 0]);
     assert!(!response.results[0].configs.is_empty());
@@ -94,9 +94,9 @@ async fn groups_metrics_and_loggers() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_described() {
+async fn rejects_unknown_and_invalid_resources() {
     let node = TestNode::start(&[]);
-    let request = of(
+    let request = describe(
         &[
             (TOPIC, "unknown"),
             (TOPIC, "no good"),
@@ -118,12 +118,12 @@ async fn what_cannot_be_described() {
 }
 
 #[tokio::test]
-async fn a_resource_that_is_named_again_and_again_is_answered_as_long_as_there_is_room() {
+async fn repeated_resource_is_described_until_response_limit() {
     let node = TestNode::start(&[]);
     let own = NODE_ID.to_string();
-    let response = node.call(4, &of(&[(BROKER, own.as_str()); 3], None)).await;
+    let response = node.call(4, &describe(&[(BROKER, own.as_str()); 3], None)).await;
     assert_eq!(errors(&response), [0, 0, 0]);
-    let request = of(&vec![(BROKER, own.as_str()); 20_000], None)
+    let request = describe(&vec![(BROKER, own.as_str()); 20_000], None)
         .with_include_synonyms(true)
         .with_include_documentation(true);
     let Outcome::Ready(response) = node.outcome(ApiKey::DescribeConfigs as i16, 4, &request).await else {
@@ -136,8 +136,8 @@ async fn a_resource_that_is_named_again_and_again_is_answered_as_long_as_there_i
     assert_eq!(errors.len(), 20_000);
     assert!(errors[answered..].iter().all(|code| *code == 44));
     let too_many = [
-        of(&vec![(GROUP, "g"); 100_001], Some(&[])),
-        of(&[(GROUP, "g")], Some(&vec!["key"; 100_000])),
+        describe(&vec![(GROUP, "g"); 100_001], Some(&[])),
+        describe(&[(GROUP, "g")], Some(&vec!["key"; 100_000])),
     ];
     for request in too_many {
         let outcome = node.outcome(ApiKey::DescribeConfigs as i16, 4, &request).await;

@@ -5,7 +5,7 @@ use weir_wire::Part;
 
 use crate::api::test_node::{TestNode, batch, name};
 
-fn asked(topics: &[(&str, &[i32])]) -> DescribeLogDirsRequest {
+fn request_for(topics: &[(&str, &[i32])]) -> DescribeLogDirsRequest {
     let topics = topics.iter().map(|(topic, partitions)| {
         DescribableLogDirTopic::default()
             .with_topic(name(topic))
@@ -14,7 +14,7 @@ fn asked(topics: &[(&str, &[i32])]) -> DescribeLogDirsRequest {
     DescribeLogDirsRequest::default().with_topics(Some(topics.collect()))
 }
 
-async fn described(node: &TestNode, request: &DescribeLogDirsRequest) -> Vec<(String, Vec<(i32, i64)>)> {
+async fn partition_sizes(node: &TestNode, request: &DescribeLogDirsRequest) -> Vec<(String, Vec<(i32, i64)>)> {
     let response = node.call(4, request).await;
     let [dir] = response.results.as_slice() else {
         panic!("one directory")
@@ -30,7 +30,7 @@ async fn described(node: &TestNode, request: &DescribeLogDirsRequest) -> Vec<(St
 }
 
 #[tokio::test]
-async fn all_or_those_that_are_named_once_each() {
+async fn lists_all_or_requested_partitions_without_duplicates() {
     let node = TestNode::start(&[]);
     node.create_topic("b", 2, &[]).await;
     node.create_topic("a", 1, &[]).await;
@@ -43,23 +43,23 @@ async fn all_or_those_that_are_named_once_each() {
         ("b".to_owned(), vec![(0, 0), (1, size)]),
     ];
     assert_eq!(
-        described(&node, &DescribeLogDirsRequest::default().with_topics(None)).await,
+        partition_sizes(&node, &DescribeLogDirsRequest::default().with_topics(None)).await,
         all
     );
-    let some = asked(&[("b", &[1, 1, 7]), ("nobody", &[0]), ("b", &[1])]);
-    assert_eq!(described(&node, &some).await, [("b".to_owned(), vec![(1, size)])]);
-    assert_eq!(described(&node, &asked(&[])).await, []);
-    assert_eq!(described(&node, &asked(&[("b", &[])])).await, []);
+    let some = request_for(&[("b", &[1, 1, 7]), ("nobody", &[0]), ("b", &[1])]);
+    assert_eq!(partition_sizes(&node, &some).await, [("b".to_owned(), vec![(1, size)])]);
+    assert_eq!(partition_sizes(&node, &request_for(&[])).await, []);
+    assert_eq!(partition_sizes(&node, &request_for(&[("b", &[])])).await, []);
 }
 
 #[tokio::test]
-async fn version_5_adds_that_the_directory_is_not_cordoned() {
+async fn version_5_adds_the_cordoned_flag() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let mut bodies = Vec::new();
     for version in [4, 5] {
-        // The codec has no version 5, whose request is that of version 4.
+        // The codec lacks version 5, whose request is identical to version 4.
         let sent = crate::api::test_node::request(ApiKey::DescribeLogDirs as i16, 4, &request);
         let mut sent = sent;
         sent.header.api_version = version;
@@ -73,7 +73,7 @@ async fn version_5_adds_that_the_directory_is_not_cordoned() {
         bodies.push(parts.flat_map(|bytes| bytes.to_vec()).collect::<Vec<u8>>());
     }
     let [four, five] = bodies.try_into().unwrap();
-    // Both end with the tags of the directory and of the message; before them stands the new field.
+    // The new field precedes the last two bytes, the tagged fields of the directory and of the message.
     let (head, tail) = four.split_at(four.len() - 2);
     assert_eq!(&five[4..], &[&head[4..], &[0], tail].concat());
 }

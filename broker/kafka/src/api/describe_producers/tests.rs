@@ -6,14 +6,14 @@ use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
 use crate::api::test_node::{TestNode, name};
 
-fn asked(topic: &str, partitions: &[i32]) -> TopicRequest {
+fn topic_request(topic: &str, partitions: &[i32]) -> TopicRequest {
     TopicRequest::default()
         .with_name(name(topic))
         .with_partition_indexes(partitions.to_vec())
 }
 
 #[tokio::test]
-async fn every_producer_that_a_partition_remembers() {
+async fn lists_partition_producers_sorted_by_id() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let partition = node.context.node.topics().partition("t", 0).unwrap();
@@ -30,10 +30,10 @@ async fn every_producer_that_a_partition_remembers() {
             .unwrap();
     }
     let topics = vec![
-        asked("t", &[0, 1, -1, 0]),
-        asked("nobody", &[0]),
-        asked("no!", &[0]),
-        asked("t", &[]),
+        topic_request("t", &[0, 1, -1, 0]),
+        topic_request("nobody", &[0]),
+        topic_request("no!", &[0]),
+        topic_request("t", &[]),
     ];
     let response = node
         .call(0, &DescribeProducersRequest::default().with_topics(topics))

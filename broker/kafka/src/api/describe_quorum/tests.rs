@@ -19,7 +19,7 @@ async fn describe(node: &TestNode, version: i16, topics: &[(&str, &[i32])]) -> D
 }
 
 #[tokio::test]
-async fn the_metadatas_group_as_it_is() {
+async fn describes_the_metadata_quorum() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     for version in 0..=2 {
@@ -37,7 +37,7 @@ async fn the_metadatas_group_as_it_is() {
 }
 
 #[tokio::test]
-async fn anything_else_has_no_quorum() {
+async fn rejects_anything_but_the_metadata_partition() {
     let node = TestNode::start(&[]);
     let unknown = ResponseError::UnknownTopicOrPartition.code();
     let metadata = "__cluster_metadata";
@@ -59,7 +59,7 @@ async fn anything_else_has_no_quorum() {
 }
 
 #[tokio::test]
-async fn who_names_too_much_is_disconnected() {
+async fn too_many_partitions_close_the_connection() {
     let node = TestNode::start(&[]);
     let topic = TopicData::default()
         .with_topic_name(name("t"))

@@ -4,7 +4,7 @@ use kafka_protocol::messages::describe_topic_partitions_request::TopicRequest;
 use crate::api::test_node::{NODE_ID, TestNode, name};
 
 #[tokio::test]
-async fn pages_are_bounded_by_request_and_broker() {
+async fn broker_limit_caps_the_page_size() {
     let node = TestNode::start(&[("max.request.partition.size.limit", "2")]);
     node.create_topic("t", 3, &[]).await;
     let topics = ["t", "unknown"].map(|topic| TopicRequest::default().with_name(name(topic)));

@@ -1,5 +1,5 @@
-//! ElectLeaders with [`SURVIVOR_TAG`], as `weir cluster recover` sends it: the controller founds partitions anew whose majority is lost.
-//! Without that field no election ever loses a record.
+//! ElectLeaders with [`SURVIVOR_TAG`], as `weir cluster recover` sends it: unclean recovery, by the controller, of
+//! partitions that have lost their majority. Without that field, an election never loses records.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -38,7 +38,7 @@ pub(super) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let change = propose(context, &request, |it| decide(&context.node, it.image, &body, survivor));
     let context = context.clone();
     Outcome::later(async move {
-        let (response, result) = change.settled(&context.node, DEFAULT_TIMEOUT).await;
+        let (response, result) = change.applied(&context.node, DEFAULT_TIMEOUT).await;
         finish(
             &request,
             result.map_or_else(|error| refused(error.code()), |()| response),

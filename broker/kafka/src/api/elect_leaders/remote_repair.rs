@@ -1,4 +1,5 @@
-//! ElectLeaders with [`REMOTE_REPAIR_TAG`], as `weir remote repair` sends it. It elects nobody, and needs the same permission.
+//! ElectLeaders with [`REMOTE_REPAIR_TAG`], from `weir remote repair`. It runs no election, but needs the same
+//! permission.
 
 use std::sync::Arc;
 
@@ -26,8 +27,8 @@ fn handle(context: &Arc<Context>, request: Request) -> Outcome {
         .get(&REMOTE_REPAIR_TAG)
         .and_then(|it| decode(it))
     {
-        Some(asked) => {
-            response.with_unknown_tagged_field(REMOTE_REPAIR_TAG, encode(&context.node.repair_remote(&asked)).into())
+        Some(repair) => {
+            response.with_unknown_tagged_field(REMOTE_REPAIR_TAG, encode(&context.node.repair_remote(&repair)).into())
         }
         None => response.with_error_code(ResponseError::InvalidRequest.code()),
     };

@@ -9,10 +9,10 @@ use tokio::sync::Notify;
 use weir_wire::Part;
 use weir_wire::fetch_response::{AbortedTransaction, FetchPartition};
 
-use super::{Context, PartitionRead, ReadLimit};
+use super::{Context, PartitionRead, ReadStats};
 use crate::fetch_session::PartitionRequest;
 
-/// A miss downloads about so much at most.
+/// The approximate maximum download for one cache miss.
 const MAX_DOWNLOAD_BYTES: i32 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,13 +29,13 @@ impl Wake for Notifier {
     }
 }
 
-pub(super) fn waker(moved: &Arc<Notify>) -> Waker {
-    Arc::new(Notifier(moved.clone())).into()
+pub(super) fn waker(wakeup: &Arc<Notify>) -> Waker {
+    Arc::new(Notifier(wakeup.clone())).into()
 }
 
-/// Whether the remote store is all that a fetch could return records from.
-pub(super) fn is_awaited(found: &[PartitionRead]) -> bool {
-    found.iter().any(|it| it.room.remote_wait.is_some()) && found.iter().all(|it| it.room.used == 0)
+/// Whether the fetch has no records yet and is waiting for the remote store.
+pub(super) fn is_pending(reads: &[PartitionRead]) -> bool {
+    reads.iter().any(|it| it.stats.remote_wait.is_some()) && reads.iter().all(|it| it.stats.used == 0)
 }
 
 pub(super) fn max_wait(context: &Context) -> Duration {
@@ -49,30 +49,30 @@ pub(super) fn max_wait(context: &Context) -> Duration {
     )
 }
 
-/// What a partition's miss counts against the request's limit.
-pub(super) fn download_bytes(asked: &PartitionRequest) -> u64 {
-    asked.max_bytes.clamp(1, MAX_DOWNLOAD_BYTES) as u64
+/// The bytes that a cache miss counts against the request's download limit.
+pub(super) fn download_bytes(request: &PartitionRequest) -> u64 {
+    request.max_bytes.clamp(1, MAX_DOWNLOAD_BYTES) as u64
 }
 
-/// Adds the batches to an answer, unless they exceed `max` and are not the response's first.
+/// Adds the batches to a partition's result, unless they exceed `max` and are not the response's first.
 pub(super) fn with_batches(
-    mut answer: FetchPartition,
+    mut data: FetchPartition,
     batches: Batches,
     (max, is_first): (u64, bool),
-    room: &mut ReadLimit,
+    stats: &mut ReadStats,
 ) -> FetchPartition {
-    room.is_older = true;
+    stats.is_old_segment = true;
     if batches.len > max && !is_first {
-        answer.aborted_transactions = None;
-        return answer;
+        data.aborted_transactions = None;
+        return data;
     }
-    (room.used, room.there) = (batches.len, batches.len);
-    if let Some(told) = &mut answer.aborted_transactions {
-        told.extend(batches.aborted.iter().map(|aborted| AbortedTransaction {
+    (stats.used, stats.available) = (batches.len, batches.len);
+    if let Some(list) = &mut data.aborted_transactions {
+        list.extend(batches.aborted.iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id,
             first_offset: aborted.first_offset,
         }));
     }
-    answer.records = batches.parts.into_iter().map(Part::Bytes).collect();
-    answer
+    data.records = batches.parts.into_iter().map(Part::Bytes).collect();
+    data
 }

@@ -62,7 +62,7 @@ fn errors(response: &FetchResponse) -> Vec<i16> {
 }
 
 #[tokio::test]
-async fn a_partition_that_does_not_exist_does_not_end_the_wait_of_others() {
+async fn unknown_partition_does_not_end_the_wait() {
     let node = node().await;
     let elapsed = async |asked: &[PartitionRequest<'_>], errors_wanted: &[i16], max_wait_ms: i32| {
         let began = Instant::now();
@@ -80,7 +80,7 @@ async fn a_partition_that_does_not_exist_does_not_end_the_wait_of_others() {
         (&[none, ("a", 0, 0)], &[0, 3], "there is data"),
         (&[("a", 0, 99), ("a", 1, 0)], &[1, 0], "the log has no such offset"),
     ] {
-        // However busy the machine is.
+        // A generous bound, for busy machines.
         assert!(
             elapsed(asked, errors_wanted, 120_000).await < Duration::from_secs(60),
             "{why}"
@@ -88,9 +88,9 @@ async fn a_partition_that_does_not_exist_does_not_end_the_wait_of_others() {
     }
 }
 
-/// As after a produce with acks=1, whose answer comes before the sync.
+/// Simulates acks=1 writes, which are acknowledged before they are synced.
 #[tokio::test]
-async fn what_is_written_and_not_committed_is_waited_for() {
+async fn fetch_above_high_watermark_waits_for_commit() {
     let mut node = node().await;
     node.stop_flusher();
     let partition = node.context.node.topics().partition("a", 0).unwrap();
@@ -112,7 +112,7 @@ async fn what_is_written_and_not_committed_is_waited_for() {
     let (_, data) = partitions(&response)[0];
     assert_eq!((data.error_code, data.high_watermark), (0, 4));
     assert!(data.records.as_ref().is_some_and(|records| !records.is_empty()));
-    // What is written to a partition that goes out of service then is never committed.
+    // If the sync fails, the partition goes offline and the record is never committed.
     node.disk
         .fail_next(Fault::SyncDataError, Path::new("/data/a-0"), u32::MAX);
     node.context.node.append(&partition, &batch(b"never")).unwrap();
@@ -124,7 +124,7 @@ async fn what_is_written_and_not_committed_is_waited_for() {
 }
 
 #[tokio::test]
-async fn data_ends_the_wait_beside_a_partition_that_does_not_exist() {
+async fn new_data_ends_the_wait_despite_unknown_partition() {
     let node = node().await;
     let began = Instant::now();
     let request = fetch(&[("none", 0, 0), ("a", 0, 1)]).with_max_wait_ms(20_000);
@@ -139,7 +139,7 @@ async fn data_ends_the_wait_beside_a_partition_that_does_not_exist() {
 }
 
 #[tokio::test]
-async fn what_the_limits_leave_out_counts_for_the_wait() {
+async fn bytes_beyond_max_bytes_count_toward_min_bytes() {
     let node = node().await;
     append(&node).await;
     append(&node).await;
@@ -162,7 +162,7 @@ async fn what_the_limits_leave_out_counts_for_the_wait() {
 }
 
 #[tokio::test]
-async fn an_epoch_that_the_log_does_not_know_is_out_of_range() {
+async fn unknown_last_fetched_epoch_is_out_of_range() {
     let node = node().await;
     let epoch = node
         .context
@@ -190,7 +190,7 @@ async fn an_epoch_that_the_log_does_not_know_is_out_of_range() {
 }
 
 #[tokio::test]
-async fn transactions_are_told_of_what_is_read_and_of_what_there_is_not() {
+async fn aborted_transactions_is_null_or_empty_as_in_kafka() {
     let node = node().await;
     let aborted = async |asked: PartitionRequest<'_>, level: i8, epoch: i32| {
         let mut request = fetch(&[asked]).with_isolation_level(level);
@@ -212,7 +212,7 @@ async fn transactions_are_told_of_what_is_read_and_of_what_there_is_not() {
 }
 
 #[tokio::test]
-async fn a_reader_of_committed_records_waits_for_the_marker_and_is_told_of_an_abort() {
+async fn read_committed_waits_for_marker_and_reports_abort() {
     let node = node().await;
     let partition = node.context.node.topics().partition("a", 0).unwrap();
     let mut open = BatchBuilder::new(Codec::None).producer(7, 0, 0).transactional();
@@ -262,7 +262,7 @@ async fn a_reader_of_committed_records_waits_for_the_marker_and_is_told_of_an_ab
 }
 
 #[tokio::test]
-async fn a_broker_that_is_no_replica_is_given_nothing() {
+async fn rejects_replica_fetches() {
     let node = node().await;
     let by = async |version: i16, id: i32| {
         let mut request = fetch(&[("a", 0, 0)]);
@@ -288,7 +288,7 @@ async fn a_broker_that_is_no_replica_is_given_nothing() {
 }
 
 #[tokio::test]
-async fn an_isolation_level_that_nobody_knows_is_refused() {
+async fn rejects_unknown_isolation_level() {
     let node = node().await;
     for level in [-1, 2, 7] {
         let response = node.call(12, &fetch(&[("a", 0, 0)]).with_isolation_level(level)).await;
@@ -301,7 +301,7 @@ async fn an_isolation_level_that_nobody_knows_is_refused() {
 }
 
 #[tokio::test]
-async fn a_partition_that_is_named_twice_is_answered_once() {
+async fn duplicate_partition_gets_one_result() {
     let node = node().await;
     let response = node.call(12, &fetch(&[("a", 0, 0), ("a", 1, 0), ("a", 0, 1)])).await;
     let answered: Vec<_> = partitions(&response)
@@ -317,7 +317,7 @@ async fn a_partition_that_is_named_twice_is_answered_once() {
 }
 
 #[tokio::test]
-async fn an_empty_first_fetch_begins_a_session() {
+async fn empty_initial_fetch_creates_a_session() {
     let node = node().await;
     let response = node.call(12, &fetch(&[]).with_session_epoch(0)).await;
     assert_ne!(response.session_id, 0);
@@ -329,7 +329,7 @@ async fn an_empty_first_fetch_begins_a_session() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_deleted_ends_the_wait() {
+async fn topic_deletion_ends_the_wait() {
     let node = node().await;
     let began = Instant::now();
     let request = fetch(&[("a", 0, 1)]).with_max_wait_ms(20_000);
@@ -346,7 +346,7 @@ async fn a_topic_that_is_deleted_ends_the_wait() {
 }
 
 #[tokio::test]
-async fn a_stop_ends_every_wait_and_a_lack_of_memory_the_large_ones() {
+async fn shutdown_interrupts_all_fetches_and_memory_pressure_large_ones() {
     let node = node().await;
     let small = fetch(&[("a", 0, 1)]).with_max_wait_ms(20_000);
     let mut large = small.clone();
@@ -358,17 +358,17 @@ async fn a_stop_ends_every_wait_and_a_lack_of_memory_the_large_ones() {
     let began = Instant::now();
     let press = async {
         tokio::time::sleep(Duration::from_millis(50)).await;
-        node.context.patience.press();
+        node.context.fetch_interrupter.signal_pressure();
     };
     let (response, ()) = tokio::join!(node.call(12, &large), press);
     assert_eq!(errors(&response), [0, 0]);
     assert!(began.elapsed() < Duration::from_secs(10));
 
     let end = async {
-        node.context.patience.press();
+        node.context.fetch_interrupter.signal_pressure();
         tokio::time::sleep(Duration::from_millis(100)).await;
         let pressed = Instant::now();
-        node.context.patience.drain();
+        node.context.fetch_interrupter.drain();
         pressed
     };
     let answered = async { (node.call(12, &small).await, Instant::now()) };
@@ -376,13 +376,13 @@ async fn a_stop_ends_every_wait_and_a_lack_of_memory_the_large_ones() {
     assert_eq!(errors(&response), [0]);
     assert!(answered >= drained, "a small fetch goes on waiting");
     assert!(began.elapsed() < Duration::from_secs(10));
-    // And from now on none waits.
+    // After the drain, new fetches do not wait either.
     node.call(12, &small).await;
     assert!(began.elapsed() < Duration::from_secs(10));
 }
 
 #[tokio::test]
-async fn who_asks_for_a_partition_of_another_broker_is_told_where_that_is() {
+async fn fetch_from_wrong_broker_returns_leader_hint() {
     let node = node().await;
     let topic_id = Uuid::from_u128(77);
     let endpoint = BrokerEndpoint {

@@ -4,7 +4,7 @@ use uuid::Uuid;
 use crate::api::test_node::TestNode;
 
 #[tokio::test]
-async fn a_client_asks_and_pushes() {
+async fn client_gets_subscription_and_pushes_metrics() {
     let node = TestNode::start(&[("telemetry.max.bytes", "1000")]);
     let asked = node.call(0, &GetTelemetrySubscriptionsRequest::default()).await;
     assert_eq!((asked.error_code, asked.push_interval_ms), (0, 300_000));
@@ -17,12 +17,12 @@ async fn a_client_asks_and_pushes() {
             .with_subscription_id(subscription)
             .with_metrics(metrics.into())
     };
-    // The connection of a test's request is closed when it is answered: each is a client's first.
+    // Each test request has its own connection, so no push is throttled.
     let unknown = push(asked.client_instance_id, asked.subscription_id ^ 1, b"");
     assert_eq!(node.call(0, &unknown).await.error_code, 117);
     let good = push(asked.client_instance_id, asked.subscription_id, b"");
     assert_eq!(node.call(0, &good).await.error_code, 0);
-    let senseless = push(asked.client_instance_id, asked.subscription_id, b"abc");
-    assert_eq!(node.call(0, &senseless).await.error_code, 87);
+    let malformed = push(asked.client_instance_id, asked.subscription_id, b"abc");
+    assert_eq!(node.call(0, &malformed).await.error_code, 87);
     assert_eq!(node.call(0, &push(Uuid::nil(), 0, b"")).await.error_code, 42);
 }

@@ -15,15 +15,15 @@ use weir_wire::{Part, RequestHeader, Response};
 use crate::api::Context;
 use crate::api::group_response::detached;
 
-/// The key of an error that is of the whole request.
-pub(super) const WHOLE: Option<String> = None;
+/// The result key of a response's top-level error.
+pub(super) const TOP_LEVEL: Option<String> = None;
 
-/// Bytes of a name; no topic's is longer.
-const LONG_NAME: usize = 512;
+/// Events with longer names are not deduplicated. Every valid topic name is shorter.
+const DEDUP_LIMIT: usize = 512;
 
 /// One operation in a request.
 pub(super) struct AuditEvent {
-    /// By what the answer tells of it; [`WHOLE`] where it has only one error.
+    /// The key of this event's result; [`TOP_LEVEL`] if the response has only one error code.
     pub(super) key: Option<Arc<str>>,
     pub(super) resource: Arc<str>,
     pub(super) detail: Option<String>,
@@ -33,11 +33,11 @@ pub(super) struct AuditEvent {
 pub(super) struct EventResult {
     pub(super) key: Option<String>,
     pub(super) code: i16,
-    /// What only the answer knows. It gets a line of its own.
+    /// Information that only the response has. Logged on a separate line.
     pub(super) detail: Option<String>,
 }
 
-/// Reads the body of an answer of this version.
+/// Decodes the results from a response body of the given version.
 type ReadResponse = Box<dyn FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send>;
 
 /// A request's audit events, and the function that reads their results from the response.
@@ -52,7 +52,7 @@ impl AuditEvents {
         events: impl IntoIterator<Item = AuditEvent>,
         results: fn(R) -> Vec<EventResult>,
     ) -> Self {
-        // The versions that the codec lacks are answered as its newest.
+        // Responses of versions that the codec lacks have the layout of its newest version.
         Self::with_reader(events, move |mut body, version| {
             R::decode(&mut body, version.min(R::VERSIONS.max)).ok().map(results)
         })
@@ -63,10 +63,11 @@ impl AuditEvents {
         events: impl IntoIterator<Item = AuditEvent>,
         read: impl FnOnce(Bytes, i16) -> Option<Vec<EventResult>> + Send + 'static,
     ) -> Self {
-        // What is asked for many times costs no more here than in the answer. A long name is not hashed for each event that shares it.
+        // Deduplicate, so that repeated entries cost no more here than in the response. Skip long names, to avoid
+        // hashing one for every event that shares it.
         let mut seen = HashSet::new();
         let is_new = |it: &AuditEvent| {
-            let is_long = it.key.iter().chain([&it.resource]).any(|name| name.len() > LONG_NAME);
+            let is_long = it.key.iter().chain([&it.resource]).any(|name| name.len() > DEDUP_LIMIT);
             is_long || seen.insert((it.key.clone(), it.resource.clone(), it.detail.clone()))
         };
         AuditEvents {
@@ -99,12 +100,12 @@ impl Auditor {
         }
     }
 
-    /// The same outcome, which it sees.
-    pub(super) fn watch(mut self, outcome: Outcome) -> Outcome {
+    /// Passes the outcome through, and records the results of its response.
+    pub(super) fn observe(mut self, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::Later(later) => Outcome::later(async move { self.watch(later.await) }),
-            Outcome::Detached(later) => Outcome::detached(async move { self.watch(later.await) }),
-            Outcome::Large(build) => Outcome::large(move || self.watch(build())),
+            Outcome::Later(later) => Outcome::later(async move { self.observe(later.await) }),
+            Outcome::Detached(later) => Outcome::detached(async move { self.observe(later.await) }),
+            Outcome::Large(build) => Outcome::large(move || self.observe(build())),
             Outcome::Ready(response) => {
                 let (body, version) = (body_of(&response, &self.header), self.header.api_version);
                 self.results = self.events.read.take().and_then(|read| read(body, version));
@@ -114,7 +115,7 @@ impl Auditor {
         }
     }
 
-    fn note(&self, event: &AuditEvent, detail: Option<&str>, ending: Ending<'_>) {
+    fn log_event(&self, event: &AuditEvent, detail: Option<&str>, ending: Ending<'_>) {
         let act = Act {
             what: self.header.api.name,
             resource: &event.resource,
@@ -130,7 +131,7 @@ impl Auditor {
 #[derive(Default)]
 struct KeyResults<'a> {
     error: Option<ResponseError>,
-    has_done: bool,
+    has_success: bool,
     details: Vec<&'a str>,
 }
 
@@ -140,21 +141,23 @@ impl Drop for Auditor {
         for result in self.results.iter().flatten() {
             let reported = by_key.entry(result.key.as_deref()).or_default();
             reported.error = reported.error.or(ResponseError::try_from_code(result.code));
-            reported.has_done |= result.code == 0;
+            reported.has_success |= result.code == 0;
             reported.details.extend(result.detail.as_deref());
         }
-        let of_whole = by_key.get(&None).filter(|reported| reported.error.is_some());
-        // A key may be long, and shared by very many events: it is looked up once for them all.
-        let place = |event: &AuditEvent| event.key.as_deref().map(str::as_ptr);
-        for events in self.events.events.chunk_by(|one, next| place(one) == place(next)) {
-            // Answers leave out what went well, or was nothing to do.
-            let reported = of_whole.or(by_key.get(&events[0].key.as_deref())).or(by_key.get(&None));
+        let top_level = by_key.get(&None).filter(|reported| reported.error.is_some());
+        // A key may be long and shared by many events, so look it up once per run of events.
+        let key_ptr = |event: &AuditEvent| event.key.as_deref().map(str::as_ptr);
+        for events in self.events.events.chunk_by(|one, next| key_ptr(one) == key_ptr(next)) {
+            // Some responses omit successful and no-op entries.
+            let reported = top_level
+                .or(by_key.get(&events[0].key.as_deref()))
+                .or(by_key.get(&None));
             let error = reported.and_then(|reported| reported.error);
             let name = error.map(|error| format!("{error:?}")).unwrap_or_default();
             let ending = match error {
                 _ if self.results.is_none() => Ending::Unknown,
                 None => Ending::Done,
-                Some(_) if reported.is_some_and(|reported| reported.has_done) => Ending::Partly(&name),
+                Some(_) if reported.is_some_and(|reported| reported.has_success) => Ending::Partly(&name),
                 Some(ResponseError::RequestTimedOut) => Ending::Unknown,
                 Some(_) => Ending::Failed(&name),
             };
@@ -163,15 +166,17 @@ impl Drop for Auditor {
                     .map(|reported| &reported.details)
                     .filter(|details| !details.is_empty())
                 {
-                    Some(details) => details.iter().for_each(|detail| self.note(event, Some(detail), ending)),
-                    None => self.note(event, None, ending),
+                    Some(details) => details
+                        .iter()
+                        .for_each(|detail| self.log_event(event, Some(detail), ending)),
+                    None => self.log_event(event, None, ending),
                 }
             }
         }
     }
 }
 
-/// What follows the size, the correlation id and, in a flexible version, no tagged fields.
+/// The response without its header: size, correlation id and, in flexible versions, empty tagged fields.
 fn body_of(response: &Response, header: &RequestHeader) -> Bytes {
     let mut frame = BytesMut::from(&response.head[..]);
     for part in &response.rest {

@@ -20,21 +20,20 @@ pub(in crate::api) struct Authorizer<'a> {
     context: &'a Context,
     connection: &'a ConnectionInfo,
     api: &'static ApiSpec,
-    /// Whose row counts.
+    /// The key of the API whose permissions apply.
     key: i16,
     is_audited: bool,
 }
 
 impl Context {
-    /// The authorizer for a request.
     #[inline]
     pub(in crate::api) fn authorizer<'a>(&'a self, request: &'a Request) -> Authorizer<'a> {
-        self.authorizer_on(&request.connection, request.header.api)
+        self.authorizer_for(&request.connection, request.header.api)
     }
 
-    /// The same, where the request is not kept.
+    /// An authorizer for work that outlives its request.
     #[inline]
-    pub(in crate::api) fn authorizer_on<'a>(
+    pub(in crate::api) fn authorizer_for<'a>(
         &'a self,
         connection: &'a ConnectionInfo,
         api: &'static ApiSpec,
@@ -50,22 +49,21 @@ impl Context {
 }
 
 impl Authorizer<'_> {
-    /// Whether anything can be refused.
     #[inline]
-    pub(in crate::api) fn is_on(self) -> bool {
+    pub(in crate::api) fn is_enabled(self) -> bool {
         self.context.access.is_on()
     }
 
-    /// For what the client has not named, or what is asked again: a refusal is not for the audit log.
-    pub(in crate::api) fn quiet(self) -> Self {
+    /// Disables audit logging of denials, for repeated checks and for resources that the client did not name.
+    pub(in crate::api) fn unaudited(self) -> Self {
         Authorizer {
             is_audited: false,
             ..self
         }
     }
 
-    /// For a part of the request that does what another API does.
-    pub(in crate::api) fn as_for(self, api: ApiKey) -> Self {
+    /// Applies another API's permissions, for a part of the request that does that API's work.
+    pub(in crate::api) fn as_api(self, api: ApiKey) -> Self {
         Authorizer {
             key: api as i16,
             ..self
@@ -77,11 +75,11 @@ impl Authorizer<'_> {
         self.check(ResourceType::Topic, name)
     }
 
-    /// An id that the metadata lacks is refused as unknown, even where its partitions are open already, or still.
+    /// An id that is not in the metadata gets UNKNOWN_TOPIC_ID, even if its partitions are open.
     #[inline]
-    pub(in crate::api) fn topic_by(self, key: TopicKey<'_>) -> Result<(), ResponseError> {
+    pub(in crate::api) fn topic_by_key(self, key: TopicKey<'_>) -> Result<(), ResponseError> {
         match key {
-            _ if !self.is_on() => Ok(()),
+            _ if !self.is_enabled() => Ok(()),
             TopicKey::Name(name) => self.topic(name),
             TopicKey::Id(id) => {
                 let image = self.context.node.image();
@@ -90,35 +88,35 @@ impl Authorizer<'_> {
         }
     }
 
-    /// All of them, up to the first that is refused.
+    /// Checks each topic, and stops at the first denial.
     pub(in crate::api) fn topics<'n>(self, names: impl IntoIterator<Item = &'n str>) -> Result<(), ResponseError> {
         names
             .into_iter()
-            .take_while(|_| self.is_on())
+            .take_while(|_| self.is_enabled())
             .try_for_each(|name| self.topic(name))
     }
 
-    /// Takes out of a request's list what is refused, with the error of each.
-    pub(in crate::api) fn take_refused<T>(
+    /// Removes the denied items from `items`, and returns them with their errors.
+    pub(in crate::api) fn take_denied<T>(
         self,
         items: &mut Vec<T>,
         check: impl Fn(Self, &T) -> Result<(), ResponseError>,
     ) -> Vec<(T, ResponseError)> {
-        let mut refused = Vec::new();
-        if self.is_on() {
+        let mut denied = Vec::new();
+        if self.is_enabled() {
             for item in std::mem::take(items) {
                 match check(self, &item) {
                     Ok(()) => items.push(item),
-                    Err(error) => refused.push((item, error)),
+                    Err(error) => denied.push((item, error)),
                 }
             }
         }
-        refused
+        denied
     }
 
-    /// Whether it has what is needed of any one topic.
-    pub(in crate::api) fn has_some_topic(self) -> bool {
-        let needed = permissions::row(self.key).and_then(|row| row.on(ResourceType::Topic));
+    /// Whether the client has the required permission on at least one topic.
+    pub(in crate::api) fn allows_any_topic(self) -> bool {
+        let needed = permissions::policy(self.key).and_then(|policy| policy.needs(ResourceType::Topic));
         needed.is_some_and(|it| self.context.access.may_some(self.connection, it, ResourceType::Topic))
     }
 
@@ -130,7 +128,7 @@ impl Authorizer<'_> {
         self.check(ResourceType::TransactionalId, id)
     }
 
-    /// A user, as the owner of delegation tokens: `User:alice`.
+    /// Checks access to a delegation token owner, such as `User:alice`.
     pub(in crate::api) fn user(self, principal: &str) -> Result<(), ResponseError> {
         self.check(ResourceType::User, principal)
     }
@@ -143,8 +141,8 @@ impl Authorizer<'_> {
         self.check(ResourceType::Cluster, CLUSTER)
     }
 
-    /// A resource as the APIs of settings name it. One of an unknown type passes: they refuse it.
-    pub(in crate::api) fn configured(self, kind: i8, name: &str) -> Result<(), ResponseError> {
+    /// Checks a resource of the config APIs. Unknown resource types pass, because the handlers reject them.
+    pub(in crate::api) fn config_resource(self, kind: i8, name: &str) -> Result<(), ResponseError> {
         match Configured::from_code(kind) {
             Some(Configured::Topic) => self.topic(name),
             Some(Configured::Group) => self.group(name),
@@ -153,37 +151,37 @@ impl Authorizer<'_> {
         }
     }
 
-    /// The same, where it is to get these settings. The broker writes a group's dead letters by its own right: who says where has to
-    /// have that right, too.
-    pub(in crate::api) fn reconfigured<'n>(
+    /// Checks a change to a resource's settings. The broker writes dead letters with its own privileges, so a client
+    /// that sets a group's dead-letter topic needs Write on that topic.
+    pub(in crate::api) fn config_change<'n>(
         self,
         (kind, name): (i8, &str),
         settings: impl Iterator<Item = (&'n str, Option<&'n str>)>,
     ) -> Result<(), ResponseError> {
-        self.configured(kind, name)?;
+        self.config_resource(kind, name)?;
         if kind == Configured::Link.code() {
-            // A link makes topics, commits offsets and makes access rules by the broker's right, as its source says.
-            self.as_for(ApiKey::CreateAcls).cluster()?;
+            // A link copies topics, offsets and ACLs from its source with the broker's privileges.
+            self.as_api(ApiKey::CreateAcls).cluster()?;
         }
-        let of_letters = settings.filter(|(name, _)| kind == Configured::Group.code() && *name == DEAD_LETTER_TOPIC);
-        let topics = of_letters.filter_map(|(_, topic)| Some(topic?.trim()).filter(|topic| !topic.is_empty()));
-        self.as_for(ApiKey::Produce).topics(topics)
+        let dead_letters = settings.filter(|(name, _)| kind == Configured::Group.code() && *name == DEAD_LETTER_TOPIC);
+        let topics = dead_letters.filter_map(|(_, topic)| Some(topic?.trim()).filter(|topic| !topic.is_empty()));
+        self.as_api(ApiKey::Produce).topics(topics)
     }
 
-    /// All that the client may do with a resource, for `authorized_operations`.
+    /// The `authorized_operations` bit mask for a resource.
     pub(in crate::api) fn operations(self, resource: ResourceType, name: &str) -> i32 {
         self.context.access.operations(self.connection, resource, name)
     }
 
-    /// The same of the cluster: nothing, for who may not describe it.
+    /// The authorized operations on the cluster; none without Describe.
     pub(in crate::api) fn cluster_operations(self) -> i32 {
-        let described = self.as_for(ApiKey::DescribeCluster).cluster();
+        let described = self.as_api(ApiKey::DescribeCluster).cluster();
         described.map_or(0, |()| self.operations(ResourceType::Cluster, CLUSTER))
     }
 
     #[inline]
     fn check(self, resource: ResourceType, name: &str) -> Result<(), ResponseError> {
-        if !self.is_on() || self.allows(resource, name) {
+        if !self.is_enabled() || self.allows(resource, name) {
             return Ok(());
         }
         Err(match resource {
@@ -197,11 +195,13 @@ impl Authorizer<'_> {
 
     fn allows(self, resource: ResourceType, name: &str) -> bool {
         let (access, connection) = (&self.context.access, self.connection);
-        let Some((row, needed)) = permissions::row(self.key).and_then(|row| Some((row, row.on(resource)?))) else {
+        let Some((policy, needed)) =
+            permissions::policy(self.key).and_then(|policy| Some((policy, policy.needs(resource)?)))
+        else {
             return false;
         };
         let on_cluster = |operation: Operation| access.may(connection, operation, ResourceType::Cluster, CLUSTER);
-        row.or_on_cluster.is_some_and(on_cluster)
+        policy.or_on_cluster.is_some_and(on_cluster)
             || match self.is_audited {
                 true => access.allows_in(Some(self.api.name), connection, (needed, resource), name),
                 false => access.may(connection, needed, resource, name),
@@ -210,7 +210,7 @@ impl Authorizer<'_> {
 }
 
 /// The message for an [`Authorizer`] error, for responses that carry one.
-pub(in crate::api) fn words(error: ResponseError) -> StrBytes {
+pub(in crate::api) fn denial_message(error: ResponseError) -> StrBytes {
     StrBytes::from_static_str(match error {
         ResponseError::TopicAuthorizationFailed => "Topic authorization failed.",
         ResponseError::GroupAuthorizationFailed => "Group authorization failed.",

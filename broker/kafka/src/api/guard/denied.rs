@@ -23,55 +23,55 @@ use kafka_protocol::protocol::{Encodable, StrBytes};
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps;
 
-use crate::api::response_budget::check_names;
-use crate::api::{Context, answer};
+use crate::api::response_budget::check_count;
+use crate::api::{Context, reply};
 
-/// The answer, or why the connection is closed.
-type Refusal = Result<Outcome, Outcome>;
-/// Refuses a request.
-pub(super) type Refuse = fn(&Context, &Request) -> Refusal;
+/// The error response, or the outcome that closes the connection.
+type Denial = Result<Outcome, Outcome>;
+/// Builds the response that denies a request.
+pub(super) type DenyFn = fn(&Context, &Request) -> Denial;
 
-const CODE: i16 = ResponseError::ClusterAuthorizationFailed.code();
+const DENIED: i16 = ResponseError::ClusterAuthorizationFailed.code();
 
-/// Gives a part of an answer the error and its words.
+/// Builds a response element with the error code and message.
 macro_rules! refused {
     ($part:ty) => {
         <$part>::default()
-            .with_error_code(CODE)
+            .with_error_code(DENIED)
             .with_error_message(Some(StrBytes::from_static_str("Cluster authorization failed.")))
     };
 }
 
-fn with(request: &Request, response: impl Encodable) -> Refusal {
-    Ok(answer(request, &response, true))
+fn deny(request: &Request, response: impl Encodable) -> Denial {
+    Ok(reply(request, &response, true))
 }
 
-pub(super) fn describe_acls(_: &Context, request: &Request) -> Refusal {
-    with(request, refused!(DescribeAclsResponse))
+pub(super) fn describe_acls(_: &Context, request: &Request) -> Denial {
+    deny(request, refused!(DescribeAclsResponse))
 }
 
-pub(super) fn create_acls(context: &Context, request: &Request) -> Refusal {
+pub(super) fn create_acls(context: &Context, request: &Request) -> Denial {
     let count = request.decode::<CreateAclsRequest>()?.creations.len();
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let response = CreateAclsResponse::default().with_results(vec![refused!(AclCreationResult); count]);
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn delete_acls(context: &Context, request: &Request) -> Refusal {
+pub(super) fn delete_acls(context: &Context, request: &Request) -> Denial {
     let count = request.decode::<DeleteAclsRequest>()?.filters.len();
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let response = DeleteAclsResponse::default().with_filter_results(vec![refused!(DeleteAclsFilterResult); count]);
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Refusal {
+pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Denial {
     let body: AlterReplicaLogDirsRequest = request.decode()?;
     let topics = || body.dirs.iter().flat_map(|dir| &dir.topics);
-    check_names(&context.limits, topics().map(|topic| 1 + topic.partitions.len()).sum())?;
+    check_count(&context.limits, topics().map(|topic| 1 + topic.partitions.len()).sum())?;
     let partition = |index: &i32| {
         AlterReplicaLogDirPartitionResult::default()
             .with_partition_index(*index)
-            .with_error_code(CODE)
+            .with_error_code(DENIED)
     };
     let results = topics().map(|topic| {
         AlterReplicaLogDirTopicResult::default()
@@ -79,23 +79,23 @@ pub(super) fn alter_replica_log_dirs(context: &Context, request: &Request) -> Re
             .with_partitions(topic.partitions.iter().map(partition).collect())
     });
     let response = AlterReplicaLogDirsResponse::default().with_results(results.collect());
-    with(request, response)
+    deny(request, response)
 }
 
-/// Before version 3 the answer has no place for an error: it has no directory.
-pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Refusal {
-    let code = if request.header.api_version >= 3 { CODE } else { 0 };
+/// Before version 3 there is no top-level error code, so the response is an empty list.
+pub(super) fn describe_log_dirs(_: &Context, request: &Request) -> Denial {
+    let code = if request.header.api_version >= 3 { DENIED } else { 0 };
     let response = DescribeLogDirsResponse::default().with_error_code(code);
     let encoded = codec_gaps::describe_log_dirs::encode(&request.header, &response, &[]);
     Ok(encoded.map(|response| response.failed(true)).into())
 }
 
-/// In version 0 only the partitions have a place for it.
-pub(super) fn elect_leaders(context: &Context, request: &Request) -> Refusal {
+/// Version 0 has only per-partition error codes.
+pub(super) fn elect_leaders(context: &Context, request: &Request) -> Denial {
     let body: ElectLeadersRequest = request.decode()?;
     let topics = body.topic_partitions.unwrap_or_default();
     let count = topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let partitions = topic
             .partitions
@@ -105,17 +105,17 @@ pub(super) fn elect_leaders(context: &Context, request: &Request) -> Refusal {
             .with_partition_result(partitions.collect())
             .with_topic(topic.topic)
     });
-    let code = if request.header.api_version >= 1 { CODE } else { 0 };
+    let code = if request.header.api_version >= 1 { DENIED } else { 0 };
     let response = ElectLeadersResponse::default()
         .with_error_code(code)
         .with_replica_election_results(results.collect());
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn reassign(context: &Context, request: &Request) -> Refusal {
+pub(super) fn reassign(context: &Context, request: &Request) -> Denial {
     let topics = request.decode::<AlterPartitionReassignmentsRequest>()?.topics;
     let count = topics.iter().map(|topic| 1 + topic.partitions.len()).sum();
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let indexes = topic.partitions.iter().map(|partition| partition.partition_index);
         let partitions = indexes.map(|index| refused!(ReassignablePartitionResponse).with_partition_index(index));
@@ -124,14 +124,14 @@ pub(super) fn reassign(context: &Context, request: &Request) -> Refusal {
             .with_name(topic.name)
     });
     let response = refused!(AlterPartitionReassignmentsResponse).with_responses(results.collect());
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn list_reassignments(context: &Context, request: &Request) -> Refusal {
+pub(super) fn list_reassignments(context: &Context, request: &Request) -> Denial {
     let body: ListPartitionReassignmentsRequest = request.decode()?;
     let topics = body.topics.unwrap_or_default();
     let count = topics.iter().map(|topic| 1 + topic.partition_indexes.len()).sum();
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let results = topics.into_iter().map(|topic| {
         let partition = |index: &i32| OngoingPartitionReassignment::default().with_partition_index(*index);
         OngoingTopicReassignment::default()
@@ -139,20 +139,20 @@ pub(super) fn list_reassignments(context: &Context, request: &Request) -> Refusa
             .with_name(topic.name)
     });
     let response = refused!(ListPartitionReassignmentsResponse).with_topics(results.collect());
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn describe_quotas(_: &Context, request: &Request) -> Refusal {
+pub(super) fn describe_quotas(_: &Context, request: &Request) -> Denial {
     let response = refused!(DescribeClientQuotasResponse)
         .with_error_message(None)
         .with_entries(None);
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn alter_quotas(context: &Context, request: &Request) -> Refusal {
+pub(super) fn alter_quotas(context: &Context, request: &Request) -> Denial {
     let entries = request.decode::<AlterClientQuotasRequest>()?.entries;
     let count = entries.iter().map(|entry| 1 + entry.entity.len()).sum();
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let results = entries.into_iter().map(|entry| {
         let parts = entry.entity.into_iter();
         let parts = parts.map(|it| {
@@ -163,52 +163,52 @@ pub(super) fn alter_quotas(context: &Context, request: &Request) -> Refusal {
         refused!(EntryData).with_entity(parts.collect())
     });
     let response = AlterClientQuotasResponse::default().with_entries(results.collect());
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn describe_users(context: &Context, request: &Request) -> Refusal {
+pub(super) fn describe_users(context: &Context, request: &Request) -> Denial {
     let body: DescribeUserScramCredentialsRequest = request.decode()?;
     let count = body.users.map_or(0, |users| users.len());
-    check_names(&context.limits, count)?;
+    check_count(&context.limits, count)?;
     let results = vec![refused!(DescribeUserScramCredentialsResult).with_error_message(None); count];
     let response = refused!(DescribeUserScramCredentialsResponse)
         .with_error_message(None)
         .with_results(results);
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn alter_users(context: &Context, request: &Request) -> Refusal {
+pub(super) fn alter_users(context: &Context, request: &Request) -> Denial {
     let body: AlterUserScramCredentialsRequest = request.decode()?;
-    check_names(&context.limits, body.deletions.len() + body.upsertions.len())?;
+    check_count(&context.limits, body.deletions.len() + body.upsertions.len())?;
     let deleted = body.deletions.into_iter().map(|it| it.name);
     let users: BTreeSet<StrBytes> = deleted.chain(body.upsertions.into_iter().map(|it| it.name)).collect();
     let results = users
         .into_iter()
         .map(|user| refused!(AlterUserScramCredentialsResult).with_user(user));
     let response = AlterUserScramCredentialsResponse::default().with_results(results.collect());
-    with(request, response)
+    deny(request, response)
 }
 
-pub(super) fn describe_quorum(_: &Context, request: &Request) -> Refusal {
-    with(request, refused!(DescribeQuorumResponse))
+pub(super) fn describe_quorum(_: &Context, request: &Request) -> Denial {
+    deny(request, refused!(DescribeQuorumResponse))
 }
 
-pub(super) fn update_features(_: &Context, request: &Request) -> Refusal {
-    with(request, refused!(UpdateFeaturesResponse))
+pub(super) fn update_features(_: &Context, request: &Request) -> Denial {
+    deny(request, refused!(UpdateFeaturesResponse))
 }
 
-pub(super) fn unregister_broker(_: &Context, request: &Request) -> Refusal {
-    with(request, refused!(UnregisterBrokerResponse))
+pub(super) fn unregister_broker(_: &Context, request: &Request) -> Denial {
+    deny(request, refused!(UnregisterBrokerResponse))
 }
 
-pub(super) fn add_raft_voter(_: &Context, request: &Request) -> Refusal {
-    with(request, refused!(AddRaftVoterResponse))
+pub(super) fn add_raft_voter(_: &Context, request: &Request) -> Denial {
+    deny(request, refused!(AddRaftVoterResponse))
 }
 
-pub(super) fn remove_raft_voter(_: &Context, request: &Request) -> Refusal {
-    with(request, refused!(RemoveRaftVoterResponse))
+pub(super) fn remove_raft_voter(_: &Context, request: &Request) -> Denial {
+    deny(request, refused!(RemoveRaftVoterResponse))
 }
 
-pub(super) fn list_config_resources(_: &Context, request: &Request) -> Refusal {
-    with(request, ListConfigResourcesResponse::default().with_error_code(CODE))
+pub(super) fn list_config_resources(_: &Context, request: &Request) -> Denial {
+    deny(request, ListConfigResourcesResponse::default().with_error_code(DENIED))
 }

@@ -40,7 +40,7 @@ fn settings(node: &TestNode, topic: &str) -> PartitionSettings {
 }
 
 #[tokio::test]
-async fn a_topics_settings_act_at_once() {
+async fn topic_settings_take_effect_immediately() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     for version in [0, 1] {
@@ -73,7 +73,7 @@ async fn a_topics_settings_act_at_once() {
 }
 
 #[tokio::test]
-async fn a_brokers_settings_act_at_once() {
+async fn broker_settings_take_effect_immediately() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     node.create_topic("own", 1, &[("max.message.bytes", "9000")]).await;
@@ -97,7 +97,7 @@ async fn a_brokers_settings_act_at_once() {
 }
 
 #[tokio::test]
-async fn internal_topics_hear_of_write_caching_only_themselves() {
+async fn internal_topics_ignore_broker_level_write_caching() {
     let node = TestNode::start(&[]);
     node.create_topic("__consumer_offsets", 1, &[]).await;
     node.create_topic("t", 1, &[]).await;
@@ -115,7 +115,7 @@ async fn internal_topics_hear_of_write_caching_only_themselves() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_altered() {
+async fn rejects_invalid_changes_per_resource() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let own = NODE_ID.to_string();
@@ -137,7 +137,7 @@ async fn what_cannot_be_altered() {
 }
 
 #[tokio::test]
-async fn loggers_change_at_once_and_answers_keep_the_order() {
+async fn alters_log_levels_and_preserves_result_order() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let own = NODE_ID.to_string();
@@ -188,7 +188,7 @@ async fn loggers_change_at_once_and_answers_keep_the_order() {
 }
 
 #[tokio::test]
-async fn a_host_without_an_address_is_refused() {
+async fn rejects_unresolvable_host_in_per_ip_overrides() {
     let node = TestNode::start(&[]);
     let own = NODE_ID.to_string();
     let limit = |value| (BROKER, own.as_str(), "max.connections.per.ip.overrides", SET, value);

@@ -18,7 +18,7 @@ use weir_network::peers::Cluster;
 
 use super::{Context, DEFAULT_TIMEOUT, committed};
 
-/// Ids in a block. A broker asks for the next one when half of that is left.
+/// The number of ids per block. A broker requests the next block when half a block is left.
 const BLOCK_SIZE: u32 = 100_000;
 const LOW_WATERMARK: i64 = BLOCK_SIZE as i64 / 2;
 /// How often the reserve is checked; and how often a refill is retried while it is empty.
@@ -27,7 +27,6 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a request waits for a refill. Clients retry afterwards.
 const REFILL_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A broker's reserve.
 #[derive(Debug, Default)]
 pub(super) struct Reserve {
     ids: Mutex<IdRanges>,
@@ -84,12 +83,11 @@ impl Context {
         }
     }
 
-    /// An id from the reserve, unless that is empty.
     pub(super) fn take_reserved_id(&self) -> Option<i64> {
         self.reserved_ids(|ids| ids.take(1)).map(|taken| taken.start)
     }
 
-    /// The same, but waits for a refill while there is a controller.
+    /// Takes an id from the reserve, waiting for a refill if there is a controller.
     pub(super) async fn next_reserved_id(&self) -> Result<i64, ResponseError> {
         let refilled = self.producer_ids.reserve.refilled.notified();
         if let Some(id) = self.take_reserved_id() {
@@ -141,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_id_is_taken_once_however_the_ranges_are_shared() {
+    fn sharing_ranges_never_duplicates_or_loses_ids() {
         let (mut own, mut other) = (IdRanges::default(), IdRanges::default());
         for range in [0..7, 7..7, 100..150] {
             own.add(range);

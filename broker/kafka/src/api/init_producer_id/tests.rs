@@ -20,21 +20,21 @@ fn init(transactional_id: Option<&str>) -> InitProducerIdRequest {
 }
 
 #[tokio::test]
-async fn each_producer_gets_an_id_of_its_own() {
+async fn each_producer_gets_a_unique_id() {
     let node = TestNode::start(&[]);
     for version in 0..=5 {
         let response = node.call(version, &init(None)).await;
         let got = (response.error_code, response.producer_id.0, response.producer_epoch);
         assert_eq!(got, (0, i64::from(version), 0));
     }
-    // One that has an id gets a new one, too.
+    // A producer that already has an id also gets a new one.
     let again = init(None).with_producer_id(ProducerId(3)).with_producer_epoch(2);
     let response = node.call(5, &again).await;
     assert_eq!((response.producer_id.0, response.producer_epoch), (6, 0));
 }
 
 #[tokio::test]
-async fn all_who_wait_share_a_block() {
+async fn concurrent_requests_share_one_block() {
     let node = TestNode::start(&[]);
     let request = init(None);
     let count = PRODUCER_ID_BLOCK_SIZE as usize + 50;
@@ -49,7 +49,7 @@ async fn all_who_wait_share_a_block() {
 }
 
 #[tokio::test]
-async fn no_id_is_given_twice_across_a_restart() {
+async fn ids_are_not_reused_after_restart() {
     let node = TestNode::start(&[]);
     node.call(5, &init(None)).await;
     let disk = node.disk.clone();
@@ -61,9 +61,9 @@ async fn no_id_is_given_twice_across_a_restart() {
     );
 }
 
-/// As after a repair of the metadata, which may have lost that ids were given.
+/// Simulates a metadata repair that lost the record of an allocated block.
 #[tokio::test]
-async fn an_id_that_a_partition_knows_is_not_given_again() {
+async fn skips_ids_that_a_partition_already_uses() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let partition = node.context.node.topics().partition("t", 0).unwrap();
@@ -79,7 +79,7 @@ async fn an_id_that_a_partition_knows_is_not_given_again() {
 }
 
 #[tokio::test]
-async fn one_who_goes_away_keeps_nobody_waiting() {
+async fn cancelled_request_does_not_block_others() {
     let node = TestNode::start(&[]);
     let request = init(None);
     _ = tokio::time::timeout(Duration::ZERO, node.call(5, &request)).await;
@@ -87,10 +87,10 @@ async fn one_who_goes_away_keeps_nobody_waiting() {
 }
 
 #[tokio::test]
-async fn refusals() {
+async fn returns_errors_for_invalid_requests_and_disk_failure() {
     let node = TestNode::start(&[]);
     for (request, error) in [
-        // Nobody has looked for its coordinator, so there is none.
+        // No FindCoordinator was sent, so the transaction coordinator does not exist yet.
         (init(Some("t")), 16),
         (init(Some("t")).with_transaction_timeout_ms(0), 50),
         (init(Some("")), 42),

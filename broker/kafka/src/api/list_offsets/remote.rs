@@ -1,4 +1,4 @@
-//! The remote half of lookups by time. It follows the local half, for all partitions of a request at once.
+//! The remote part of lookups by time. Runs after the local part, concurrently for all partitions of a request.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,15 +12,15 @@ use super::{Context, MAX_TIMESTAMP};
 
 /// A lookup whose result may lie below the local log.
 pub(super) struct RemoteLookup {
-    /// The places of its topic and partition in the response.
-    pub(super) place: (usize, usize),
+    /// The topic and partition indexes in the response.
+    pub(super) slot: (usize, usize),
     pub(super) partition: Arc<Partition>,
     pub(super) timestamp: i64,
     pub(super) limit: LogPosition,
     pub(super) local: Option<TimestampedOffset>,
 }
 
-/// The results, in order. `timeout_ms` is the request's, if it has one.
+/// Returns the results in the order of `lookups`. A non-positive `timeout_ms` selects the broker's default.
 pub(super) async fn look_up_all(
     context: &Context,
     lookups: &[RemoteLookup],

@@ -18,8 +18,8 @@ fn request(asked: &[(&str, i32, i64)]) -> ListOffsetsRequest {
     ListOffsetsRequest::default().with_topics(topics.collect())
 }
 
-/// Topic, partition, error and offset of each answer.
-async fn answers(node: &TestNode, version: i16, request: &ListOffsetsRequest) -> Vec<(String, i32, i16, i64)> {
+/// The topic, partition, error code and offset of each result.
+async fn results(node: &TestNode, version: i16, request: &ListOffsetsRequest) -> Vec<(String, i32, i16, i64)> {
     let response = node.call(version, request).await;
     let topics = response.topics.into_iter().flat_map(|topic| {
         let name = topic.name.to_string();
@@ -33,7 +33,7 @@ async fn answers(node: &TestNode, version: i16, request: &ListOffsetsRequest) ->
 }
 
 #[test]
-fn special_timestamps_came_one_by_one() {
+fn special_timestamps_require_their_minimum_version() {
     for (timestamp, first) in [
         (-1, 1),
         (-2, 1),
@@ -58,7 +58,7 @@ fn special_timestamps_came_one_by_one() {
 }
 
 #[tokio::test]
-async fn what_kafka_refuses_is_refused() {
+async fn invalid_requests_get_kafka_error_codes() {
     let node = TestNode::start(&[]);
     node.create_topic("a", 2, &[]).await;
     let partition = node.context.node.topics().partition("a", 0).unwrap();
@@ -74,7 +74,7 @@ async fn what_kafka_refuses_is_refused() {
     ]);
     let none = "none".to_owned();
     assert_eq!(
-        answers(&node, 6, &asked).await,
+        results(&node, 6, &asked).await,
         [
             (a(), 0, 42, -1),
             (a(), 9, 35, -1),
@@ -83,10 +83,10 @@ async fn what_kafka_refuses_is_refused() {
         ]
     );
     for (version, error, offset) in [(1, 35, -1), (6, 35, -1), (7, 0, 0)] {
-        let found = answers(&node, version, &request(&[("a", 0, -3)])).await;
+        let found = results(&node, version, &request(&[("a", 0, -3)])).await;
         assert_eq!(found, [(a(), 0, error, offset)], "version {version}");
     }
-    let twice = answers(
+    let twice = results(
         &node,
         7,
         &request(&[("a", 0, -1), ("a", 1, -1), ("a", 0, -1), ("a", 0, -2)]),
@@ -95,18 +95,18 @@ async fn what_kafka_refuses_is_refused() {
     assert_eq!(twice, [(a(), 0, 42, -1), (a(), 1, 0, 0)]);
     for level in [-1, 2, 7] {
         let asked = request(&[("a", 0, -1), ("a", 1, -1)]).with_isolation_level(level);
-        assert_eq!(answers(&node, 7, &asked).await, [(a(), 0, -1, -1), (a(), 1, -1, -1)]);
+        assert_eq!(results(&node, 7, &asked).await, [(a(), 0, -1, -1), (a(), 1, -1, -1)]);
     }
 }
 
 #[tokio::test]
-async fn the_end_has_what_was_written_before_it_was_asked_for() {
+async fn latest_offset_waits_for_earlier_writes_to_sync() {
     let mut node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let partition = node.context.node.topics().partition("t", 0).unwrap();
     node.stop_flusher();
     let asked = request(&[("t", 0, -1)]);
-    // On a busy machine one of them may wait for longer, which the timeout ends.
+    // Retry, because on a busy machine an attempt may reach the timeout.
     let mut end = 0;
     loop {
         node.context.node.append(&partition, &batch(b"v")).unwrap();
@@ -117,17 +117,17 @@ async fn the_end_has_what_was_written_before_it_was_asked_for() {
             tokio::time::sleep(Duration::from_millis(50)).await;
             node.context.node.flusher().pass();
         };
-        let (found, _) = tokio::join!(answers(&node, 7, &asked), synced);
+        let (found, _) = tokio::join!(results(&node, 7, &asked), synced);
         if began.elapsed() < SYNC_TIMEOUT {
             assert_eq!(found, [("t".to_owned(), 0, 0, end)]);
             break;
         }
         assert!(end < 10, "it waits for longer than the sync takes");
     }
-    // Where the sync does not come it is answered all the same; and who asks for the beginning need not wait.
+    // The earliest offset needs no sync. Without a sync, the latest offset is returned after the timeout.
     node.context.node.append(&partition, &batch(b"v")).unwrap();
-    assert_eq!(answers(&node, 7, &request(&[("t", 0, -2)])).await[0].3, 0);
+    assert_eq!(results(&node, 7, &request(&[("t", 0, -2)])).await[0].3, 0);
     let began = Instant::now();
-    assert_eq!(answers(&node, 7, &asked).await[0].3, end);
+    assert_eq!(results(&node, 7, &asked).await[0].3, end);
     assert!(began.elapsed() >= SYNC_TIMEOUT);
 }

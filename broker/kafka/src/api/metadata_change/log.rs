@@ -13,27 +13,27 @@ use weir_network::connection::Request;
 
 const LOG_TARGET: &str = "broker::api::changes::log";
 
-/// What is shown of a password.
+/// The placeholder for a sensitive value.
 const HIDDEN: &str = "(hidden)";
-/// Of a text that a client chooses, so much is shown.
+/// Client-supplied text is truncated to this length.
 const MAX_CHARACTERS: usize = 300;
 
-/// A change, as people see it.
+/// A metadata change, summarized for operators.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::api) enum Event {
     Created {
         topic: String,
         partitions: usize,
-        /// Without a tie-breaker.
+        /// Excludes the tie-breaker.
         replicas: usize,
         has_tie_breakers: bool,
-        /// Those that it was given.
+        /// The overrides given at creation.
         settings: String,
     },
     Deleted {
         topic: Arc<str>,
     },
-    Grown {
+    PartitionsAdded {
         topic: Arc<str>,
         before: usize,
         partitions: usize,
@@ -51,23 +51,23 @@ pub(in crate::api) enum Event {
         name: String,
         level: i16,
     },
-    /// The data directory of a broker was given up.
-    GivenUp {
+    /// A broker's data directory was abandoned.
+    Unregistered {
         broker: i32,
     },
 }
 
-/// What these records change of the image.
+/// Summarizes the changes that `records` make to `image`.
 pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
     let mut events = Vec::new();
-    // Partitions and settings follow their topic.
+    // Partition and config records come after their topic's record.
     let mut created: BTreeMap<&str, usize> = BTreeMap::new();
-    let mut places: BTreeMap<Uuid, usize> = BTreeMap::new();
+    let mut slots: BTreeMap<Uuid, usize> = BTreeMap::new();
     for record in records {
         match record {
             Record::Topic(topic) => {
                 created.insert(&topic.name, events.len());
-                places.insert(topic.topic_id, events.len());
+                slots.insert(topic.topic_id, events.len());
                 events.push(Event::Created {
                     topic: topic.name.clone(),
                     partitions: 0,
@@ -77,25 +77,25 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
                 });
             }
             Record::Partition(partition) => {
-                if !places.contains_key(&partition.topic_id)
+                if !slots.contains_key(&partition.topic_id)
                     && let Some(topic) = image.topic_by_id(partition.topic_id)
                 {
                     let before = topic.partitions.len();
-                    places.insert(topic.id, events.len());
-                    events.push(Event::Grown {
+                    slots.insert(topic.id, events.len());
+                    events.push(Event::PartitionsAdded {
                         topic: topic.name.clone(),
                         before,
                         partitions: before,
                     });
                 }
-                match places.get(&partition.topic_id).map(|place| &mut events[*place]) {
+                match slots.get(&partition.topic_id).map(|slot| &mut events[*slot]) {
                     Some(Event::Created {
                         partitions, replicas, ..
                     }) => {
                         *partitions += 1;
                         *replicas = partition.replicas.len();
                     }
-                    Some(Event::Grown { partitions, .. }) => *partitions += 1,
+                    Some(Event::PartitionsAdded { partitions, .. }) => *partitions += 1,
                     _ => {}
                 }
             }
@@ -117,16 +117,16 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
             }
             Record::Config(_) if record.is_state() => {}
             Record::Config(config) => {
-                let place = created
+                let slot = created
                     .get(&*config.resource_name)
                     .filter(|_| config.resource_type == ResourceType::Topic.code());
-                match place.and_then(|place| events.get_mut(*place)) {
+                match slot.and_then(|slot| events.get_mut(*slot)) {
                     Some(Event::Created { settings, .. }) => {
                         let separator = if settings.is_empty() { "" } else { "," };
-                        let value = shown(config).unwrap_or_default();
+                        let value = redacted_value(config).unwrap_or_default();
                         settings.push_str(&format!("{separator}{}={value}", config.name));
                     }
-                    _ => events.push(setting(config)),
+                    _ => events.push(config_event(config)),
                 }
             }
             Record::FeatureLevel(feature) => events.push(Event::Feature {
@@ -135,10 +135,10 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
             }),
             Record::RegisterBroker(RegisterBrokerRecord { broker_id, .. })
             | Record::UnregisterBroker(UnregisterBrokerRecord { broker_id, .. }) => {
-                events.push(Event::GivenUp { broker: *broker_id });
+                events.push(Event::Unregistered { broker: *broker_id });
             }
             Record::PartitionChange(_) | Record::ProducerIds(_) | Record::NoOp => {}
-            // The audit log tells of these.
+            // The audit log covers these.
             Record::DelegationToken(_)
             | Record::UserScramCredential(_)
             | Record::ClientQuota(_)
@@ -151,8 +151,8 @@ pub(super) fn events(image: &Image, records: &[Record]) -> Vec<Event> {
     events
 }
 
-/// What these configurations change of the process's loggers.
-pub(in crate::api) fn levels(configs: &[AlterableConfig]) -> Vec<Event> {
+/// The events for log level changes.
+pub(in crate::api) fn level_events(configs: &[AlterableConfig]) -> Vec<Event> {
     let event = |config: &AlterableConfig| {
         let (of, name) = ("loggers".to_owned(), config.name.to_string());
         match &config.value {
@@ -167,7 +167,7 @@ pub(in crate::api) fn levels(configs: &[AlterableConfig]) -> Vec<Event> {
     configs.iter().map(event).collect()
 }
 
-fn setting(config: &ConfigRecord) -> Event {
+fn config_event(config: &ConfigRecord) -> Event {
     let of = match ResourceType::from_code(config.resource_type) {
         Some(kind) => ConfigResource {
             kind,
@@ -177,34 +177,33 @@ fn setting(config: &ConfigRecord) -> Event {
         None => config.resource_name.clone(),
     };
     let name = config.name.clone();
-    match shown(config) {
+    match redacted_value(config) {
         Some(value) => Event::Set { of, name, value },
         None => Event::Unset { of, name },
     }
 }
 
-/// The value that a setting gets, unless nobody is to see it. Of a broker's settings that are not known, nobody is.
-pub(in crate::api) fn shown(config: &ConfigRecord) -> Option<String> {
+/// The value to log. Sensitive settings and unknown broker settings are hidden.
+pub(in crate::api) fn redacted_value(config: &ConfigRecord) -> Option<String> {
     let value = config.value.as_ref()?;
     Some(if is_secret(config) {
         HIDDEN.to_owned()
     } else {
-        beginning(value).into_owned()
+        truncate(value).into_owned()
     })
 }
 
-/// A client's text, as far as a line has room for it.
-fn beginning(text: &str) -> Cow<'_, str> {
+fn truncate(text: &str) -> Cow<'_, str> {
     match text.char_indices().nth(MAX_CHARACTERS) {
         Some((end, _)) => Cow::Owned(format!("{}…", &text[..end])),
         None => Cow::Borrowed(text),
     }
 }
 
-/// Logs them, with the client that asked for them.
+/// Logs the events with the client that caused them.
 pub(in crate::api) fn log(events: &[Event], request: &Request) {
     let peer = request.connection.peer;
-    let client = &*beginning(request.header.client_id.as_deref().unwrap_or_default());
+    let client = &*truncate(request.header.client_id.as_deref().unwrap_or_default());
     for event in events {
         match event {
             Event::Created {
@@ -226,7 +225,7 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
             Event::Deleted { topic } => {
                 tracing::info!(target: LOG_TARGET, topic = &**topic, client, %peer, "topic deleted")
             }
-            Event::Grown {
+            Event::PartitionsAdded {
                 topic,
                 before,
                 partitions,
@@ -240,7 +239,7 @@ pub(in crate::api) fn log(events: &[Event], request: &Request) {
             Event::Feature { name, level } => {
                 tracing::info!(target: LOG_TARGET, name, level, client, %peer, "feature level changed")
             }
-            Event::GivenUp { broker } => {
+            Event::Unregistered { broker } => {
                 tracing::warn!(target: LOG_TARGET, broker, client, %peer, "broker unregistered; its data directory is abandoned")
             }
         }
@@ -279,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_is_one_event_with_its_partitions_and_settings() {
+    fn topic_creation_is_one_event_with_partitions_and_settings() {
         let topic = Record::Topic(TopicRecord {
             name: "orders".to_owned(),
             topic_id: ID,
@@ -299,7 +298,7 @@ mod tests {
         assert_eq!(events(&empty, &records), [created]);
 
         let image = empty.after(&records, 4, 1).unwrap();
-        let grown = Event::Grown {
+        let grown = Event::PartitionsAdded {
             topic: "orders".into(),
             before: 2,
             partitions: 4,
@@ -311,9 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_told_and_passwords_hidden() {
+    fn config_events_hide_secrets_and_truncate_values() {
         let image = Image::empty("cluster");
-        let told = |kind, of: &str, name: &str, value| events(&image, &[config(kind, of, name, value)]).remove(0);
+        let event = |kind, of: &str, name: &str, value| events(&image, &[config(kind, of, name, value)]).remove(0);
         let set = |of: &str, name: &str, value: &str| Event::Set {
             of: of.to_owned(),
             name: name.to_owned(),
@@ -321,23 +320,26 @@ mod tests {
         };
         use ResourceType::{Broker, Topic};
         let retention = "retention.ms";
-        assert_eq!(told(Topic, "t", retention, Some("5")), set("topic 't'", retention, "5"));
+        assert_eq!(
+            event(Topic, "t", retention, Some("5")),
+            set("topic 't'", retention, "5")
+        );
         let unset = Event::Unset {
             of: "topic 't'".to_owned(),
             name: retention.to_owned(),
         };
-        assert_eq!(told(Topic, "t", retention, None), unset);
+        assert_eq!(event(Topic, "t", retention, None), unset);
         let threads = "log.cleaner.threads";
-        assert_eq!(told(Broker, "1", threads, Some("2")), set("broker '1'", threads, "2"));
+        assert_eq!(event(Broker, "1", threads, Some("2")), set("broker '1'", threads, "2"));
         for secret in [
             "ssl.key.password",
             "listener.name.tls.ssl.key.password",
             "nobody.knows.it",
         ] {
-            assert_eq!(told(Broker, "1", secret, Some("x")), set("broker '1'", secret, HIDDEN));
+            assert_eq!(event(Broker, "1", secret, Some("x")), set("broker '1'", secret, HIDDEN));
         }
         let long = "ö".repeat(5000);
-        let Event::Set { value, .. } = told(Topic, "t", retention, Some(&long)) else {
+        let Event::Set { value, .. } = event(Topic, "t", retention, Some(&long)) else {
             panic!("it is set")
         };
         assert_eq!(value.chars().count(), MAX_CHARACTERS + 1);

@@ -17,16 +17,16 @@ use node::{FaultKind, PartitionFault};
 
 const STORAGE_ERROR: i16 = 56;
 
-/// A disk with a topic of two partitions and a record in the first.
-async fn written(disk: &SimulatedDisk) {
+/// Writes a topic with two partitions to `disk`, with one record in the first.
+async fn populate(disk: &SimulatedDisk) {
     let node = TestNode::restart(disk.clone(), &[]);
     node.create_topic("t", 2, &[]).await;
     assert_eq!(append(&node, b"before").await, 0);
-    drop(node); // in order
+    drop(node); // A clean shutdown.
     disk.kill(false);
 }
 
-async fn told(node: &TestNode) -> Vec<(i32, PartitionFault)> {
+async fn reported_faults(node: &TestNode) -> Vec<(i32, PartitionFault)> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let response = node.call(4, &request).await;
     let partitions = response.results[0].topics.iter().flat_map(|topic| &topic.partitions);
@@ -49,7 +49,7 @@ async fn latest(node: &TestNode, partition: i32) -> (i16, i64) {
     (partition.error_code, partition.offset)
 }
 
-async fn until_healed(node: &TestNode) {
+async fn wait_until_online(node: &TestNode) {
     let began = Instant::now();
     while !node.context.node.out_of_service().is_empty() {
         assert!(began.elapsed() < Duration::from_secs(60), "it does not heal");
@@ -59,33 +59,33 @@ async fn until_healed(node: &TestNode) {
 }
 
 #[tokio::test]
-async fn a_partition_that_cannot_be_opened_says_why_and_is_opened_once_it_can_be() {
+async fn unopenable_partition_reports_fault_and_recovers() {
     for fault in [Fault::NoDescriptor, Fault::ReadError] {
         let disk = SimulatedDisk::new(1);
-        written(&disk).await;
+        populate(&disk).await;
         disk.fail_next(fault, Path::new("/data/t-0"), u32::MAX);
         let node = TestNode::restart(disk.clone(), &[]);
         let partition = node.context.node.topics().partition("t", 0).expect("it is shown");
         let trouble = partition.trouble().expect("it cannot be opened");
         assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
         assert!(trouble.reason.contains("/data/t-0"), "{trouble:?}");
-        assert_eq!(told(&node).await, [(0, trouble)]);
+        assert_eq!(reported_faults(&node).await, [(0, trouble)]);
         assert_eq!(latest(&node, 0).await.0, STORAGE_ERROR);
         assert_eq!(latest(&node, 1).await, (0, 0));
-        // Tried again, and again in vain.
+        // The retry fails too.
         std::thread::sleep(Duration::from_millis(1_100));
         node.context.node.housekeep();
         assert_eq!(node.context.node.out_of_service().len(), 1);
         disk.clear_faults();
-        until_healed(&node).await;
-        assert_eq!(told(&node).await, []);
+        wait_until_online(&node).await;
+        assert_eq!(reported_faults(&node).await, []);
         assert_eq!(append(&node, b"after").await, 1);
     }
 }
 
-/// It is there like any other that the disk refuses: clients that ask for all topics would else fail by it.
+/// The partition must appear in Metadata with a leader, or clients that list all topics would fail.
 #[tokio::test]
-async fn a_partition_that_cannot_be_made_is_shown_and_is_made_once_it_can_be() {
+async fn uncreatable_partition_is_listed_and_created_after_fault_clears() {
     let disk = SimulatedDisk::new(1);
     let node = TestNode::restart(disk.clone(), &[]);
     disk.fail_next(Fault::NoDescriptor, Path::new("/data/t-0"), u32::MAX);
@@ -101,20 +101,20 @@ async fn a_partition_that_cannot_be_made_is_shown_and_is_made_once_it_can_be() {
     let partition = &metadata.topics[0].partitions[0];
     assert_eq!((partition.error_code, partition.leader_id.0), (0, NODE_ID));
     assert_eq!(latest(&node, 0).await.0, STORAGE_ERROR);
-    let told = told(&node).await;
+    let faults = reported_faults(&node).await;
     assert!(
-        matches!(&told[..], [(0, trouble)] if trouble.kind == FaultKind::Unavailable),
-        "{told:?}"
+        matches!(&faults[..], [(0, trouble)] if trouble.kind == FaultKind::Unavailable),
+        "{faults:?}"
     );
     disk.clear_faults();
-    until_healed(&node).await;
+    wait_until_online(&node).await;
     assert_eq!(append(&node, b"first").await, 0);
 }
 
 #[tokio::test]
-async fn the_name_of_a_partition_that_the_disk_has_lost_is_written_anew() {
+async fn rewrites_unreadable_partition_metadata_file() {
     let disk = SimulatedDisk::new(1);
-    written(&disk).await;
+    populate(&disk).await;
     let named = Path::new("/data/t-0/partition.metadata");
     disk.fail_next(Fault::ReadError, named, u32::MAX);
     let node = TestNode::restart(disk.clone(), &[]);
@@ -126,9 +126,9 @@ async fn the_name_of_a_partition_that_the_disk_has_lost_is_written_anew() {
 }
 
 #[tokio::test]
-async fn metadata_that_cannot_be_read_for_now_is_no_damage() {
+async fn transient_metadata_read_error_is_not_corruption() {
     let disk = SimulatedDisk::new(1);
-    written(&disk).await;
+    populate(&disk).await;
     disk.fail_next(Fault::NoDescriptor, Path::new("/data/__cluster_metadata-0"), u32::MAX);
     let started = std::thread::spawn({
         let disk = disk.clone();
@@ -145,11 +145,11 @@ async fn metadata_that_cannot_be_read_for_now_is_no_damage() {
 }
 
 #[tokio::test]
-async fn a_quota_that_is_used_up_is_a_full_disk() {
+async fn exceeded_disk_quota_counts_as_disk_full() {
     use consensus::{AppendError, ReplicaError};
     use storage::disk::NoSpace;
     use storage::log::LogError;
-    // As the disk says it, in the journal and in a log.
+    // Check the I/O error itself, then as a journal error and as a log error.
     let quota = || std::io::Error::from(std::io::ErrorKind::QuotaExceeded);
     assert!(storage::disk::is_full(&quota()));
     assert!(storage::disk::is_full(&std::io::Error::from_raw_os_error(122)));
@@ -169,17 +169,17 @@ async fn a_quota_that_is_used_up_is_a_full_disk() {
     );
 }
 
-/// What the broker says of its metadata log.
-async fn told_of_metadata(node: &TestNode) -> Option<PartitionFault> {
+/// The metadata log's fault, as DescribeLogDirs reports it.
+async fn metadata_fault(node: &TestNode) -> Option<PartitionFault> {
     let request = DescribeLogDirsRequest::default().with_topics(None);
     let response = node.call(4, &request).await;
     PartitionFault::from_tagged(&response.results[0].unknown_tagged_fields)
 }
 
 #[tokio::test]
-async fn a_log_that_takes_no_writes_until_a_restart_is_out_of_service() {
+async fn failed_write_and_sync_take_the_partition_offline() {
     let disk = SimulatedDisk::new(1);
-    written(&disk).await;
+    populate(&disk).await;
     let node = TestNode::restart(disk.clone(), &[]);
     let partition = node.context.node.topics().partition("t", 0).unwrap();
     partition.writable().await.unwrap();
@@ -194,57 +194,57 @@ async fn a_log_that_takes_no_writes_until_a_restart_is_out_of_service() {
         trouble.reason.contains("sync") && trouble.reason.contains("/data/t-0"),
         "{trouble:?}"
     );
-    assert_eq!(told(&node).await, [(0, trouble)]);
+    assert_eq!(reported_faults(&node).await, [(0, trouble)]);
     assert_eq!(failures.load(Ordering::Relaxed), 1);
-    assert_eq!(told_of_metadata(&node).await, None);
+    assert_eq!(metadata_fault(&node).await, None);
 }
 
 #[tokio::test]
-async fn a_metadata_log_that_takes_no_writes_is_told() {
+async fn reports_failed_metadata_log() {
     let disk = SimulatedDisk::new(1);
-    written(&disk).await;
+    populate(&disk).await;
     let node = TestNode::restart(disk.clone(), &[]);
     let metadata = Path::new("/data/__cluster_metadata-0");
     disk.fail_next(Fault::WriteError, metadata, 1);
     disk.fail_next(Fault::SyncDataError, metadata, 1);
     let partition = &node.context.node.metadata_partition();
     node.context.node.append(partition, &batch(b"refused")).unwrap_err();
-    let trouble = told_of_metadata(&node).await.expect("it takes no writes");
+    let trouble = metadata_fault(&node).await.expect("it takes no writes");
     assert_eq!(trouble.kind, FaultKind::Failed, "{trouble:?}");
     assert_eq!(node.context.node.troubled().len(), 1);
 }
 
 #[tokio::test]
-async fn writes_that_fail_are_told_until_the_disk_takes_them_again() {
+async fn reports_write_errors_until_the_disk_recovers() {
     let disk = SimulatedDisk::new(1);
-    written(&disk).await;
+    populate(&disk).await;
     let node = TestNode::restart(disk.clone(), &[]);
     let partition = node.context.node.topics().partition("t", 0).unwrap();
     partition.writable().await.unwrap();
     disk.fail_next(Fault::WriteError, Path::new("/data/t-0"), 2);
     node.context.node.append(&partition, &batch(b"refused")).unwrap_err();
-    let [(0, trouble)] = &told(&node).await[..] else {
+    let [(0, trouble)] = &reported_faults(&node).await[..] else {
         panic!("nothing is told")
     };
     assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
     assert_eq!(partition.out_of_service(), None, "what is there can be read");
     node.context.node.retry_refused();
-    assert_eq!(told(&node).await.len(), 1);
-    // No client has to try.
+    assert_eq!(reported_faults(&node).await.len(), 1);
+    // The node's own retry clears the fault, without a client write.
     node.context.node.retry_refused();
-    assert_eq!(told(&node).await, []);
+    assert_eq!(reported_faults(&node).await, []);
     assert_eq!(append(&node, b"after").await, 1);
 }
 
-/// A record that needs a new segment is refused, and comes no more: what has expired goes all the same, for it makes room.
+/// A write that rolls the segment fails and is not retried. Retention must still run, because it frees disk space.
 #[tokio::test]
-async fn what_has_expired_goes_though_writes_are_refused() {
+async fn retention_deletes_expired_segments_after_failed_write() {
     let node = TestNode::start(&[]);
     let broker = node.context.node.clone();
     node.create_topic("t", 1, &[]).await;
     let partition = broker.topics().partition("t", 0).unwrap();
     partition.writable().await.unwrap();
-    // Its record is as old as time itself.
+    // This record has timestamp 0.
     broker.append(&partition, &batch(b"old")).unwrap();
     let mut fresh = BatchBuilder::new(Codec::None);
     fresh.push(broker.clock().wall_ms(), None, Some(b"new"), &[]);
@@ -269,9 +269,9 @@ async fn what_has_expired_goes_though_writes_are_refused() {
     }
 }
 
-/// What producers wrote behind damage a repair would have to give up.
+/// A repair would have to discard anything appended after the corruption.
 #[tokio::test]
-async fn damage_that_a_reader_meets_refuses_producers_too() {
+async fn corruption_found_by_a_read_also_blocks_writes() {
     let disk = SimulatedDisk::new(1);
     let node = TestNode::restart(disk.clone(), &[]);
     node.create_topic("t", 1, &[]).await;
@@ -280,7 +280,7 @@ async fn damage_that_a_reader_meets_refuses_producers_too() {
     }
     let partition = node.context.node.topics().partition("t", 0).unwrap();
     let reader = partition.reader();
-    // The magic byte of the second of three batches that are as long as each other.
+    // Corrupt the magic byte of the second of three equally sized batches.
     let path = Path::new("/data/t-0/00000000000000000000.log");
     disk.flip_bit(path, reader.size() / 3 + 16, 0).unwrap();
     disk.drop_cache();

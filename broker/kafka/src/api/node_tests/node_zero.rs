@@ -1,4 +1,4 @@
-//! A node may be called 0, though Raft has no member 0.
+//! `node.id=0` is valid, although Raft reserves member id 0.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ fn start(disk: SimulatedDisk) -> TestNode {
 }
 
 #[tokio::test]
-async fn node_0_serves_and_is_called_0() {
+async fn node_id_0_serves_and_is_reported_as_0() {
     let node = start(SimulatedDisk::new(1));
     node.create_topic("t", 3, &[]).await;
     assert_eq!(append(&node, b"before").await, 0);
@@ -44,10 +44,9 @@ async fn node_0_serves_and_is_called_0() {
     assert!(node.context.node.out_of_service().is_empty());
 }
 
-/// Releases that could not serve node 0 stamped the directory with it, and made a journal and an empty log, before they
-/// failed.
+/// Releases without support for node 0 wrote `weir.meta`, a journal and an empty log before they failed.
 #[tokio::test]
-async fn a_directory_that_was_stamped_and_never_served_opens() {
+async fn opens_directory_left_by_a_failed_node_0_start() {
     let disk = SimulatedDisk::new(1);
     disk.create_dir_all("/data".as_ref()).unwrap();
     let meta = b"format=1\ncluster.id=made-before\nnode.id=0\n";

@@ -1,4 +1,4 @@
-//! What a start does with directories that the metadata does not name, and with a data directory that has lost a part.
+//! Startup with directories that are not in the metadata, and with incomplete data directories.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,8 +16,8 @@ use node::{OpenNode, StartError, SystemClock};
 const DATA: &str = "/data";
 const LOG: &str = "/data/t-0/00000000000000000000.log";
 
-/// A disk that a node with one topic and a record in it has left, stopped in order.
-async fn left() -> SimulatedDisk {
+/// The disk of a cleanly stopped node, with one topic and one record.
+async fn used_disk() -> SimulatedDisk {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     assert_eq!(append(&node, b"kept").await, 0);
@@ -26,8 +26,7 @@ async fn left() -> SimulatedDisk {
     disk
 }
 
-/// The error of a start that is refused.
-fn refusal(disk: &SimulatedDisk) -> StartError {
+fn start_error(disk: &SimulatedDisk) -> StartError {
     let open = OpenNode {
         disk: Arc::new(disk.clone()),
         data_dir: DATA.into(),
@@ -51,15 +50,15 @@ fn names(disk: &SimulatedDisk) -> Vec<String> {
         .collect()
 }
 
-fn make(disk: &SimulatedDisk, path: &str, content: &[u8]) {
+fn write_file(disk: &SimulatedDisk, path: &str, content: &[u8]) {
     let path = Path::new(path);
     disk.create_dir_all(path.parent().unwrap()).unwrap();
     replace_file(disk, path, content).unwrap();
 }
 
 #[tokio::test]
-async fn metadata_with_a_flipped_bit_is_not_believed() {
-    let disk = left().await;
+async fn corrupt_metadata_prevents_startup() {
+    let disk = used_disk().await;
     let path = Path::new("/data/__cluster_metadata-0/00000000000000000000.log");
     let content = read_file(&disk, path).unwrap();
     // The topic's name, after its length as a compact string.
@@ -69,33 +68,33 @@ async fn metadata_with_a_flipped_bit_is_not_believed() {
         .expect("its record")
         + 1;
     write_all_at(&*disk.open(path).unwrap(), &[b"u"], at as u64).unwrap();
-    assert!(matches!(refusal(&disk), StartError::Metadata(_)));
+    assert!(matches!(start_error(&disk), StartError::Metadata(_)));
     assert!(read_file(&disk, LOG.as_ref()).is_ok());
 }
 
 #[tokio::test]
-async fn without_its_journal_or_its_meta_file_a_node_does_not_start() {
-    let disk = left().await;
+async fn missing_journal_or_meta_file_prevents_startup() {
+    let disk = used_disk().await;
     disk.remove_dir_all("/data/journal".as_ref()).unwrap();
-    assert!(matches!(refusal(&disk), StartError::JournalLost(_)));
-    let disk = left().await;
+    assert!(matches!(start_error(&disk), StartError::JournalLost(_)));
+    let disk = used_disk().await;
     disk.remove_file("/data/weir.meta".as_ref()).unwrap();
-    assert!(matches!(refusal(&disk), StartError::DataDir(_)));
+    assert!(matches!(start_error(&disk), StartError::DataDir(_)));
     assert!(read_file(&disk, LOG.as_ref()).is_ok());
 }
 
 #[tokio::test]
-async fn a_directory_of_no_topic_is_kept() {
-    let disk = left().await;
+async fn preserves_stray_directories() {
+    let disk = used_disk().await;
     let id = "topic_id: AAAAAAAAAAAAAAAAAAAABQ\n";
-    make(
+    write_file(
         &disk,
         "/data/gone-3/partition.metadata",
         format!("version: 0\n{id}").as_bytes(),
     );
-    make(&disk, "/data/gone-3/00000000000000000000.log", b"records");
-    make(&disk, "/data/photos-2024/cat.jpg", b"a cat");
-    make(&disk, "/data/u-0/notes.txt", b"notes");
+    write_file(&disk, "/data/gone-3/00000000000000000000.log", b"records");
+    write_file(&disk, "/data/photos-2024/cat.jpg", b"a cat");
+    write_file(&disk, "/data/u-0/notes.txt", b"notes");
     let node = TestNode::restart(disk.clone(), &[]);
     assert!(node.context.node.out_of_service().is_empty());
     let stray = names(&disk)
@@ -109,7 +108,7 @@ async fn a_directory_of_no_topic_is_kept() {
         read_file(&disk, "/data/photos-2024/cat.jpg".as_ref()).unwrap(),
         b"a cat"
     );
-    // Also where a topic wants the name.
+    // A directory is also preserved if a new topic needs its name.
     node.create_topic("u", 1, &[]).await;
     let kept = names(&disk)
         .into_iter()
@@ -121,13 +120,13 @@ async fn a_directory_of_no_topic_is_kept() {
     );
 }
 
-/// As of a Kafka before 2.8, which did not write whose it is.
+/// Kafka before 2.8 wrote no topic id into partition directories.
 #[tokio::test]
-async fn records_that_name_no_topic_are_kept_when_one_wants_their_place() {
-    let node = TestNode::restart(left().await, &[]);
+async fn directory_without_topic_id_is_moved_aside_for_a_new_topic() {
+    let node = TestNode::restart(used_disk().await, &[]);
     for content in [b"first", b"later"] {
-        make(&node.disk, "/data/u-0/00000000000000000000.log", content);
-        make(&node.disk, "/data/u-0/leader-epoch-checkpoint", b"0\n0\n");
+        write_file(&node.disk, "/data/u-0/00000000000000000000.log", content);
+        write_file(&node.disk, "/data/u-0/leader-epoch-checkpoint", b"0\n0\n");
         node.create_topic("u", 1, &[]).await;
         assert_eq!(delete(&node, "u").await, 0);
     }
@@ -138,7 +137,7 @@ async fn records_that_name_no_topic_are_kept_when_one_wants_their_place() {
     assert_eq!(kept, [b"first", b"later"]);
 }
 
-/// Creates a topic while the disk refuses files in its first partition's directory.
+/// Creates a topic while its first segment file cannot be opened.
 async fn fail_to_create(node: &TestNode, topic: &str) {
     let file = format!("/data/{topic}-0/00000000000000000000.log");
     node.disk.fail_next(Fault::NoDescriptor, file.as_ref(), u32::MAX);
@@ -161,15 +160,15 @@ async fn delete(node: &TestNode, topic: &str) -> i16 {
 }
 
 #[tokio::test]
-async fn what_kept_a_topic_from_being_made_outlives_its_deletion() {
-    let node = TestNode::restart(left().await, &[]);
-    // Its own directory goes.
+async fn deleting_a_failed_topic_keeps_preexisting_directory() {
+    let node = TestNode::restart(used_disk().await, &[]);
+    // The topic's own directory is removed.
     fail_to_create(&node, "u").await;
     assert!(names(&node.disk).contains(&"u-0".to_owned()));
     assert_eq!(delete(&node, "u").await, 0);
     assert!(!names(&node.disk).contains(&"u-0".to_owned()));
-    // One that cannot even be looked into stays.
-    make(&node.disk, "/data/v-0/00000000000000000000.log", b"records");
+    // A preexisting directory that could not be inspected is kept.
+    write_file(&node.disk, "/data/v-0/00000000000000000000.log", b"records");
     fail_to_create(&node, "v").await;
     assert_eq!(delete(&node, "v").await, 0);
     let kept = read_file(&node.disk, "/data/v-0/00000000000000000000.log".as_ref());
@@ -177,10 +176,10 @@ async fn what_kept_a_topic_from_being_made_outlives_its_deletion() {
 }
 
 #[tokio::test]
-async fn a_partition_with_anothers_topic_id_is_quarantined() {
-    let disk = left().await;
+async fn quarantines_partition_with_mismatched_topic_id() {
+    let disk = used_disk().await;
     let id = "topic_id: AAAAAAAAAAAAAAAAAAAABQ\n";
-    make(
+    write_file(
         &disk,
         "/data/t-0/partition.metadata",
         format!("version: 0\n{id}").as_bytes(),
@@ -195,8 +194,8 @@ async fn a_partition_with_anothers_topic_id_is_quarantined() {
 }
 
 #[tokio::test]
-async fn a_quarantined_partition_has_no_earlier_epoch_than_clients_know() {
-    let told = async |node: &TestNode| {
+async fn leader_epoch_does_not_regress_after_quarantine() {
+    let epoch = async |node: &TestNode| {
         let all = kafka_protocol::messages::MetadataRequest::default().with_topics(None);
         let topics = node.call(12, &all).await.topics;
         let topic = topics
@@ -204,18 +203,18 @@ async fn a_quarantined_partition_has_no_earlier_epoch_than_clients_know() {
             .find(|it| it.name.as_ref().is_some_and(|name| name.as_str() == "t"));
         topic.unwrap().partitions[0].leader_epoch
     };
-    // A lead in which nothing is written.
-    let node = TestNode::restart(left().await, &[]);
-    let (known, disk) = (told(&node).await, node.disk.clone());
+    // Start a leader epoch in which nothing is written.
+    let node = TestNode::restart(used_disk().await, &[]);
+    let (known, disk) = (epoch(&node).await, node.disk.clone());
     drop(node);
-    make(
+    write_file(
         &disk,
         "/data/t-0/partition.metadata",
         b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAABQ\n",
     );
     let node = TestNode::restart(disk, &[]);
     assert_eq!(
-        (node.context.node.out_of_service().len(), told(&node).await),
+        (node.context.node.out_of_service().len(), epoch(&node).await),
         (1, known)
     );
 }

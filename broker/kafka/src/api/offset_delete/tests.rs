@@ -19,9 +19,9 @@ fn request(group: &str, topics: &[(&str, &[i32])]) -> OffsetDeleteRequest {
         .with_topics(topics.collect())
 }
 
-type Answer = (i16, Vec<(String, Vec<(i32, i16)>)>);
+type ErrorCodes = (i16, Vec<(String, Vec<(i32, i16)>)>);
 
-async fn delete(node: &TestNode, group: &str, topics: &[(&str, &[i32])]) -> Answer {
+async fn delete(node: &TestNode, group: &str, topics: &[(&str, &[i32])]) -> ErrorCodes {
     let response = node.call(0, &request(group, topics)).await;
     let topics = response.topics.iter().map(|topic| {
         let partitions = topic.partitions.iter();
@@ -34,7 +34,7 @@ async fn delete(node: &TestNode, group: &str, topics: &[(&str, &[i32])]) -> Answ
 const UNKNOWN: i16 = 3;
 
 #[tokio::test]
-async fn what_does_not_exist_comes_first_and_an_error_of_the_group_stands_alone() {
+async fn lists_unknown_partitions_first_and_none_on_group_error() {
     let node = TestNode::start(&[("offsets.topic.num.partitions", "1")]);
     node.create_topic("t", 2, &[]).await;
     let nobody = (ResponseError::InvalidGroupId.code(), vec![]);

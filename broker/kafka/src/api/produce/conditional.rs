@@ -22,25 +22,25 @@ use weir_registry::TOPIC;
 use weir_wire::produce::ProduceRequest;
 use weir_wire::{RequestHeader, Response};
 
-use super::error::{ProduceError, refused};
-use super::{Context, errors, here};
+use super::error::{ProduceError, rejected};
+use super::{Context, errors, require_local};
 
-/// Held from the look at the end to the append.
-static APPENDING: Mutex<()> = Mutex::new(());
+/// Makes the end offset check and the append atomic.
+static APPEND_LOCK: Mutex<()> = Mutex::new(());
 
 pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: ProduceRequest) -> Outcome {
     let (Some(mut topic), Some((id, expected))) = (
         request.topics.pop(),
-        request.transactional_id.as_deref().and_then(place),
+        request.transactional_id.as_deref().and_then(parse_position),
     ) else {
         return Outcome::Close("a conditional Produce request has no topic or no expected offset".into());
     };
     let batch = topic.partitions.pop().and_then(|partition| partition.records);
-    let patience = Duration::from_millis(request.timeout_ms.max(0) as u64);
+    let max_wait = Duration::from_millis(request.timeout_ms.max(0) as u64);
     let key = TopicKey::Id(id);
-    let partition = here(context.node.locator().find(key, 0), key).cloned();
+    let partition = require_local(context.node.locator().find(key, 0), key).cloned();
     Outcome::later(async move {
-        let told = async {
+        let result = async {
             let partition = partition?;
             match batch {
                 _ if &*partition.topic != TOPIC => return Err(ResponseError::InvalidTopicException.into()),
@@ -53,19 +53,19 @@ pub(super) fn handle(context: Arc<Context>, header: RequestHeader, mut request: 
                     .with_log_start_offset(partition.log_start_offset()),
             )
         };
-        let told = timeout(patience, told)
+        let result = timeout(max_wait, result)
             .await
             .unwrap_or(Err(ResponseError::RequestTimedOut.into()));
-        let told = told.unwrap_or_else(|refusal| refused(0, refusal.error, refusal.message));
-        let of_topic = TopicProduceResponse::default()
+        let result = result.unwrap_or_else(|refusal| rejected(0, refusal.error, refusal.message));
+        let topic_result = TopicProduceResponse::default()
             .with_name(TopicName(topic.name))
             .with_topic_id(topic.id)
-            .with_partition_responses(vec![told]);
-        Response::encode(&header, &ProduceResponse::default().with_responses(vec![of_topic])).into()
+            .with_partition_responses(vec![result]);
+        Response::encode(&header, &ProduceResponse::default().with_responses(vec![topic_result])).into()
     })
 }
 
-fn place(text: &str) -> Option<(Uuid, i64)> {
+fn parse_position(text: &str) -> Option<(Uuid, i64)> {
     let (id, offset) = text.split_once('@')?;
     id.parse().ok().zip(offset.parse().ok())
 }
@@ -78,17 +78,17 @@ fn append(
 ) -> Result<Commit, ProduceError> {
     let node = &context.node;
     let batch = validate_produced(records, &partition.settings().rules, node.clock().wall_ms())?;
-    let _alone = APPENDING.lock();
-    // Before the end is looked at: under another leader the log may be cut, and grow to the same length.
-    let led = partition.leader_epoch();
-    if partition.has_company() && led.is_none() {
+    let _guard = APPEND_LOCK.lock();
+    // Read the epoch first: under another leader, the log may be truncated and grow back to the same length.
+    let epoch = partition.leader_epoch();
+    if partition.has_company() && epoch.is_none() {
         return Err(ResponseError::NotLeaderOrFollower.into());
     }
     if partition.reader().end_offset() != expected {
         return Err(ResponseError::OffsetOutOfRange.into());
     }
     let appended = node
-        .append_in_lead(partition, &batch, led)
+        .append_in_lead(partition, &batch, epoch)
         .map_err(|error| ProduceError {
             message: Some(error.to_string()),
             ..ProduceError::from(errors::of_append(&error))

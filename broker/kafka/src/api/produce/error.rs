@@ -13,19 +13,21 @@ pub(super) struct ProduceError {
     pub(super) error: ResponseError,
     pub(super) message: Option<String>,
     pub(super) records: Vec<BatchIndexAndErrorMessage>,
-    /// The limit that it has reached.
+    /// The limit that caused the rejection, if any.
     pub(super) limit: Option<Limit>,
-    /// The request is at fault, before any log is looked at.
-    pub(super) of_request: bool,
-    /// It is told once this is committed.
-    pub(super) rests_on: Option<BatchEnd>,
+    /// Whether the request is invalid regardless of the log's state.
+    pub(super) is_request_error: bool,
+    /// The error is returned only after this position is committed.
+    pub(super) depends_on: Option<BatchEnd>,
 }
 
-/// What a refusal waits for.
-pub(super) fn rests_on(error: &AppendError) -> Option<BatchEnd> {
+/// The position that must be committed before this error is returned.
+pub(super) fn depends_on(error: &AppendError) -> Option<BatchEnd> {
     match error {
-        AppendError::Record { rests_on, .. } => *rests_on,
-        AppendError::WrittenEarlier { rests_on } => Some(*rests_on),
+        AppendError::Record {
+            rests_on: depends_on, ..
+        } => *depends_on,
+        AppendError::WrittenEarlier { rests_on: depends_on } => Some(*depends_on),
         _ => None,
     }
 }
@@ -37,8 +39,8 @@ impl From<ResponseError> for ProduceError {
             message: None,
             records: Vec::new(),
             limit: None,
-            of_request: false,
-            rests_on: None,
+            is_request_error: false,
+            depends_on: None,
         }
     }
 }
@@ -55,15 +57,15 @@ impl From<BatchError> for ProduceError {
             message: Some(error.to_string()),
             records: records.collect(),
             limit: errors::limit_of_batch(&error),
-            of_request: error.is_of_request(),
-            rests_on: None,
+            is_request_error: error.is_of_request(),
+            depends_on: None,
         }
     }
 }
 
-/// Whether a refusal says where the log starts: those do in Kafka that it has not expected when it wrote
-/// `ReplicaManager.appendToLocalLog`.
-pub(super) fn tells_log_start(error: ResponseError) -> bool {
+/// Whether an error response includes the log start offset. Kafka includes it for the errors that
+/// `ReplicaManager.appendToLocalLog` treats as unexpected.
+pub(super) fn includes_log_start(error: ResponseError) -> bool {
     !matches!(
         error,
         ResponseError::CorruptMessage
@@ -77,7 +79,7 @@ pub(super) fn tells_log_start(error: ResponseError) -> bool {
     )
 }
 
-pub(super) fn refused(index: i32, error: ResponseError, message: Option<String>) -> PartitionProduceResponse {
+pub(super) fn rejected(index: i32, error: ResponseError, message: Option<String>) -> PartitionProduceResponse {
     PartitionProduceResponse::default()
         .with_index(index)
         .with_error_code(error.code())

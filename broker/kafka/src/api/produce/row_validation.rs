@@ -11,16 +11,16 @@ use tables::{Layout, MAX_KEY_BYTES};
 
 use super::{Context, ProduceError};
 
-/// At most this many invalid records of a batch are named and counted.
-const MAX_NAMED: usize = 100;
+/// The maximum number of invalid records that are reported and counted per batch.
+const MAX_REPORTED_RECORDS: usize = 100;
 
 /// Why a record is rejected.
 #[derive(Clone, Copy)]
 enum Cause {
-    /// The table would skip it.
+    /// The table would skip the record.
     Row(SkipReason),
     KeyTooLong,
-    Expires,
+    InvalidExpires,
 }
 
 impl Cause {
@@ -28,15 +28,15 @@ impl Cause {
         match self {
             Cause::Row(reason) => reason.name(),
             Cause::KeyTooLong => "key_too_long",
-            Cause::Expires => "invalid_expires",
+            Cause::InvalidExpires => "invalid_expires",
         }
     }
 
-    fn fix(self, partitioner: KeyPartitioner) -> String {
+    fn advice(self, partitioner: KeyPartitioner) -> String {
         match self {
             Cause::Row(reason) => format!("{}: {}", reason.problem(), reason.fix(partitioner)),
             Cause::KeyTooLong => format!("use keys of at most {MAX_KEY_BYTES} bytes"),
-            Cause::Expires => {
+            Cause::InvalidExpires => {
                 "the header `expires` must be milliseconds since 1970: rename it, or set kv.invalid=skip to ignore it"
                     .to_owned()
             }
@@ -44,17 +44,17 @@ impl Cause {
     }
 }
 
-/// The record that a table's gate refuses.
-pub(super) fn named(error: &AppendError) -> Vec<BatchIndexAndErrorMessage> {
+/// The per-record error for a record that a table rejected at append time.
+pub(super) fn record_errors(error: &AppendError) -> Vec<BatchIndexAndErrorMessage> {
     let AppendError::Record { record, reason, .. } = error else {
         return Vec::new();
     };
-    let named = BatchIndexAndErrorMessage::default().with_batch_index(*record);
-    vec![named.with_batch_index_error_message(Some(StrBytes::from_string(reason.clone())))]
+    let record_errors = BatchIndexAndErrorMessage::default().with_batch_index(*record);
+    vec![record_errors.with_batch_index_error_message(Some(StrBytes::from_string(reason.clone())))]
 }
 
-/// Refuses a batch for a table if one of its records is no row, unless the log has the batch already. `layout`: how rows lie in
-/// it.
+/// Rejects a batch for a table if a record is not a valid row, unless the batch is a duplicate. `layout` returns the
+/// table's key format and partitioning.
 pub(super) fn check(
     context: &Context,
     partition: &Partition,
@@ -75,7 +75,7 @@ pub(super) fn check(
         {
             return Some((Cause::Row(SkipReason::InvalidValue), error.to_string()));
         }
-        // What stands there from before can be deleted.
+        // Tombstones are exempt, so that existing records with invalid keys can be deleted.
         let is_row = record.value.is_some();
         if let Some(key) = record.key.as_ref().filter(|key| is_row && !layout.keys.fits(key)) {
             let error = layout.keys.check(key).err()?;
@@ -89,35 +89,36 @@ pub(super) fn check(
         }
         if !tables::says_end(&record.headers) {
             let problem = "the header 'expires' must be milliseconds since 1970 as decimal text";
-            return Some((Cause::Expires, problem.to_owned()));
+            return Some((Cause::InvalidExpires, problem.to_owned()));
         }
-        let place = layout.partition(record.key.as_deref()?);
-        (place != partition.id.partition).then(|| {
+        let expected = layout.partition(record.key.as_deref()?);
+        (expected != partition.id.partition).then(|| {
             let advice = partitioner.producer_advice();
-            let problem = format!("the key belongs in partition {place} under kv.partitioner={partitioner}: {advice}");
+            let problem =
+                format!("the key belongs in partition {expected} under kv.partitioner={partitioner}: {advice}");
             (Cause::Row(SkipReason::WrongPartition), problem)
         })
     };
     let (mut records, mut causes) = (Vec::new(), Vec::new());
-    // What cannot be read was refused before.
+    // Batch validation has already rejected undecodable records.
     for (index, record) in (0..).zip(Records::new(&batch.bytes, settings.rules.max_decompressed_bytes)?) {
         if let Some((cause, problem)) = problem(&record?) {
-            let named = BatchIndexAndErrorMessage::default().with_batch_index(index);
-            records.push(named.with_batch_index_error_message(Some(StrBytes::from_string(problem))));
+            let entry = BatchIndexAndErrorMessage::default().with_batch_index(index);
+            records.push(entry.with_batch_index_error_message(Some(StrBytes::from_string(problem))));
             causes.push(cause);
-            if records.len() == MAX_NAMED {
+            if records.len() == MAX_REPORTED_RECORDS {
                 break;
             }
         }
     }
     let Some(first) = records.first() else { return Ok(()) };
-    let repeat = partition.repeat_of(batch, now_ms);
-    if matches!(repeat, Ok(Some(_)) | Err(AppendError::WrittenEarlier { .. })) {
-        // It was taken before the topic became a table.
+    let duplicate = partition.repeat_of(batch, now_ms);
+    if matches!(duplicate, Ok(Some(_)) | Err(AppendError::WrittenEarlier { .. })) {
+        // The original was accepted before the topic became a table.
         return Ok(());
     }
     for cause in causes {
-        let fix = || cause.fix(partitioner);
+        let fix = || cause.advice(partitioner);
         context.rejected_records.count(&partition.topic, cause.name(), fix);
     }
     let message = format!(

@@ -1,5 +1,5 @@
-//! Validates records of topics with `weir.schema.validation=true`: each value must match a schema of the topic's subject. Of tables
-//! with `kv.value=schema`: it has to be a row by the schema that it names.
+//! Validates record values against the schema registry. With `weir.schema.validation=true`, each value must match a
+//! schema of the topic's subject. In a table with `kv.value=schema`, it must be a valid row under its own schema.
 
 use consensus::AppendError;
 use kafka_protocol::error::ResponseError;
@@ -9,42 +9,42 @@ use node::Partition;
 use storage::record_batch::{ProducedBatch, Records};
 use weir_registry::{Demand, NotTaken};
 
-use super::{Context, ProduceError, Stop, ValidationSite, validation_pool};
+use super::{Context, NotAppended, ProduceError, ValidationSite, validation_pool};
 
-/// Refuses a batch for its first record that does not fit, unless the log has the batch already. What is not plain at once is for the pool.
+/// Rejects a batch at its first invalid record, unless the batch is a duplicate. Slow checks are deferred to the pool.
 pub(super) fn check(
     context: &Context,
     partition: &Partition,
     batch: &ProducedBatch,
     now_ms: i64,
-    place: ValidationSite,
+    site: ValidationSite,
     demand: Demand<'_>,
-) -> Result<(), Stop> {
-    // As a table does that is not ready: clients try again by themselves.
-    let not_yet = |why| ProduceError {
-        message: Some(why),
+) -> Result<(), NotAppended> {
+    // A retriable error, the same as for a table that is not ready.
+    let not_ready = |reason| ProduceError {
+        message: Some(reason),
         ..ProduceError::from(ResponseError::NotLeaderOrFollower)
     };
     let registry = context
         .registry
         .get()
-        .ok_or_else(|| not_yet("the broker is starting".to_owned()))?;
-    let (topic, most) = (&*partition.topic, partition.settings().rules.max_decompressed_bytes);
-    // What cannot be read was refused before.
+        .ok_or_else(|| not_ready("the broker is starting".to_owned()))?;
+    let (topic, max_bytes) = (&*partition.topic, partition.settings().rules.max_decompressed_bytes);
+    // Batch validation has already rejected undecodable records.
     let values = || {
-        Records::new(&batch.bytes, most)
+        Records::new(&batch.bytes, max_bytes)
             .into_iter()
             .flatten()
             .flatten()
             .map(|record| record.value)
     };
-    let (index, unfit) = match place {
+    let (index, error) = match site {
         ValidationSite::Connection if registry.takes_at_once(demand, batch.bytes.len(), values) => return Ok(()),
-        ValidationSite::Connection => return Err(Stop::TooHeavy(validation_pool::weight_of(batch, most))),
+        ValidationSite::Connection => return Err(NotAppended::TooHeavy(validation_pool::weight_of(batch, max_bytes))),
         ValidationSite::Pool => match registry.check(demand, values) {
             Ok(()) => return Ok(()),
-            Err(NotTaken::NotYet(why)) => return Err(not_yet(why).into()),
-            Err(NotTaken::Unfit(index, unfit)) => (index as i32, unfit),
+            Err(NotTaken::NotYet(reason)) => return Err(not_ready(reason).into()),
+            Err(NotTaken::Unfit(index, error)) => (index as i32, error),
         },
     };
     if matches!(
@@ -63,16 +63,16 @@ pub(super) fn check(
     }
     let message = match demand {
         Demand::OfTopic(_) => format!(
-            "record {index} of the batch failed schema validation for topic {topic} (weir.schema.validation): {unfit}"
+            "record {index} of the batch failed schema validation for topic {topic} (weir.schema.validation): {error}"
         ),
         Demand::Rows => format!(
-            "{topic} is a table with kv.value=schema, and record {index} of the batch is not a valid row: {unfit}. \
+            "{topic} is a table with kv.value=schema, and record {index} of the batch is not a valid row: {error}. \
              Use a schema serializer, or set kv.invalid=skip on the topic to accept such records"
         ),
     };
-    let named = BatchIndexAndErrorMessage::default().with_batch_index(index);
-    Err(Stop::Refused(ProduceError {
-        records: vec![named.with_batch_index_error_message(Some(StrBytes::from_string(message.clone())))],
+    let entry = BatchIndexAndErrorMessage::default().with_batch_index(index);
+    Err(NotAppended::Rejected(ProduceError {
+        records: vec![entry.with_batch_index_error_message(Some(StrBytes::from_string(message.clone())))],
         message: Some(message),
         ..ProduceError::from(ResponseError::InvalidRecord)
     }))

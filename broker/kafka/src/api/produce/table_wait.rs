@@ -14,13 +14,13 @@ use tokio::sync::Notify;
 
 use crate::api::Context;
 
-/// How long a batch waits; then its producer is told to try again.
-const HELD_FOR: Duration = Duration::from_secs(5);
-/// Some holds end without a notification: by the clock, with a new leader's fence, or if another writer gives up a unique value.
-const RECHECK: Duration = Duration::from_millis(10);
+/// How long a batch waits before it gets a retriable error.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+/// Some blocks end without a notification: on a timeout, with a new leader's fence, or when a unique value is freed.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-/// Repeats `append` whenever the table releases something or the high watermark moves. Blocks: call it in the pool.
-pub(super) fn when_released(
+/// Retries `append` whenever the table releases a lock or the high watermark advances. Blocks, so call it in the pool.
+pub(super) fn retry_while_blocked(
     context: &Context,
     partition: &Partition,
     mut append: impl FnMut() -> Result<Append, AppendError>,
@@ -33,8 +33,8 @@ pub(super) fn when_released(
         let (released, moved) = (releases.notified(), Arc::new(Notify::new()));
         partition.watch(moved.clone());
         match append() {
-            Err(AppendError::Held) if begun.elapsed() < HELD_FOR => {
-                park_until(select(pin!(released), pin!(moved.notified())), RECHECK);
+            Err(AppendError::Held) if begun.elapsed() < MAX_WAIT => {
+                park_until(select(pin!(released), pin!(moved.notified())), POLL_INTERVAL);
             }
             appended => return appended,
         }
@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_notification_before_or_during_the_wait_ends_it() {
+    fn notification_before_or_during_wait_unparks() {
         let (releases, begun, timeout) = (Notify::new(), Instant::now(), Duration::from_secs(60));
         let released = releases.notified();
         releases.notify_waiters();

@@ -29,31 +29,31 @@ pub(super) fn request(topics: &[(&str, &[(i32, Bytes)])]) -> ProduceRequest {
 
 async fn produce(node: &TestNode, topics: &[(&str, &[(i32, Bytes)])]) -> Vec<(String, PartitionProduceResponse)> {
     let response = node.call(9, &request(topics)).await;
-    let answers = response.responses.into_iter().flat_map(|topic| {
+    let results = response.responses.into_iter().flat_map(|topic| {
         let name = topic.name.to_string();
         let partitions = topic.partition_responses.into_iter();
         partitions.map(move |partition| (name.clone(), partition))
     });
-    answers.collect()
+    results.collect()
 }
 
 #[tokio::test]
-async fn the_brokers_own_topics_take_no_client_s_records() {
+async fn rejects_client_writes_to_internal_topics() {
     let node = TestNode::start(&[]);
     let internal = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
     for topic in internal {
-        let answer = produce(&node, &[(topic, &[(0, batch(b"v").bytes)])]).await;
-        assert_eq!(answer[0].1.error_code, 3, "{topic} is not there yet");
+        let result = produce(&node, &[(topic, &[(0, batch(b"v").bytes)])]).await;
+        assert_eq!(result[0].1.error_code, 3, "{topic} is not there yet");
         node.create_topic(topic, 1, &[]).await;
-        let answer = produce(&node, &[(topic, &[(0, batch(b"v").bytes)])]).await;
-        assert_eq!((answer[0].1.error_code, answer[0].1.base_offset), (17, -1), "{topic}");
+        let result = produce(&node, &[(topic, &[(0, batch(b"v").bytes)])]).await;
+        assert_eq!((result[0].1.error_code, result[0].1.base_offset), (17, -1), "{topic}");
         let partition = node.context.node.topics().partition(topic, 0).unwrap();
         assert_eq!(partition.reader().end_offset(), 0, "{topic}");
     }
 }
 
 #[tokio::test]
-async fn a_partition_that_is_named_twice_takes_what_is_said_last() {
+async fn last_entry_of_duplicate_partition_wins() {
     let node = TestNode::start(&[]);
     node.create_topic("a", 2, &[]).await;
     let (first, last) = (batch(b"first").bytes, batch(b"last").bytes);
@@ -62,19 +62,19 @@ async fn a_partition_that_is_named_twice_takes_what_is_said_last() {
         ("none", &[(0, first.clone())]),
         ("a", &[(0, first.clone()), (1, first), (0, last.clone())]),
     ];
-    let answers = produce(&node, asked).await;
-    let mut answers: Vec<_> = answers
+    let results = produce(&node, asked).await;
+    let mut results: Vec<_> = results
         .iter()
-        .map(|(topic, answer)| (topic.as_str(), answer.index, answer.error_code, answer.base_offset))
+        .map(|(topic, result)| (topic.as_str(), result.index, result.error_code, result.base_offset))
         .collect();
-    answers.sort_unstable();
-    assert_eq!(answers, [("a", 0, 0, 0), ("a", 1, 0, 0), ("none", 0, 3, -1)]);
+    results.sort_unstable();
+    assert_eq!(results, [("a", 0, 0, 0), ("a", 1, 0, 0), ("none", 0, 3, -1)]);
     let partition = node.context.node.topics().partition("a", 0).unwrap();
     assert_eq!(partition.reader().size(), last.len() as u64);
 }
 
 #[tokio::test]
-async fn an_answer_names_each_topic_once_and_none_without_partitions() {
+async fn response_merges_duplicate_topics_and_omits_empty_ones() {
     let node = TestNode::start(&[]);
     node.create_topic("a", 2, &[]).await;
     let records = batch(b"v").bytes;
@@ -86,39 +86,39 @@ async fn an_answer_names_each_topic_once_and_none_without_partitions() {
 }
 
 #[tokio::test]
-async fn a_transactional_batch_needs_a_transactional_id() {
+async fn transactional_batch_requires_transactional_id() {
     let node = TestNode::start(&[]);
     node.create_topic("a", 1, &[]).await;
     let mut records = batch(b"v").bytes.to_vec();
     records[22] |= 1 << 4;
-    let answers = produce(
+    let results = produce(
         &node,
         &[("a", &[(0, records.into())]), ("none", &[(0, batch(b"v").bytes)])],
     )
     .await;
-    let codes: Vec<_> = answers.iter().map(|(_, answer)| answer.error_code).collect();
+    let codes: Vec<_> = results.iter().map(|(_, result)| result.error_code).collect();
     assert_eq!(codes, [53, 53]);
 }
 
 #[tokio::test]
-async fn most_refusals_say_where_the_log_starts() {
+async fn log_start_offset_in_errors_matches_kafka() {
     let node = TestNode::start(&[]);
     node.create_topic("a", 1, &[]).await;
     let mut bad_crc = batch(b"v").bytes.to_vec();
     *bad_crc.last_mut().unwrap() ^= 1;
-    let answers = produce(&node, &[("a", &[(0, bad_crc.into())])]).await;
-    assert_eq!((answers[0].1.error_code, answers[0].1.log_start_offset), (2, -1));
+    let results = produce(&node, &[("a", &[(0, bad_crc.into())])]).await;
+    assert_eq!((results[0].1.error_code, results[0].1.log_start_offset), (2, -1));
     let mut foreign = batch(b"v").bytes.to_vec();
     foreign[..8].copy_from_slice(&5i64.to_be_bytes());
-    let answers = produce(&node, &[("a", &[(0, foreign.into())])]).await;
-    assert_eq!((answers[0].1.error_code, answers[0].1.log_start_offset), (87, 0));
+    let results = produce(&node, &[("a", &[(0, foreign.into())])]).await;
+    assert_eq!((results[0].1.error_code, results[0].1.log_start_offset), (87, 0));
     let twice = [batch(b"v").bytes, batch(b"v").bytes].concat();
-    let answers = produce(&node, &[("a", &[(0, twice.into())])]).await;
-    assert_eq!((answers[0].1.error_code, answers[0].1.log_start_offset), (87, -1));
+    let results = produce(&node, &[("a", &[(0, twice.into())])]).await;
+    assert_eq!((results[0].1.error_code, results[0].1.log_start_offset), (87, -1));
 }
 
 #[tokio::test]
-async fn a_repeat_from_before_its_topic_was_a_table_is_answered_as_one() {
+async fn duplicate_from_before_table_conversion_skips_row_validation() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[("cleanup.policy", "compact")]).await;
     let no_row = |sequence| {
@@ -127,8 +127,8 @@ async fn a_repeat_from_before_its_topic_was_a_table_is_answered_as_one() {
         batch.build()
     };
     let send = async |sequence| {
-        let answer = produce(&node, &[("t", &[(0, no_row(sequence))])]).await;
-        (answer[0].1.error_code, answer[0].1.base_offset)
+        let result = produce(&node, &[("t", &[(0, no_row(sequence))])]).await;
+        (result[0].1.error_code, result[0].1.base_offset)
     };
     assert_eq!(send(0).await, (0, 0));
     let enable = AlterableConfig::default()
@@ -145,7 +145,7 @@ async fn a_repeat_from_before_its_topic_was_a_table_is_answered_as_one() {
 }
 
 #[tokio::test]
-async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
+async fn batch_after_a_rejected_batch_gets_the_same_error() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[]).await;
     let sent = |sequence| {
@@ -160,7 +160,7 @@ async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
     ours.sequence
         .note_refused(first, &first.partitions[0], ResponseError::NotLeaderOrFollower);
     for (connection, sequence, code) in [
-        // It would be taken as the producer's first.
+        // The partition would otherwise accept this as the producer's first batch.
         (&ours, 1, not_leader),
         (&other, 0, 0),
         (&ours, 2, not_leader),
@@ -179,7 +179,7 @@ async fn a_batch_behind_one_that_was_turned_away_is_told_the_same() {
 }
 
 #[tokio::test]
-async fn a_compressed_record_is_limited_by_its_topic_or_else_by_the_broker() {
+async fn enforces_topic_or_broker_limit_on_decompressed_records() {
     const LIMIT: &str = "max.decompressed.message.bytes";
     let node = TestNode::start(&[(LIMIT, "2000")]);
     node.create_topic("own", 1, &[(LIMIT, "1000")]).await;
@@ -200,7 +200,7 @@ async fn a_compressed_record_is_limited_by_its_topic_or_else_by_the_broker() {
     ] {
         let mut builder = BatchBuilder::new(codec);
         builder.push(0, None, Some(&vec![0; bytes]), &[]);
-        let answer = produce(&node, &[(topic, &[(0, builder.try_build().unwrap())])]).await;
-        assert_eq!(answer[0].1.error_code, error, "{topic} {codec:?} {bytes}");
+        let result = produce(&node, &[(topic, &[(0, builder.try_build().unwrap())])]).await;
+        assert_eq!(result[0].1.error_code, error, "{topic} {codec:?} {bytes}");
     }
 }

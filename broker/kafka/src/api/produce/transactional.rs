@@ -13,12 +13,12 @@ use weir_coordinator::service::transaction::{TransactionProtocol, TransactionalP
 use weir_coordinator::transaction::Producer;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
-use super::{ProduceError, TOPIC_IDS_FROM};
+use super::{ProduceError, TOPIC_ID_VERSION};
 use crate::api::guard::Authorizer;
 use crate::api::{Context, partition_lookup};
 
-/// From this version on clients add no partitions themselves.
-const BUMPING_FROM: i16 = 12;
+/// The first version with transaction protocol V2, in which Produce adds partitions implicitly.
+const TXN_V2_VERSION: i16 = 12;
 
 /// The verification results of the partitions that have a transactional batch in a request.
 #[derive(Debug, Default)]
@@ -27,7 +27,7 @@ pub(super) struct Verifications(BTreeMap<GroupId, Verification>);
 /// The transactional batches of a request.
 pub(super) struct Transactional {
     producer: TransactionalProducer,
-    /// Those of their partitions that are here.
+    /// The local partitions that these batches target.
     partitions: Vec<Arc<Partition>>,
 }
 
@@ -40,8 +40,8 @@ fn producer_of(produced: &ProducePartition) -> Option<Producer> {
 }
 
 impl Transactional {
-    /// `None` where there are none. They have to be of one producer.
-    pub(super) fn of(
+    /// Returns `None` if no batch is transactional. All transactional batches must have the same producer.
+    pub(super) fn from_request(
         context: &Context,
         authorizer: Authorizer<'_>,
         transactional_id: StrBytes,
@@ -54,9 +54,9 @@ impl Transactional {
         let locator = context.node.locator();
         let (mut first, mut partitions) = (None, Vec::new());
         for topic in topics {
-            let key = partition_lookup::key(&topic.name, topic.id, version >= TOPIC_IDS_FROM);
-            // What is refused later does not become part of the transaction.
-            let is_allowed = authorizer.quiet().topic_by(key).is_ok();
+            let key = partition_lookup::key(&topic.name, topic.id, version >= TOPIC_ID_VERSION);
+            // Do not add an unauthorized topic's partitions to the transaction.
+            let is_allowed = authorizer.unaudited().topic_by_key(key).is_ok();
             for produced in &topic.partitions {
                 let Some(producer) = producer_of(produced) else {
                     continue;
@@ -65,15 +65,15 @@ impl Transactional {
                     let message = "All transactional batches of a request must have the same producer id and epoch.";
                     return Err((ResponseError::InvalidProducerIdMapping, Some(message.to_owned())));
                 }
-                let here = locator.find(key, produced.index).here();
-                partitions.extend(here.filter(|it| is_allowed && !is_internal_topic(&it.topic)).cloned());
+                let local = locator.find(key, produced.index).here();
+                partitions.extend(local.filter(|it| is_allowed && !is_internal_topic(&it.topic)).cloned());
             }
         }
         Ok(first.map(|producer| Transactional {
             producer: TransactionalProducer {
                 transactional_id,
                 producer,
-                protocol: TransactionProtocol::of(version, BUMPING_FROM),
+                protocol: TransactionProtocol::of(version, TXN_V2_VERSION),
             },
             partitions,
         }))
@@ -98,21 +98,21 @@ impl Transactional {
 }
 
 impl Verifications {
-    /// What lets a partition's batch in.
-    pub(super) fn of(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, ProduceError> {
+    /// The verification result for a partition's batch.
+    pub(super) fn get(&self, partition: &Partition, produced: &ProducePartition) -> Result<Admitted, ProduceError> {
         let refusal = |error: ResponseError, message: Option<&str>| ProduceError {
             message: message.map(str::to_owned),
-            of_request: true,
+            is_request_error: true,
             ..error.into()
         };
         match self.0.get(&partition.id) {
-            // The partition was opened after its coordinator could have been asked.
+            // The partition was opened too late to be verified.
             None if !is_internal_topic(&partition.topic) && producer_of(produced).is_some() => {
                 Err(refusal(ResponseError::NotLeaderOrFollower, None))
             }
             None => Ok(Admitted::IfOpen),
             Some(Ok(admitted)) => Ok(*admitted),
-            // All producers send again after this one.
+            // Every producer retries NOT_ENOUGH_REPLICAS.
             Some(Err(ResponseError::CoordinatorNotAvailable)) => Err(refusal(
                 ResponseError::NotEnoughReplicas,
                 Some("Cannot verify the partition: the transaction coordinator is unavailable."),

@@ -18,26 +18,26 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinError;
 use weir_metrics::Sharded;
 
-use super::{Stop, ValidationSite};
+use super::{NotAppended, ValidationSite};
 
 const LOG_TARGET: &str = "broker::api::produce::heavy";
 
-/// Most bytes to which a batch decompresses on its connection's task.
+/// The maximum decompressed size of a batch that is validated on the connection's task.
 const INLINE_BYTES: usize = 1 << 20;
-/// Most bytes of records that are compressed anew there.
+/// The maximum size of a batch that is recompressed on the connection's task.
 const INLINE_RECOMPRESSED_BYTES: usize = 64 << 10;
 
-/// A batch counts for at least so much, which also bounds the threads.
-const LEAST_WEIGHT: usize = 32 << 20;
-/// The unit in which the pool is given out.
-const UNIT: usize = 1 << 20;
-/// Bytes of requests that wait for the pool or are in it. Open connections cannot have that many
-/// (`queued.max.request.bytes`); closed ones leave theirs behind.
+/// The minimum memory charged per batch, which also bounds the number of threads.
+const MIN_WEIGHT: usize = 32 << 20;
+/// One permit of the pool stands for one MiB.
+const MIB: usize = 1 << 20;
+/// The maximum bytes of queued and running requests. `queued.max.request.bytes` keeps open connections below it, but
+/// the requests of closed connections stay queued.
 const QUEUE_BYTES: usize = 128 << 20;
 
-/// The approximate memory of all batches that are being checked.
+/// The memory budget for all batches under validation.
 fn pool_bytes() -> usize {
-    storage::memory::Budget::Validation.bytes().max(LEAST_WEIGHT)
+    storage::memory::Budget::Validation.bytes().max(MIN_WEIGHT)
 }
 
 /// `max.decompressed.message.bytes` of a topic.
@@ -51,17 +51,17 @@ pub(super) fn max_record_bytes(context: &crate::api::Context, topic: &str) -> us
         .unwrap_or_else(|| context.config.load().settings().count(NAME))
 }
 
-/// Checks a batch, unless that takes too much for this place. `max_record_bytes` is called only for a compressed batch.
+/// Validates a batch, unless it is too heavy for `site`. `max_record_bytes` is called only for a compressed batch.
 pub(super) fn validate(
     records: &Bytes,
     rules: &ProduceRules,
     max_record_bytes: impl FnOnce() -> usize,
     zstd_allowed: bool,
     now_ms: i64,
-    place: ValidationSite,
-) -> Result<ProducedBatch, Stop> {
+    site: ValidationSite,
+) -> Result<ProducedBatch, NotAppended> {
     let header = BatchHeader::parse(records).ok();
-    // What cannot be read is refused soon enough.
+    // Validation rejects a malformed header below.
     let codec = header.and_then(|header| header.attributes.codec().ok());
     let codec = codec.unwrap_or(Codec::None);
     let target = match rules.compression {
@@ -81,38 +81,38 @@ pub(super) fn validate(
     } else {
         INLINE_RECOMPRESSED_BYTES
     };
-    let most = rules.max_decompressed_bytes;
+    let max_bytes = rules.max_decompressed_bytes;
     let max_record_bytes = if codec == Codec::None {
         usize::MAX
     } else {
         max_record_bytes()
     };
-    if is_light || place == ValidationSite::Pool || most <= limit {
+    if is_light || site == ValidationSite::Pool || max_bytes <= limit {
         return Ok(validate_produced_within(records, &rules, max_record_bytes, now_ms)?);
     }
-    let weight = || weight(codec, records.len(), most);
+    let weight = || weight(codec, records.len(), max_bytes);
     if codec != target && records.len() > limit {
-        return Err(Stop::TooHeavy(weight()));
+        return Err(NotAppended::TooHeavy(weight()));
     }
     rules.max_decompressed_bytes = limit;
     match validate_produced_within(records, &rules, max_record_bytes, now_ms) {
-        Err(BatchError::Compression(CompressionError::TooLarge { .. })) => Err(Stop::TooHeavy(weight())),
+        Err(BatchError::Compression(CompressionError::TooLarge { .. })) => Err(NotAppended::TooHeavy(weight())),
         checked => Ok(checked?),
     }
 }
 
-/// The same as [`weight`], of a batch that was checked.
-pub(super) fn weight_of(batch: &ProducedBatch, most: usize) -> usize {
+/// The [`weight`] of a validated batch.
+pub(super) fn weight_of(batch: &ProducedBatch, max_bytes: usize) -> usize {
     weight(
         batch.header.attributes.codec().unwrap_or(Codec::None),
         batch.bytes.len(),
-        most,
+        max_bytes,
     )
 }
 
-/// Bytes that a batch of this size may take: its records, twice while their buffer grows or they are compressed anew.
-fn weight(codec: Codec, len: usize, most: usize) -> usize {
-    // What each codec can at most make of a byte.
+/// The worst-case memory for a batch of `len` bytes. Its records count twice, for buffer growth or recompression.
+fn weight(codec: Codec, len: usize, max_bytes: usize) -> usize {
+    // Each codec's maximum expansion ratio.
     let ratio = match codec {
         Codec::None => 1,
         Codec::Snappy => 32,
@@ -120,34 +120,33 @@ fn weight(codec: Codec, len: usize, most: usize) -> usize {
         Codec::Gzip => 1_032,
         Codec::Zstd => usize::MAX,
     };
-    (len.saturating_mul(ratio).min(most))
+    (len.saturating_mul(ratio).min(max_bytes))
         .saturating_mul(2)
         .saturating_add(len)
 }
 
-/// The pool and its queue.
 #[derive(Debug)]
 pub(in crate::api) struct ValidationPool {
-    units: Semaphore,
+    permits: Semaphore,
     is_closed: AtomicBool,
-    /// Held by who appends in his turn, and beside the pool.
-    beside: RwLock<()>,
+    /// Read-locked by queued requests that append without a permit, so that `close` can wait for them.
+    inline_appends: RwLock<()>,
     queued_bytes: AtomicUsize,
-    /// By connection. Every Produce looks here, and the first batch of each transaction changes it.
-    tails: Sharded<Mutex<Tails>>,
+    /// Sharded by connection, because every Produce reads it and each transaction's first batch writes it.
+    tails: Sharded<Mutex<QueueTails>>,
 }
 
 #[derive(Debug, Default)]
-struct Tails {
-    /// By connection: the last of its requests that is in the pool or waits for it.
-    last: BTreeMap<u64, Tail>,
+struct QueueTails {
+    /// Each connection's last queued or running request.
+    last: BTreeMap<u64, QueueTail>,
     next: u64,
 }
 
 #[derive(Debug)]
-struct Tail {
-    number: u64,
-    /// Closes when the request is done with.
+struct QueueTail {
+    ticket: u64,
+    /// Closed when the request has finished.
     done: Option<oneshot::Receiver<()>>,
 }
 
@@ -157,9 +156,9 @@ pub(super) struct QueuePermit(usize);
 impl Default for ValidationPool {
     fn default() -> Self {
         ValidationPool {
-            units: Semaphore::new(pool_bytes() / UNIT),
+            permits: Semaphore::new(pool_bytes() / MIB),
             is_closed: AtomicBool::new(false),
-            beside: RwLock::default(),
+            inline_appends: RwLock::default(),
             queued_bytes: AtomicUsize::new(0),
             tails: Sharded::per_key(Mutex::default),
         }
@@ -173,13 +172,13 @@ impl ValidationPool {
         self.queued_bytes.load(Ordering::Acquire) > 0 && self.tails.of(connection).lock().last.contains_key(&connection)
     }
 
-    /// Whether a batch has to wait for others, however light it is.
+    /// Whether even the smallest batch would have to wait.
     pub(super) fn is_full(&self) -> bool {
-        self.units.available_permits() < LEAST_WEIGHT / UNIT
+        self.permits.available_permits() < MIN_WEIGHT / MIB
     }
 
-    /// Room for a request of this size; `None` where the queue is full.
-    pub(super) fn room(&self, bytes: usize) -> Option<QueuePermit> {
+    /// Reserves queue space for a request; `None` if the queue is full.
+    pub(super) fn try_reserve(&self, bytes: usize) -> Option<QueuePermit> {
         let before = self.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before + bytes <= QUEUE_BYTES || before == 0 {
             return Some(QueuePermit(bytes));
@@ -188,34 +187,34 @@ impl ValidationPool {
         None
     }
 
-    /// Finishes `work` in the pool, after what the connection has there, even if nobody waits for it any more. `weight` is
-    /// what its next batch takes, if that is known; `step` goes on with it and returns what the batch takes before which
-    /// it stops, if it does.
+    /// Runs `work` to completion after the connection's earlier requests, even if the receiver is dropped. `weight` is
+    /// the memory that its next batch needs, if known. `step` resumes the work, and returns the weight of the batch at
+    /// which it stops, or `None` when done.
     pub(super) fn run<W: Send + 'static>(
         self: &Arc<Self>,
         connection: u64,
-        room: QueuePermit,
+        slot: QueuePermit,
         weight: Option<usize>,
         work: W,
         step: fn(&mut W, ValidationSite) -> Option<usize>,
     ) -> oneshot::Receiver<W> {
         let pool = self.clone();
-        self.in_turn(connection, room, async move { pool.finish(weight, work, step).await })
+        self.spawn_ordered(connection, slot, async move { pool.finish(weight, work, step).await })
     }
 
-    /// The same for work that has to wait for something else first, in its turn. It needs the pool only for a heavy batch.
+    /// Like [`Self::run`], but first awaits `prepared`, in connection order. Takes permits only for a heavy batch.
     pub(super) fn run_prepared<W: Send + 'static>(
         self: &Arc<Self>,
         connection: u64,
-        room: QueuePermit,
+        slot: QueuePermit,
         prepared: impl Future<Output = W> + Send + 'static,
         step: fn(&mut W, ValidationSite) -> Option<usize>,
     ) -> oneshot::Receiver<W> {
         let pool = self.clone();
-        self.in_turn(connection, room, async move {
+        self.spawn_ordered(connection, slot, async move {
             let mut work = prepared.await;
             let weight = {
-                let _beside = pool.beside.read();
+                let _guard = pool.inline_appends.read();
                 if pool.is_closed.load(Ordering::SeqCst) {
                     return Ok(None);
                 }
@@ -228,32 +227,32 @@ impl ValidationPool {
         })
     }
 
-    fn in_turn<W: Send + 'static>(
+    fn spawn_ordered<W: Send + 'static>(
         self: &Arc<Self>,
         connection: u64,
         QueuePermit(bytes): QueuePermit,
         finished: impl Future<Output = Result<Option<W>, JoinError>> + Send + 'static,
     ) -> oneshot::Receiver<W> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let (done, is_done) = oneshot::channel::<()>();
-        let (before, number) = self.queue(connection, is_done);
+        let (previous, ticket) = self.enqueue(connection, is_done);
         let pool = self.clone();
         tokio::spawn(async move {
-            if let Some(before) = before {
-                // It closes without a value.
-                let _ = before.await;
+            if let Some(previous) = previous {
+                // The sender signals completion by being dropped.
+                let _ = previous.await;
             }
             let result = finished.await;
-            pool.leave(connection, number, bytes);
+            pool.dequeue(connection, ticket, bytes);
             drop(done);
             match result {
                 // The connection may be gone.
-                Ok(Some(result)) => drop(tell.send(result)),
+                Ok(Some(result)) => drop(sender.send(result)),
                 Ok(None) => {}
                 Err(error) => tracing::error!(target: LOG_TARGET, %error, "the batch validation task failed"),
             }
         });
-        told
+        receiver
     }
 
     async fn finish<W: Send + 'static>(
@@ -263,14 +262,14 @@ impl ValidationPool {
         step: fn(&mut W, ValidationSite) -> Option<usize>,
     ) -> Result<Option<W>, JoinError> {
         loop {
-            let place = weight.map_or(ValidationSite::Connection, |_| ValidationSite::Pool);
-            let units = weight.unwrap_or(0).clamp(LEAST_WEIGHT, pool_bytes()).div_ceil(UNIT);
-            let permit = self.units.acquire_many(units as u32).await;
+            let site = weight.map_or(ValidationSite::Connection, |_| ValidationSite::Pool);
+            let permits = weight.unwrap_or(0).clamp(MIN_WEIGHT, pool_bytes()).div_ceil(MIB);
+            let permit = self.permits.acquire_many(permits as u32).await;
             if self.is_closed.load(Ordering::SeqCst) {
                 return Ok(None);
             }
             let stepped = tokio::task::spawn_blocking(move || {
-                let stopped = step(&mut work, place);
+                let stopped = step(&mut work, site);
                 (work, stopped)
             });
             (work, weight) = stepped.await?;
@@ -281,32 +280,32 @@ impl ValidationPool {
         }
     }
 
-    /// Takes no more batches, and waits for those that are being checked: after this the pool appends nothing.
+    /// Stops accepting batches and waits for the running ones. The pool appends nothing afterwards.
     pub(in crate::api) async fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
-        let all = self.units.acquire_many((pool_bytes() / UNIT) as u32).await;
-        drop((all, self.beside.write()));
+        let all = self.permits.acquire_many((pool_bytes() / MIB) as u32).await;
+        drop((all, self.inline_appends.write()));
     }
 
-    fn queue(&self, connection: u64, done: oneshot::Receiver<()>) -> (Option<oneshot::Receiver<()>>, u64) {
+    fn enqueue(&self, connection: u64, done: oneshot::Receiver<()>) -> (Option<oneshot::Receiver<()>>, u64) {
         let mut tails = self.tails.of(connection).lock();
         tails.next += 1;
-        let number = tails.next;
-        let tail = Tail {
-            number,
+        let ticket = tails.next;
+        let tail = QueueTail {
+            ticket,
             done: Some(done),
         };
-        let before = tails
+        let previous = tails
             .last
             .insert(connection, tail)
             .and_then(|mut tail| tail.done.take());
-        (before, number)
+        (previous, ticket)
     }
 
-    fn leave(&self, connection: u64, number: u64, bytes: usize) {
+    fn dequeue(&self, connection: u64, ticket: u64, bytes: usize) {
         self.queued_bytes.fetch_sub(bytes, Ordering::Release);
         let mut tails = self.tails.of(connection).lock();
-        if tails.last.get(&connection).is_some_and(|tail| tail.number == number) {
+        if tails.last.get(&connection).is_some_and(|tail| tail.ticket == ticket) {
             tails.last.remove(&connection);
         }
     }

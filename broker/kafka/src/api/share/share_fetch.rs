@@ -31,16 +31,16 @@ use weir_wire::fetch_response::NodeEndpoint;
 use weir_wire::{ApiSpec, RequestHeader};
 
 use crate::api::group_response::detached;
-use crate::api::response_budget::check_names;
+use crate::api::response_budget::check_count;
 use crate::api::{Context, leader_hints};
 
-/// The longest id of a member: a UUID.
-const MAX_MEMBER_ID: usize = 36;
-/// The `acquire_mode` of a consumer that takes no more than `max_records`.
+/// The length of a UUID in text form.
+const MAX_MEMBER_ID_LEN: usize = 36;
+/// The `acquire_mode` that makes `max_records` a strict limit.
 const RECORD_LIMIT: i8 = 1;
-/// So long acknowledgements may take to be saved.
-const SAVED_WITHIN: Duration = Duration::from_secs(5);
-/// The longest that a fetch waits, whatever it asks.
+/// How long to wait for acknowledgements to be persisted.
+const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Caps `max_wait_ms`.
 const MAX_WAIT: Duration = Duration::from_secs(600);
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -49,76 +49,76 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(close) = check_names(&context.limits, body.places.len()) {
+    if let Err(close) = check_count(&context.limits, body.places.len()) {
         return close;
     }
     let deadline = Instant::now() + MAX_WAIT.min(Duration::from_millis(body.limits.max_wait_ms.max(0) as u64));
-    let mut interrupt = context.patience.wait(request.body.len() > SMALL_FRAME);
-    let fetches = header.api.is(ApiKey::ShareFetch);
-    let (member, places) = match enter(context, &request, &body, fetches) {
+    let mut interrupt = context.fetch_interrupter.subscribe(request.body.len() > SMALL_FRAME);
+    let is_fetch = header.api.is(ApiKey::ShareFetch);
+    let (member, partitions) = match update_session(context, &request, &body, is_fetch) {
         Ok(entered) => entered,
-        Err(refused) if refused.error != ResponseError::ShareSessionLimitReached => return refuse(&header, refused),
+        Err(refused) if refused.error != ResponseError::ShareSessionLimitReached => return reject(&header, refused),
         Err(refused) => {
             context.limits.reached(Limit::MaxShareSessions);
-            // Its client asks again without a pause.
+            // Delay the error, because the client retries without backoff.
             return Outcome::later(async move {
-                _ = timeout_at(deadline, interrupt.over()).await;
-                refuse(&header, refused)
+                _ = timeout_at(deadline, interrupt.triggered()).await;
+                reject(&header, refused)
             });
         }
     };
-    if let Some(client) = context.metered(&request) {
-        let most = if client.has_read_too_much() {
+    if let Some(client) = context.quota_client(&request) {
+        let quota_cap = if client.has_read_too_much() {
             0
         } else {
             client.most_read()
         };
-        body.limits.max_bytes = body.limits.max_bytes.min(i32::try_from(most).unwrap_or(i32::MAX));
+        body.limits.max_bytes = body.limits.max_bytes.min(i32::try_from(quota_cap).unwrap_or(i32::MAX));
     }
-    let mut exchange = Exchange {
+    let mut exchange = ShareCall {
         context: context.clone(),
         connection: request.connection,
         api: header.api,
         rules: context.share_rules(&member.group),
         member,
-        answers: BTreeMap::new(),
+        results: BTreeMap::new(),
     };
-    let saves = exchange.acknowledge(body.places, fetches);
+    let saves = exchange.acknowledge(body.places, is_fetch);
     if body.epoch == CLOSE {
         manager::release(&**context, &exchange.member);
     }
     Outcome::later(async move {
         exchange.await_saves(saves).await;
         if body.limits.max_records > 0 && body.limits.max_bytes > 0 {
-            let fetch = exchange.prepare(&places, body.limits);
+            let fetch = exchange.prepare(&partitions, body.limits);
             let fetched: Vec<Place> = fetch
                 .partitions
                 .iter()
                 .map(|it| (it.key.topic_id, it.key.partition))
                 .collect();
             if !fetched.is_empty() {
-                let answers = fetch.run(deadline.into_std(), interrupt.over()).await;
+                let results = fetch.run(deadline.into_std(), interrupt.triggered()).await;
                 fetched
                     .into_iter()
-                    .zip(answers)
-                    .for_each(|(place, it)| exchange.tell(place, it));
+                    .zip(results)
+                    .for_each(|(id, it)| exchange.add_fetched(id, it));
             }
         }
-        exchange.answer(&header)
+        exchange.respond(&header)
     })
 }
 
-/// Checks a request, and takes it into its session. Who asks, and the partitions to fetch from.
-fn enter(
+/// Validates a request and applies it to its share session. Returns the member and the partitions to fetch.
+fn update_session(
     context: &Arc<Context>,
     request: &Request,
     body: &ShareRequest,
-    fetches: bool,
+    is_fetch: bool,
 ) -> Result<(Member, Vec<Place>), Refused> {
-    let invalid = |why: &str| Refused::new(ResponseError::InvalidRequest, why);
+    let invalid = |message: &str| Refused::new(ResponseError::InvalidRequest, message);
     if context.node.image().feature_level(SHARE_VERSION) < 1 {
-        let why = "Share groups are disabled: the feature share.version is 0.";
-        return Err(Refused::new(ResponseError::UnsupportedVersion, why));
+        let message = "Share groups are disabled: the feature share.version is 0.";
+        return Err(Refused::new(ResponseError::UnsupportedVersion, message));
     }
     if let Some(group) = &body.group {
         context.authorizer(request).group(group)?;
@@ -126,7 +126,7 @@ fn enter(
     let id = body
         .member
         .clone()
-        .filter(|id| (1..=MAX_MEMBER_ID).contains(&id.chars().count()));
+        .filter(|id| (1..=MAX_MEMBER_ID_LEN).contains(&id.chars().count()));
     let member = Member {
         group: body.group.clone().ok_or_else(|| invalid("The group id is missing."))?,
         id: id.ok_or_else(|| invalid("The member id must have 1 to 36 characters."))?,
@@ -152,7 +152,7 @@ fn enter(
             "ShareAcquireMode must be 0 (batch-optimized) or 1 (record limit).",
         ));
     }
-    let opens = fetches && body.epoch == OPEN;
+    let opens = is_fetch && body.epoch == OPEN;
     if opens
         && body
             .places
@@ -164,9 +164,9 @@ fn enter(
     if opens {
         manager::release_if_disconnected(&**context, &member);
     }
-    let places = manager::with_sessions(context, &member, |sessions| {
+    let partitions = manager::with_sessions(context, &member, |sessions| {
         if context.access.is_on() {
-            // Whose a session is, is known while its connection lasts.
+            // A session's principal is known only while its connection is open.
             let opener = sessions.connection_of(&member).and_then(Weak::upgrade);
             match opener.map(|it| it.identity().principal == request.connection.identity().principal) {
                 Some(false) if opens => return Err(ResponseError::GroupAuthorizationFailed),
@@ -179,18 +179,18 @@ fn enter(
             false => sessions.go_on(&member, body.epoch)?,
         }
         let forgotten = if opens { &[] } else { &body.forgotten[..] };
-        match fetches {
-            true => sessions.update(&member, body.places.iter().map(|(place, _)| *place), forgotten),
+        match is_fetch {
+            true => sessions.update(&member, body.places.iter().map(|(key, _)| *key), forgotten),
             false => Ok(Vec::new()),
         }
     });
-    if places == Err(ResponseError::ShareSessionLimitReached) {
+    if partitions == Err(ResponseError::ShareSessionLimitReached) {
         manager::release(&**context, &member);
     }
-    Ok((member, places?))
+    Ok((member, partitions?))
 }
 
-fn refuse(header: &RequestHeader, refused: Refused) -> Outcome {
+fn reject(header: &RequestHeader, refused: Refused) -> Outcome {
     let response = ShareResponse {
         refused: Some(refused),
         ..ShareResponse::default()
@@ -198,24 +198,24 @@ fn refuse(header: &RequestHeader, refused: Refused) -> Outcome {
     response.into_response(header).into()
 }
 
-/// A request, as far as it is answered.
-struct Exchange {
+/// A ShareFetch or ShareAcknowledge in progress.
+struct ShareCall {
     context: Arc<Context>,
     connection: Arc<ConnectionInfo>,
     api: &'static ApiSpec,
     member: Member,
     rules: Rules,
-    answers: BTreeMap<Place, PartitionResponse>,
+    results: BTreeMap<Place, PartitionResponse>,
 }
 
 type Save = manager::PendingSave<Context>;
 
-impl Exchange {
-    /// Asked at every request, for acknowledgements and for records.
-    fn check(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
+impl ShareCall {
+    /// Checked on every request, both for acknowledging and for fetching.
+    fn authorize(&self, (topic_id, _): Place) -> Result<(), ResponseError> {
         self.context
-            .authorizer_on(&self.connection, self.api)
-            .topic_by(TopicKey::Id(topic_id))
+            .authorizer_for(&self.connection, self.api)
+            .topic_by_key(TopicKey::Id(topic_id))
     }
 
     fn key(&self, (topic_id, partition): Place) -> Key {
@@ -226,23 +226,28 @@ impl Exchange {
         }
     }
 
-    /// A ShareFetch also names partitions only to fetch from them. A request without any acknowledgement is told of errors alone.
-    fn acknowledge(&mut self, places: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>, fetches: bool) -> Vec<Save> {
-        let says_nothing = places.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
+    /// Applies the acknowledgements, skipping partitions that a ShareFetch names only to fetch. A request without
+    /// acknowledgements gets only error results.
+    fn acknowledge(
+        &mut self,
+        partitions: Vec<(Place, Result<Vec<Acknowledgement>, Refused>)>,
+        is_fetch: bool,
+    ) -> Vec<Save> {
+        let no_acks = partitions.iter().all(|(_, all)| all.as_ref().is_ok_and(Vec::is_empty));
         let mut saves = Vec::new();
-        for (place, acknowledgements) in places {
-            if fetches && acknowledgements.as_ref().is_ok_and(Vec::is_empty) {
+        for (id, acknowledgements) in partitions {
+            if is_fetch && acknowledgements.as_ref().is_ok_and(Vec::is_empty) {
                 continue;
             }
-            let taken = acknowledgements.and_then(|acknowledgements| {
-                if self.answers.contains_key(&place) {
+            let applied = acknowledgements.and_then(|acknowledgements| {
+                if self.results.contains_key(&id) {
                     return Err(Refused::new(
                         ResponseError::InvalidRequest,
                         "The request acknowledges the same partition twice.",
                     ));
                 }
-                self.check(place)?;
-                let (key, member_id) = (self.key(place), &self.member.id);
+                self.authorize(id)?;
+                let (key, member_id) = (self.key(id), &self.member.id);
                 saves.extend(manager::acknowledge(
                     &*self.context,
                     &key,
@@ -252,39 +257,39 @@ impl Exchange {
                 )?);
                 Ok(())
             });
-            if says_nothing && taken.is_ok() {
+            if no_acks && applied.is_ok() {
                 continue;
             }
-            let answer = self.answers.entry(place).or_default();
-            answer.not_acknowledged = answer.not_acknowledged.take().or(taken.err());
+            let result = self.results.entry(id).or_default();
+            result.not_acknowledged = result.not_acknowledged.take().or(applied.err());
         }
         saves
     }
 
     async fn await_saves(&mut self, saves: Vec<Save>) {
-        let until = Instant::now() + SAVED_WITHIN;
+        let deadline = Instant::now() + SAVE_TIMEOUT;
         for (share_partition, version) in saves {
-            let saved = timeout_at(until, share_partition.until_saved(version)).await;
+            let saved = timeout_at(deadline, share_partition.until_saved(version)).await;
             if let Err(refused) = saved.unwrap_or_else(|_| Err(ResponseError::CoordinatorNotAvailable.into())) {
-                let place = (share_partition.key.topic_id, share_partition.key.partition);
-                self.answers.entry(place).or_default().not_acknowledged = Some(refused);
+                let id = (share_partition.key.topic_id, share_partition.key.partition);
+                self.results.entry(id).or_default().not_acknowledged = Some(refused);
             }
         }
     }
 
-    /// The fetch from those partitions that are led here; the others have their answers.
-    fn prepare(&mut self, places: &[Place], limits: Limits) -> ShareFetch<Context> {
-        let mut found = Vec::with_capacity(places.len());
-        for &place in places {
+    /// Builds the fetch for the partitions that this node leads, and records errors for the others.
+    fn prepare(&mut self, partitions: &[Place], limits: Limits) -> ShareFetch<Context> {
+        let mut found = Vec::with_capacity(partitions.len());
+        for &id in partitions {
             let is_new_member = manager::with_sessions(&self.context, &self.member, |sessions| {
-                sessions.is_due(&self.member, place)
+                sessions.is_due(&self.member, id)
             });
             match self
-                .check(place)
-                .and_then(|()| manager::find_or_load(&self.context, &self.key(place), is_new_member))
+                .authorize(id)
+                .and_then(|()| manager::find_or_load(&self.context, &self.key(id), is_new_member))
             {
                 Ok(share_partition) => found.push(share_partition),
-                Err(error) => self.answers.entry(place).or_default().not_fetched = Some(error.into()),
+                Err(error) => self.results.entry(id).or_default().not_fetched = Some(error.into()),
             }
         }
         let max_bytes = (limits.max_bytes as u64).min(self.context.config.load().network.fetch_max_bytes as u64);
@@ -303,39 +308,40 @@ impl Exchange {
         }
     }
 
-    /// Takes what a partition has fetched into the answer, if it is news.
-    fn tell(&mut self, place: Place, mut fetched: PartitionResponse) {
+    /// Adds a partition's fetch result to the response, if it has records or the session must report it.
+    fn add_fetched(&mut self, id: Place, mut fetched: PartitionResponse) {
         let has_failed = fetched.not_fetched.is_some();
         let is_due = manager::with_sessions(&self.context, &self.member, |sessions| {
-            sessions.tells(&self.member, place, has_failed)
+            sessions.tells(&self.member, id, has_failed)
         });
         if is_due || !fetched.acquired.is_empty() {
-            let answer = self.answers.entry(place).or_default();
-            fetched.not_acknowledged = answer.not_acknowledged.take();
-            *answer = fetched;
+            let result = self.results.entry(id).or_default();
+            fetched.not_acknowledged = result.not_acknowledged.take();
+            *result = fetched;
         }
     }
 
-    fn answer(mut self, header: &RequestHeader) -> Outcome {
-        for (&(topic_id, index), answer) in &mut self.answers {
-            let mut refusals = answer.not_fetched.iter().chain(&answer.not_acknowledged);
-            if refusals.any(|refused| leader_hints::is_of_leader(refused.error.code())) {
+    fn respond(mut self, header: &RequestHeader) -> Outcome {
+        for (&(topic_id, index), respond) in &mut self.results {
+            let mut refusals = respond.not_fetched.iter().chain(&respond.not_acknowledged);
+            if refusals.any(|refused| leader_hints::is_leader_error(refused.error.code())) {
                 let hint = leader_hints::hint(&self.context, &self.connection, TopicKey::Id(topic_id), index);
-                answer.leader = Some(hint.map_or((-1, -1), |leader| (leader.node_id, leader.epoch)));
+                respond.leader = Some(hint.map_or((-1, -1), |leader| (leader.node_id, leader.epoch)));
             }
         }
-        let named = self.answers.values().filter_map(|answer| Some(answer.leader?.0));
+        let leaders = self.results.values().filter_map(|respond| Some(respond.leader?.0));
         let listener = &self.connection.listener;
-        let endpoints = leader_hints::endpoints(&self.context, listener, named.collect(), |broker, at| NodeEndpoint {
-            node_id: broker.id,
-            host: StrBytes::from_string(at.host.clone()),
-            port: at.port.into(),
-            rack: broker.rack.clone().map(StrBytes::from_string),
-        });
+        let endpoints =
+            leader_hints::endpoints(&self.context, listener, leaders.collect(), |broker, at| NodeEndpoint {
+                node_id: broker.id,
+                host: StrBytes::from_string(at.host.clone()),
+                port: at.port.into(),
+                rack: broker.rack.clone().map(StrBytes::from_string),
+            });
         let response = ShareResponse {
             refused: None,
             lock_ms: self.rules.lock_ms,
-            places: self.answers.into_iter().collect(),
+            places: self.results.into_iter().collect(),
             endpoints,
         };
         response.into_response(header).into()

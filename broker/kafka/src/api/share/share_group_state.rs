@@ -17,7 +17,7 @@ use weir_wire::{Part, Response};
 
 use crate::api::Context;
 use crate::api::group_response::detached;
-use crate::api::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_names, keys_with};
+use crate::api::response_budget::{ResponseBudget, TOO_LARGE, TOO_LARGE_MESSAGE, check_count, weighted_count};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
@@ -27,36 +27,36 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Err(error) => return error.into(),
     };
     let count = topics.iter().map(|(_, all)| all.len()).sum();
-    if let Err(close) = check_names(&context.limits, keys_with(&group, count)) {
+    if let Err(close) = check_count(&context.limits, weighted_count(&group, count)) {
         return close;
     }
     if group.is_empty() || topics.iter().any(|(_, partitions)| partitions.is_empty()) {
         topics.clear();
     }
     let allowed = context.authorizer(&request).cluster();
-    let asked = topics.into_iter().map(|(topic_id, partitions)| {
-        let asked = partitions.into_iter().map(|(partition, question)| {
+    let pending = topics.into_iter().map(|(topic_id, partitions)| {
+        let pending = partitions.into_iter().map(|(partition, operation)| {
             let key = Key {
                 group: group.clone(),
                 topic_id,
                 partition,
             };
-            let asked = allowed.map(|()| persister::call_local_coordinator(&**context, &key, question));
-            async move { (partition, async { asked?.await }.await) }
+            let pending = allowed.map(|()| persister::call_local_coordinator(&**context, &key, operation));
+            async move { (partition, async { pending?.await }.await) }
         });
-        let told = join_all(asked);
-        async move { (topic_id, told.await) }
+        let result = join_all(pending);
+        async move { (topic_id, result.await) }
     });
-    let (told, limits) = (join_all(asked), context.limits.clone());
+    let (result, limits) = (join_all(pending), context.limits.clone());
     Outcome::later(async move {
-        let mut topics = told.await;
+        let mut topics = result.await;
         let (mut budget, mut failed) = (ResponseBudget::new(&limits), false);
-        for (_, told) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
-            budget.take(told.as_ref().map_or(0, |it| it.spans.len() * size_of::<Span>()));
-            if budget.is_spent() {
-                *told = Err(Refused::new(TOO_LARGE, TOO_LARGE_MESSAGE));
+        for (_, result) in topics.iter_mut().flat_map(|(_, partitions)| partitions) {
+            budget.consume(result.as_ref().map_or(0, |it| it.spans.len() * size_of::<Span>()));
+            if budget.is_exhausted() {
+                *result = Err(Refused::new(TOO_LARGE, TOO_LARGE_MESSAGE));
             }
-            failed |= told.is_err();
+            failed |= result.is_err();
         }
         let body = share_state::encode_response(key, header.api_version, &topics);
         let response = Response::from_parts(&header, vec![Part::Bytes(body)]);

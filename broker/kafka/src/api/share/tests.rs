@@ -26,7 +26,7 @@ const ACCEPT: i8 = 1;
 const RELEASE: i8 = 2;
 const REJECT: i8 = 3;
 
-struct Scene {
+struct Fixture {
     node: TestNode,
     key: Key,
 }
@@ -46,10 +46,10 @@ fn consumer(id: &'static str) -> Consumer {
     }
 }
 
-impl Scene {
-    /// The topic `jobs` with so many records, of which the group has read none.
+impl Fixture {
+    /// Creates the topic `jobs` with `records` unread records.
     async fn new(records: usize, start_offset: i64) -> Self {
-        Scene::with(&[], records, start_offset).await
+        Fixture::with(&[], records, start_offset).await
     }
 
     async fn with(properties: &[(&str, &str)], records: usize, start_offset: i64) -> Self {
@@ -63,11 +63,11 @@ impl Scene {
         persister::initialize(&node.context, &key, None, 1, start_offset)
             .await
             .unwrap();
-        let scene = Scene { node, key };
+        let env = Fixture { node, key };
         for index in 0..records {
-            scene.produce(&format!("job {index}")).await;
+            env.produce(&format!("job {index}")).await;
         }
-        scene
+        env
     }
 
     async fn produce(&self, value: &str) {
@@ -77,7 +77,7 @@ impl Scene {
         assert_eq!(Commit::new(partition, end).done().await, Committed::Yes);
     }
 
-    /// The error code.
+    /// Sets a group config, and returns the error code.
     async fn configure(&self, name: &str, value: &str) -> i16 {
         let config = AlterableConfig::default()
             .with_name(text(name))
@@ -91,7 +91,7 @@ impl Scene {
     }
 
     fn after_power_cut(self) -> Self {
-        let Scene { node, key } = self;
+        let Fixture { node, key } = self;
         let disk = node.disk.clone();
         disk.crash(CrashOptions {
             data: Keep::Nothing,
@@ -99,18 +99,24 @@ impl Scene {
         });
         drop(node);
         let node = TestNode::restart(disk, &ONE_PARTITION);
-        Scene { node, key }
+        Fixture { node, key }
     }
 
-    /// Says something of offsets from 0 on, and waits for so many records.
-    async fn ask(&self, by: &mut Consumer, verdicts: &[i8], max_records: i32, max_wait_ms: i32) -> ShareFetchResponse {
-        let said = AcknowledgementBatch::default()
+    /// Sends a ShareFetch that acknowledges the offsets from 0 with `verdicts`.
+    async fn fetch(
+        &self,
+        by: &mut Consumer,
+        verdicts: &[i8],
+        max_records: i32,
+        max_wait_ms: i32,
+    ) -> ShareFetchResponse {
+        let acks = AcknowledgementBatch::default()
             .with_last_offset(verdicts.len() as i64 - 1)
             .with_acknowledge_types(verdicts.to_vec());
-        let said = Vec::from_iter(Some(said).filter(|_| !verdicts.is_empty()));
+        let acks = Vec::from_iter(Some(acks).filter(|_| !verdicts.is_empty()));
         let topic = FetchTopic::default()
             .with_topic_id(self.key.topic_id)
-            .with_partitions(vec![FetchPartition::default().with_acknowledgement_batches(said)]);
+            .with_partitions(vec![FetchPartition::default().with_acknowledgement_batches(acks)]);
         let body = ShareFetchRequest::default()
             .with_group_id(Some(text(GROUP).into()))
             .with_member_id(Some(text(by.id)))
@@ -129,22 +135,22 @@ impl Scene {
         }
     }
 
-    /// The offsets that a consumer gets next, with their deliveries.
-    async fn take(&self, by: &mut Consumer, max_records: i32) -> Vec<(i64, i16)> {
-        let answer = only(self.ask(by, &[], max_records, 60_000).await);
-        let lots = answer.acquired_records.iter();
-        let taken = lots.flat_map(|it| (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count)));
+    /// Acquires records, and returns their offsets and delivery counts.
+    async fn acquire(&self, by: &mut Consumer, max_records: i32) -> Vec<(i64, i16)> {
+        let answer = sole_partition(self.fetch(by, &[], max_records, 60_000).await);
+        let ranges = answer.acquired_records.iter();
+        let taken = ranges.flat_map(|it| (it.first_offset..=it.last_offset).map(|offset| (offset, it.delivery_count)));
         let taken: Vec<_> = taken.collect();
         let sent = records(answer.records.unwrap()).into_iter().map(|record| record.offset);
         assert!(sent.eq(taken.iter().map(|(offset, _)| *offset)));
         taken
     }
 
-    async fn say(&self, by: &mut Consumer, verdicts: &[i8]) -> i16 {
-        only(self.ask(by, verdicts, 0, 0).await).acknowledge_error_code
+    async fn ack(&self, by: &mut Consumer, verdicts: &[i8]) -> i16 {
+        sole_partition(self.fetch(by, verdicts, 0, 0).await).acknowledge_error_code
     }
 
-    async fn until_start_is(&self, offset: i64) {
+    async fn await_start_offset(&self, offset: i64) {
         while persister::summary(&self.node.context, &self.key)
             .await
             .unwrap()
@@ -156,7 +162,7 @@ impl Scene {
     }
 }
 
-fn only(mut answer: ShareFetchResponse) -> PartitionData {
+fn sole_partition(mut answer: ShareFetchResponse) -> PartitionData {
     assert_eq!(answer.error_code, 0, "{answer:?}");
     let partition = answer.responses.remove(0).partitions.remove(0);
     assert_eq!(partition.error_code, 0, "{partition:?}");
@@ -175,154 +181,154 @@ fn records(mut bytes: bytes::Bytes) -> Vec<Record> {
 
 #[tokio::test]
 async fn nothing_is_acquired_for_a_consumer_above_its_quota() {
-    let scene = Scene::with(&[("quota.window.size.seconds", "3600")], 0, 0).await;
-    scene.produce(&"x".repeat(40_000)).await;
-    scene.produce("next").await;
+    let env = Fixture::with(&[("quota.window.size.seconds", "3600")], 0, 0).await;
+    env.produce(&"x".repeat(40_000)).await;
+    env.produce("next").await;
     let mut one = consumer("one");
-    scene.node.set_quota(&[("user", None)], "consumer_byte_rate", 1.0).await;
-    let first = scene.ask(&mut one, &[], 10, 60_000).await;
+    env.node.set_quota(&[("user", None)], "consumer_byte_rate", 1.0).await;
+    let first = env.fetch(&mut one, &[], 10, 60_000).await;
     assert!(first.throttle_time_ms > 0);
-    assert_eq!(only(first).acquired_records[0].last_offset, 0);
-    let second = scene.ask(&mut one, &[ACCEPT], 10, 60_000).await;
-    assert!(second.throttle_time_ms > 0 && only(second).acquired_records.is_empty());
-    scene.node.set_quota(&[("user", None)], "consumer_byte_rate", 9.0).await;
-    assert_eq!(scene.take(&mut one, 10).await, [(1, 1)]);
+    assert_eq!(sole_partition(first).acquired_records[0].last_offset, 0);
+    let second = env.fetch(&mut one, &[ACCEPT], 10, 60_000).await;
+    assert!(second.throttle_time_ms > 0 && sole_partition(second).acquired_records.is_empty());
+    env.node.set_quota(&[("user", None)], "consumer_byte_rate", 9.0).await;
+    assert_eq!(env.acquire(&mut one, 10).await, [(1, 1)]);
 }
 
 #[tokio::test]
-async fn what_was_answered_outlasts_a_power_cut_and_what_was_held_comes_again() {
-    let scene = Scene::new(6, 0).await;
+async fn power_loss_keeps_acknowledgements_and_redelivers_acquired_records() {
+    let env = Fixture::new(6, 0).await;
     let (mut one, mut other) = (consumer("one"), consumer("other"));
-    assert_eq!(scene.take(&mut one, 4).await, [(0, 1), (1, 1), (2, 1), (3, 1)]);
-    assert_eq!(scene.take(&mut other, 4).await, [(4, 1), (5, 1)]);
+    assert_eq!(env.acquire(&mut one, 4).await, [(0, 1), (1, 1), (2, 1), (3, 1)]);
+    assert_eq!(env.acquire(&mut other, 4).await, [(4, 1), (5, 1)]);
     assert_eq!(
-        scene.say(&mut other, &[ACCEPT]).await,
+        env.ack(&mut other, &[ACCEPT]).await,
         ResponseError::InvalidRecordState.code()
     );
-    assert_eq!(scene.say(&mut one, &[ACCEPT, RELEASE, ACCEPT, REJECT]).await, 0);
-    let scene = scene.after_power_cut();
-    let lost = scene.ask(&mut one, &[], 9, 0).await;
+    assert_eq!(env.ack(&mut one, &[ACCEPT, RELEASE, ACCEPT, REJECT]).await, 0);
+    let env = env.after_power_cut();
+    let lost = env.fetch(&mut one, &[], 9, 0).await;
     assert_eq!(lost.error_code, ResponseError::ShareSessionNotFound.code());
-    assert_eq!(scene.take(&mut consumer("one"), 9).await, [(1, 2), (4, 1), (5, 1)]);
+    assert_eq!(env.acquire(&mut consumer("one"), 9).await, [(1, 2), (4, 1), (5, 1)]);
 }
 
 #[tokio::test]
-async fn offsets_that_a_table_has_skipped_are_not_handed_out() {
-    let scene = Scene::new(0, 0).await;
-    let node = &scene.node.context.node;
+async fn offsets_skipped_by_a_table_are_not_delivered() {
+    let env = Fixture::new(0, 0).await;
+    let node = &env.node.context.node;
     let partition = node.topics().partition("jobs", 0).unwrap();
     let (header, bytes) = skipping(5_000_000, node.clock().wall_ms());
     node.append(&partition, &ProducedBatch::new(header, bytes)).unwrap();
-    scene.produce("first").await;
-    assert_eq!(scene.take(&mut consumer("one"), 10).await, [(5_000_000, 1)]);
+    env.produce("first").await;
+    assert_eq!(env.acquire(&mut consumer("one"), 10).await, [(5_000_000, 1)]);
 }
 
 #[tokio::test]
-async fn a_group_that_began_at_the_end_misses_nothing_that_came_later() {
-    let scene = Scene::new(2, -1).await;
+async fn latest_start_offset_survives_power_loss() {
+    let env = Fixture::new(2, -1).await;
     assert!(
-        only(scene.ask(&mut consumer("one"), &[], 9, 0).await)
+        sole_partition(env.fetch(&mut consumer("one"), &[], 9, 0).await)
             .acquired_records
             .is_empty()
     );
-    scene.until_start_is(2).await;
-    scene.produce("later").await;
-    assert_eq!(scene.after_power_cut().take(&mut consumer("one"), 9).await, [(2, 1)]);
+    env.await_start_offset(2).await;
+    env.produce("later").await;
+    assert_eq!(env.after_power_cut().acquire(&mut consumer("one"), 9).await, [(2, 1)]);
 }
 
 #[tokio::test]
-async fn a_waiting_fetch_gets_new_records_and_those_of_a_closed_connection() {
-    let scene = Scene::new(0, 0).await;
+async fn waiting_fetch_wakes_for_new_and_released_records() {
+    let env = Fixture::new(0, 0).await;
     let (mut one, mut other) = (consumer("one"), consumer("other"));
-    let (taken, ()) = tokio::join!(scene.take(&mut one, 9), scene.produce("first"));
+    let (taken, ()) = tokio::join!(env.acquire(&mut one, 9), env.produce("first"));
     assert_eq!(taken, [(0, 1)]);
-    let (taken, ()) = tokio::join!(scene.take(&mut other, 9), async move { drop(one) });
+    let (taken, ()) = tokio::join!(env.acquire(&mut other, 9), async move { drop(one) });
     assert_eq!(taken, [(0, 2)]);
 }
 
 #[tokio::test]
-async fn a_leader_that_missed_a_reset_is_fenced_and_begins_anew() {
-    let scene = Scene::new(3, 0).await;
+async fn leader_that_missed_an_offset_reset_is_fenced_and_reloads() {
+    let env = Fixture::new(3, 0).await;
     let mut one = consumer("one");
-    assert_eq!(scene.take(&mut one, 1).await, [(0, 1)]);
-    persister::initialize(&scene.node.context, &scene.key, None, 2, 2)
+    assert_eq!(env.acquire(&mut one, 1).await, [(0, 1)]);
+    persister::initialize(&env.node.context, &env.key, None, 2, 2)
         .await
         .unwrap();
     assert_eq!(
-        scene.say(&mut one, &[ACCEPT]).await,
+        env.ack(&mut one, &[ACCEPT]).await,
         ResponseError::NotLeaderOrFollower.code()
     );
-    assert_eq!(scene.take(&mut one, 9).await, [(2, 1)]);
+    assert_eq!(env.acquire(&mut one, 9).await, [(2, 1)]);
 }
 
 #[tokio::test]
-async fn a_new_member_finds_a_reset_while_an_old_session_lingers() {
-    let scene = Scene::new(1, 0).await;
+async fn new_member_sees_offset_reset_despite_old_session() {
+    let env = Fixture::new(1, 0).await;
     let mut old = consumer("old");
-    assert_eq!(scene.take(&mut old, 9).await, [(0, 1)]);
-    assert_eq!(scene.say(&mut old, &[ACCEPT]).await, 0);
-    persister::delete(&scene.node.context, &scene.key, None).await.unwrap();
-    persister::initialize(&scene.node.context, &scene.key, None, 1, 0)
+    assert_eq!(env.acquire(&mut old, 9).await, [(0, 1)]);
+    assert_eq!(env.ack(&mut old, &[ACCEPT]).await, 0);
+    persister::delete(&env.node.context, &env.key, None).await.unwrap();
+    persister::initialize(&env.node.context, &env.key, None, 1, 0)
         .await
         .unwrap();
     let mut new = consumer("new");
-    scene.ask(&mut new, &[], 0, 0).await;
-    assert_eq!(scene.take(&mut new, 9).await, [(0, 1)]);
+    env.fetch(&mut new, &[], 0, 0).await;
+    assert_eq!(env.acquire(&mut new, 9).await, [(0, 1)]);
 }
 
 #[tokio::test]
-async fn a_new_member_gets_nothing_from_before_a_reset_while_an_old_one_holds_a_lock() {
-    let scene = Scene::new(3, 0).await;
+async fn new_member_sees_offset_reset_despite_old_lock() {
+    let env = Fixture::new(3, 0).await;
     let (mut old, mut new) = (consumer("old"), consumer("new"));
-    assert_eq!(scene.take(&mut old, 1).await, [(0, 1)]);
-    persister::initialize(&scene.node.context, &scene.key, None, 2, 2)
+    assert_eq!(env.acquire(&mut old, 1).await, [(0, 1)]);
+    persister::initialize(&env.node.context, &env.key, None, 2, 2)
         .await
         .unwrap();
-    let first = &scene.ask(&mut new, &[], 9, 60_000).await.responses[0].partitions[0];
+    let first = &env.fetch(&mut new, &[], 9, 60_000).await.responses[0].partitions[0];
     assert_eq!(first.acquired_records, []);
-    assert_eq!(scene.take(&mut new, 9).await, [(2, 1)]);
+    assert_eq!(env.acquire(&mut new, 9).await, [(2, 1)]);
 }
 
 #[tokio::test]
-async fn a_member_that_is_back_at_once_gets_what_its_lost_connection_held() {
-    let scene = Scene::new(2, 0).await;
-    assert_eq!(scene.take(&mut consumer("one"), 1).await, [(0, 1)]);
-    assert_eq!(scene.take(&mut consumer("one"), 1).await, [(0, 2)]);
+async fn reconnected_member_gets_its_acquired_records_again() {
+    let env = Fixture::new(2, 0).await;
+    assert_eq!(env.acquire(&mut consumer("one"), 1).await, [(0, 1)]);
+    assert_eq!(env.acquire(&mut consumer("one"), 1).await, [(0, 2)]);
 }
 
 #[tokio::test]
-async fn what_is_settled_of_a_caching_topic_settles_no_record_after_a_power_cut() {
+async fn acknowledged_records_survive_power_loss_with_write_caching() {
     let caching = [("write.caching", "true"), ("write.caching.flush.ms", "60000")];
-    let scene = Scene::with(&caching, 2, 0).await;
+    let env = Fixture::with(&caching, 2, 0).await;
     let mut one = consumer("one");
-    assert_eq!(scene.take(&mut one, 9).await, [(0, 1), (1, 1)]);
-    assert_eq!(scene.say(&mut one, &[ACCEPT, ACCEPT]).await, 0);
-    let scene = scene.after_power_cut();
-    let partition = scene.node.context.node.topics().partition("jobs", 0).unwrap();
+    assert_eq!(env.acquire(&mut one, 9).await, [(0, 1), (1, 1)]);
+    assert_eq!(env.ack(&mut one, &[ACCEPT, ACCEPT]).await, 0);
+    let env = env.after_power_cut();
+    let partition = env.node.context.node.topics().partition("jobs", 0).unwrap();
     assert_eq!(partition.reader().end_offset(), 2);
 }
 
 #[tokio::test]
-async fn a_state_that_is_ahead_of_its_log_skips_no_new_record() {
-    // As after `weir cluster recover`: the group has settled five records, of which the log has three.
-    let scene = Scene::new(3, 0).await;
+async fn share_state_ahead_of_the_log_skips_no_new_records() {
+    // Simulates `weir cluster recover`: the group has acknowledged five records, but the log has only three.
+    let env = Fixture::new(3, 0).await;
     let mut one = consumer("one");
-    assert_eq!(scene.take(&mut one, 9).await.len(), 3);
+    assert_eq!(env.acquire(&mut one, 9).await.len(), 3);
     let mut ahead = Stored::initialized(1, 5);
-    let summary = persister::summary(&scene.node.context, &scene.key).await.unwrap();
+    let summary = persister::summary(&env.node.context, &env.key).await.unwrap();
     ahead.summary.leader_epoch = summary.leader_epoch;
     let write = StateRequest::Write(ahead).strict(None);
-    persister::call(&scene.node.context, &scene.key, write).await.unwrap();
-    let scene = scene.after_power_cut();
+    persister::call(&env.node.context, &env.key, write).await.unwrap();
+    let env = env.after_power_cut();
     for _ in 0..4 {
-        scene.produce("new").await;
+        env.produce("new").await;
     }
-    let taken = scene.take(&mut consumer("one"), 9).await;
+    let taken = env.acquire(&mut consumer("one"), 9).await;
     assert_eq!(taken, [(3, 1), (4, 1), (5, 1), (6, 1)]);
 }
 
 #[tokio::test]
-async fn a_name_that_no_group_can_have_opens_no_session() {
+async fn rejects_oversized_group_id() {
     let node = TestNode::start(&ONE_PARTITION);
     for (bytes, error) in [(32_767, 0), (32_768, ResponseError::InvalidRequest.code())] {
         let fetch = ShareFetchRequest::default()
@@ -333,7 +339,7 @@ async fn a_name_that_no_group_can_have_opens_no_session() {
 }
 
 #[tokio::test]
-async fn a_long_name_is_not_repeated_for_very_many_partitions() {
+async fn long_group_id_with_many_partitions_closes_the_connection() {
     use kafka_protocol::messages::read_share_group_state_summary_request::{PartitionData, ReadStateSummaryData};
     let node = TestNode::start(&ONE_PARTITION);
     let topic = ReadStateSummaryData::default().with_partitions(vec![PartitionData::default(); 1_000]);
@@ -345,11 +351,11 @@ async fn a_long_name_is_not_repeated_for_very_many_partitions() {
 }
 
 #[tokio::test]
-async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
-    let scene = Scene::new(3, 0).await;
+async fn dead_letters_wait_for_their_topic_and_carry_origin_and_cause() {
+    let env = Fixture::new(3, 0).await;
     let name = "errors.deadletterqueue.topic.name";
     assert_eq!(
-        scene.configure(name, "__consumer_offsets").await,
+        env.configure(name, "__consumer_offsets").await,
         ResponseError::InvalidConfig.code()
     );
     for (name, value) in [
@@ -357,24 +363,24 @@ async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
         ("errors.deadletterqueue.copy.record.enable", "true"),
         ("share.delivery.count.limit", "2"),
     ] {
-        assert_eq!(scene.configure(name, value).await, 0);
+        assert_eq!(env.configure(name, value).await, 0);
     }
     let mut one = consumer("one");
-    scene.take(&mut one, 9).await;
-    assert_eq!(scene.say(&mut one, &[RELEASE, ACCEPT, REJECT]).await, 0);
-    assert_eq!(scene.take(&mut one, 9).await, [(0, 2)]);
-    assert_eq!(scene.say(&mut one, &[RELEASE]).await, 0);
-    let scene = scene.after_power_cut();
-    scene.node.create_topic("dead", 1, &[]).await;
-    scene.ask(&mut consumer("one"), &[], 9, 0).await;
-    scene.until_start_is(3).await;
-    let dead = scene.node.context.node.topics().partition("dead", 0).unwrap();
+    env.acquire(&mut one, 9).await;
+    assert_eq!(env.ack(&mut one, &[RELEASE, ACCEPT, REJECT]).await, 0);
+    assert_eq!(env.acquire(&mut one, 9).await, [(0, 2)]);
+    assert_eq!(env.ack(&mut one, &[RELEASE]).await, 0);
+    let env = env.after_power_cut();
+    env.node.create_topic("dead", 1, &[]).await;
+    env.fetch(&mut consumer("one"), &[], 9, 0).await;
+    env.await_start_offset(3).await;
+    let dead = env.node.context.node.topics().partition("dead", 0).unwrap();
     let slice = dead
         .reader()
         .read(0, dead.reader().high_watermark(), 1 << 20)
         .unwrap()
         .unwrap();
-    let in_words = |record: Record| {
+    let summarize = |record: Record| {
         let texts = record
             .headers
             .into_iter()
@@ -387,7 +393,7 @@ async fn dead_letters_wait_for_their_topic_and_say_where_from_and_why() {
     };
     let letters: Vec<_> = records(slice.read().unwrap().into())
         .into_iter()
-        .map(in_words)
+        .map(summarize)
         .collect();
     let expected = [
         "jobs|0|0|workers|2|Offset delivery count exceeded the threshold.|job 0",
@@ -402,28 +408,25 @@ async fn a_dead_letter_topic_is_created_and_restricted_as_configured() {
         ("errors.deadletterqueue.auto.create.topics.enable", "true"),
         ("errors.deadletterqueue.topic.name.prefix", "dlq."),
     ];
-    let scene = Scene::with(&properties, 1, 0).await;
+    let env = Fixture::with(&properties, 1, 0).await;
     let closed = [("errors.deadletterqueue.group.enable", "false")];
-    scene.node.create_topic("dlq.closed", 1, &closed).await;
+    env.node.create_topic("dlq.closed", 1, &closed).await;
     for topic in ["dead", "dlq.closed"] {
-        let prepared = crate::api::dead_letter_topic::prepare(&scene.node.context, topic).await;
+        let prepared = crate::api::dead_letter_topic::prepare(&env.node.context, topic).await;
         assert_eq!(prepared.unwrap_err().error, ResponseError::InvalidConfig, "{topic}");
     }
-    assert_eq!(
-        scene.configure("errors.deadletterqueue.topic.name", "dlq.jobs").await,
-        0
-    );
+    assert_eq!(env.configure("errors.deadletterqueue.topic.name", "dlq.jobs").await, 0);
     let mut one = consumer("one");
-    scene.take(&mut one, 9).await;
-    assert_eq!(scene.say(&mut one, &[REJECT]).await, 0);
-    scene.until_start_is(1).await;
-    let dead = scene.node.context.node.topics().partition("dlq.jobs", 0).unwrap();
+    env.acquire(&mut one, 9).await;
+    assert_eq!(env.ack(&mut one, &[REJECT]).await, 0);
+    env.await_start_offset(1).await;
+    let dead = env.node.context.node.topics().partition("dlq.jobs", 0).unwrap();
     assert_eq!(dead.reader().high_watermark().offset, 1);
-    assert!(scene.node.context.node.image().topic("dead").is_none());
+    assert!(env.node.context.node.image().topic("dead").is_none());
 }
 
 #[tokio::test]
-async fn a_locked_shard_blocks_no_other_member_and_no_other_share_partition() {
+async fn locked_shard_does_not_block_other_members_or_partitions() {
     let node = TestNode::start(&[]);
     node.create_topic("jobs", 1, &[]).await;
     let topic_id = node.context.node.image().topic("jobs").unwrap().id;

@@ -1,6 +1,6 @@
 //! AlterShareGroupOffsets and DeleteShareGroupOffsets, both at version 0, and the part of DeleteGroups that is about share groups.
 //!
-//! A group changes its states one order at a time: a request waits a while for the one that is under way.
+//! A group runs one change to its share-partition states at a time, so a request waits for the one in progress.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,53 +21,52 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_response::{check_group_id, detached, encode, received};
-use crate::api::guard::words;
-use crate::api::response_budget::check_names;
+use crate::api::group_response::{await_result, check_group_id, detached, encode};
+use crate::api::guard::denial_message;
+use crate::api::response_budget::check_count;
 
-/// So long a request waits for its turn; then it is told to try again.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// So often it looks whether its turn has come.
-const LOOK_EVERY: Duration = Duration::from_millis(10);
+/// How long a request waits for a change in progress before it gets a retriable error.
+const MAX_WAIT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 pub(in crate::api) fn alter(context: &Arc<Context>, request: Request) -> Outcome {
     let mut body: AlterShareGroupOffsetsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let names = body.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
-    if let Err(close) = check_names(&context.limits, names) {
+    let count = body.topics.iter().map(|topic| topic.partitions.len().max(1)).sum();
+    if let Err(close) = check_count(&context.limits, count) {
         return close;
     }
     let image = Arc::clone(&context.node.image());
-    let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
-    let refused = context
+    let (coordinator, header) = (locate(context, &request, &body.group_id), detached(&request.header));
+    let denied = context
         .authorizer(&request)
-        .take_refused(&mut body.topics, |authorizer, topic| {
+        .take_denied(&mut body.topics, |authorizer, topic| {
             authorizer.topic(&topic.topic_name)
         });
     Outcome::later(async move {
-        let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
+        let answer = when_idle(coordinator, &body.group_id).await.and_then(|coordinator| {
             coordinator.call_for(&body.group_id, |shard, token, now| {
                 shard.alter_share_group_offsets(token, &body, now);
             })
         });
-        let mut response: AlterShareGroupOffsetsResponse = match received(answer).await {
+        let mut response: AlterShareGroupOffsetsResponse = match await_result(answer).await {
             Ok(Response::AlterShareGroupOffsets(response)) => response,
             Ok(other) => unreachable!("an AlterShareGroupOffsets is not answered by {other:?}"),
-            Err(error) => in_words(error).into(),
+            Err(error) => with_message(error).into(),
         };
-        for (topic, error) in refused.into_iter().filter(|_| response.error_code == 0) {
+        for (topic, error) in denied.into_iter().filter(|_| response.error_code == 0) {
             let partitions = topic.partitions.iter().map(|partition| {
                 AlterShareGroupOffsetsResponsePartition::default()
                     .with_partition_index(partition.partition_index)
                     .with_error_code(error.code())
-                    .with_error_message(Some(words(error)))
+                    .with_error_message(Some(denial_message(error)))
             });
-            let refused = AlterShareGroupOffsetsResponseTopic::default().with_partitions(partitions.collect());
+            let denied = AlterShareGroupOffsetsResponseTopic::default().with_partitions(partitions.collect());
             let id = image.topic(&topic.topic_name).map(|known| known.id);
             response.responses.push(
-                refused
+                denied
                     .with_topic_id(id.unwrap_or_default())
                     .with_topic_name(topic.topic_name),
             );
@@ -83,63 +82,63 @@ pub(in crate::api) fn delete(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(close) = check_names(&context.limits, body.topics.len()) {
+    if let Err(close) = check_count(&context.limits, body.topics.len()) {
         return close;
     }
-    let (coordinator, header) = (find(context, &request, &body.group_id), detached(&request.header));
-    let refused = context
+    let (coordinator, header) = (locate(context, &request, &body.group_id), detached(&request.header));
+    let denied = context
         .authorizer(&request)
-        .take_refused(&mut body.topics, |authorizer, topic| {
+        .take_denied(&mut body.topics, |authorizer, topic| {
             authorizer.topic(&topic.topic_name)
         });
     Outcome::later(async move {
-        let answer = in_turn(coordinator, &body.group_id).await.and_then(|coordinator| {
+        let answer = when_idle(coordinator, &body.group_id).await.and_then(|coordinator| {
             coordinator.call(|shard, token, now| shard.delete_share_group_offsets(token, &body, now))
         });
-        let mut response: DeleteShareGroupOffsetsResponse = match received(answer).await {
+        let mut response: DeleteShareGroupOffsetsResponse = match await_result(answer).await {
             Ok(Response::DeleteShareGroupOffsets(response)) => response,
             Ok(other) => unreachable!("a DeleteShareGroupOffsets is not answered by {other:?}"),
-            Err(error) => in_words(error).into(),
+            Err(error) => with_message(error).into(),
         };
-        for (topic, error) in refused.into_iter().filter(|_| response.error_code == 0) {
-            let refused = DeleteShareGroupOffsetsResponseTopic::default()
+        for (topic, error) in denied.into_iter().filter(|_| response.error_code == 0) {
+            let denied = DeleteShareGroupOffsetsResponseTopic::default()
                 .with_error_code(error.code())
-                .with_error_message(Some(words(error)));
-            response.responses.push(refused.with_topic_name(topic.topic_name));
+                .with_error_message(Some(denial_message(error)));
+            response.responses.push(denied.with_topic_name(topic.topic_name));
         }
         let failed = response.error_code != 0 || response.responses.iter().any(|it| it.error_code != 0);
         encode(&header, &response, failed)
     })
 }
 
-/// Deletes a share group, with its states.
+/// Deletes a share group and its share-partition states.
 pub(in crate::api) async fn delete_group(
     coordinator: Arc<Coordinator>,
     group_id: &GroupId,
 ) -> Result<Response, ResponseError> {
-    let coordinator = in_turn(Ok(coordinator), group_id).await?;
-    received(coordinator.call(|shard, token, now| shard.delete_share_group(token, group_id, now))).await
+    let coordinator = when_idle(Ok(coordinator), group_id).await?;
+    await_result(coordinator.call(|shard, token, now| shard.delete_share_group(token, group_id, now))).await
 }
 
-fn find(context: &Context, request: &Request, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
+fn locate(context: &Context, request: &Request, group_id: &str) -> Result<Arc<Coordinator>, ResponseError> {
     check_feature(context)?;
     context.authorizer(request).group(group_id)?;
     check_group_id(group_id)?;
     context.coordinators.find(group_id)
 }
 
-async fn in_turn(
+async fn when_idle(
     coordinator: Result<Arc<Coordinator>, ResponseError>,
     group_id: &str,
 ) -> Result<Arc<Coordinator>, ResponseError> {
-    let (coordinator, deadline) = (coordinator?, Instant::now() + PATIENCE);
+    let (coordinator, deadline) = (coordinator?, Instant::now() + MAX_WAIT);
     while coordinator.read(|shard| shard.is_changing_states(group_id))? && Instant::now() < deadline {
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
     Ok(coordinator)
 }
 
-/// These answers carry words for every error.
-fn in_words(error: ResponseError) -> GroupError {
+/// These responses have a message for every error.
+fn with_message(error: ResponseError) -> GroupError {
     GroupError::new(error, error.to_string())
 }

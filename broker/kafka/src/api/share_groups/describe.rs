@@ -10,7 +10,7 @@ use weir_network::connection::{Outcome, Request};
 
 use super::check_feature;
 use crate::api::Context;
-use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
+use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, read_shard};
 use crate::api::group_response::encode;
 use crate::api::response_budget::encoded_len;
 
@@ -19,12 +19,12 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    let is_on = check_feature(context);
+    let enabled = check_feature(context);
     let authorizer = context.authorizer(&request);
     let describe = |id: &GroupId| {
-        is_on
+        enabled
             .and_then(|()| authorizer.group(id))
-            .and_then(|()| look_at(context, id, |shard| shard.describe_share_group(id)))
+            .and_then(|()| read_shard(context, id, |shard| shard.describe_share_group(id)))
     };
     let refused = |group_id: &GroupId, error_code, message: Option<&'static str>| {
         DescribedGroup::default()

@@ -1,7 +1,7 @@
-//! DescribeShareGroupOffsets, versions 0 and 1: where a group's delivery of each partition begins and, from version 1 on, its lag.
+//! DescribeShareGroupOffsets, versions 0 and 1: each share-partition's start offset and, from version 1, its lag.
 //!
-//! Partitions that a request names are described by any broker. Only for "all of them" it has to be the group's coordinator. As in Kafka,
-//! a partition without a state, or whose state cannot be read, has the offset −1 and no error.
+//! Any broker can describe explicitly named partitions; only a request for all partitions needs the group's
+//! coordinator. As in Kafka, a partition whose state is missing or unreadable has offset −1 and no error.
 
 use std::sync::Arc;
 
@@ -20,10 +20,10 @@ use weir_wire::codec_gaps::describe_share_group_offsets::{self as codec, Group, 
 use super::check_feature;
 use crate::api::Context;
 use crate::api::group_response::detached;
-use crate::api::guard::{Authorizer, words};
-use crate::api::response_budget::{MAX_NAMES, TOO_LARGE, check_names, keys_with};
+use crate::api::guard::{Authorizer, denial_message};
+use crate::api::response_budget::{MAX_ITEMS, TOO_LARGE, check_count, weighted_count};
 
-/// The version from which on the answer has the lag.
+/// The first version with the lag.
 const LAG_VERSION: i16 = 1;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -33,34 +33,34 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     };
     let keys_of = |group: &Asked| {
         let topics = group.topics.iter().flatten();
-        keys_with(&group.group_id, topics.map(|topic| topic.partitions.len().max(1)).sum())
+        weighted_count(&group.group_id, topics.map(|topic| topic.partitions.len().max(1)).sum())
     };
-    let names = body.groups.iter().map(keys_of).fold(0, usize::saturating_add);
-    if let Err(close) = check_names(&context.limits, names.max(body.groups.len())) {
+    let count = body.groups.iter().map(keys_of).fold(0, usize::saturating_add);
+    if let Err(close) = check_count(&context.limits, count.max(body.groups.len())) {
         return close;
     }
     let (context, header) = (Arc::clone(context), detached(&request.header));
     let connection = request.connection;
     Outcome::later(async move {
-        let mut room = MAX_NAMES;
+        let mut budget = MAX_ITEMS;
         let mut groups = Vec::with_capacity(body.groups.len());
-        for asked in &body.groups {
-            let mut topics = list(
+        for query in &body.groups {
+            let mut topics = list_partitions(
                 &context,
-                context.authorizer_on(&connection, header.api),
-                asked,
-                &mut room,
+                context.authorizer_for(&connection, header.api),
+                query,
+                &mut budget,
             );
             if let Ok(topics) = &mut topics {
-                fill_in(
+                load_offsets(
                     &context,
-                    asked.group_id.as_str(),
+                    query.group_id.as_str(),
                     topics,
                     header.api_version >= LAG_VERSION,
                 )
                 .await;
             }
-            let id = asked.group_id.clone();
+            let id = query.group_id.clone();
             groups.push(Group { id, topics });
         }
         let response = codec::encode(&header, &groups);
@@ -69,15 +69,16 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     })
 }
 
-/// The partitions to describe, with nothing known of them. They are taken from `room`. Unknown topics come last.
-fn list(
+/// Lists the partitions to describe, without offsets, and with unknown topics last. A request for all partitions is
+/// charged to `budget`.
+fn list_partitions(
     context: &Context,
     authorizer: Authorizer<'_>,
-    asked: &Asked,
-    room: &mut usize,
+    query: &Asked,
+    budget: &mut usize,
 ) -> Result<Vec<Topic>, ResponseError> {
     check_feature(context)?;
-    authorizer.group(&asked.group_id)?;
+    authorizer.group(&query.group_id)?;
     let image = context.node.image();
     let topic = |name: TopicName, id: Uuid, indexes: &[i32]| Topic {
         name,
@@ -85,29 +86,29 @@ fn list(
         partitions: indexes.iter().map(|&index| Partition::unknown(index)).collect(),
     };
     let mut topics = Vec::new();
-    if let Some(named) = &asked.topics {
+    if let Some(named) = &query.topics {
         for it in named {
-            let barred = authorizer.topic(&it.topic_name).err();
-            let known = image.topic(&it.topic_name).filter(|_| barred.is_none());
+            let denied = authorizer.topic(&it.topic_name).err();
+            let known = image.topic(&it.topic_name).filter(|_| denied.is_none());
             let mut topic = topic(
                 it.topic_name.clone(),
                 known.map_or(Uuid::nil(), |it| it.id),
                 &it.partitions,
             );
             for partition in &mut topic.partitions {
-                partition.error = barred.map(|error| (error, words(error).to_string()));
+                partition.error = denied.map(|error| (error, denial_message(error).to_string()));
             }
             topics.push(topic);
         }
         topics.sort_by_key(|topic| topic.id.is_nil());
-    } else if *room > 0 {
-        let coordinator = context.coordinators.find(&asked.group_id)?;
-        for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&asked.group_id))? {
+    } else if *budget > 0 {
+        let coordinator = context.coordinators.find(&query.group_id)?;
+        for (id, indexes) in coordinator.read(|shard| shard.share_partitions(&query.group_id))? {
             if let Some(known) = image
                 .topic_by_id(id)
-                .filter(|known| authorizer.quiet().topic(&known.name).is_ok())
+                .filter(|known| authorizer.unaudited().topic(&known.name).is_ok())
             {
-                *room = room.saturating_sub(indexes.len());
+                *budget = budget.saturating_sub(indexes.len());
                 topics.push(topic(
                     StrBytes::from_string(known.name.to_string()).into(),
                     id,
@@ -122,23 +123,23 @@ fn list(
     Ok(topics)
 }
 
-async fn fill_in(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], with_lag: bool) {
+async fn load_offsets(context: &Arc<Context>, group_id: &str, topics: &mut [Topic], with_lag: bool) {
     let group: Arc<str> = group_id.into();
     let mut wanted = Vec::new();
     for topic in topics.iter_mut().filter(|topic| !topic.id.is_nil()) {
         wanted.extend(topic.partitions.iter_mut().map(|partition| (topic.id, partition)));
     }
-    for some in wanted.chunks_mut(MAX_CONCURRENT_STATES) {
-        let mut asked = Vec::with_capacity(some.len());
-        for (topic_id, partition) in some {
+    for chunk in wanted.chunks_mut(MAX_CONCURRENT_STATES) {
+        let mut pending = Vec::with_capacity(chunk.len());
+        for (topic_id, partition) in chunk {
             let key = Key {
                 group: Arc::clone(&group),
                 topic_id: *topic_id,
                 partition: partition.index,
             };
-            asked.push(describe(context, key, partition, with_lag));
+            pending.push(describe(context, key, partition, with_lag));
         }
-        join_all(asked).await;
+        join_all(pending).await;
     }
 }
 
@@ -146,7 +147,7 @@ async fn describe(context: &Arc<Context>, key: Key, partition: &mut Partition, w
     let Ok(summary) = persister::summary(context, &key).await else {
         return;
     };
-    // Kafka says 0 of a state that no leader has read.
+    // Kafka reports leader epoch 0 for a state that no leader has read.
     (partition.start_offset, partition.leader_epoch) = (summary.start_offset, summary.leader_epoch.max(0));
     if !with_lag || summary.start_offset == -1 || summary.delivery_complete_count == -1 {
         return;

@@ -1,5 +1,4 @@
-//! The APIs about the members and the offsets of share groups.
-//! All answer UNSUPPORTED_VERSION while the feature `share.version` is 0.
+//! The share group membership and offset APIs. All return UNSUPPORTED_VERSION while the feature `share.version` is 0.
 
 pub(super) mod change_offsets;
 pub(super) mod describe;
@@ -11,7 +10,7 @@ use node::metadata::features::SHARE_VERSION;
 
 use super::Context;
 
-/// Whether share groups are switched on.
+/// Checks that share groups are enabled.
 fn check_feature(context: &Context) -> Result<(), ResponseError> {
     match context.node.image().feature_level(SHARE_VERSION) {
         ..1 => Err(ResponseError::UnsupportedVersion),

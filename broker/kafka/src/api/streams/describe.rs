@@ -12,11 +12,11 @@ use weir_network::connection::{Outcome, Request};
 
 use super::{check_protocol, topics_of};
 use crate::api::Context;
-use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, look_at};
+use crate::api::group_descriptions::{HIDDEN_TOPICS, describe_each, read_shard};
 use crate::api::group_response::encode;
 
-/// What a description takes as it is built and as it is sent, for each byte of the latter, about: it has many short lists.
-const BYTES_PER_SENT: usize = 6;
+/// The approximate memory per encoded byte of a description, which has many short lists.
+const MEMORY_FACTOR: usize = 6;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let is_v0 = request.header.api_version == 0;
@@ -24,11 +24,11 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         true => request.decode::<StreamsGroupDescribeRequest>().map(Into::into),
         false => request.decode(),
     });
-    let is_on = check_protocol(context).map_err(ResponseError::from);
+    let enabled = check_protocol(context).map_err(ResponseError::from);
     let authorizer = context.authorizer(&request);
     let describe = |id: &Arc<str>| {
-        is_on.and_then(|()| authorizer.group(id))?;
-        look_at(context, id, |shard| {
+        enabled.and_then(|()| authorizer.group(id))?;
+        read_shard(context, id, |shard| {
             shard.describe_streams_group_v1(id, body.include_topology_description)
         })
     };
@@ -36,7 +36,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         |id: &Arc<str>, code, message: Option<&str>| DescribedGroupV1::from(DescribedGroup::refused(id, code, message));
     let bytes = |group: &DescribedGroupV1| {
         let in_memory = size_of::<DescribedGroupV1>() + group.members.len() * size_of::<DescribedMember>();
-        in_memory + BYTES_PER_SENT * group.size()
+        in_memory + MEMORY_FACTOR * group.size()
     };
     let mut groups = or_close!(describe_each(context, &body.group_ids, describe, refused, bytes));
     for group in &mut groups {

@@ -1,4 +1,4 @@
-//! StreamsGroupHeartbeat, versions 0 and 1. Internal topics that the group lacks are made afterwards; the answer does not wait for that.
+//! StreamsGroupHeartbeat, versions 0 and 1. Missing internal topics are created in the background.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     let is_v0 = request.header.api_version == 0;
     let mut wants_description = false;
     let answer = match check_protocol(context).and_then(check) {
-        Ok(checked) => ask(context, &request, &body, &checked, &mut wants_description),
+        Ok(checked) => call_coordinator(context, &request, &body, &checked, &mut wants_description),
         Err(refusal) => {
             let response = StreamsGroupHeartbeatResponse::from(refusal);
             return match is_v0 {
@@ -62,7 +62,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     })
 }
 
-fn ask(
+fn call_coordinator(
     context: &Arc<Context>,
     request: &Request,
     body: &StreamsGroupHeartbeatRequest,
@@ -74,20 +74,20 @@ fn ask(
     let handle = |shard: &mut Shard, token, now: Now| {
         shard.streams_group_heartbeat(token, checked, now);
         *wants_description = shard.asks_for_topology_description(checked, now);
-        // Where too many are under way, a later heartbeat begins it.
-        if let Ok(place) = Arc::clone(&context.creation_places).try_acquire_owned() {
+        // If too many creations are running, a later heartbeat starts this one.
+        if let Ok(permit) = Arc::clone(&context.creation_permits).try_acquire_owned() {
             let topics = shard.take_missing_topics(&body.group_id, now);
-            missing = (!topics.is_empty()).then_some((topics, place));
+            missing = (!topics.is_empty()).then_some((topics, permit));
         }
     };
     let answer = coordinator.call_for_member(&body.group_id, body.member_epoch, handle);
-    if let Some((topics, place)) = missing {
-        let order = CreationRequest::new(request, topics);
+    if let Some((topics, permit)) = missing {
+        let creation = CreationRequest::new(request, topics);
         let (context, group_id) = (Arc::clone(context), Arc::clone(&body.group_id));
         tokio::spawn(async move {
-            let refusal = order.carry_out(context).await.err();
-            coordinator.missing_topics_tried(&group_id, refusal.as_deref());
-            drop(place);
+            let error = creation.send(context).await.err();
+            coordinator.missing_topics_tried(&group_id, error.as_deref());
+            drop(permit);
         });
     }
     answer

@@ -1,5 +1,5 @@
-//! A streams group's internal topics are made as if its member had sent CreateTopics to this broker: by the controller, with its
-//! checks and limits, whatever `auto.create.topics.enable` says.
+//! Creates a streams group's internal topics as if the member had sent CreateTopics to this broker, with the
+//! controller's checks and limits, regardless of `auto.create.topics.enable`.
 
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ use crate::api::{Api, Context};
 const KEY: i16 = ApiKey::CreateTopics as i16;
 const VERSION: i16 = 7;
 const TIMEOUT_MS: i32 = 30_000;
-/// What stands before the body of an answer: its size, the correlation id, and no tagged fields.
-const HEAD_BYTES: usize = 9;
+/// The response header: size, correlation id and empty tagged fields.
+const HEADER_BYTES: usize = 9;
 
 /// Internal topics to create, and the client that they are created for.
 pub(super) struct CreationRequest {
@@ -27,7 +27,7 @@ pub(super) struct CreationRequest {
 }
 
 impl CreationRequest {
-    /// It holds nothing of the heartbeat's frame.
+    /// Copies what it needs, so that the heartbeat's frame can be freed.
     pub(super) fn new(heartbeat: &Request, topics: Vec<CreatableTopic>) -> Self {
         let client_id = heartbeat.header.client_id.as_deref();
         Self {
@@ -44,32 +44,31 @@ impl CreationRequest {
         }
     }
 
-    /// # Errors
-    /// Why the first that is not made is not.
-    pub(super) async fn carry_out(self, context: Arc<Context>) -> Result<(), String> {
+    /// Returns the error of the first topic that could not be created.
+    pub(super) async fn send(self, context: Arc<Context>) -> Result<(), String> {
         let mut frame = BytesMut::new();
         self.header.encode(&mut frame);
         self.body
             .encode(&mut frame, VERSION)
             .map_err(|error| error.to_string())?;
-        let (api, asker) = (
+        let (api, origin) = (
             Api::new(context),
             weir_network::peers::RequestOrigin::on(&self.connection),
         );
-        let answer = api.answer_forwarded(&asker, frame.freeze());
-        let answer = answer.await?;
-        let mut body = answer.slice(HEAD_BYTES.min(answer.len())..);
+        let bytes = api.handle_forwarded(&origin, frame.freeze());
+        let bytes = bytes.await?;
+        let mut body = bytes.slice(HEADER_BYTES.min(bytes.len())..);
         schema::check_response(KEY, VERSION, &body).map_err(|error| error.to_string())?;
         let response = CreateTopicsResponse::decode(&mut body, VERSION).map_err(|error| error.to_string())?;
-        let refusal = response.topics.iter().find_map(|topic| {
+        let failure = response.topics.iter().find_map(|topic| {
             let error = ResponseError::try_from_code(topic.error_code);
             let error = error.filter(|error| *error != ResponseError::TopicAlreadyExists)?;
-            let why = topic
+            let message = topic
                 .error_message
                 .as_deref()
                 .map_or_else(|| error.to_string(), str::to_owned);
-            Some(format!("{}: {why}", topic.name.as_str()))
+            Some(format!("{}: {message}", topic.name.as_str()))
         });
-        refusal.map_or(Ok(()), Err)
+        failure.map_or(Ok(()), Err)
     }
 }

@@ -1,4 +1,4 @@
-//! The APIs of streams groups (KIP-1071). All are answered UNSUPPORTED_VERSION while the protocol is switched off.
+//! The streams group APIs (KIP-1071). All return UNSUPPORTED_VERSION while the protocol is disabled.
 
 pub(super) mod describe;
 pub(super) mod heartbeat;
@@ -12,16 +12,16 @@ use node::metadata::features::STREAMS_VERSION;
 use weir_coordinator::group::{Family, GroupError};
 
 use super::Context;
-use super::group_members::check_switches;
+use super::group_members::check_enabled;
 
-/// Whether the streams protocol is spoken.
+/// Checks that the streams group protocol is enabled.
 fn check_protocol(context: &Context) -> Result<(), GroupError> {
     let is_enabled = context.config.load().groups.streams.is_enabled;
-    check_switches(context, Family::Streams, is_enabled, STREAMS_VERSION)
+    check_enabled(context, Family::Streams, is_enabled, STREAMS_VERSION)
 }
 
-/// The topics of a part of a topology: those that it names, and those that are made for it.
-fn topics_of<'a>(named: [&'a [Arc<str>]; 2], made: [&'a [TopicInfo]; 2]) -> impl Iterator<Item = &'a str> {
-    let made = made.into_iter().flatten().map(|topic| &topic.name);
-    named.into_iter().flatten().chain(made).map(|name| &**name)
+/// All topics of a subtopology, including its internal topics.
+fn topics_of<'a>(named: [&'a [Arc<str>]; 2], internal: [&'a [TopicInfo]; 2]) -> impl Iterator<Item = &'a str> {
+    let internal = internal.into_iter().flatten().map(|topic| &topic.name);
+    named.into_iter().flatten().chain(internal).map(|name| &**name)
 }

@@ -1,4 +1,4 @@
-//! StreamsGroupTopologyDescriptionUpdate, version 0 (KIP-1331). As in Kafka, it is answered UNSUPPORTED_VERSION unless
+//! StreamsGroupTopologyDescriptionUpdate, version 0 (KIP-1331). As in Kafka, it returns UNSUPPORTED_VERSION unless
 //! `group.streams.topology.description.plugin.class` is set.
 
 use std::sync::Arc;

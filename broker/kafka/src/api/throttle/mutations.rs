@@ -1,7 +1,7 @@
-//! `controller_mutation_rate`: partitions that a client makes or deletes (KIP-599).
+//! `controller_mutation_rate`: limits how fast a client creates and deletes partitions (KIP-599).
 //!
-//! What was decided is paid for topic by topic. Versions that know THROTTLING_QUOTA_EXCEEDED get that for the topics that come while the
-//! bucket is overdrawn; earlier ones are served, and pause afterwards. What is only validated costs nothing.
+//! The quota is charged per topic. While it is overdrawn, topics get THROTTLING_QUOTA_EXCEEDED if the request version
+//! supports that; older versions succeed and are throttled afterwards. Validate-only requests are free.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,34 +20,34 @@ use crate::api::Context;
 use crate::controller::decide::{CreatedTopic, Decision};
 
 const EXCEEDED: i16 = ResponseError::ThrottlingQuotaExceeded.code();
-const WHY: StrBytes = StrBytes::from_static_str(
+const MESSAGE: StrBytes = StrBytes::from_static_str(
     "The client exceeded its controller_mutation_rate quota for creating and deleting partitions. Retry later.",
 );
 
-/// An answer to a request that makes or deletes partitions.
-pub(in crate::api) trait Mutating {
-    /// Says that these topics stay as they were, and how long to pause.
+/// The response to a request that creates or deletes partitions.
+pub(in crate::api) trait MutationResponse {
+    /// Marks the `refused` topics as throttled, and sets the throttle time.
     fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32);
 }
 
-/// The decision, as far as the client of this request can pay for it.
-pub(in crate::api) fn paid<R: Mutating>(
+/// Charges a decision to the client's quota, and removes the topics that exceed it.
+pub(in crate::api) fn apply_quota<R: MutationResponse>(
     context: &Context,
     request: &Request,
     image: &Image,
     mut decision: Decision<R>,
 ) -> Decision<R> {
-    let Some(client) = context.metered(request) else {
+    let Some(client) = context.quota_client(request) else {
         return decision;
     };
-    let refuses_from = match ApiKey::try_from(request.header.api.key) {
+    let strict_version = match ApiKey::try_from(request.header.api.key) {
         Ok(ApiKey::CreateTopics) => 6,
         Ok(ApiKey::DeleteTopics) => 5,
         Ok(ApiKey::CreatePartitions) => 3,
         _ => 0,
     };
-    let topics = topics_of(image, &decision.records);
-    let (refused, pause_ms) = pay(&client, &topics, request.header.api_version >= refuses_from);
+    let topics = record_costs(image, &decision.records);
+    let (refused, pause_ms) = charge(&client, &topics, request.header.api_version >= strict_version);
     let mut topics = topics.iter();
     let mut is_kept = || topics.next().is_none_or(|(topic, _)| !refused.contains(topic));
     decision.records.retain(|_| is_kept());
@@ -57,9 +57,9 @@ pub(in crate::api) fn paid<R: Mutating>(
     decision
 }
 
-/// For each record its topic, and how many partitions it makes or deletes.
-fn topics_of(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
-    let mut made: BTreeMap<Uuid, &str> = BTreeMap::new();
+/// Returns each record's topic and the number of partitions that it creates or deletes.
+fn record_costs(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
+    let mut created: BTreeMap<Uuid, &str> = BTreeMap::new();
     let known = |id| {
         image
             .topic_by_id(id)
@@ -68,9 +68,9 @@ fn topics_of(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
     let mut topics: Vec<(String, usize)> = Vec::with_capacity(records.len());
     for record in records {
         let (topic, partitions) = match record {
-            Record::Topic(it) => (*made.entry(it.topic_id).or_insert(&it.name), 0),
-            Record::Partition(it) => (made.get(&it.topic_id).copied().unwrap_or(known(it.topic_id).0), 1),
-            // It follows its topic's partitions, and is dropped with them.
+            Record::Topic(it) => (*created.entry(it.topic_id).or_insert(&it.name), 0),
+            Record::Partition(it) => (created.get(&it.topic_id).copied().unwrap_or(known(it.topic_id).0), 1),
+            // A tie-breaker record follows its topic's partitions, and is dropped with them.
             _ if record.marks_tie_breaker() => (topics.last().map_or("", |(topic, _)| topic.as_str()), 0),
             Record::Config(it) => (&*it.resource_name, 0),
             Record::RemoveTopic(it) => known(it.topic_id),
@@ -82,12 +82,12 @@ fn topics_of(image: &Image, records: &[Record]) -> Vec<(String, usize)> {
     topics
 }
 
-/// The topics that are refused, and the pause. A topic's records stand together.
-fn pay(client: &Client, topics: &[(String, usize)], may_refuse: bool) -> (BTreeSet<String>, u64) {
+/// Returns the throttled topics and the throttle time. A topic's records must be adjacent.
+fn charge(client: &Client, topics: &[(String, usize)], is_strict: bool) -> (BTreeSet<String>, u64) {
     let (mut refused, mut pause_ms) = (BTreeSet::new(), 0);
     for of_topic in topics.chunk_by(|(one, _), (next, _)| one == next) {
         let partitions = of_topic.iter().map(|(_, partitions)| partitions).sum::<usize>() as f64;
-        if !may_refuse {
+        if !is_strict {
             pause_ms = client.charge(Kind::Mutation, partitions);
             continue;
         }
@@ -100,41 +100,41 @@ fn pay(client: &Client, topics: &[(String, usize)], may_refuse: bool) -> (BTreeS
     (refused, pause_ms)
 }
 
-impl Mutating for CreateTopicsResponse {
+impl MutationResponse for CreateTopicsResponse {
     fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
         self.throttle_time_ms = pause_ms;
         for topic in self.topics.iter_mut().filter(|it| refused.contains(it.name.as_str())) {
             *topic = CreatableTopicResult::default()
                 .with_name(topic.name.clone())
                 .with_error_code(EXCEEDED)
-                .with_error_message(Some(WHY))
+                .with_error_message(Some(MESSAGE))
                 .with_configs(Some(Vec::new()));
         }
     }
 }
 
-impl Mutating for CreatePartitionsResponse {
+impl MutationResponse for CreatePartitionsResponse {
     fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
         self.throttle_time_ms = pause_ms;
         for topic in self.results.iter_mut().filter(|it| refused.contains(it.name.as_str())) {
-            (topic.error_code, topic.error_message) = (EXCEEDED, Some(WHY));
+            (topic.error_code, topic.error_message) = (EXCEEDED, Some(MESSAGE));
         }
     }
 }
 
-impl Mutating for DeleteTopicsResponse {
+impl MutationResponse for DeleteTopicsResponse {
     fn throttle(&mut self, refused: &BTreeSet<String>, pause_ms: i32) {
         self.throttle_time_ms = pause_ms;
         for topic in self.responses.iter_mut().filter(|it| it.error_code == 0) {
             if topic.name.as_ref().is_some_and(|name| refused.contains(name.as_str())) {
-                (topic.error_code, topic.error_message) = (EXCEEDED, Some(WHY));
+                (topic.error_code, topic.error_message) = (EXCEEDED, Some(MESSAGE));
             }
         }
     }
 }
 
-/// Of topics that are made because a client asks for them: one that is refused is unknown, and its client asks again.
-impl Mutating for Vec<CreatedTopic> {
+/// For auto-creation: a throttled topic is reported as unknown, and the client retries.
+impl MutationResponse for Vec<CreatedTopic> {
     fn throttle(&mut self, refused: &BTreeSet<String>, _: i32) {
         self.retain(|topic| !refused.contains(topic.name.as_str()));
     }

@@ -21,13 +21,13 @@ use weir_network::quotas::ByteThrottle;
 
 use crate::api::test_node::{TestNode, batch, decode, name, request, text};
 
-/// Nothing is forgotten, however slow the test is; a quota of 1 lets 36,000 through at once.
+/// No sample expires during a test, and a quota of 1 allows a burst of 36,000.
 const LONG_WINDOWS: [(&str, &str); 1] = [("quota.window.size.seconds", "3600")];
 const EVERY_USER: [(&str, Option<&str>); 1] = [("user", None)];
 
-type Parts<'a> = &'a [(&'a str, Option<&'a str>)];
+type EntityParts<'a> = &'a [(&'a str, Option<&'a str>)];
 
-fn entry(parts: Parts<'_>, changes: &[(&str, Option<f64>)]) -> EntryData {
+fn entry(parts: EntityParts<'_>, changes: &[(&str, Option<f64>)]) -> EntryData {
     let part = |(kind, name): &(&str, Option<&str>)| {
         EntityData::default()
             .with_entity_type(text(kind))
@@ -46,7 +46,7 @@ fn entry(parts: Parts<'_>, changes: &[(&str, Option<f64>)]) -> EntryData {
 
 impl TestNode {
     /// Sets a quota, which must succeed.
-    pub(crate) async fn set_quota(&self, parts: Parts<'_>, key: &str, value: f64) {
+    pub(crate) async fn set_quota(&self, parts: EntityParts<'_>, key: &str, value: f64) {
         assert_eq!(alter(self, vec![entry(parts, &[(key, Some(value))])]).await, [0]);
     }
 }
@@ -58,8 +58,8 @@ async fn alter(node: &TestNode, entries: Vec<EntryData>) -> Vec<i16> {
     answer.entries.iter().map(|entry| entry.error_code).collect()
 }
 
-/// The values that a filter finds.
-async fn found(node: &TestNode, filter: &[(&str, i8, Option<&str>)], strict: bool) -> Vec<f64> {
+/// The quota values that match a filter.
+async fn describe(node: &TestNode, filter: &[(&str, i8, Option<&str>)], strict: bool) -> Vec<f64> {
     let part = |(kind, how, name): &(&str, i8, Option<&str>)| {
         ComponentData::default()
             .with_entity_type(text(kind))
@@ -75,8 +75,8 @@ async fn found(node: &TestNode, filter: &[(&str, i8, Option<&str>)], strict: boo
     values
 }
 
-/// The answer, if there is one, and whether the connection is muted.
-async fn ask<R: CodecRequest>(node: &TestNode, version: i16, body: &R) -> (Option<R::Response>, bool) {
+/// Returns the response, if any, and whether the connection is muted.
+async fn send<R: CodecRequest>(node: &TestNode, version: i16, body: &R) -> (Option<R::Response>, bool) {
     let request = request(R::KEY, version, body);
     let connection = request.connection.clone();
     let answer = match node.settled(request).await {
@@ -87,7 +87,7 @@ async fn ask<R: CodecRequest>(node: &TestNode, version: i16, body: &R) -> (Optio
 }
 
 #[tokio::test]
-async fn quotas_are_found_by_filters_and_outlast_a_power_cut() {
+async fn quotas_match_filters_and_survive_power_loss() {
     let node = TestNode::start(&[]);
     node.set_quota(&[("user", Some("u"))], "producer_byte_rate", 1.0).await;
     node.set_quota(&[("user", Some("u")), ("client-id", None)], "consumer_byte_rate", 2.0)
@@ -103,21 +103,21 @@ async fn quotas_are_found_by_filters_and_outlast_a_power_cut() {
     });
     drop(node);
     let node = TestNode::restart(disk, &[]);
-    assert_eq!(found(&node, &[], false).await, [1.0, 2.0, 3.5, 4.0]);
-    assert_eq!(found(&node, &[("user", 0, Some("u"))], false).await, [1.0, 2.0]);
-    assert_eq!(found(&node, &[("user", 0, Some("u"))], true).await, [1.0]);
-    assert_eq!(found(&node, &[("user", 1, None)], false).await, [3.5]);
-    assert_eq!(found(&node, &[("client-id", 2, None)], false).await, [2.0, 3.5]);
+    assert_eq!(describe(&node, &[], false).await, [1.0, 2.0, 3.5, 4.0]);
+    assert_eq!(describe(&node, &[("user", 0, Some("u"))], false).await, [1.0, 2.0]);
+    assert_eq!(describe(&node, &[("user", 0, Some("u"))], true).await, [1.0]);
+    assert_eq!(describe(&node, &[("user", 1, None)], false).await, [3.5]);
+    assert_eq!(describe(&node, &[("client-id", 2, None)], false).await, [2.0, 3.5]);
     let removal = entry(
         &[("user", Some("u"))],
         &[("producer_byte_rate", None), ("never set", None)],
     );
     assert_eq!(alter(&node, vec![removal]).await, [0]);
-    assert_eq!(found(&node, &[], false).await, [2.0, 3.5, 4.0]);
+    assert_eq!(describe(&node, &[], false).await, [2.0, 3.5, 4.0]);
 }
 
 #[tokio::test]
-async fn what_makes_no_sense_is_refused_and_changes_nothing() {
+async fn rejects_invalid_quotas_without_changes() {
     let node = TestNode::start(&[]);
     let good = ("producer_byte_rate", Some(1.0));
     let wrong_values = [
@@ -133,7 +133,7 @@ async fn what_makes_no_sense_is_refused_and_changes_nothing() {
         assert_eq!(alter(&node, vec![wrong]).await, [42], "{key} {value}");
     }
     let long = "u".repeat(2000);
-    let wrong_entities: [Parts<'_>; 6] = [
+    let wrong_entities: [EntityParts<'_>; 6] = [
         &[],
         &[("planet", None)],
         &[("user", Some(""))],
@@ -150,11 +150,11 @@ async fn what_makes_no_sense_is_refused_and_changes_nothing() {
         node.call(0, &validated.with_validate_only(true)).await.entries[0].error_code,
         0
     );
-    assert!(found(&node, &[], false).await.is_empty());
+    assert!(describe(&node, &[], false).await.is_empty());
 }
 
 #[tokio::test]
-async fn a_producer_above_its_quota_is_served_told_and_muted() {
+async fn producer_over_quota_is_served_then_throttled() {
     let node = TestNode::start(&LONG_WINDOWS);
     node.create_topic("t", 1, &[]).await;
     node.set_quota(&EVERY_USER, "producer_byte_rate", 1.0).await;
@@ -170,35 +170,35 @@ async fn a_producer_above_its_quota_is_served_told_and_muted() {
             .with_timeout_ms(60_000)
             .with_topic_data(vec![topic])
     };
-    let (first, is_muted) = ask(&node, 12, &produce(-1)).await;
+    let (first, is_muted) = send(&node, 12, &produce(-1)).await;
     assert_eq!((first.unwrap().throttle_time_ms, is_muted), (0, false));
-    let (second, is_muted) = ask(&node, 12, &produce(-1)).await;
+    let (second, is_muted) = send(&node, 12, &produce(-1)).await;
     let second = second.unwrap();
     assert!(
         is_muted && (23_000_000..25_000_000).contains(&second.throttle_time_ms),
         "{second:?}"
     );
     assert_eq!(second.responses[0].partition_responses[0].base_offset, 1);
-    assert_eq!(ask(&node, 12, &produce(0)).await, (None, true));
-    // Others have accounts of their own, and nodes none.
+    assert_eq!(send(&node, 12, &produce(0)).await, (None, true));
+    // Other users have separate buckets, and cluster nodes are exempt.
     let mut other = Identity::anonymous();
     other.principal.name = "other".to_owned();
-    let toll = |came| ByteThrottle::new(Some(node.context.quotas.clone()), came);
-    let connection = toll(30_000);
+    let throttle = |came| ByteThrottle::new(Some(node.context.quotas.clone()), came);
+    let connection = throttle(30_000);
     assert_eq!(connection.pause(&other, "http"), None);
     connection.came(30_000);
-    assert!(toll(0).pause(&other, "redis") > Some(Duration::from_secs(20_000)));
-    assert_eq!(toll(1 << 30).pause(&Identity::node(), "http"), None);
-    // Once it is lifted nobody pauses.
+    assert!(throttle(0).pause(&other, "redis") > Some(Duration::from_secs(20_000)));
+    assert_eq!(throttle(1 << 30).pause(&Identity::node(), "http"), None);
+    // Removing the quota ends the throttling.
     assert_eq!(
         alter(&node, vec![entry(&EVERY_USER, &[("producer_byte_rate", None)])]).await,
         [0]
     );
-    assert_eq!(ask(&node, 12, &produce(0)).await, (None, false));
+    assert_eq!(send(&node, 12, &produce(0)).await, (None, false));
 }
 
 #[tokio::test]
-async fn a_consumer_above_its_quota_gets_nothing_and_keeps_its_session() {
+async fn consumer_over_quota_gets_empty_response_and_keeps_its_session() {
     let node = TestNode::start(&LONG_WINDOWS);
     node.create_topic("t", 1, &[]).await;
     let partition = node.context.node.topics().partition("t", 0).unwrap();
@@ -217,7 +217,7 @@ async fn a_consumer_above_its_quota_gets_nothing_and_keeps_its_session() {
         let request = FetchRequest::default()
             .with_session_id(session)
             .with_session_epoch(epoch);
-        let (answer, is_muted) = ask(&node, 12, &request.with_topics(vec![topic])).await;
+        let (answer, is_muted) = send(&node, 12, &request.with_topics(vec![topic])).await;
         let answer: FetchResponse = answer.unwrap();
         assert_eq!((answer.error_code, answer.throttle_time_ms > 0), (0, is_muted));
         let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
@@ -231,23 +231,23 @@ async fn a_consumer_above_its_quota_gets_nothing_and_keeps_its_session() {
     assert_eq!(fetch(session, 1, 1).await, (session, vec![], true));
     assert_eq!(fetch(0, 0, 1).await, (0, vec![], true));
     assert_eq!(node.context.fetch_sessions.counts().0, 1);
-    // What was withheld was not counted.
+    // The throttled fetches were not charged.
     node.set_quota(&[("client-id", None)], "consumer_byte_rate", 3.0).await;
     assert_eq!(fetch(session, 2, 1).await, (session, vec![2], false));
 }
 
 #[tokio::test]
-async fn any_request_is_paused_for_its_time() {
+async fn request_time_quota_throttles_metadata_requests() {
     let node = TestNode::start(&[]);
     node.set_quota(&EVERY_USER, "request_percentage", 1e-9).await;
-    let (answer, is_muted) = ask(&node, 12, &MetadataRequest::default()).await;
+    let (answer, is_muted) = send(&node, 12, &MetadataRequest::default()).await;
     assert_eq!((answer.unwrap().throttle_time_ms, is_muted), (1000, true));
-    // This version cannot be told.
-    assert!(ask(&node, 2, &MetadataRequest::default()).await.1);
+    // Version 2 has no throttle time field, but the connection is still muted.
+    assert!(send(&node, 2, &MetadataRequest::default()).await.1);
 }
 
 #[tokio::test]
-async fn topics_are_changed_until_the_bucket_is_overdrawn() {
+async fn mutation_quota_rejects_topic_changes_once_overdrawn() {
     let node = TestNode::start(&[]);
     node.set_quota(&EVERY_USER, "controller_mutation_rate", 0.001).await;
     let create = |names: &[&str]| {
@@ -261,7 +261,7 @@ async fn topics_are_changed_until_the_bucket_is_overdrawn() {
             .with_timeout_ms(60_000)
             .with_topics(names.iter().map(topic).collect())
     };
-    let (answer, is_muted) = ask(&node, 7, &create(&["a", "b", ""])).await;
+    let (answer, is_muted) = send(&node, 7, &create(&["a", "b", ""])).await;
     let answer = answer.unwrap();
     assert_eq!(
         answer.topics.iter().map(|it| it.error_code).collect::<Vec<_>>(),
@@ -295,7 +295,7 @@ async fn topics_are_changed_until_the_bucket_is_overdrawn() {
         ),
         (1, 2)
     );
-    // A version that does not know the error is served, and pauses.
+    // A version without THROTTLING_QUOTA_EXCEEDED succeeds, and is throttled afterwards.
     let answer = node.call(5, &create(&["c"])).await;
     assert!(
         answer.topics[0].error_code == 0 && answer.throttle_time_ms > 3_000_000,
@@ -304,7 +304,7 @@ async fn topics_are_changed_until_the_bucket_is_overdrawn() {
 }
 
 #[tokio::test]
-async fn each_address_makes_its_own_number_of_connections() {
+async fn connection_rate_is_limited_per_ip() {
     let node = TestNode::start(&[("quota.window.size.seconds", "100"), ("quota.window.num", "2")]);
     node.set_quota(&[("ip", None)], "connection_creation_rate", 1.0).await;
     for last in [1, 2] {

@@ -11,7 +11,7 @@ use weir_network::connection::{Outcome, Request};
 use crate::api::Context;
 use crate::api::group_response::{detached, encode};
 
-/// From this version on clients know PRODUCER_FENCED.
+/// The first version whose clients understand PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
@@ -30,15 +30,15 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             true,
         );
     }
-    // The topic is made when the producer looks for the group's coordinator, which it does next.
-    let to_be = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
+    // If the offsets topic does not exist yet, the producer's next FindCoordinator creates it.
+    let expected = || offsets_partition(&body.group_id, context.config.load().offsets.topic_num_partitions);
     let index = context.coordinators.groups.partition_of(&body.group_id);
     let add = TransactionRequest::Add {
         producer: Producer {
             id: body.producer_id.0,
             epoch: body.producer_epoch,
         },
-        partitions: Partitions::from([(CONSUMER_OFFSETS_TOPIC.into(), index.unwrap_or_else(to_be))]),
+        partitions: Partitions::from([(CONSUMER_OFFSETS_TOPIC.into(), index.unwrap_or_else(expected))]),
         bumps_epoch: false,
     };
     let (header, added) = (

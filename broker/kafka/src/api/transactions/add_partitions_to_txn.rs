@@ -1,6 +1,8 @@
-//! AddPartitionsToTxn, versions 0 to 3 from clients, 4 and 5 from brokers: these ask for several transactions, and may only verify.
+//! AddPartitionsToTxn. Clients send versions 0 to 3. Brokers send 4 and 5, which batch transactions and have a
+//! verify-only mode.
 //!
-//! All partitions of a transaction are added, or none. Deviation: brokers, too, may add no internal topic but `__consumer_offsets`.
+//! A transaction's partitions are added atomically. Deviation: even brokers cannot add internal topics other than
+//! `__consumer_offsets`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use weir_network::connection::{Outcome, Request};
 use crate::api::Context;
 use crate::api::group_response::{detached, encode};
 use crate::api::guard::Authorizer;
-use crate::api::response_budget::check_names;
+use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: AddPartitionsToTxnRequest = match request.decode() {
@@ -44,21 +46,21 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
                 .with_topics(body.v3_and_below_topics),
         ],
     };
-    if let Err(close) = check_names(&context.limits, transactions.len()) {
+    if let Err(close) = check_count(&context.limits, transactions.len()) {
         return close;
     }
     let mut seen = BTreeSet::new();
-    let firsts = transactions
+    let unique = transactions
         .into_iter()
         .filter(|it| seen.insert(it.transactional_id.clone()));
-    let asked: Vec<_> = firsts
+    let pending: Vec<_> = unique
         .map(|transaction| {
             let denied = (version < BROKERS_VERSION).then(|| denied_topics(authorizer, &transaction));
             add_partitions(&**context, transaction, version, denied.flatten())
         })
         .collect();
     Outcome::later(async move {
-        let mut results = join_all(asked).await;
+        let mut results = join_all(pending).await;
         let topics = results.iter().flat_map(|result| &result.topic_results);
         let failed = topics
             .flat_map(|topic| &topic.results_by_partition)

@@ -9,21 +9,21 @@ use kafka_protocol::protocol::StrBytes;
 use weir_coordinator::transaction::{Transaction, by_topic};
 use weir_network::connection::{Outcome, Request};
 
-use crate::api::response_budget::{ResponseBudget, TOO_LARGE, check_names, encoded_len};
-use crate::api::{Context, answer};
+use crate::api::response_budget::{ResponseBudget, TOO_LARGE, check_count, encoded_len};
+use crate::api::{Context, reply};
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: DescribeTransactionsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(close) = check_names(&context.limits, body.transactional_ids.len()) {
+    if let Err(close) = check_count(&context.limits, body.transactional_ids.len()) {
         return close;
     }
     let mut budget = ResponseBudget::new(&context.limits);
     let authorizer = context.authorizer(&request);
     let state_of = |id: TransactionalId| {
-        let found = if budget.is_spent() {
+        let found = if budget.is_exhausted() {
             Err(TOO_LARGE)
         } else {
             authorizer.transactional_id(&id).and_then(|()| find(context, &id))
@@ -31,14 +31,14 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         let mut state = found.unwrap_or_else(|error| TransactionState::default().with_error_code(error.code()));
         state
             .topics
-            .retain(|topic| authorizer.quiet().topic(&topic.topic).is_ok());
-        budget.take(encoded_len(&state, request.header.api_version));
+            .retain(|topic| authorizer.unaudited().topic(&topic.topic).is_ok());
+        budget.consume(encoded_len(&state, request.header.api_version));
         state.with_transactional_id(id)
     };
     let states: Vec<_> = body.transactional_ids.into_iter().map(state_of).collect();
     let failed = states.iter().any(|state| state.error_code != 0);
     let response = DescribeTransactionsResponse::default().with_transaction_states(states);
-    answer(&request, &response, failed)
+    reply(&request, &response, failed)
 }
 
 fn find(context: &Context, id: &str) -> Result<TransactionState, ResponseError> {

@@ -1,6 +1,6 @@
 //! EndTxn, versions 0 to 5.
 //!
-//! Answered when the decision is committed; the markers follow. In version 5 the answer has the producer's next epoch.
+//! Responds after the decision is committed; the markers follow. Version 5 returns the producer's next epoch.
 
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use weir_network::connection::{Outcome, Request};
 use crate::api::Context;
 use crate::api::group_response::{detached, encode};
 
-/// From this version on clients know PRODUCER_FENCED.
+/// The first version whose clients understand PRODUCER_FENCED.
 const FENCED_VERSION: i16 = 2;
-/// From this version on each transaction has an epoch of its own.
-const BUMPING_VERSION: i16 = 5;
+/// The first version that bumps the producer epoch with every transaction.
+const TXN_V2_VERSION: i16 = 5;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: EndTxnRequest = match request.decode() {
@@ -26,7 +26,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
     if let Err(error) = context.authorizer(&request).transactional_id(&body.transactional_id) {
         return encode(&header, &EndTxnResponse::default().with_error_code(error.code()), true);
     }
-    let bumps_epoch = header.api_version >= BUMPING_VERSION;
+    let bumps_epoch = header.api_version >= TXN_V2_VERSION;
     let end = TransactionRequest::End {
         producer: Producer {
             id: body.producer_id.0,

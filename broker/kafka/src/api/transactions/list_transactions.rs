@@ -1,6 +1,6 @@
-//! ListTransactions, versions 0 to 2: the transactional ids of all coordinators here, as far as they pass the filters.
+//! ListTransactions, versions 0 to 2: the transactional ids of this node's coordinators that match the filters.
 //!
-//! One that is loading makes the whole answer COORDINATOR_LOAD_IN_PROGRESS.
+//! If any coordinator is loading, the whole request fails with COORDINATOR_LOAD_IN_PROGRESS.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,30 +13,30 @@ use regex::{Regex, RegexBuilder};
 use weir_coordinator::transaction::{Status, Transaction};
 use weir_network::connection::{Outcome, Request};
 
-use crate::api::response_budget::check_names;
-use crate::api::{Context, answer};
+use crate::api::response_budget::check_count;
+use crate::api::{Context, reply};
 
-/// States that Kafka lets a request choose, and that no id is ever listed in.
-const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
-/// What a pattern may become.
-const MAX_PROGRAM_BYTES: usize = 1 << 20;
+/// States that Kafka accepts as filters, but in which no id is ever listed.
+const TRANSIENT_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
+/// The size limit of a compiled pattern.
+const MAX_REGEX_BYTES: usize = 1 << 20;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let body: ListTransactionsRequest = match request.decode() {
         Ok(body) => body,
         Err(error) => return error.into(),
     };
-    if let Err(close) = check_names(&context.limits, body.state_filters.len()) {
+    if let Err(close) = check_count(&context.limits, body.state_filters.len()) {
         return close;
     }
     let context = context.clone();
     Outcome::large(move || {
         let response = match list(&context, &body) {
             Ok(mut states) => {
-                let authorizer = context.authorizer(&request).quiet();
+                let authorizer = context.authorizer(&request).unaudited();
                 states.retain(|state| authorizer.transactional_id(&state.transactional_id).is_ok());
                 let is_known = |state: &str| {
-                    PASSING_STATES.contains(&state) || Status::ALL.iter().any(|status| status.name() == state)
+                    TRANSIENT_STATES.contains(&state) || Status::ALL.iter().any(|status| status.name() == state)
                 };
                 let unknown: BTreeSet<_> = body.state_filters.iter().filter(|state| !is_known(state)).collect();
                 ListTransactionsResponse::default()
@@ -45,22 +45,22 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
             }
             Err(error) => ListTransactionsResponse::default().with_error_code(error.code()),
         };
-        answer(&request, &response, response.error_code != 0)
+        reply(&request, &response, response.error_code != 0)
     })
 }
 
 fn list(context: &Context, request: &ListTransactionsRequest) -> Result<Vec<TransactionState>, ResponseError> {
     let pattern = request.transactional_id_pattern.as_deref().filter(|it| !it.is_empty());
-    let pattern = pattern.map(whole).transpose()?;
+    let pattern = pattern.map(anchored_regex).transpose()?;
     let producers: BTreeSet<i64> = request.producer_id_filters.iter().map(|id| id.0).collect();
-    let is_asked = |status: &Status| {
+    let is_requested = |status: &Status| {
         request.state_filters.is_empty()
             || request
                 .state_filters
                 .iter()
                 .any(|state| state.as_str() == status.name())
     };
-    let states: Vec<Status> = Status::ALL.into_iter().filter(is_asked).collect();
+    let states: Vec<Status> = Status::ALL.into_iter().filter(is_requested).collect();
     let now_ms = context.node.clock().wall_ms();
     let passes = |stored: &Transaction| {
         (producers.is_empty() || producers.contains(&stored.producer.id))
@@ -69,7 +69,7 @@ fn list(context: &Context, request: &ListTransactionsRequest) -> Result<Vec<Tran
     };
     let mut listed = Vec::new();
     for coordinator in context.coordinators.transactions.all() {
-        // The pattern may take its time: it is tried without the coordinator's lock.
+        // Matching can be slow, so it runs outside the coordinator's lock.
         let found = coordinator.read(|shard| {
             let found = shard.all().filter(|(_, stored)| passes(stored));
             let brief = found.map(|(id, stored)| (id.clone(), stored.producer.id, stored.status));
@@ -90,10 +90,10 @@ fn list(context: &Context, request: &ListTransactionsRequest) -> Result<Vec<Tran
     Ok(listed)
 }
 
-/// A pattern that has to match all of an id.
-fn whole(pattern: &str) -> Result<Regex, ResponseError> {
-    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(MAX_PROGRAM_BYTES).build();
-    // By itself first: its brackets could close the ones around it.
+/// Compiles a pattern that must match the entire id.
+fn anchored_regex(pattern: &str) -> Result<Regex, ResponseError> {
+    let build = |pattern: &str| RegexBuilder::new(pattern).size_limit(MAX_REGEX_BYTES).build();
+    // Compile the bare pattern first: unbalanced parentheses could close the enclosing group.
     let built = build(pattern).and_then(|_| build(&format!("^(?:{pattern})$")));
     built.map_err(|_| ResponseError::InvalidRegularExpression)
 }

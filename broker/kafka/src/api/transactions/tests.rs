@@ -1,4 +1,4 @@
-//! Transactions on a whole node, through its requests. What Kafka answers to each is compared in `compat-tests`.
+//! End-to-end transaction tests on one node. `compat-tests` compares the individual responses with Kafka's.
 
 use std::time::Duration;
 
@@ -28,11 +28,11 @@ const FEW_PARTITIONS: [(&str, &str); 2] = [
     ("transaction.state.log.num.partitions", "1"),
 ];
 
-struct Scene(TestNode);
+struct Fixture(TestNode);
 
-impl Scene {
-    /// A node whose markers nobody writes before [`Scene::let_markers_go`].
-    async fn on(disk: SimulatedDisk, properties: &[(&str, &str)]) -> Self {
+impl Fixture {
+    /// Opens a node that writes no markers until [`Fixture::start_marker_writer`].
+    async fn open(disk: SimulatedDisk, properties: &[(&str, &str)]) -> Self {
         let node = TestNode::restart(disk, &[&FEW_PARTITIONS, properties].concat());
         for (key_type, key) in [(0, GROUP), (1, ID)] {
             let find = FindCoordinatorRequest::default()
@@ -40,21 +40,21 @@ impl Scene {
                 .with_key_type(key_type);
             assert_eq!(node.call(3, &find).await.error_code, 0);
         }
-        Scene(node)
+        Fixture(node)
     }
 
     async fn new(properties: &[(&str, &str)], configs: &[(&str, &str)]) -> Self {
-        let scene = Scene::on(SimulatedDisk::new(1), properties).await;
-        scene.0.create_topic(TOPIC, 1, configs).await;
-        scene.let_markers_go();
-        scene
+        let env = Fixture::open(SimulatedDisk::new(1), properties).await;
+        env.0.create_topic(TOPIC, 1, configs).await;
+        env.start_marker_writer();
+        env
     }
 
-    fn let_markers_go(&self) {
+    fn start_marker_writer(&self) {
         tokio::spawn(self.0.context.carry_out_orders());
     }
 
-    /// The same after a power cut.
+    /// Crashes the disk and reopens the node, without the marker writer.
     async fn after_power_cut(self) -> Self {
         let lose_all = CrashOptions {
             data: Keep::Nothing,
@@ -63,21 +63,21 @@ impl Scene {
         let disk = self.0.disk.clone();
         disk.crash(lose_all);
         drop(self);
-        Scene::on(disk, &[]).await
+        Fixture::open(disk, &[]).await
     }
 
     async fn init(&self, id: &str) -> Result<Producer, i16> {
         let request = InitProducerIdRequest::default()
             .with_transactional_id(Some(text(id).into()))
             .with_transaction_timeout_ms(600_000);
-        let answer = self.0.call(5, &request).await;
-        let (id, epoch) = (answer.producer_id.0, answer.producer_epoch);
-        (answer.error_code == 0)
+        let response = self.0.call(5, &request).await;
+        let (id, epoch) = (response.producer_id.0, response.producer_epoch);
+        (response.error_code == 0)
             .then_some(Producer { id, epoch })
-            .ok_or(answer.error_code)
+            .ok_or(response.error_code)
     }
 
-    /// The error code and the offset.
+    /// Returns the error code and the base offset.
     async fn produce(&self, version: i16, producer: Producer, sequence: i32) -> (i16, i64) {
         let mut batch = BatchBuilder::new(Codec::None)
             .producer(producer.id, producer.epoch, sequence)
@@ -91,8 +91,8 @@ impl Scene {
             .with_acks(-1)
             .with_timeout_ms(60_000)
             .with_topic_data(vec![topic]);
-        let answer = &self.0.call(version, &request).await.responses[0].partition_responses[0];
-        (answer.error_code, answer.base_offset)
+        let response = &self.0.call(version, &request).await.responses[0].partition_responses[0];
+        (response.error_code, response.base_offset)
     }
 
     async fn send_offset(&self, producer: Producer, offset: i64) {
@@ -116,11 +116,11 @@ impl Scene {
             .with_producer_id(producer.id.into())
             .with_producer_epoch(producer.epoch)
             .with_committed(commits);
-        let answer = self.0.call(5, &request).await;
-        assert_eq!(answer.error_code, 0);
+        let response = self.0.call(5, &request).await;
+        assert_eq!(response.error_code, 0);
         Producer {
-            id: answer.producer_id.0,
-            epoch: answer.producer_epoch,
+            id: response.producer_id.0,
+            epoch: response.producer_epoch,
         }
     }
 
@@ -135,7 +135,7 @@ impl Scene {
         }
     }
 
-    /// The error code and the offset.
+    /// Returns the error code and the group's committed offset.
     async fn committed(&self, is_stable: bool) -> (i16, i64) {
         let topic = OffsetFetchRequestTopics::default()
             .with_name(name(TOPIC))
@@ -146,8 +146,8 @@ impl Scene {
         let request = OffsetFetchRequest::default()
             .with_groups(vec![group])
             .with_require_stable(is_stable);
-        let answer = &self.0.call(9, &request).await.groups[0].topics[0].partitions[0];
-        (answer.error_code, answer.committed_offset)
+        let response = &self.0.call(9, &request).await.groups[0].topics[0].partitions[0];
+        (response.error_code, response.committed_offset)
     }
 
     /// The last stable offset and the high watermark.
@@ -160,124 +160,124 @@ impl Scene {
 
 #[tokio::test]
 async fn batches_that_wait_for_the_coordinator_keep_their_order() {
-    let scene = Scene::new(&[], &[]).await;
-    let producer = scene.init(ID).await.unwrap();
-    let sent = (0..5).map(|sequence| scene.produce(12, producer, sequence));
+    let env = Fixture::new(&[], &[]).await;
+    let producer = env.init(ID).await.unwrap();
+    let sent = (0..5).map(|sequence| env.produce(12, producer, sequence));
     let answers = futures_util::future::join_all(sent).await;
     assert_eq!(answers, [(0, 0), (0, 1), (0, 2), (0, 3), (0, 4)]);
-    assert_eq!(scene.visible(), (0, 5));
-    scene.end(producer, true).await;
-    scene.completed().await;
-    assert_eq!(scene.visible(), (6, 6));
+    assert_eq!(env.visible(), (0, 5));
+    env.end(producer, true).await;
+    env.completed().await;
+    assert_eq!(env.visible(), (6, 6));
 }
 
 #[tokio::test]
-async fn the_next_transaction_may_overtake_the_markers_of_the_last() {
-    let scene = Scene::new(&[], &[]).await;
-    let first = scene.init(ID).await.unwrap();
-    scene.produce(12, first, 0).await;
-    let scene = scene.after_power_cut().await;
-    let second = scene.end(first, true).await;
+async fn next_transaction_can_start_before_previous_markers_are_written() {
+    let env = Fixture::new(&[], &[]).await;
+    let first = env.init(ID).await.unwrap();
+    env.produce(12, first, 0).await;
+    let env = env.after_power_cut().await;
+    let second = env.end(first, true).await;
     let markers = async {
         tokio::task::yield_now().await;
-        scene.let_markers_go();
+        env.start_marker_writer();
     };
-    // On a machine that is too busy for the markers, a producer is told to send again.
+    // If the markers are slow, as on a busy machine, the producer gets a retriable error.
     let produced = async {
         loop {
-            match scene.produce(12, second, 0).await {
+            match env.produce(12, second, 0).await {
                 (code, _) if code == ResponseError::NotEnoughReplicas.code() => {}
-                answer => return answer,
+                response => return response,
             }
         }
     };
     assert_eq!(tokio::join!(produced, markers).0, (0, 2));
-    assert_eq!(scene.visible(), (2, 3));
+    assert_eq!(env.visible(), (2, 3));
 }
 
-/// The Complete record gets no sync of its own. If a power cut takes it, the markers are written again.
+/// The Complete record is not synced separately. If a power loss drops it, the markers are written again.
 #[tokio::test]
-async fn a_lost_complete_record_repeats_the_markers_but_never_ends_the_next_transaction() {
-    let scene = Scene::new(&[], &[]).await;
-    let first = scene.init(ID).await.unwrap();
-    scene.produce(12, first, 0).await;
+async fn lost_complete_record_rewrites_markers_without_ending_next_transaction() {
+    let env = Fixture::new(&[], &[]).await;
+    let first = env.init(ID).await.unwrap();
+    env.produce(12, first, 0).await;
     // The restart holds the markers back, so that the test decides which flushes run.
-    let mut scene = scene.after_power_cut().await;
-    let second = scene.end(first, true).await;
-    scene.0.stop_flusher();
-    scene.let_markers_go();
-    while scene.status() != Ok(Status::CompleteCommit) {
-        scene.0.context.node.flusher().pass();
+    let mut env = env.after_power_cut().await;
+    let second = env.end(first, true).await;
+    env.0.stop_flusher();
+    env.start_marker_writer();
+    while env.status() != Ok(Status::CompleteCommit) {
+        env.0.context.node.flusher().pass();
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
-    let scene = scene.after_power_cut().await;
-    assert_eq!((scene.status(), scene.visible()), (Ok(Status::PrepareCommit), (2, 2)));
-    scene.let_markers_go();
-    scene.completed().await;
+    let env = env.after_power_cut().await;
+    assert_eq!((env.status(), env.visible()), (Ok(Status::PrepareCommit), (2, 2)));
+    env.start_marker_writer();
+    env.completed().await;
     // The sync that opens this transaction covers the Complete record.
-    let (code, offset) = scene.produce(12, second, 0).await;
+    let (code, offset) = env.produce(12, second, 0).await;
     assert_eq!(code, 0);
-    let scene = scene.after_power_cut().await;
+    let env = env.after_power_cut().await;
     assert_eq!(
-        (scene.status(), scene.visible()),
+        (env.status(), env.visible()),
         (Ok(Status::Ongoing), (offset, offset + 1))
     );
 }
 
 #[tokio::test]
-async fn a_partition_that_was_not_added_is_refused_unless_nothing_is_verified() {
-    let scene = Scene::new(&[], &[]).await;
-    let producer = scene.init(ID).await.unwrap();
+async fn rejects_unadded_partition_unless_verification_is_disabled() {
+    let env = Fixture::new(&[], &[]).await;
+    let producer = env.init(ID).await.unwrap();
     assert_eq!(
-        scene.produce(10, producer, 0).await.0,
+        env.produce(10, producer, 0).await.0,
         ResponseError::InvalidTxnState.code()
     );
     assert_eq!(
-        scene.produce(11, producer, 0).await.0,
+        env.produce(11, producer, 0).await.0,
         ResponseError::TransactionAbortable.code()
     );
-    assert_eq!(scene.visible(), (0, 0));
-    let scene = Scene::new(&[("transaction.partition.verification.enable", "false")], &[]).await;
-    assert_eq!(scene.produce(11, producer, 0).await, (0, 0));
+    assert_eq!(env.visible(), (0, 0));
+    let env = Fixture::new(&[("transaction.partition.verification.enable", "false")], &[]).await;
+    assert_eq!(env.produce(11, producer, 0).await, (0, 0));
 }
 
 #[tokio::test]
-async fn pending_offsets_outlast_a_stop_and_a_power_cut_and_end_with_their_transaction() {
+async fn pending_offsets_survive_restarts_until_their_transaction_ends() {
     let unstable = (ResponseError::UnstableOffsetCommit.code(), -1);
-    let scene = Scene::new(&[], &[]).await;
-    let mut producer = scene.init(ID).await.unwrap();
-    scene.send_offset(producer, 5).await;
-    // In checkpoints.
-    scene.0.context.coordinators.stop();
-    let disk = scene.0.disk.clone();
-    drop(scene);
-    let scene = Scene::on(disk, &[]).await;
+    let env = Fixture::new(&[], &[]).await;
+    let mut producer = env.init(ID).await.unwrap();
+    env.send_offset(producer, 5).await;
+    // A clean shutdown stores the pending offsets in a checkpoint.
+    env.0.context.coordinators.stop();
+    let disk = env.0.disk.clone();
+    drop(env);
+    let env = Fixture::open(disk, &[]).await;
     assert_eq!(
-        (scene.committed(false).await, scene.committed(true).await),
+        (env.committed(false).await, env.committed(true).await),
         ((0, -1), unstable)
     );
-    producer = scene.end(producer, true).await;
-    // Decided, and without a marker.
-    let scene = scene.after_power_cut().await;
-    assert_eq!(scene.committed(true).await, unstable);
-    scene.let_markers_go();
-    scene.completed().await;
-    assert_eq!(scene.committed(true).await, (0, 5));
-    scene.send_offset(producer, 6).await;
-    scene.end(producer, false).await;
-    scene.completed().await;
-    assert_eq!(scene.after_power_cut().await.committed(true).await, (0, 5));
+    producer = env.end(producer, true).await;
+    // Crash after the commit decision, before the markers.
+    let env = env.after_power_cut().await;
+    assert_eq!(env.committed(true).await, unstable);
+    env.start_marker_writer();
+    env.completed().await;
+    assert_eq!(env.committed(true).await, (0, 5));
+    env.send_offset(producer, 6).await;
+    env.end(producer, false).await;
+    env.completed().await;
+    assert_eq!(env.after_power_cut().await.committed(true).await, (0, 5));
 }
 
 #[tokio::test]
-async fn a_marker_is_synced_also_where_records_are_cached() {
-    let scene = Scene::new(&[("write.caching.flush.ms", "3600000")], &[("write.caching", "true")]).await;
-    let producer = scene.init(ID).await.unwrap();
-    scene.produce(12, producer, 0).await;
-    scene.end(producer, true).await;
-    scene.completed().await;
-    let scene = scene.after_power_cut().await;
-    let reader = scene
+async fn markers_are_synced_despite_write_caching() {
+    let env = Fixture::new(&[("write.caching.flush.ms", "3600000")], &[("write.caching", "true")]).await;
+    let producer = env.init(ID).await.unwrap();
+    env.produce(12, producer, 0).await;
+    env.end(producer, true).await;
+    env.completed().await;
+    let env = env.after_power_cut().await;
+    let reader = env
         .0
         .context
         .node
@@ -291,18 +291,18 @@ async fn a_marker_is_synced_also_where_records_are_cached() {
 
 #[tokio::test]
 async fn a_recreated_table_skips_offsets_before_the_marker_of_an_older_transaction() {
-    let scene = Scene::new(&[], &[]).await;
-    let producer = scene.init(ID).await.unwrap();
-    assert_eq!(scene.produce(12, producer, 0).await, (0, 0));
+    let env = Fixture::new(&[], &[]).await;
+    let producer = env.init(ID).await.unwrap();
+    assert_eq!(env.produce(12, producer, 0).await, (0, 0));
     let delete = DeleteTopicsRequest::default()
         .with_topic_names(vec![name(TOPIC)])
         .with_timeout_ms(60_000);
-    assert_eq!(scene.0.call(4, &delete).await.responses[0].error_code, 0);
+    assert_eq!(env.0.call(4, &delete).await.responses[0].error_code, 0);
     let table = [("cleanup.policy", "compact"), ("kv.enable", "true")];
-    scene.0.create_topic(TOPIC, 1, &table).await;
-    // The next producer aborts what is open.
-    _ = scene.init(ID).await;
-    let partition = scene.0.context.node.topics().partition(TOPIC, 0).unwrap();
+    env.0.create_topic(TOPIC, 1, &table).await;
+    // Reinitializing the producer aborts its open transaction.
+    _ = env.init(ID).await;
+    let partition = env.0.context.node.topics().partition(TOPIC, 0).unwrap();
     let written = async {
         while partition.reader().end_offset() == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -313,19 +313,19 @@ async fn a_recreated_table_skips_offsets_before_the_marker_of_an_older_transacti
 }
 
 #[tokio::test]
-async fn at_the_limit_a_new_id_is_refused_and_the_others_go_on() {
-    let scene = Scene::new(&[("weir.max.transaction.memory.bytes", "400")], &[]).await;
-    scene.init(ID).await.unwrap();
-    assert_eq!(scene.init("another").await, Err(ResponseError::PolicyViolation.code()));
-    let producer = scene.init(ID).await.unwrap();
-    assert_eq!(scene.produce(12, producer, 0).await, (0, 0));
+async fn memory_limit_rejects_only_new_transactional_ids() {
+    let env = Fixture::new(&[("weir.max.transaction.memory.bytes", "400")], &[]).await;
+    env.init(ID).await.unwrap();
+    assert_eq!(env.init("another").await, Err(ResponseError::PolicyViolation.code()));
+    let producer = env.init(ID).await.unwrap();
+    assert_eq!(env.produce(12, producer, 0).await, (0, 0));
 }
 
 #[tokio::test]
-async fn older_releases_can_open_the_directory_until_a_transaction_coordinator_is_asked_for() {
+async fn directory_format_is_raised_on_first_use_of_transactions() {
     let format =
-        |scene: &Scene| storage::disk::read_file(&scene.0.disk, "/data/weir.meta".as_ref()).unwrap()[..8].to_vec();
-    assert_eq!(format(&Scene(TestNode::start(&[]))), b"format=1");
-    let scene = Scene::new(&[], &[]).await;
-    assert_eq!(format(&scene.after_power_cut().await), b"format=3");
+        |env: &Fixture| storage::disk::read_file(&env.0.disk, "/data/weir.meta".as_ref()).unwrap()[..8].to_vec();
+    assert_eq!(format(&Fixture(TestNode::start(&[]))), b"format=1");
+    let env = Fixture::new(&[], &[]).await;
+    assert_eq!(format(&env.after_power_cut().await), b"format=3");
 }

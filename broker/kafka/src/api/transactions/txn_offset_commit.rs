@@ -1,6 +1,6 @@
 //! TxnOffsetCommit, versions 0 to 6: an [OffsetCommit](crate::api::offset_commit) whose offsets are pending until the transaction ends.
 //!
-//! From version 5 on the group's partition is added to the transaction here. Version 6 names topics by id.
+//! From version 5, this request adds the group's offsets partition to the transaction. Version 6 uses topic ids.
 
 use std::sync::Arc;
 
@@ -12,13 +12,13 @@ use weir_coordinator::transaction::Producer;
 use weir_network::connection::{Outcome, Request};
 use weir_wire::codec_gaps::txn_offset_commit::{self, TOPIC_ID_VERSION};
 
-use crate::api::group_response::{check_group_id, detached, received};
+use crate::api::group_response::{await_result, check_group_id, detached};
 use crate::api::{Context, offset_commit};
 
-/// From this version on clients know COORDINATOR_LOAD_IN_PROGRESS here.
+/// The first version whose clients understand COORDINATOR_LOAD_IN_PROGRESS.
 const LOADING_VERSION: i16 = 2;
-/// From this version on they add no partitions themselves.
-const BUMPING_VERSION: i16 = 5;
+/// The first version with transaction protocol V2, which adds partitions implicitly.
+const TXN_V2_VERSION: i16 = 5;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let version = request.header.api_version;
@@ -30,22 +30,23 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         .transactional_id(&body.transactional_id)
         .and_then(|()| authorizer.group(&commit.group_id))
         .map(|()| authorizer);
-    let mut response = offset_commit::split(&mut commit, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
+    let mut response =
+        offset_commit::take_invalid(&mut commit, &context.node.image(), version >= TOPIC_ID_VERSION, allowed);
     let producer = TransactionalProducer {
         transactional_id: body.transactional_id,
         producer: Producer {
             id: body.producer_id,
             epoch: body.producer_epoch,
         },
-        protocol: TransactionProtocol::of(version, BUMPING_VERSION),
+        protocol: TransactionProtocol::of(version, TXN_V2_VERSION),
     };
     Outcome::later(async move {
         if !commit.topics.is_empty() {
             let answer = commit_in_transaction(&context, &producer, version, &commit).await;
-            offset_commit::fill_in(&mut response, answer, &context.limits);
+            offset_commit::merge_results(&mut response, answer, &context.limits);
         }
         let failed = offset_commit::has_error(&response);
-        adapt(&mut response, version);
+        adapt_to_version(&mut response, version);
         let response = txn_offset_commit::encode(&header, &response);
         response.map(|response| response.failed(failed)).into()
     })
@@ -58,11 +59,11 @@ async fn commit_in_transaction(
     commit: &OffsetCommitRequest,
 ) -> Result<Response, ResponseError> {
     check_group_id(&commit.group_id)?;
-    received(producer.commit_offsets(context, version, commit).await).await
+    await_result(producer.commit_offsets(context, version, commit).await).await
 }
 
 /// Drops topics without partitions, as Kafka does, and replaces the error that early versions do not know.
-fn adapt(response: &mut OffsetCommitResponse, version: i16) {
+fn adapt_to_version(response: &mut OffsetCommitResponse, version: i16) {
     response.topics.retain(|topic| !topic.partitions.is_empty());
     for partition in response.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
         if version < LOADING_VERSION && partition.error_code == ResponseError::CoordinatorLoadInProgress.code() {

@@ -1,6 +1,6 @@
-//! WriteTxnMarkers, versions 1 and 2: from the coordinators on other nodes, and from tools that abort a transaction which hangs.
+//! WriteTxnMarkers, versions 1 and 2: sent by remote coordinators, and by tools that abort a hanging transaction.
 //!
-//! Deviation: of the internal topics only `__consumer_offsets` takes markers; the others are INVALID_TOPIC_EXCEPTION.
+//! Deviation: internal topics other than `__consumer_offsets` reject markers with INVALID_TOPIC_EXCEPTION.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use weir_network::connection::{Outcome, Request};
 
 use crate::api::Context;
 use crate::api::group_response::detached;
-use crate::api::response_budget::check_names;
+use crate::api::response_budget::check_count;
 
 pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcome {
     let header = detached(&request.header);
@@ -18,7 +18,7 @@ pub(in crate::api) fn handle(context: &Arc<Context>, request: Request) -> Outcom
         Ok(all) => all,
         Err(error) => return error.into(),
     };
-    if let Err(close) = check_names(&context.limits, all.iter().map(|it| it.partitions.len()).sum()) {
+    if let Err(close) = check_count(&context.limits, all.iter().map(|it| it.partitions.len()).sum()) {
         return close;
     }
     let written = write_txn_markers(&**context, all, context.authorizer(&request).cluster());

@@ -38,7 +38,7 @@ async fn alter(node: &TestNode, deleted: &[(&str, i8)], set: &[ScramCredentialUp
         .collect()
 }
 
-/// Each user with the error, and with mechanisms and iterations.
+/// Each user's name, error code, and mechanisms with their iterations.
 async fn described(node: &TestNode, users: &[&str]) -> Vec<(String, i16, Vec<(i8, i32)>)> {
     let users = users.iter().map(|name| UserName::default().with_name(text(name)));
     let request = DescribeUserScramCredentialsRequest::default().with_users(Some(users.collect()));
@@ -49,17 +49,17 @@ async fn described(node: &TestNode, users: &[&str]) -> Vec<(String, i16, Vec<(i8
     results.collect()
 }
 
-fn is_in(node: &TestNode, user: &str, password: &str) -> bool {
+fn can_log_in(node: &TestNode, user: &str, password: &str) -> bool {
     let stored = credentials(&node.context.node, &node.context.config.load());
     let server = Server::new(&Properties::default(), stored).unwrap();
     server.check_password(user, password, 0).is_ok()
 }
 
 #[tokio::test]
-async fn each_user_is_answered_as_kafka_answers() {
+async fn per_user_results_match_kafka() {
     let node = TestNode::start(&[]);
     assert_eq!(described(&node, &[]).await, []);
-    let wishes = [
+    let upsertions = [
         set("", 1, 4096),
         set("a", 1, 4096),
         set("b", 2, 16384),
@@ -71,7 +71,7 @@ async fn each_user_is_answered_as_kafka_answers() {
         set("g", 1, 4096).with_salted_password("".into()),
         set("h", 1, 4096).with_salt(vec![0; 1025].into()),
     ];
-    assert_eq!(alter(&node, &[], &wishes).await, [93, 0, 0, 33, 93, 93, 92, 93, 93]);
+    assert_eq!(alter(&node, &[], &upsertions).await, [93, 0, 0, 33, 93, 93, 92, 93, 93]);
     assert_eq!(
         alter(&node, &[("a", 1), ("b", 1)], &[set("a", 2, 4096)]).await,
         [92, 91]
@@ -83,19 +83,19 @@ async fn each_user_is_answered_as_kafka_answers() {
 }
 
 #[tokio::test]
-async fn a_password_counts_from_the_answer_on_and_no_longer_than_its_user() {
+async fn setting_and_deleting_a_password_take_effect_immediately() {
     let node = TestNode::start(&[]);
     assert_eq!(
         alter(&node, &[], &[credential_of("a", "secret", Hash::Sha512, 4096)]).await,
         [0]
     );
-    assert!(is_in(&node, "a", "secret") && !is_in(&node, "a", "other"));
+    assert!(can_log_in(&node, "a", "secret") && !can_log_in(&node, "a", "other"));
     assert_eq!(alter(&node, &[("a", 2)], &[]).await, [0]);
-    assert!(!is_in(&node, "a", "secret"));
+    assert!(!can_log_in(&node, "a", "secret"));
 }
 
 #[tokio::test]
-async fn a_node_makes_the_first_user_and_no_other() {
+async fn first_user_is_created_only_if_none_exists() {
     let node = TestNode::start(&[]);
     for (user, password) in [("admin", "first"), ("admin", "second"), ("other", "third")] {
         node.context.add_first_user(user, password).await.unwrap();
@@ -104,14 +104,14 @@ async fn a_node_makes_the_first_user_and_no_other() {
         described(&node, &[]).await,
         [("admin".into(), 0, vec![(1, 4096), (2, 4096)])]
     );
-    assert!(is_in(&node, "admin", "first") && !is_in(&node, "admin", "second"));
+    assert!(can_log_in(&node, "admin", "first") && !can_log_in(&node, "admin", "second"));
 }
 
 #[tokio::test]
 async fn the_initial_users_are_created_together_and_once() {
     let node = TestNode::start(&[("weir.initial.users", r#"a="1" b="2""#)]);
     crate::users::first::make(&node.context).await.unwrap();
-    assert!(is_in(&node, "a", "1") && is_in(&node, "b", "2") && !is_in(&node, "a", "2"));
+    assert!(can_log_in(&node, "a", "1") && can_log_in(&node, "b", "2") && !can_log_in(&node, "a", "2"));
     assert_eq!(alter(&node, &[("a", 1)], &[]).await, [0]);
     assert_eq!(alter(&node, &[("a", 2)], &[]).await, [0]);
     assert_eq!(alter(&node, &[("b", 1)], &[]).await, [44]);
@@ -121,7 +121,7 @@ async fn the_initial_users_are_created_together_and_once() {
 }
 
 #[tokio::test]
-async fn the_last_user_stays_while_a_start_would_make_the_first_user_again() {
+async fn last_user_cannot_be_deleted_while_admin_user_is_configured() {
     let node = TestNode::start(&[("weir.admin.user", "admin")]);
     node.context.add_first_user("admin", "first").await.unwrap();
     assert_eq!(alter(&node, &[("admin", 1)], &[]).await, [44]);
@@ -132,7 +132,7 @@ async fn the_last_user_stays_while_a_start_would_make_the_first_user_again() {
 }
 
 #[tokio::test]
-async fn the_password_of_a_mechanism_that_is_switched_off_does_not_count() {
+async fn rejects_password_of_a_disabled_mechanism() {
     let node = TestNode::start(&[]);
     node.context.add_first_user("a", "old").await.unwrap();
     assert_eq!(
@@ -153,7 +153,7 @@ proptest! {
 
     /// Each step deletes a credential, or sets it with these iterations.
     #[test]
-    fn users_are_those_of_a_map_within_their_limit(
+    fn random_changes_match_a_model_with_user_limit(
         steps in prop::collection::vec(("[abc]", 1..=2_i8, prop::option::of(4096..5000)), 30),
     ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

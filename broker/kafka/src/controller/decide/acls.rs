@@ -1,7 +1,8 @@
 //! DescribeAcls, CreateAcls and DeleteAcls (api keys 29 to 31), versions 1 to 3.
 //!
-//! A rule that is there already is made without a record. Numbers without a meaning are taken as in Kafka: such a rule, or filter of a
-//! deletion, is INVALID_REQUEST, and such a filter describes nothing. A rule with a number that only filters have fails the whole request.
+//! Creating an existing ACL succeeds without a record. As in Kafka, an unknown enum code gets INVALID_REQUEST in a
+//! creation or deletion, and matches nothing in DescribeAcls. A creation with a filter-only code (ANY, MATCH) fails the
+//! whole request.
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
@@ -23,19 +24,19 @@ use weir_network::authorization::{record_of, rule_of};
 
 use super::{ApiError, Decision};
 
-/// In a filter: whichever.
+/// The wildcard code in filters.
 const ANY: i8 = 1;
-/// For so many bytes of text a rule counts once more against `weir.max.acls`.
-const BYTES_PER_COUNT: usize = 512;
-/// Filters times rules of one deletion: nothing else is decided meanwhile.
+/// An ACL counts as one more against `weir.max.acls` per this many bytes of text.
+const BYTES_PER_WEIGHT: usize = 512;
+/// Limits filters × ACLs per deletion, because it blocks all other metadata changes.
 const MAX_COMPARISONS: usize = 100_000_000;
-/// What the filters of one deletion may match together, counted as against the limit.
+/// The maximum total [`weight`] of the ACLs that one deletion matches.
 const MAX_MATCHED: usize = 50_000;
-const MEANINGLESS: &str = "Invalid resource type, pattern type, operation or permission type.";
+const INVALID_CODE_MESSAGE: &str = "Invalid resource type, pattern type, operation or permission type.";
 
-/// Answers a DescribeAcls request, with the resources in order.
+/// Builds the DescribeAcls response, sorted by resource.
 pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAclsResponse {
-    let same = DeleteAclsFilter::default()
+    let as_deletion = DeleteAclsFilter::default()
         .with_resource_type_filter(request.resource_type_filter)
         .with_resource_name_filter(request.resource_name_filter.clone())
         .with_pattern_type_filter(request.pattern_type_filter)
@@ -43,13 +44,13 @@ pub fn describe_acls(image: &Image, request: &DescribeAclsRequest) -> DescribeAc
         .with_host_filter(request.host_filter.clone())
         .with_operation(request.operation)
         .with_permission_type(request.permission_type);
-    let Some(filter) = filter_of(&same) else {
+    let Some(filter) = filter_of(&as_deletion) else {
         return DescribeAclsResponse::default();
     };
     let rules = image.acls().iter().filter_map(rule_of);
-    let chosen: BTreeSet<Rule> = rules.filter(|rule| filter.chooses(rule)).collect();
+    let matched: BTreeSet<Rule> = rules.filter(|rule| filter.chooses(rule)).collect();
     let mut resources: BTreeMap<_, Vec<AclDescription>> = BTreeMap::new();
-    for rule in chosen {
+    for rule in matched {
         let acl = AclDescription::default()
             .with_principal(rule.principal.into())
             .with_host(rule.host.into())
@@ -86,17 +87,17 @@ pub fn create_acls(
         let failed = AclCreationResult::default().with_error_code(ResponseError::UnknownServerError.code());
         return Decision::without_records(vec![failed.with_error_message(None); request.creations.len()]);
     }
-    // Only those that may be the same as a new one are copied.
+    // Copy only the ACLs that could duplicate a new one.
     let names: HashSet<&str> = request.creations.iter().map(|it| it.resource_name.as_str()).collect();
     let acls = || image.acls().iter();
-    let alike = acls().filter(|it| names.contains(it.resource_name.as_str()));
-    let mut known: HashSet<Rule> = alike.filter_map(rule_of).collect();
-    let mut counted: usize = acls()
-        .map(|it| count([&it.resource_name, &it.principal, &it.host]))
+    let candidates = acls().filter(|it| names.contains(it.resource_name.as_str()));
+    let mut known: HashSet<Rule> = candidates.filter_map(rule_of).collect();
+    let mut total: usize = acls()
+        .map(|it| weight([&it.resource_name, &it.principal, &it.host]))
         .sum();
     let (mut records, is_upgraded) = (Vec::new(), knows_security(image));
     let mut create = |creation: &AclCreation| {
-        let rule = created_rule(creation).ok_or_else(|| ApiError::invalid_request(MEANINGLESS))?;
+        let rule = created_rule(creation).ok_or_else(|| ApiError::invalid_request(INVALID_CODE_MESSAGE))?;
         rule.check()
             .map_err(|error| ApiError::invalid_request(error.to_string()))?;
         let texts = [&rule.name, &rule.principal, &rule.host];
@@ -111,12 +112,12 @@ pub fn create_acls(
         if known.contains(&rule) {
             return Ok(());
         }
-        if counted + count(texts) > max_rules {
+        if total + weight(texts) > max_rules {
             let message =
                 format!("The ACL limit is reached (weir.max.acls={max_rules}). Delete some ACLs or raise the limit.");
             return Err(ApiError::new(ResponseError::PolicyViolation, message));
         }
-        counted += count(texts);
+        total += weight(texts);
         records.push(Record::AccessControlEntry(record_of(new_id(), rule.clone())));
         known.insert(rule);
         Ok(())
@@ -138,7 +139,7 @@ pub fn create_acls(
     }
 }
 
-/// Decides a DeleteAcls request. Each filter is answered with all that it matches, also where another does.
+/// Decides a DeleteAcls request. Each filter's result lists all its matches, even if filters overlap.
 pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<DeleteAclsFilterResult>> {
     let failed = |error: ApiError| {
         DeleteAclsFilterResult::default()
@@ -161,17 +162,17 @@ pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<D
     let (mut removed, mut matched, mut response) = (BTreeSet::new(), 0, Vec::new());
     for filter in &request.filters {
         let Some(filter) = filter_of(filter) else {
-            response.push(failed(ApiError::invalid_request(MEANINGLESS)));
+            response.push(failed(ApiError::invalid_request(INVALID_CODE_MESSAGE)));
             continue;
         };
         let mut result = DeleteAclsFilterResult::default().with_error_message(None);
         for (id, rule) in rules.iter().filter(|(_, rule)| filter.chooses(rule)) {
             removed.insert(*id);
-            matched += count([&rule.name, &rule.principal, &rule.host]);
+            matched += weight([&rule.name, &rule.principal, &rule.host]);
             if removed.len() > MAX_RECORDS_PER_OPERATION || matched > MAX_MATCHED {
                 return too_much();
             }
-            result.matching_acls.push(matching(rule.clone()));
+            result.matching_acls.push(matching_acl(rule.clone()));
         }
         response.push(result);
     }
@@ -184,10 +185,10 @@ pub fn delete_acls(image: &Image, request: &DeleteAclsRequest) -> Decision<Vec<D
     }
 }
 
-/// The rule that a request asks for, if its numbers have a meaning.
+/// Parses an ACL to create; `None` if an enum code is invalid.
 pub fn created_rule(creation: &AclCreation) -> Option<Rule> {
     let texts = [&creation.resource_name, &creation.principal, &creation.host];
-    rule(
+    parse_rule(
         texts,
         [
             creation.resource_type,
@@ -198,21 +199,16 @@ pub fn created_rule(creation: &AclCreation) -> Option<Rule> {
     )
 }
 
-/// The rule that an answer tells as removed.
-pub fn removed_rule(told: &DeleteAclsMatchingAcl) -> Option<Rule> {
-    let texts = [&told.resource_name, &told.principal, &told.host];
-    rule(
+/// Parses a deleted ACL from a response.
+pub fn removed_rule(acl: &DeleteAclsMatchingAcl) -> Option<Rule> {
+    let texts = [&acl.resource_name, &acl.principal, &acl.host];
+    parse_rule(
         texts,
-        [
-            told.resource_type,
-            told.pattern_type,
-            told.operation,
-            told.permission_type,
-        ],
+        [acl.resource_type, acl.pattern_type, acl.operation, acl.permission_type],
     )
 }
 
-/// The filter of a request, if its numbers have a meaning.
+/// Parses a filter; `None` if an enum code is invalid.
 pub fn filter_of(filter: &DeleteAclsFilter) -> Option<Filter> {
     fn or_any<T>(code: i8, read: fn(i8) -> Option<T>) -> Option<Option<T>> {
         if code == ANY { Some(None) } else { read(code).map(Some) }
@@ -229,7 +225,10 @@ pub fn filter_of(filter: &DeleteAclsFilter) -> Option<Filter> {
     })
 }
 
-fn rule([name, principal, host]: [&StrBytes; 3], [resource, pattern, operation, permission]: [i8; 4]) -> Option<Rule> {
+fn parse_rule(
+    [name, principal, host]: [&StrBytes; 3],
+    [resource, pattern, operation, permission]: [i8; 4],
+) -> Option<Rule> {
     Some(Rule {
         resource: ResourceType::from_code(resource)?,
         name: name.to_string(),
@@ -241,7 +240,7 @@ fn rule([name, principal, host]: [&StrBytes; 3], [resource, pattern, operation, 
     })
 }
 
-fn matching(rule: Rule) -> DeleteAclsMatchingAcl {
+fn matching_acl(rule: Rule) -> DeleteAclsMatchingAcl {
     DeleteAclsMatchingAcl::default()
         .with_error_message(None)
         .with_resource_type(rule.resource.code())
@@ -253,7 +252,7 @@ fn matching(rule: Rule) -> DeleteAclsMatchingAcl {
         .with_permission_type(rule.permission.code())
 }
 
-/// What a rule with these texts counts as.
-fn count(texts: [&String; 3]) -> usize {
-    1 + texts.iter().map(|text| text.len()).sum::<usize>() / BYTES_PER_COUNT
+/// How much an ACL with these strings counts against `weir.max.acls`.
+fn weight(texts: [&String; 3]) -> usize {
+    1 + texts.iter().map(|text| text.len()).sum::<usize>() / BYTES_PER_WEIGHT
 }

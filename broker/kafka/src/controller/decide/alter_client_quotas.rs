@@ -1,7 +1,7 @@
 //! AlterClientQuotas (api key 49), versions 0 and 1.
 //!
-//! Each entity is decided on its own, with all its changes or none, and answered once. Deviations: one that is named twice is not
-//! changed, where Kafka refuses it and does the first; an `ip` has to be an address, where Kafka looks up names.
+//! Each entity is changed atomically and gets one result. Deviations: a duplicated entity is not changed, whereas Kafka
+//! returns an error but applies the first entry; an `ip` must be an address, whereas Kafka resolves host names.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,21 +19,21 @@ use weir_network::quotas::entity_of;
 
 use super::{ApiError, Decision, occurrences};
 
-/// The most entities that have quotas.
+/// The maximum number of entities with quotas.
 const MAX_ENTITIES: usize = 50_000;
-/// The longest name of one, in bytes.
+/// The maximum length of an entity name.
 const MAX_NAME_BYTES: usize = 1024;
 
 /// Decides an AlterClientQuotas request.
 pub fn alter_client_quotas(image: &Image, request: &AlterClientQuotasRequest) -> Decision<AlterClientQuotasResponse> {
-    let entities: Vec<Vec<EntityPart>> = request.entries.iter().map(parts_of).collect();
+    let entities: Vec<Vec<EntityPart>> = request.entries.iter().map(entity_parts).collect();
     let mut counts = occurrences(entities.iter().map(Vec::as_slice));
     let (mut records, mut results) = (Vec::new(), Vec::new());
-    let mut room = MAX_ENTITIES.saturating_sub(image.client_quotas().len());
+    let mut capacity = MAX_ENTITIES.saturating_sub(image.client_quotas().len());
     for (parts, entry) in entities.iter().zip(&request.entries) {
         let changed = match counts.remove(parts.as_slice()) {
             None => continue,
-            Some(1) => alter(image, parts, &entry.ops, &mut room),
+            Some(1) => alter(image, parts, &entry.ops, &mut capacity),
             Some(_) => Err(ApiError::invalid_request(
                 "The request names this entity more than once.",
             )),
@@ -46,15 +46,15 @@ pub fn alter_client_quotas(image: &Image, request: &AlterClientQuotasRequest) ->
     }
     let entries = results
         .iter()
-        .map(|(parts, error)| answer(parts, too_many.as_ref().or(error.as_ref())));
+        .map(|(parts, error)| entity_result(parts, too_many.as_ref().or(error.as_ref())));
     Decision {
         records,
         response: AlterClientQuotasResponse::default().with_entries(entries.collect()),
     }
 }
 
-/// Ordered by type. Of a type that is given twice the last name counts, as in Kafka.
-fn parts_of(entry: &EntryData) -> Vec<EntityPart> {
+/// The entity's components, sorted by type. For a duplicated type the last name wins, as in Kafka.
+fn entity_parts(entry: &EntryData) -> Vec<EntityPart> {
     let by_type: BTreeMap<_, _> = entry.entity.iter().map(|it| (it.entity_type.as_str(), it)).collect();
     let parts = by_type.into_values().map(|it| EntityPart {
         entity_type: it.entity_type.to_string(),
@@ -63,8 +63,8 @@ fn parts_of(entry: &EntryData) -> Vec<EntityPart> {
     parts.collect()
 }
 
-/// The records for one entity. `room`: how many that have no quota yet may get one.
-fn alter(image: &Image, parts: &[EntityPart], ops: &[OpData], room: &mut usize) -> Result<Vec<Record>, ApiError> {
+/// Returns the records for one entity. `capacity` is how many more entities may get quotas.
+fn alter(image: &Image, parts: &[EntityPart], ops: &[OpData], capacity: &mut usize) -> Result<Vec<Record>, ApiError> {
     let entity = entity_of(parts).map_err(ApiError::invalid_request)?;
     let before = image.client_quotas().get(parts);
     let (mut records, mut keys) = (Vec::new(), BTreeSet::new());
@@ -95,12 +95,12 @@ fn alter(image: &Image, parts: &[EntityPart], ops: &[OpData], room: &mut usize) 
         }
     }
     if before.is_none() && !records.is_empty() {
-        check_new(image, parts, room)?;
+        check_new_entity(image, parts, capacity)?;
     }
     Ok(records)
 }
 
-fn check_new(image: &Image, parts: &[EntityPart], room: &mut usize) -> Result<(), ApiError> {
+fn check_new_entity(image: &Image, parts: &[EntityPart], capacity: &mut usize) -> Result<(), ApiError> {
     if !knows_security(image) {
         return Err(ApiError::new(ResponseError::UnsupportedVersion, NOT_UPGRADED));
     }
@@ -113,7 +113,7 @@ fn check_new(image: &Image, parts: &[EntityPart], room: &mut usize) -> Result<()
             "An entity name must not exceed {MAX_NAME_BYTES} bytes."
         )));
     }
-    *room = room.checked_sub(1).ok_or_else(|| {
+    *capacity = capacity.checked_sub(1).ok_or_else(|| {
         let message =
             format!("At most {MAX_ENTITIES} entities can have quotas. Remove some, and set a default quota instead.");
         ApiError::new(ResponseError::PolicyViolation, message)
@@ -121,7 +121,7 @@ fn check_new(image: &Image, parts: &[EntityPart], room: &mut usize) -> Result<()
     Ok(())
 }
 
-fn answer(parts: &[EntityPart], error: Option<&ApiError>) -> Answered {
+fn entity_result(parts: &[EntityPart], error: Option<&ApiError>) -> Answered {
     let part = |it: &EntityPart| {
         EntityData::default()
             .with_entity_type(StrBytes::from_string(it.entity_type.clone()))

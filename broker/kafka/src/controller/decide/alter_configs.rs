@@ -1,8 +1,8 @@
-//! IncrementalAlterConfigs (api key 44), versions 0 and 1, and AlterConfigs (api key 33), versions 0 to 2, which replaces
-//! all that a resource has.
+//! IncrementalAlterConfigs (api key 44), versions 0 and 1, and AlterConfigs (api key 33), versions 0 to 2, which
+//! replaces all overrides of a resource.
 //!
-//! Each resource is changed whole or not at all; all that are changed are changed in one batch. Broker loggers (type 8)
-//! are not kept in the metadata: the request's handler answers them itself and does not pass them on.
+//! Each resource is changed atomically, and all changes go into one batch. Broker loggers (type 8) are not stored in
+//! the metadata; the request handler deals with them.
 
 use std::collections::BTreeSet;
 
@@ -26,7 +26,7 @@ const BROKER: i8 = ResourceType::Broker as i8;
 /// The code of the operation that needs no value.
 const DELETE: i8 = 1;
 
-/// What is to be done with a property (`AlterConfigOp.OpType`).
+/// A config operation (`AlterConfigOp.OpType`).
 #[derive(Clone, Copy)]
 enum Operation {
     Set,
@@ -42,13 +42,13 @@ impl Operation {
             DELETE => Ok(Self::Delete),
             2 => Ok(Self::Append),
             3 => Ok(Self::Subtract),
-            // Kafka's controller stumbles over it, and has no words for that.
-            _ => Err(ApiError::bare(ResponseError::UnknownServerError)),
+            // Kafka's controller fails on an unknown operation with this error and no message.
+            _ => Err(ApiError::code_only(ResponseError::UnknownServerError)),
         }
     }
 }
 
-/// Decides an IncrementalAlterConfigs request. One answer for each resource, in the request's order.
+/// Decides an IncrementalAlterConfigs request. Returns one result per resource, in request order.
 pub fn incremental_alter_configs(
     context: &Context<'_>,
     request: &IncrementalAlterConfigsRequest,
@@ -77,12 +77,12 @@ fn decide_each<R>(
     alter: fn(&Context<'_>, &mut ConfigBudget, &R) -> Result<Vec<Record>, ApiError>,
 ) -> (Vec<Record>, Vec<Option<ApiError>>) {
     let counts = occurrences(resources.iter().map(key));
-    let mut room = ConfigBudget::new(&context.plain());
+    let mut budget = ConfigBudget::new(&context.plain());
     let mut records = Vec::new();
     let mut errors = Vec::with_capacity(resources.len());
     for resource in resources {
         let result = match counts[&key(resource)] {
-            1 => alter(context, &mut room, resource),
+            1 => alter(context, &mut budget, resource),
             _ => Err(ApiError::invalid_request("Each resource may be named at most once.")),
         };
         errors.push(result.map(|changes| records.extend(changes)).err());
@@ -97,10 +97,10 @@ fn decide_each<R>(
     (records, errors)
 }
 
-/// The records that change one resource: one for each property whose value becomes another.
+/// Returns one record for each property of the resource whose value changes.
 fn alter_resource(
     context: &Context<'_>,
-    room: &mut ConfigBudget,
+    budget: &mut ConfigBudget,
     resource: &AlterConfigsResource,
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();
@@ -114,11 +114,10 @@ fn alter_resource(
         alter_property(context, kind, config, &mut overrides)?;
     }
     let altered = resource.configs.iter().map(|config| config.name.as_str());
-    Ok(configure(&context.plain(), room, kind, name, &overrides, altered)?)
+    Ok(configure(&context.plain(), budget, kind, name, &overrides, altered)?)
 }
 
-/// Decides an AlterConfigs request: what a resource is given is all that it has from then on. One answer for each
-/// resource, in the request's order.
+/// Decides an AlterConfigs request, which replaces all overrides. Returns one result per resource, in request order.
 pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> Decision<AlterConfigsResponse> {
     let (records, errors) = decide_each(
         context,
@@ -127,7 +126,7 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
         |it| (it.resource_type, it.resource_name.as_str()),
         replace_resource,
     );
-    let answers = request.resources.iter().zip(errors).map(|(resource, error)| {
+    let results = request.resources.iter().zip(errors).map(|(resource, error)| {
         LegacyResponse::default()
             .with_resource_type(resource.resource_type)
             .with_resource_name(resource.resource_name.clone())
@@ -136,14 +135,14 @@ pub fn alter_configs(context: &Context<'_>, request: &AlterConfigsRequest) -> De
     });
     Decision {
         records,
-        response: AlterConfigsResponse::default().with_responses(answers.collect()),
+        response: AlterConfigsResponse::default().with_responses(results.collect()),
     }
 }
 
-/// The records that replace all that one resource has.
+/// Returns the records that replace all overrides of one resource.
 fn replace_resource(
     context: &Context<'_>,
-    room: &mut ConfigBudget,
+    budget: &mut ConfigBudget,
     resource: &LegacyResource,
 ) -> Result<Vec<Record>, ApiError> {
     let name = resource.resource_name.as_str();
@@ -151,17 +150,17 @@ fn replace_resource(
     for config in &resource.configs {
         let property = config.name.as_str();
         let Some(value) = config.value.as_deref() else {
-            return Err(no_value(property));
+            return Err(null_value_error(property));
         };
         check_lengths(property, Some(value))?;
         if overrides.insert(property.to_owned(), value.to_owned()).is_some() {
-            return Err(given_twice(property));
+            return Err(duplicate_key_error(property));
         }
     }
     let kind = kind_of(resource.resource_type)?;
     check_resource_name(context, kind, name)?;
     let current = context.image.overrides(kind, name);
-    // Who replaces all that he knows of does not mean to take a copy from its link.
+    // Keep the link's settings, so that replacing the overrides does not detach a mirror topic from its link.
     let marks = current
         .iter()
         .filter(|(name, _)| kind == ResourceType::Topic && link::definition::is_mark(name));
@@ -175,26 +174,26 @@ fn replace_resource(
     }
     let properties: BTreeSet<&str> = current.keys().chain(overrides.keys()).map(String::as_str).collect();
     let properties = properties.into_iter();
-    Ok(configure(&context.plain(), room, kind, name, &overrides, properties)?)
+    Ok(configure(&context.plain(), budget, kind, name, &overrides, properties)?)
 }
 
 fn kind_of(code: i8) -> Result<ResourceType, ApiError> {
     ResourceType::from_code(code).ok_or_else(|| ApiError::invalid_request(format!("Unknown resource type {code}.")))
 }
 
-/// Each property at most once, with a value unless it is deleted, and none too long to be stored.
+/// Rejects duplicate properties, oversized ones, and null values outside of deletions.
 fn check_configs(resource: &AlterConfigsResource) -> Result<(), ApiError> {
     let mut names = BTreeSet::new();
     for config in &resource.configs {
         let name = config.name.as_str();
         if !names.insert(name) {
-            return Err(given_twice(name));
+            return Err(duplicate_key_error(name));
         }
         if config.value.is_none() && config.config_operation != DELETE {
-            return Err(no_value(name));
+            return Err(null_value_error(name));
         }
         Operation::from_code(config.config_operation).map_err(|error| match resource.resource_type {
-            // Those of brokers are checked by the broker first.
+            // In Kafka the broker validates broker resources first, with a different error.
             BROKER => ApiError {
                 error: ResponseError::InvalidRequest,
                 ..error
@@ -206,11 +205,11 @@ fn check_configs(resource: &AlterConfigsResource) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn no_value(property: &str) -> ApiError {
+fn null_value_error(property: &str) -> ApiError {
     ApiError::invalid_request(format!("Null value not supported: property '{property}' has no value."))
 }
 
-fn given_twice(property: &str) -> ApiError {
+fn duplicate_key_error(property: &str) -> ApiError {
     ApiError::invalid_request(format!(
         "There are duplicate config keys: '{property}' is given more than once."
     ))
@@ -284,14 +283,14 @@ fn alter_property(
     Ok(())
 }
 
-/// A list with elements appended that it lacks, or without the first of each that is subtracted. White space belongs to an
-/// element, as in Kafka: whether the list is one is seen when it is validated.
+/// Appends the missing elements, or removes the first occurrence of each subtracted one. As in Kafka, whitespace is
+/// part of an element. The result is validated later.
 fn changed_list(current: &str, operation: Operation, given: &str) -> String {
     let mut list: Vec<&str> = current.split(',').filter(|element| !element.is_empty()).collect();
-    for element in elements_of(given) {
-        let place = list.iter().position(|other| *other == element);
-        match (operation, place) {
-            (Operation::Subtract, Some(place)) => drop(list.remove(place)),
+    for element in split_like_java(given) {
+        let position = list.iter().position(|other| *other == element);
+        match (operation, position) {
+            (Operation::Subtract, Some(position)) => drop(list.remove(position)),
             (Operation::Subtract, None) | (_, Some(_)) => {}
             (_, None) => list.push(element),
         }
@@ -299,15 +298,15 @@ fn changed_list(current: &str, operation: Operation, given: &str) -> String {
     list.join(",")
 }
 
-/// What Java's `split` makes of a text: without empty elements at the end, but an empty text is one empty element.
-fn elements_of(text: &str) -> impl Iterator<Item = &str> {
+/// Splits like Java's `String.split`: trailing empty elements are dropped, but "" yields one empty element.
+fn split_like_java(text: &str) -> impl Iterator<Item = &str> {
     let kept = if text.is_empty() {
         text
     } else {
         text.trim_end_matches(',')
     };
-    let is_nothing = kept.is_empty() && !text.is_empty();
-    kept.split(',').filter(move |_| !is_nothing)
+    let only_commas = kept.is_empty() && !text.is_empty();
+    kept.split(',').filter(move |_| !only_commas)
 }
 
 pub(crate) fn resource_response(

@@ -1,7 +1,7 @@
 //! AlterPartitionReassignments (api key 45), versions 0 and 1.
 //!
-//! The replicas move by and by: the partition's leader brings its group to them, and says when it is there. A request names the
-//! listed replicas; the controller places the tie-breaker of a partition that gets two.
+//! Reassignment is asynchronous: the partition's leader changes its Raft membership and reports completion. A request
+//! names only the client-visible replicas; the controller places the tie-breaker of a partition with two.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ use node::metadata::features::{NEEDS_LEVEL_2, has_level_2};
 use node::metadata::image::Image;
 use node::metadata::record::Record;
 
-/// The records for each partition that changes. Each list fits the image before the request, so only a partition's last one counts.
+/// The records per changed partition. All are based on the same image, so only a partition's last entry is kept.
 type Moves = BTreeMap<GroupId, Vec<Record>>;
 
 /// Decides on an AlterPartitionReassignments request, with tie-breakers enabled.
@@ -39,21 +39,21 @@ pub fn reassign_partitions(
     request: &AlterPartitionReassignmentsRequest,
     wants_tie_breakers: bool,
 ) -> Decision<AlterPartitionReassignmentsResponse> {
-    let is_late = request.timeout_ms <= 0;
+    let is_expired = request.timeout_ms <= 0;
     let mut planner = Planner::new(image, request, wants_tie_breakers);
     let mut moves = Moves::new();
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
-        let mut of_topic = Moves::new();
+        let mut topic_moves = Moves::new();
         let partitions = topic.partitions.iter().map(|target| {
-            let result = match is_late {
-                true => Err(ApiError::bare(ResponseError::RequestTimedOut)),
-                false if moves.len() + of_topic.len() >= MAX_RECORDS_PER_OPERATION => {
-                    Err(ApiError::bare(ResponseError::PolicyViolation))
+            let result = match is_expired {
+                true => Err(ApiError::code_only(ResponseError::RequestTimedOut)),
+                false if moves.len() + topic_moves.len() >= MAX_RECORDS_PER_OPERATION => {
+                    Err(ApiError::code_only(ResponseError::PolicyViolation))
                 }
                 false => planner.plan(&topic.name, target),
             };
-            let result = result.map(|planned| of_topic.extend(Some(planned).filter(|(_, it)| !it.is_empty())));
+            let result = result.map(|planned| topic_moves.extend(Some(planned).filter(|(_, it)| !it.is_empty())));
             let error = result.err();
             ReassignablePartitionResponse::default()
                 .with_partition_index(target.partition_index)
@@ -61,36 +61,36 @@ pub fn reassign_partitions(
                 .with_error_message(error.as_ref().and_then(ApiError::text))
         });
         let mut partitions: Vec<_> = partitions.collect();
-        match check_table(image, &topic.name, &of_topic) {
-            Ok(()) => moves.extend(of_topic),
+        match check_table(image, &topic.name, &topic_moves) {
+            Ok(()) => moves.extend(topic_moves),
             Err(error) => {
                 for it in partitions.iter_mut().filter(|it| it.error_code == 0) {
                     (it.error_code, it.error_message) = (error.code(), error.text());
                 }
             }
         }
-        let answered = ReassignableTopicResponse::default()
+        let result = ReassignableTopicResponse::default()
             .with_name(topic.name.clone())
             .with_partitions(partitions);
-        topics.push(answered);
+        topics.push(result);
     }
-    // Kafka answers a request for nothing with an empty message in place of none.
+    // For an empty request, Kafka sends an empty message instead of null.
     let message = request.topics.is_empty().then(StrBytes::default);
-    let late_code = if is_late {
+    let error_code = if is_expired {
         ResponseError::RequestTimedOut.code()
     } else {
         0
     };
     let response = AlterPartitionReassignmentsResponse::default()
         .with_allow_replication_factor_change(request.allow_replication_factor_change)
-        .with_error_code(late_code)
-        .with_error_message(message.filter(|_| !is_late))
+        .with_error_code(error_code)
+        .with_error_message(message.filter(|_| !is_expired))
         .with_responses(topics);
     let records = moves.into_values().flatten().collect();
     Decision { records, response }
 }
 
-/// Refuses moves after which no node has all of a table, if the cluster needs that.
+/// Rejects moves that leave no node with all partitions of a table, if the cluster requires one.
 fn check_table(image: &Image, topic: &str, moves: &Moves) -> Result<(), ApiError> {
     let Some(topic) = image.topic(topic).filter(|_| {
         needs_common_node(
@@ -132,10 +132,10 @@ impl<'i> Planner<'i> {
         }
     }
 
-    /// The records that move a partition's replicas; none if they are where they are to be.
+    /// Returns the records that move a partition's replicas; none if they are already in place.
     fn plan(&mut self, topic: &str, target: &ReassignablePartition) -> Result<(GroupId, Vec<Record>), ApiError> {
         let (image, index) = (self.image, target.partition_index);
-        // Its name may be as long as a request, and stand at each of its partitions.
+        // The message omits the topic name, which can be huge and would be repeated for every partition.
         let unknown = || {
             ApiError::new(
                 ResponseError::UnknownTopicOrPartition,
@@ -183,7 +183,7 @@ impl<'i> Planner<'i> {
 
 fn cancel(image: &Image, group: GroupId) -> Result<Vec<Record>, ApiError> {
     if image.listed_change(group).is_none() {
-        return Err(ApiError::bare(ResponseError::NoReassignmentInProgress));
+        return Err(ApiError::code_only(ResponseError::NoReassignmentInProgress));
     }
     cancel_move(image, group).ok_or_else(|| {
         ApiError::new(

@@ -1,16 +1,15 @@
-//! Topics that are created because a client asked for them: by Metadata, or by FindCoordinator.
+//! Automatic topic creation, triggered by Metadata or FindCoordinator.
 
 use node::metadata::decide;
 use uuid::Uuid;
 
 use super::{ApiError, Context, Decision};
 
-/// One topic that was asked for: created now or before, or why it cannot be.
+/// The result of auto-creating one topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CreatedTopic {
-    /// Its name.
     pub name: String,
-    /// Whether it exists, once the records have committed.
+    /// `Ok` if the topic exists after the records commit, even if it existed before.
     pub result: Result<(), ApiError>,
 }
 

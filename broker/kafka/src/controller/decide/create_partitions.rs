@@ -18,7 +18,7 @@ use storage::journal::GroupId;
 
 use super::{ApiError, Context, Decision, occurrences};
 
-/// Decides a CreatePartitions request. A topic that is named twice is refused once.
+/// Decides a CreatePartitions request. A duplicated topic gets a single error.
 pub fn create_partitions(
     context: &Context<'_>,
     request: &CreatePartitionsRequest,
@@ -26,9 +26,9 @@ pub fn create_partitions(
     let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(counts.len());
-    let mut answered = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for topic in &request.topics {
-        if !answered.insert(&topic.name) {
+        if !seen.insert(&topic.name) {
             continue;
         }
         let result = if counts[&topic.name] > 1 {
@@ -93,7 +93,7 @@ fn add_partitions(
         return Err(too_many_partitions().into());
     }
     let counted = if is_internal_topic(name) {
-        // Their growth has an end, too.
+        // Internal topics cannot grow without limit either.
         context.image.partition_count()
     } else {
         limited_partitions(context.image)

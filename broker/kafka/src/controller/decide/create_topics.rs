@@ -1,8 +1,8 @@
 //! CreateTopics (api key 19), versions 2 to 7.
 //!
-//! Each topic is decided on its own; those that can be created are created in one batch, the others are answered with
-//! their error. As in Kafka, a request for too many partitions or records fails as a whole (44), a name given twice is
-//! refused once (42), and only validating gives the same answer without the records, topic ids included.
+//! Topics succeed or fail independently, and the valid ones are created in one batch. As in Kafka, too many partitions
+//! or records fail the whole request (POLICY_VIOLATION), a duplicated name gets one INVALID_REQUEST, and
+//! `validate_only` returns the same response, including topic ids.
 
 use std::collections::BTreeSet;
 
@@ -29,13 +29,13 @@ pub fn create_topics(
     let counts = occurrences(request.topics.iter().map(|topic| &topic.name));
     let mut ids = TopicIds::new(context.image, new_topic_id);
     let mut records = Vec::new();
-    let mut room = ConfigBudget::new(&context.plain());
+    let mut budget = ConfigBudget::new(&context.plain());
     let mut partitions = limited_partitions(context.image);
     let mut results = Vec::with_capacity(counts.len());
-    let too_large = partitions_asked(context, request) > MAX_PARTITIONS_PER_OPERATION;
-    let mut answered = BTreeSet::new();
+    let too_large = requested_partitions(context, request) > MAX_PARTITIONS_PER_OPERATION;
+    let mut seen = BTreeSet::new();
     for topic in &request.topics {
-        if !answered.insert(&topic.name) {
+        if !seen.insert(&topic.name) {
             continue;
         }
         let result = if too_large {
@@ -43,12 +43,12 @@ pub fn create_topics(
         } else if counts[&topic.name] > 1 {
             Err(ApiError::duplicate_topic())
         } else {
-            create(context, topic, partitions, &mut room, &mut ids)
+            create(context, topic, partitions, &mut budget, &mut ids)
         };
         results.push(match result {
-            Ok((made, result)) => {
-                partitions += made.limited_partitions;
-                records.extend(made.records);
+            Ok((created, result)) => {
+                partitions += created.limited_partitions;
+                records.extend(created.records);
                 result
             }
             Err(error) => failed_topic(&topic.name, &error),
@@ -56,7 +56,7 @@ pub fn create_topics(
     }
     if counted_records(&records) > MAX_RECORDS_PER_OPERATION {
         let error = ApiError::too_many_records();
-        results = answered.iter().map(|name| failed_topic(name, &error)).collect();
+        results = seen.iter().map(|name| failed_topic(name, &error)).collect();
         records.clear();
     }
     if request.validate_only {
@@ -68,25 +68,25 @@ pub fn create_topics(
     }
 }
 
-/// How many partitions the request asks for, those that will be refused included.
-fn partitions_asked(context: &Context<'_>, request: &CreateTopicsRequest) -> usize {
-    let asked = request.topics.iter().map(|topic| match topic.num_partitions {
+/// The total number of requested partitions, including those of invalid topics.
+fn requested_partitions(context: &Context<'_>, request: &CreateTopicsRequest) -> usize {
+    let counts = request.topics.iter().map(|topic| match topic.num_partitions {
         _ if !topic.assignments.is_empty() => topic.assignments.len(),
         -1 => usize::try_from(context.settings.num_partitions).unwrap_or(0),
         count => usize::try_from(count).unwrap_or(0),
     });
-    asked.fold(0, usize::saturating_add)
+    counts.fold(0, usize::saturating_add)
 }
 
-/// Decides one topic, where there are `existing` partitions that count against the limit.
+/// Decides one topic. `existing` partitions already count against the limit.
 fn create(
     context: &Context<'_>,
     topic: &CreatableTopic,
     existing: usize,
-    room: &mut ConfigBudget,
+    budget: &mut ConfigBudget,
     ids: &mut TopicIds<'_>,
 ) -> Result<(MadeTopic, CreatableTopicResult), ApiError> {
-    // What is wrong with the name is told before what is wrong with a property.
+    // Name errors take precedence over config errors.
     check_name(&context.plain(), &topic.name)?;
     let assignments = topic.assignments.iter().map(|assignment| {
         let brokers = assignment.broker_ids.iter().map(|broker| broker.0);
@@ -99,15 +99,15 @@ fn create(
         assignments: assignments.collect(),
         configs: with_table_defaults(overrides_of(&topic.configs)?),
     };
-    let made = create_topic(&context.plain(), &new, existing, room, ids)?;
+    let created = create_topic(&context.plain(), &new, existing, budget, ids)?;
     let result = CreatableTopicResult::default()
         .with_name(topic.name.clone())
-        .with_topic_id(made.id)
+        .with_topic_id(created.id)
         .with_error_message(None)
-        .with_num_partitions(made.partitions as i32)
-        .with_replication_factor(made.replicas as i16)
+        .with_num_partitions(created.partitions as i32)
+        .with_replication_factor(created.replicas as i16)
         .with_configs(Some(context.configs.effective_topic_configs(&new.configs)));
-    Ok((made, result))
+    Ok((created, result))
 }
 
 /// A table is uncompressed by default, so that reading a row does not decompress its batch. A link's mirror keeps its source's settings.
@@ -130,7 +130,7 @@ fn overrides_of(configs: &[CreatableTopicConfig]) -> Result<Overrides, ApiError>
             ));
         };
         check_lengths(&config.name, Some(value))?;
-        // Of a property given twice the last value counts, as in Kafka.
+        // For a duplicated property the last value wins, as in Kafka.
         overrides.insert(config.name.to_string(), value.to_string());
     }
     Ok(overrides)

@@ -1,7 +1,7 @@
-//! Delegation tokens: made, renewed, ended, and removed when their time is over.
+//! Creates, renews, expires and removes delegation tokens.
 //!
-//! Invariant: no token is good beyond the `max_timestamp` that it was made with, and none comes back that has expired. Who may ask at
-//! all is not decided here.
+//! Invariant: a token is never valid beyond its initial `max_timestamp`, and an expired token cannot be renewed. The
+//! handler checks authentication and ACLs.
 
 use kafka_protocol::error::ResponseError;
 use node::metadata::decide::MAX_RECORDS_PER_OPERATION;
@@ -12,57 +12,57 @@ use weir_config::users::TokenConfig;
 
 use super::Decision;
 
-/// Of all the principals that one token names.
+/// The maximum total size of a token's principals.
 const MAX_PRINCIPAL_BYTES: usize = 2048;
 
-/// A token that is asked for.
+/// A token to create.
 #[derive(Debug)]
 pub struct NewToken {
-    /// Random.
+    /// A random id.
     pub id: String,
-    /// Whom it stands for.
+    /// The principal that the token authenticates as.
     pub owner: Principal,
-    /// Who asks.
+    /// The principal that sent the request.
     pub requester: Principal,
-    /// Who may renew and end it, beside the owner.
+    /// The principals besides the owner that may renew or expire the token.
     pub renewers: Vec<Principal>,
-    /// Zero or less: as long as the settings allow.
+    /// Zero or negative selects the configured maximum.
     pub max_lifetime_ms: i64,
 }
 
-/// What is to become of a token.
+/// A change to a token's expiry time.
 #[derive(Debug, Clone, Copy)]
 pub enum TokenChange {
-    /// It is good for so long from now; zero or less: for as long as the settings allow.
+    /// Renews for this many milliseconds from now. Zero or negative selects the configured period.
     Renew(i64),
-    /// It ends so long from now; less than zero: it is removed.
+    /// Expires this many milliseconds from now. A negative value removes the token.
     Expire(i64),
 }
 
-/// Makes a token, and gives it.
+/// Creates a token, and returns it as the response.
 pub fn create_token(
     image: &Image,
     config: &TokenConfig,
-    wanted: &NewToken,
+    spec: &NewToken,
     now_ms: i64,
 ) -> Decision<Result<DelegationTokenRecord, ResponseError>> {
-    let principals = [&wanted.owner, &wanted.requester].into_iter().chain(&wanted.renewers);
+    let principals = [&spec.owner, &spec.requester].into_iter().chain(&spec.renewers);
     let bytes: usize = principals.map(|it| it.kind.len() + it.name.len()).sum();
-    let (tokens, requester) = (image.delegation_tokens(), wanted.requester.to_string());
-    // No single user can leave the others without tokens.
+    let (tokens, requester) = (image.delegation_tokens(), spec.requester.to_string());
+    // A requester may use only half of the limit, so that it cannot starve the others.
     let own = tokens.iter().filter(|token| token.requester == requester).count();
     if bytes > MAX_PRINCIPAL_BYTES || tokens.len() >= config.max_tokens || own >= config.max_tokens.div_ceil(2) {
         return Decision::without_records(Err(ResponseError::PolicyViolation));
     }
-    let max_timestamp = now_ms.saturating_add(at_most(config.max_lifetime_ms, wanted.max_lifetime_ms));
+    let max_timestamp = now_ms.saturating_add(capped_period(config.max_lifetime_ms, spec.max_lifetime_ms));
     let token = DelegationTokenRecord {
-        owner: wanted.owner.to_string(),
+        owner: spec.owner.to_string(),
         requester,
-        renewers: wanted.renewers.iter().map(Principal::to_string).collect(),
+        renewers: spec.renewers.iter().map(Principal::to_string).collect(),
         issue_timestamp: now_ms,
         max_timestamp,
         expiration_timestamp: now_ms.saturating_add(config.renewal_ms).min(max_timestamp),
-        token_id: wanted.id.clone(),
+        token_id: spec.id.clone(),
     };
     Decision {
         records: vec![Record::DelegationToken(token.clone())],
@@ -70,11 +70,11 @@ pub fn create_token(
     }
 }
 
-/// Renews or ends the token `id` for somebody who has shown its secret, and gives the time at which it expires.
+/// Renews or expires a token for a caller that has presented its HMAC. Returns the new expiry time.
 pub fn change_token(
     image: &Image,
     config: &TokenConfig,
-    (id, asker): (&str, &Principal),
+    (id, caller): (&str, &Principal),
     change: TokenChange,
     now_ms: i64,
 ) -> Decision<Result<i64, ResponseError>> {
@@ -84,12 +84,12 @@ pub fn change_token(
     if has_expired(token, now_ms) {
         return Decision::without_records(Err(ResponseError::DelegationTokenExpired));
     }
-    let asker = asker.to_string();
-    if token.owner != asker && !token.renewers.contains(&asker) {
+    let caller = caller.to_string();
+    if token.owner != caller && !token.renewers.contains(&caller) {
         return Decision::without_records(Err(ResponseError::DelegationTokenOwnerMismatch));
     }
     let period_ms = match change {
-        TokenChange::Renew(period_ms) => at_most(config.renewal_ms, period_ms),
+        TokenChange::Renew(period_ms) => capped_period(config.renewal_ms, period_ms),
         TokenChange::Expire(period_ms) if period_ms >= 0 => period_ms,
         TokenChange::Expire(_) => {
             return Decision {
@@ -109,7 +109,7 @@ pub fn change_token(
     }
 }
 
-/// Removes tokens whose time is over, as many as go into one change.
+/// Removes as many expired tokens as fit into one change.
 pub fn remove_expired_tokens(image: &Image, now_ms: i64) -> Decision<()> {
     let expired = image.delegation_tokens().iter().filter(|it| has_expired(it, now_ms));
     Decision {
@@ -127,9 +127,9 @@ fn removal(token: &DelegationTokenRecord) -> Record {
     Record::RemoveDelegationToken(RemoveDelegationTokenRecord { token_id })
 }
 
-fn at_most(allowed_ms: i64, wanted_ms: i64) -> i64 {
-    if wanted_ms > 0 {
-        wanted_ms.min(allowed_ms)
+fn capped_period(allowed_ms: i64, requested_ms: i64) -> i64 {
+    if requested_ms > 0 {
+        requested_ms.min(allowed_ms)
     } else {
         allowed_ms
     }

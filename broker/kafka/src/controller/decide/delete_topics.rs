@@ -1,7 +1,7 @@
 //! DeleteTopics (api key 20), versions 1 to 6.
 //!
-//! Versions 1 to 5 name topics; version 6 gives a name or an id for each. The brokers' own topics may be deleted, as
-//! in Kafka, but for the one that Kafka lacks. Answers come in the order of the request, one for each topic, as it is named (Kafka shuffles them).
+//! Versions 1 to 5 identify topics by name, version 6 by name or id. As in Kafka, internal topics may be deleted,
+//! except for Weir's table commit topic. Results are in request order (Kafka shuffles them).
 
 use std::collections::BTreeSet;
 
@@ -16,9 +16,9 @@ use node::metadata::topic_name::TABLE_COMMITS_TOPIC;
 
 use super::{ApiError, Context, Decision, occurrences};
 
-/// One way in which a request names a topic.
+/// How a request identifies a topic.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Named {
+enum TopicRef {
     Name(TopicName),
     Id(Uuid),
     Neither,
@@ -37,15 +37,15 @@ pub fn delete_topics(
 
     let mut records = Vec::new();
     let mut responses = Vec::new();
-    let mut answered = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for topic in &named {
-        // What names no topic, or names it in two ways, is answered each time; a repetition once.
-        let is_malformed = matches!(topic, Named::Neither | Named::Both(..));
-        if !answered.insert(topic) && !is_malformed {
+        // Every malformed entry gets a result, but duplicates get only one.
+        let is_malformed = matches!(topic, TopicRef::Neither | TopicRef::Both(..));
+        if !seen.insert(topic) && !is_malformed {
             continue;
         }
-        // Answered with the name that it has besides.
-        if matches!(topic, Named::Id(id) if named_twice.contains(id)) {
+        // The entry with this topic's name gets the result.
+        if matches!(topic, TopicRef::Id(id) if named_twice.contains(id)) {
             continue;
         }
         let result = if !context.settings.delete_topic_enable {
@@ -53,7 +53,7 @@ pub fn delete_topics(
         } else if counts[topic] > 1 && !is_malformed {
             Err(ApiError::duplicate_topic())
         } else {
-            existing(context, topic, &named_twice).and_then(|existing| match &*existing.name == TABLE_COMMITS_TOPIC {
+            resolve(context, topic, &named_twice).and_then(|existing| match &*existing.name == TABLE_COMMITS_TOPIC {
                 true => Err(ApiError::invalid_request(
                     "This internal topic cannot be deleted: it holds multi-table transaction decisions that may not be applied yet.",
                 )),
@@ -69,7 +69,7 @@ pub fn delete_topics(
                     .with_topic_id(existing.id)
             }
             Err(error) => {
-                let failed = failed(topic, &error);
+                let failed = error_result(topic, &error);
                 match id_of(context, topic).filter(|id| named_twice.contains(id)) {
                     Some(id) => failed.with_topic_id(id),
                     None => failed,
@@ -79,7 +79,7 @@ pub fn delete_topics(
     }
     if records.len() > MAX_RECORDS_PER_OPERATION {
         let error = ApiError::too_many_records();
-        responses = answered.iter().map(|topic| failed(topic, &error)).collect();
+        responses = seen.iter().map(|topic| error_result(topic, &error)).collect();
         records.clear();
     }
     Decision {
@@ -88,55 +88,55 @@ pub fn delete_topics(
     }
 }
 
-fn topics_of(request: &DeleteTopicsRequest) -> Vec<Named> {
-    let names = request.topic_names.iter().cloned().map(Named::Name);
+fn topics_of(request: &DeleteTopicsRequest) -> Vec<TopicRef> {
+    let names = request.topic_names.iter().cloned().map(TopicRef::Name);
     let topics = request.topics.iter().map(|topic| match (&topic.name, topic.topic_id) {
-        (None, id) if id.is_nil() => Named::Neither,
-        (None, id) => Named::Id(id),
-        (Some(name), id) if id.is_nil() => Named::Name(name.clone()),
-        (Some(name), id) => Named::Both(name.clone(), id),
+        (None, id) if id.is_nil() => TopicRef::Neither,
+        (None, id) => TopicRef::Id(id),
+        (Some(name), id) if id.is_nil() => TopicRef::Name(name.clone()),
+        (Some(name), id) => TopicRef::Both(name.clone(), id),
     });
     names.chain(topics).collect()
 }
 
-/// Topics that the request names both by their name and by their id. Neither is obeyed.
-fn named_by_name_and_id(context: &Context<'_>, named: &[Named]) -> BTreeSet<Uuid> {
-    let all: BTreeSet<&Named> = named.iter().collect();
+/// Topics that the request lists both by name and by id. They are not deleted.
+fn named_by_name_and_id(context: &Context<'_>, named: &[TopicRef]) -> BTreeSet<Uuid> {
+    let all: BTreeSet<&TopicRef> = named.iter().collect();
     let ids_of_names = named.iter().filter_map(|topic| id_of(context, topic));
-    ids_of_names.filter(|id| all.contains(&Named::Id(*id))).collect()
+    ids_of_names.filter(|id| all.contains(&TopicRef::Id(*id))).collect()
 }
 
-/// The id of a topic that is named by its name.
-fn id_of(context: &Context<'_>, topic: &Named) -> Option<Uuid> {
+/// Resolves a reference by name to the topic id.
+fn id_of(context: &Context<'_>, topic: &TopicRef) -> Option<Uuid> {
     match topic {
-        Named::Name(name) => Some(context.image.topic(name)?.id),
+        TopicRef::Name(name) => Some(context.image.topic(name)?.id),
         _ => None,
     }
 }
 
-/// The topic that is to go.
-fn existing<'a>(context: &Context<'a>, topic: &Named, named_twice: &BTreeSet<Uuid>) -> Result<&'a Topic, ApiError> {
-    let existing = match topic {
-        Named::Name(name) => context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?,
-        Named::Id(id) => context.image.topic_by_id(*id).ok_or_else(|| {
+/// Looks up the topic to delete.
+fn resolve<'a>(context: &Context<'a>, topic: &TopicRef, named_twice: &BTreeSet<Uuid>) -> Result<&'a Topic, ApiError> {
+    let resolve = match topic {
+        TopicRef::Name(name) => context.image.topic(name).ok_or_else(|| Refusal::no_topic(name))?,
+        TopicRef::Id(id) => context.image.topic_by_id(*id).ok_or_else(|| {
             ApiError::new(
                 ResponseError::UnknownTopicId,
                 format!("No topic has the id {id}: this server does not host this topic ID."),
             )
         })?,
-        Named::Neither => return Err(ApiError::invalid_request("Neither topic name nor id was specified.")),
-        Named::Both(..) => {
+        TopicRef::Neither => return Err(ApiError::invalid_request("Neither topic name nor id was specified.")),
+        TopicRef::Both(..) => {
             return Err(ApiError::invalid_request(
                 "You may not specify both topic name and topic id.",
             ));
         }
     };
-    if named_twice.contains(&existing.id) {
+    if named_twice.contains(&resolve.id) {
         return Err(ApiError::invalid_request(
             "The request names this topic both by its name and by its id.",
         ));
     }
-    Ok(existing)
+    Ok(resolve)
 }
 
 fn deletion_disabled(version: i16) -> ApiError {
@@ -149,12 +149,12 @@ fn deletion_disabled(version: i16) -> ApiError {
     ApiError::new(error, "Topics cannot be deleted: delete.topic.enable is false.")
 }
 
-fn failed(topic: &Named, error: &ApiError) -> DeletableTopicResult {
+fn error_result(topic: &TopicRef, error: &ApiError) -> DeletableTopicResult {
     let (name, id) = match topic {
-        Named::Name(name) => (Some(name.clone()), Uuid::nil()),
-        Named::Id(id) => (None, *id),
-        Named::Neither => (None, Uuid::nil()),
-        Named::Both(name, id) => (Some(name.clone()), *id),
+        TopicRef::Name(name) => (Some(name.clone()), Uuid::nil()),
+        TopicRef::Id(id) => (None, *id),
+        TopicRef::Neither => (None, Uuid::nil()),
+        TopicRef::Both(name, id) => (Some(name.clone()), *id),
     };
     DeletableTopicResult::default()
         .with_name(name)
@@ -165,6 +165,6 @@ fn failed(topic: &Named, error: &ApiError) -> DeletableTopicResult {
 
 /// The same error for every topic of the request.
 pub(crate) fn fail_deletions(request: &DeleteTopicsRequest, error: &ApiError) -> DeleteTopicsResponse {
-    let responses = topics_of(request).into_iter().map(|topic| failed(&topic, error));
+    let responses = topics_of(request).into_iter().map(|topic| error_result(&topic, error));
     DeleteTopicsResponse::default().with_responses(responses.collect())
 }

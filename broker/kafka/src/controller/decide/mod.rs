@@ -1,9 +1,9 @@
-//! What a request changes in the metadata, as records, and what it is answered. What is decided in plain types is the node's
-//! ([`node::metadata::decide`]).
+//! Turns admin requests into metadata records and responses. The protocol-independent logic is in
+//! [`node::metadata::decide`].
 //!
-//! Invariant: the records of a [`Decision`], appended as one batch, apply without error to the image that it was made
-//! from. The caller decides one at a time, on the image with all records appended so far (committed or not), answers
-//! once the batch has committed, and drops the answer if it never does.
+//! Invariant: the records of a [`Decision`], appended as one batch, apply without error to the image that it was based
+//! on. The caller makes one decision at a time, on the image that includes uncommitted records. It sends the response
+//! only after the batch has committed.
 //!
 //! Error codes and their order follow Kafka's `ControllerApis`, `ReplicationControlManager`, `ConfigAdminManager` and
 //! `ConfigurationControlManager`.
@@ -49,19 +49,19 @@ pub use update_features::{refuse_features, update_features};
 pub use users::{add_first_user, alter_users};
 pub use weir_config::ConfigSchema;
 
-/// What every decision reads.
+/// The inputs of every decision.
 #[derive(Clone, Copy)]
 pub struct Context<'a> {
-    /// The newest image, with all records that were appended.
+    /// The latest image, including uncommitted records.
     pub image: &'a Image,
-    /// The broker's own configuration, as far as the controller needs it.
+    /// The broker settings that the controller uses.
     pub settings: &'a Settings,
-    /// What is known of configuration properties.
+    /// The definitions of the configuration properties.
     pub configs: &'a dyn ConfigSchema,
 }
 
 impl<'a> Context<'a> {
-    /// The same for decisions in plain types.
+    /// Converts to the context for protocol-independent decisions.
     pub fn plain(&self) -> decide::Context<'a> {
         decide::Context {
             image: self.image,
@@ -71,18 +71,16 @@ impl<'a> Context<'a> {
     }
 }
 
-/// Why a part of a request was refused: Kafka's error, and a sentence where Kafka gives one.
+/// The error for one item of a request, with a message if Kafka sends one.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[error("{error}: {}", message.as_deref().unwrap_or("no further detail"))]
 pub struct ApiError {
-    /// Kafka's error.
     pub error: ResponseError,
-    /// What is wrong, for the user.
+    /// The message for the user.
     pub message: Option<String>,
 }
 
 impl ApiError {
-    /// With a sentence for the user.
     pub fn new(error: ResponseError, message: impl Into<String>) -> Self {
         Self {
             error,
@@ -90,17 +88,16 @@ impl ApiError {
         }
     }
 
-    /// Kafka's error code.
     pub fn code(&self) -> i16 {
         self.error.code()
     }
 
-    /// The message as a response carries it.
+    /// The message in its wire type.
     pub fn text(&self) -> Option<StrBytes> {
         self.message.clone().map(StrBytes::from_string)
     }
 
-    pub(crate) fn bare(error: ResponseError) -> Self {
+    pub(crate) fn code_only(error: ResponseError) -> Self {
         Self { error, message: None }
     }
 

@@ -1,9 +1,8 @@
-//! Blocks of producer ids, of which a broker hands out single ones for InitProducerId (Kafka's
-//! `ProducerIdControlManager`).
+//! Allocates blocks of producer ids, from which brokers serve InitProducerId (Kafka's `ProducerIdControlManager`).
 //!
-//! Invariant: a block is used only after its record has committed, so no id is handed out twice, whatever is killed. A repair
-//! of the metadata may lose such records: what partitions still know of producers is passed over, for a new producer that gets
-//! an old id may have its records taken for duplicates.
+//! Invariant: a block is used only after its record has committed, so no crash causes an id to be assigned twice. A
+//! metadata repair may lose such records, so ids that partitions still know are skipped: a new producer with a reused
+//! id could have its records dropped as duplicates.
 
 use std::collections::BTreeSet;
 
@@ -11,15 +10,13 @@ use super::Decision;
 use node::metadata::image::Image;
 use node::metadata::record::{ProducerIdsRecord, Record};
 
-/// Ids in a block, as many as Kafka's blocks have. What is left of a block is lost when its broker stops.
+/// The same block size as in Kafka. A block's unused ids are lost when its broker stops.
 pub const PRODUCER_ID_BLOCK_SIZE: u32 = 1000;
 
 /// Consecutive producer ids that belong to one broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerIdBlock {
-    /// The first id.
     pub first: i64,
-    /// How many there are.
     pub size: u32,
 }
 
@@ -29,23 +26,23 @@ pub struct ProducerIdBlock {
 pub struct ProducerIdsExhausted {
     /// First id of the block that does not fit.
     pub next: i64,
-    /// Ids that were asked for.
+    /// The requested block size.
     pub size: u32,
 }
 
-/// The next block of producer ids for a broker. None of the ids in it is in `remembered`: those that partitions know.
-/// `epoch`: that of a cluster's controller, else 0. Metadata that was founded anew skips terms, and so the blocks that it may have lost.
+/// Allocates a broker's next block, skipping the ids in `in_use`. `epoch` is the controller's epoch, or 0 on a
+/// standalone broker. Unclean recovery of the metadata skips terms, and thereby any blocks whose records were lost.
 pub fn allocate_producer_ids(
     image: &Image,
     broker_id: i32,
     epoch: i32,
     size: u32,
-    remembered: &BTreeSet<i64>,
+    in_use: &BTreeSet<i64>,
 ) -> Result<Decision<ProducerIdBlock>, ProducerIdsExhausted> {
     let mut first = image
         .next_producer_id()
         .max((i64::from(epoch) / consensus::TERMS_SKIPPED as i64) << 32);
-    for id in remembered.range(first..) {
+    for id in in_use.range(first..) {
         if id - first >= i64::from(size) {
             break;
         }
@@ -71,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn metadata_that_was_founded_anew_gives_no_id_that_a_lost_block_may_have_had() {
+    fn unclean_recovery_skips_possibly_lost_id_blocks() {
         let first = |epoch| {
             allocate_producer_ids(&Image::empty("c"), 1, epoch, 10, &BTreeSet::new())
                 .unwrap()

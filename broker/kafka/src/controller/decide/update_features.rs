@@ -1,6 +1,6 @@
 //! UpdateFeatures (api key 57), versions 0 to 2 (Kafka: `FeatureControlManager`).
 //!
-//! All updates of a request take place, or none.
+//! A request's updates are applied atomically.
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -15,12 +15,12 @@ use node::metadata::features::{
 use node::metadata::image::Image;
 use node::metadata::record::{FeatureLevelRecord, Record};
 
-/// The kinds of updates, by their numbers from version 1 on.
+/// The `upgrade_type` codes, from version 1.
 const UPGRADE: i8 = 1;
 const SAFE_DOWNGRADE: i8 = 2;
 const UNSAFE_DOWNGRADE: i8 = 3;
 
-/// From this version on the answer has no result for each feature.
+/// The first version without per-feature results.
 const NO_RESULTS_VERSION: i16 = 2;
 
 /// The lowest `metadata.version` that Kafka does not downgrade from.
@@ -47,7 +47,7 @@ pub fn update_features(
     let results = request.feature_updates.iter().map(|update| {
         UpdatableFeatureResult::default()
             .with_feature(update.feature.clone())
-            // Kafka says so, in place of saying nothing.
+            // Kafka sends "NONE" instead of null on success.
             .with_error_message(Some(StrBytes::from_static_str("NONE")))
     });
     let mut response = UpdateFeaturesResponse::default().with_error_message(None);
@@ -60,7 +60,7 @@ pub fn update_features(
     Decision { records, response }
 }
 
-/// Nothing is updated, because of one feature.
+/// Fails the whole request because of one feature.
 pub fn refuse_features(feature: &str, problem: &str) -> Decision<UpdateFeaturesResponse> {
     let message = format!("The update failed for all features, because of {feature}: {problem}");
     let response = UpdateFeaturesResponse::default()
@@ -69,7 +69,7 @@ pub fn refuse_features(feature: &str, problem: &str) -> Decision<UpdateFeaturesR
     Decision::without_records(response)
 }
 
-/// The record that sets a feature's level, if that becomes another.
+/// Returns the record that sets a feature's level, or `None` if the level is unchanged.
 fn update_feature(image: &Image, update: &FeatureUpdateKey, version: i16) -> Result<Option<Record>, String> {
     let kind = match version {
         0 if update.allow_downgrade => SAFE_DOWNGRADE,

@@ -1,7 +1,7 @@
-//! AlterUserScramCredentials, and the first user of a cluster.
+//! AlterUserScramCredentials, and the creation of a cluster's initial users.
 //!
-//! As in Kafka each user gets an answer of their own, and may be named once in a request. Beyond Kafka, users and their names and
-//! salts are bounded.
+//! As in Kafka, each user gets a separate result and may appear only once in a request. Unlike in Kafka, the number of
+//! users and the size of names and salts are limited.
 
 use std::collections::BTreeMap;
 
@@ -20,40 +20,41 @@ use weir_config::users::{MAX_INITIAL_USERS, UsersConfig};
 
 use super::{ApiError, Decision};
 
-/// Of a user's name, and of a salt.
+/// The maximum size of a user name or salt.
 const MAX_FIELD_BYTES: usize = 1024;
 
-/// Sets and deletes credentials. The last user keeps all where a start that finds none would make the first user again.
+/// Sets and deletes credentials. The last user's credentials cannot be deleted if the next startup would then recreate
+/// the initial users.
 pub fn alter_users(
     image: &Image,
     config: &UsersConfig,
     request: &AlterUserScramCredentialsRequest,
 ) -> Decision<AlterUserScramCredentialsResponse> {
     if request.deletions.len() + request.upsertions.len() > MAX_RECORDS_PER_OPERATION {
-        return Decision::without_records(answer_all(request, Some(&ApiError::too_many_records())));
+        return Decision::without_records(uniform_response(request, Some(&ApiError::too_many_records())));
     }
     let deletions = request.deletions.iter().map(|it| (&it.name, deletion(image, it)));
     let upsertions = request.upsertions.iter().map(|it| (&it.name, upsertion(it)));
-    let mut wishes: BTreeMap<&StrBytes, Result<Record, ApiError>> = BTreeMap::new();
-    for (user, wish) in deletions.chain(upsertions) {
-        let twice = |first: &mut Result<Record, ApiError>| {
+    let mut changes: BTreeMap<&StrBytes, Result<Record, ApiError>> = BTreeMap::new();
+    for (user, change) in deletions.chain(upsertions) {
+        let mark_duplicate = |first: &mut Result<Record, ApiError>| {
             let message =
                 "A user's credentials cannot be altered twice in the same request. Send one request per mechanism.";
-            // The first error stands.
+            // Keep the first error.
             if first.is_ok() {
                 *first = Err(ApiError::new(ResponseError::DuplicateResource, message));
             }
         };
-        wishes.entry(user).and_modify(twice).or_insert(wish);
+        changes.entry(user).and_modify(mark_duplicate).or_insert(change);
     }
     let (max_users, mut left) = (config.max_users, image.credentials().len());
-    let mut room = max_users.saturating_sub(image.credentials().len());
+    let mut capacity = max_users.saturating_sub(image.credentials().len());
     let (mut records, mut results) = (Vec::new(), Vec::new());
-    for (user, wish) in wishes {
-        let granted = wish.and_then(|record| {
+    for (user, change) in changes {
+        let outcome = change.and_then(|record| {
             if image.credentials().of_user(user).next().is_none() {
                 let message = format!("The user limit is reached (weir.max.users={max_users}). Delete a user or raise the limit.");
-                room = (room.checked_sub(1)).ok_or(ApiError::new(ResponseError::PolicyViolation, message))?;
+                capacity = (capacity.checked_sub(1)).ok_or(ApiError::new(ResponseError::PolicyViolation, message))?;
             }
             if matches!(record, Record::RemoveUserScramCredential(_)) {
                 if left == 1 && config.creates_users() {
@@ -66,14 +67,14 @@ pub fn alter_users(
             records.push(record);
             Ok(())
         });
-        results.push(result(user, granted.err().as_ref()));
+        results.push(user_result(user, outcome.err().as_ref()));
     }
     let response = AlterUserScramCredentialsResponse::default().with_results(results);
     Decision { records, response }
 }
 
-/// What a node asks for at its start: all the credentials of its first users, unless the cluster has a user. So nodes that start together
-/// make it once, and none sets back a password that was changed.
+/// Creates a starting node's initial users, unless the cluster has a user. Nodes that start together therefore create
+/// them only once, and never reset a changed password.
 pub fn add_first_user(
     image: &Image,
     request: &AlterUserScramCredentialsRequest,
@@ -86,9 +87,9 @@ pub fn add_first_user(
     {
         Ok(records) => Decision {
             records,
-            response: answer_all(request, None),
+            response: uniform_response(request, None),
         },
-        Err(error) => Decision::without_records(answer_all(request, Some(&error))),
+        Err(error) => Decision::without_records(uniform_response(request, Some(&error))),
     }
 }
 
@@ -108,10 +109,10 @@ fn upsertion(upsertion: &ScramCredentialUpsertion) -> Result<Record, ApiError> {
     let hash = hash_of(&upsertion.name, upsertion.mechanism)?;
     let iterations = u32::try_from(upsertion.iterations).unwrap_or(0);
     if !ITERATIONS.contains(&iterations) {
-        let (least, most) = ITERATIONS.into_inner();
-        let how = if iterations < least { "few" } else { "many" };
+        let (min, max) = ITERATIONS.into_inner();
+        let how = if iterations < min { "few" } else { "many" };
         return Err(unacceptable(format!(
-            "Too {how} iterations: the count must be between {least} and {most}."
+            "Too {how} iterations: the count must be between {min} and {max}."
         )));
     }
     if upsertion.name.len().max(upsertion.salt.len()) > MAX_FIELD_BYTES {
@@ -145,8 +146,8 @@ fn unacceptable(message: impl Into<String>) -> ApiError {
     ApiError::new(ResponseError::UnacceptableCredential, message)
 }
 
-/// The same for each user that is named.
-fn answer_all(
+/// Gives every user in the request the same result.
+fn uniform_response(
     request: &AlterUserScramCredentialsRequest,
     error: Option<&ApiError>,
 ) -> AlterUserScramCredentialsResponse {
@@ -154,11 +155,11 @@ fn answer_all(
     let mut users: Vec<_> = deleted.chain(request.upsertions.iter().map(|it| &it.name)).collect();
     users.sort_unstable();
     users.dedup();
-    let results = users.into_iter().map(|user| result(user, error));
+    let results = users.into_iter().map(|user| user_result(user, error));
     AlterUserScramCredentialsResponse::default().with_results(results.collect())
 }
 
-fn result(user: &StrBytes, error: Option<&ApiError>) -> AlterUserScramCredentialsResult {
+fn user_result(user: &StrBytes, error: Option<&ApiError>) -> AlterUserScramCredentialsResult {
     AlterUserScramCredentialsResult::default()
         .with_user(user.clone())
         .with_error_code(error.map_or(0, ApiError::code))

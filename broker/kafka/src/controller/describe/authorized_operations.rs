@@ -1,5 +1,5 @@
-//! All operations that Kafka knows of a resource (`AclEntry.supportedOperations`), each a bit at its number in `AclOperation`. Where
-//! there are access rules, `api` puts in their place what these allow.
+//! Bit masks of all operations on a resource type (Kafka's `AclEntry.supportedOperations`), indexed by `AclOperation`
+//! code. With an authorizer, the handlers replace them with the allowed operations.
 
 const READ: i32 = 1 << 3;
 const WRITE: i32 = 1 << 4;
@@ -12,12 +12,10 @@ const DESCRIBE_CONFIGS: i32 = 1 << 10;
 const ALTER_CONFIGS: i32 = 1 << 11;
 const IDEMPOTENT_WRITE: i32 = 1 << 12;
 
-/// All operations on a topic.
 pub(super) const ON_TOPIC: i32 = READ | WRITE | CREATE | DELETE | ALTER | DESCRIBE | DESCRIBE_CONFIGS | ALTER_CONFIGS;
 
-/// All operations on the cluster.
 pub(super) const ON_CLUSTER: i32 =
     CREATE | ALTER | DESCRIBE | CLUSTER_ACTION | DESCRIBE_CONFIGS | ALTER_CONFIGS | IDEMPOTENT_WRITE;
 
-/// What is answered when nobody asked.
-pub(super) const NOT_ASKED: i32 = i32::MIN;
+/// The value if the client did not request authorized operations.
+pub(super) const NOT_REQUESTED: i32 = i32::MIN;

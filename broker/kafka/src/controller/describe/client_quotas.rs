@@ -13,21 +13,20 @@ use security::quota::{CLIENT_ID, IP, USER};
 
 use crate::controller::decide::ApiError;
 
-/// What a part of a filter may be about.
 const ENTITY_TYPES: [&str; 3] = [USER, CLIENT_ID, IP];
 
-/// How a part of a filter is matched.
+/// The match types of a filter component.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
 const SPECIFIED: i8 = 2;
 
-/// Answers a DescribeClientQuotas request.
+/// Builds the DescribeClientQuotas response.
 pub fn describe_client_quotas(
     quotas: &ClientQuotas,
     request: &DescribeClientQuotasRequest,
 ) -> DescribeClientQuotasResponse {
-    let found = quotas.iter().filter(|(parts, _)| is_asked_for(parts, request));
-    match check(&request.components) {
+    let found = quotas.iter().filter(|(parts, _)| matches_filter(parts, request));
+    match check_filter(&request.components) {
         Ok(()) => DescribeClientQuotasResponse::default()
             .with_error_message(Some(StrBytes::default()))
             .with_entries(Some(found.map(entry).collect())),
@@ -38,15 +37,15 @@ pub fn describe_client_quotas(
     }
 }
 
-/// A strict filter finds only entities without other parts than its own.
-fn is_asked_for(parts: &[EntityPart], request: &DescribeClientQuotasRequest) -> bool {
-    let is_there = |wanted: &ComponentData| {
+/// A strict filter matches only entities without additional components.
+fn matches_filter(parts: &[EntityPart], request: &DescribeClientQuotasRequest) -> bool {
+    let is_matched = |wanted: &ComponentData| {
         let part = parts.iter().find(|part| part.entity_type == *wanted.entity_type);
         part.is_some_and(|part| {
             wanted.match_type == SPECIFIED || part.entity_name.as_deref() == wanted._match.as_deref()
         })
     };
-    request.components.iter().all(is_there) && (!request.strict || parts.len() == request.components.len())
+    request.components.iter().all(is_matched) && (!request.strict || parts.len() == request.components.len())
 }
 
 fn entry((parts, values): (&[EntityPart], &QuotaValues)) -> EntryData {
@@ -62,7 +61,7 @@ fn entry((parts, values): (&[EntityPart], &QuotaValues)) -> EntryData {
         .with_values(values.iter().map(value).collect())
 }
 
-fn check(components: &[ComponentData]) -> Result<(), ApiError> {
+fn check_filter(components: &[ComponentData]) -> Result<(), ApiError> {
     let invalid = |message: String| Err(ApiError::new(ResponseError::InvalidRequest, message));
     let mut types = BTreeSet::new();
     for component in components {

@@ -9,13 +9,13 @@ use kafka_protocol::messages::{ListConfigResourcesRequest, ListConfigResourcesRe
 use super::text;
 use node::metadata::image::{Image, ResourceType};
 
-/// Kafka's number for the loggers of a broker, which are no resource of the metadata.
+/// Kafka's resource type for broker loggers, which are not stored in the metadata.
 pub const BROKER_LOGGER: i8 = 8;
 
-/// Listed only for who asks for them: Kafka's tools do not know them.
+/// Links are listed only on request, because Kafka's tools do not know the type.
 const LINK: i8 = ResourceType::Link as i8;
 
-/// Every type, in the order of the answer.
+/// All resource types, in response order.
 const TYPES: [i8; 6] = [
     ResourceType::Group as i8,
     ResourceType::ClientMetrics as i8,
@@ -25,23 +25,23 @@ const TYPES: [i8; 6] = [
     LINK,
 ];
 
-/// Answers a ListConfigResources request of this version: topics and brokers, whether they have configuration or not, and
-/// the groups and subscriptions to client metrics that have some. Version 0 asks for the last alone.
+/// Lists all topics and brokers, and the groups and client metrics subscriptions that have configuration. Version 0
+/// lists only the subscriptions.
 pub fn list_config_resources(
     image: &Image,
     request: &ListConfigResourcesRequest,
     version: i16,
 ) -> ListConfigResourcesResponse {
-    let asked: BTreeSet<i8> = match version {
+    let requested: BTreeSet<i8> = match version {
         0 => BTreeSet::from([ResourceType::ClientMetrics.code()]),
         _ if request.resource_types.is_empty() => TYPES.into_iter().filter(|kind| *kind != LINK).collect(),
         _ => request.resource_types.iter().copied().collect(),
     };
-    if !asked.iter().all(|kind| TYPES.contains(kind)) {
+    if !requested.iter().all(|kind| TYPES.contains(kind)) {
         return ListConfigResourcesResponse::default().with_error_code(ResponseError::UnsupportedVersion.code());
     }
     let mut resources = Vec::new();
-    for kind in TYPES.into_iter().filter(|kind| asked.contains(kind)) {
+    for kind in TYPES.into_iter().filter(|kind| requested.contains(kind)) {
         let named = |name: &str| {
             ConfigResource::default()
                 .with_resource_name(text(name))

@@ -1,31 +1,31 @@
 //! DescribeCluster (api key 60), versions 0 to 2.
 //!
-//! This is the client listeners' answer. Only the controller listener lists the controllers' endpoints (KIP-919).
+//! This is the response on client listeners. Only the controller listener lists the controllers' endpoints (KIP-919).
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use kafka_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use kafka_protocol::protocol::StrBytes;
 
-use super::authorized_operations::{NOT_ASKED, ON_CLUSTER};
+use super::authorized_operations::{NOT_REQUESTED, ON_CLUSTER};
 use super::{View, text};
 
-/// The kinds of endpoints that can be asked for.
+/// The endpoint types.
 const BROKERS: i8 = 1;
 const CONTROLLERS: i8 = 2;
 
-/// Answers a DescribeCluster request. Before version 1 the request names no endpoints: those of brokers are meant.
+/// Builds the DescribeCluster response. Version 0 has no endpoint type and lists the brokers.
 pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> DescribeClusterResponse {
     match request.endpoint_type {
         BROKERS => {}
         CONTROLLERS => {
             let message =
                 "This is an endpoint of type BROKER. Use a controller listener to list the controllers.".to_owned();
-            return refused(ResponseError::MismatchedEndpointType, message);
+            return error_response(ResponseError::MismatchedEndpointType, message);
         }
         other => {
             let message = format!("Unsupported endpoint type {other}.");
-            return refused(ResponseError::UnsupportedEndpointType, message);
+            return error_response(ResponseError::UnsupportedEndpointType, message);
         }
     }
     let brokers = view.brokers(request.include_fenced_brokers).map(|(broker, endpoint)| {
@@ -39,7 +39,7 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
     let operations = if request.include_cluster_authorized_operations {
         ON_CLUSTER
     } else {
-        NOT_ASKED
+        NOT_REQUESTED
     };
     DescribeClusterResponse::default()
         .with_endpoint_type(BROKERS)
@@ -49,7 +49,7 @@ pub fn describe_cluster(view: &View<'_>, request: &DescribeClusterRequest) -> De
         .with_cluster_authorized_operations(operations)
 }
 
-fn refused(error: ResponseError, message: String) -> DescribeClusterResponse {
+fn error_response(error: ResponseError, message: String) -> DescribeClusterResponse {
     DescribeClusterResponse::default()
         .with_error_code(error.code())
         .with_error_message(Some(StrBytes::from_string(message)))

@@ -1,8 +1,7 @@
 //! DescribeTopicPartitions (api key 75), version 0 (KIP-966).
 //!
-//! Topics come by name, all if none is named, and no more partitions than the limit: the cursor says where to go on.
-//! There are no eligible leader replicas beside the in-sync ones: both lists are empty, as Kafka's are without that
-//! feature.
+//! Returns the named topics, or all, sorted by name and paginated with a cursor. The two eligible leader replica (ELR)
+//! lists are always empty, as in Kafka without that feature.
 
 use std::collections::BTreeSet;
 
@@ -13,11 +12,11 @@ use kafka_protocol::messages::describe_topic_partitions_response::{
 use kafka_protocol::messages::{BrokerId, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse};
 
 use super::authorized_operations::ON_TOPIC;
-use super::{LeaderAndEpoch, NO_BROKER, View, nodes, topic_name};
+use super::{LeaderAndEpoch, NO_BROKER, View, broker_ids, topic_name};
 use node::metadata::image::{Partition, Topic};
 use node::metadata::topic_name::{is_internal_topic, validate_topic_name};
 
-/// Answers a DescribeTopicPartitions request. `max_partitions` is `max.request.partition.size.limit`.
+/// Builds the DescribeTopicPartitions response. `max_partitions` is `max.request.partition.size.limit`.
 pub fn describe_topic_partitions(
     view: &View<'_>,
     request: &DescribeTopicPartitionsRequest,
@@ -26,34 +25,34 @@ pub fn describe_topic_partitions(
     describe_some_topic_partitions(view, request, max_partitions, |_| true)
 }
 
-/// The same, of the topics that are told: the others are neither in the answer nor in its cursor.
+/// Like [`describe_topic_partitions`], but topics that fail `is_visible` appear in neither the response nor its cursor.
 pub fn describe_some_topic_partitions(
     view: &View<'_>,
     request: &DescribeTopicPartitionsRequest,
     max_partitions: i32,
-    mut is_told: impl FnMut(&str) -> bool,
+    mut is_visible: impl FnMut(&str) -> bool,
 ) -> DescribeTopicPartitionsResponse {
     let all = request.topics.is_empty();
     let (from, from_partition) = request
         .cursor
         .as_ref()
         .map_or(("", 0), |cursor| (cursor.topic_name.as_str(), cursor.partition_index));
-    let is_due = |name: &&str| *name >= from;
+    let in_range = |name: &&str| *name >= from;
     let mut names: BTreeSet<&str> = match all {
-        true => view.image.topics().map(|topic| &*topic.name).filter(is_due).collect(),
+        true => view.image.topics().map(|topic| &*topic.name).filter(in_range).collect(),
         false => request
             .topics
             .iter()
             .map(|it| it.name.as_str())
-            .filter(is_due)
+            .filter(in_range)
             .collect(),
     };
-    let cursor_is_among_them = all || request.cursor.is_none() || names.contains(from);
-    let Some(from_partition) = usize::try_from(from_partition).ok().filter(|_| cursor_is_among_them) else {
-        return refused(request);
+    let is_cursor_valid = all || request.cursor.is_none() || names.contains(from);
+    let Some(from_partition) = usize::try_from(from_partition).ok().filter(|_| is_cursor_valid) else {
+        return invalid_cursor(request);
     };
 
-    names.retain(|name| is_told(name));
+    names.retain(|name| is_visible(name));
     let mut left = usize::try_from(request.response_partition_limit.min(max_partitions))
         .unwrap_or(0)
         .max(1);
@@ -64,19 +63,19 @@ pub fn describe_some_topic_partitions(
             response.next_cursor = Some(cursor(name, 0));
             break;
         }
-        let Some(told) = view.topic(name) else {
-            // One that is being made or deleted is not among all topics.
+        let Some(found) = view.topic(name) else {
+            // A listing of all topics omits those that are being created or deleted.
             if !all {
                 response.topics.push(unknown_topic(name));
             }
             continue;
         };
-        let count = told.leaders.len();
+        let count = found.leaders.len();
         let end = count.min(start.saturating_add(left));
-        let partitions = told.partitions().take(end).skip(start);
+        let partitions = found.partitions().take(end).skip(start);
         let shown =
-            partitions.map(|(index, known, leadership)| partition(view, (told.topic, index), known, leadership));
-        response.topics.push(known_topic(told.topic, shown.collect()));
+            partitions.map(|(index, known, leadership)| partition(view, (found.topic, index), known, leadership));
+        response.topics.push(known_topic(found.topic, shown.collect()));
         if end < count {
             response.next_cursor = Some(cursor(name, end as i32));
             break;
@@ -126,20 +125,20 @@ fn partition(
         .image
         .broker(leadership.leader)
         .is_some_and(|b| b.endpoint(view.listener).is_some());
-    let listed = view.listed((topic, index), partition, leadership.leader);
+    let listed = view.listed_replicas((topic, index), partition, leadership.leader);
     DescribeTopicPartitionsResponsePartition::default()
         .with_partition_index(index)
         .with_leader_id(BrokerId(if is_reachable { leadership.leader } else { NO_BROKER }))
         .with_leader_epoch(leadership.epoch)
-        .with_replica_nodes(nodes(listed.replicas.iter()))
-        .with_isr_nodes(nodes(listed.in_sync.iter()))
+        .with_replica_nodes(broker_ids(listed.replicas.iter()))
+        .with_isr_nodes(broker_ids(listed.in_sync.iter()))
         .with_eligible_leader_replicas(Some(Vec::new()))
         .with_last_known_elr(Some(Vec::new()))
         .with_offline_replicas(view.offline(&listed.replicas))
 }
 
-/// A cursor that is negative, or at a topic that is not asked for: each topic of the request is answered with 42.
-fn refused(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
+/// If the cursor is negative or names an unrequested topic, every topic gets INVALID_REQUEST.
+fn invalid_cursor(request: &DescribeTopicPartitionsRequest) -> DescribeTopicPartitionsResponse {
     let topics = request.topics.iter().map(|topic| {
         DescribeTopicPartitionsResponseTopic::default()
             .with_error_code(ResponseError::InvalidRequest.code())

@@ -1,8 +1,8 @@
 //! ElectLeaders (api key 43), versions 0 to 2.
 //!
-//! Each partition's Raft group elects its leader by itself, and never one that lacks a committed record: so an unclean election
-//! finds a leader, or none that can be elected. To the preferred replica the leader hands over, if that is in sync; nothing is
-//! written to the metadata. This is what the image and the leaders of the moment say to a request. A message stands at each partition that is named: none repeats the topic's name, which may be as long as a request.
+//! Each partition's Raft group elects its own leader, and never one that lacks a committed record, so an unclean
+//! election changes nothing. A preferred election transfers leadership if the preferred replica is in sync, and writes
+//! no metadata. This module only plans the transfers. Per-partition messages omit the topic name, which can be huge.
 
 use kafka_protocol::error::ResponseError;
 use kafka_protocol::messages::elect_leaders_response::{PartitionResult, ReplicaElectionResult};
@@ -12,43 +12,41 @@ use storage::journal::GroupId;
 
 use super::{NO_BROKER, TopicDescription, View, topic_name};
 
-/// The kinds of elections.
+/// The election types.
 const PREFERRED: i8 = 0;
 const UNCLEAN: i8 = 1;
 
-/// The answer to a request, once the leads that it asks for have moved.
+/// The leadership transfers for a request, and the response to send after them.
 #[derive(Debug)]
 pub struct Elections {
-    /// Those that are still to move are answered as done.
+    /// Reports the pending transfers as successful.
     pub response: ElectLeadersResponse,
-    /// They are to be handed over.
+    /// The transfers to perform.
     pub wanted: Vec<Election>,
 }
 
-/// A lead that is to go to the preferred replica.
+/// A leadership transfer to the preferred replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Election {
-    /// The partition's topic.
     pub topic: TopicName,
-    /// The partition.
     pub group: GroupId,
     /// The preferred replica's node.
     pub preferred: i32,
 }
 
-/// Decides an ElectLeaders request. Without a list of partitions only those are told for which something went wrong, but
-/// every topic is, as in Kafka.
+/// Decides an ElectLeaders request. As in Kafka, a request for all partitions lists every topic, but omits the
+/// partitions that need no election.
 pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Elections {
     if request.timeout_ms <= 0 {
-        return refused(request, ResponseError::RequestTimedOut, None);
+        return reject_all(request, ResponseError::RequestTimedOut, None);
     }
     if !matches!(request.election_type, PREFERRED | UNCLEAN) {
         let message = format!("Unknown election type {}.", request.election_type);
-        return refused(request, ResponseError::InvalidRequest, Some(message));
+        return reject_all(request, ResponseError::InvalidRequest, Some(message));
     }
     let mut wanted = Vec::new();
-    let mut elect = |told: Option<&TopicDescription<'_>>, index: i32| {
-        let (result, election) = elect_leader(view, told, request.election_type, index);
+    let mut elect = |described: Option<&TopicDescription<'_>>, index: i32| {
+        let (result, election) = elect_leader(view, described, request.election_type, index);
         wanted.extend(election);
         result
     };
@@ -56,19 +54,19 @@ pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Election
         Some(topics) => topics
             .iter()
             .map(|topic| {
-                let told = view.topic(&topic.topic);
-                let partitions = topic.partitions.iter().map(|&index| elect(told.as_ref(), index));
-                result_of(topic.topic.clone(), partitions.collect())
+                let described = view.topic(&topic.topic);
+                let partitions = topic.partitions.iter().map(|&index| elect(described.as_ref(), index));
+                topic_result(topic.topic.clone(), partitions.collect())
             })
             .collect(),
         None => view
             .topics()
-            .map(|told| {
-                let partitions = (0i32..).take(told.leaders.len());
-                let wrong = partitions
-                    .map(|index| elect(Some(&told), index))
+            .map(|described| {
+                let partitions = (0i32..).take(described.leaders.len());
+                let needed = partitions
+                    .map(|index| elect(Some(&described), index))
                     .filter(|result| result.error_code != ResponseError::ElectionNotNeeded.code());
-                result_of(topic_name(&told.topic.name), wrong.collect())
+                topic_result(topic_name(&described.topic.name), needed.collect())
             })
             .collect(),
     };
@@ -78,14 +76,14 @@ pub fn elect_leaders(view: &View<'_>, request: &ElectLeadersRequest) -> Election
 
 fn elect_leader(
     view: &View<'_>,
-    told: Option<&TopicDescription<'_>>,
+    described: Option<&TopicDescription<'_>>,
     election: i8,
     index: i32,
 ) -> (PartitionResult, Option<Election>) {
-    let found = told.and_then(|told| {
-        let partition = told.topic.partition(index)?;
-        let leader = told.leaders.get(usize::try_from(index).ok()?)?;
-        Some((told.topic, partition, leader.leader))
+    let found = described.and_then(|described| {
+        let partition = described.topic.partition(index)?;
+        let leader = described.leaders.get(usize::try_from(index).ok()?)?;
+        Some((described.topic, partition, leader.leader))
     });
     let (error, message) = match found {
         None => (
@@ -127,12 +125,12 @@ fn elect_leader(
     (partition_result(index, error, Some(message)), None)
 }
 
-/// The whole request is refused: each partition that it names is told so as well.
-fn refused(request: &ElectLeadersRequest, error: ResponseError, message: Option<String>) -> Elections {
+/// Fails the whole request, and repeats the error for each named partition.
+fn reject_all(request: &ElectLeadersRequest, error: ResponseError, message: Option<String>) -> Elections {
     let topics = request.topic_partitions.iter().flatten().map(|topic| {
         let partitions = topic.partitions.iter();
         let results = partitions.map(|&index| partition_result(index, error, message.clone()));
-        result_of(topic.topic.clone(), results.collect())
+        topic_result(topic.topic.clone(), results.collect())
     });
     let response = ElectLeadersResponse::default()
         .with_error_code(error.code())
@@ -143,7 +141,7 @@ fn refused(request: &ElectLeadersRequest, error: ResponseError, message: Option<
     }
 }
 
-fn result_of(topic: TopicName, partitions: Vec<PartitionResult>) -> ReplicaElectionResult {
+fn topic_result(topic: TopicName, partitions: Vec<PartitionResult>) -> ReplicaElectionResult {
     ReplicaElectionResult::default()
         .with_topic(topic)
         .with_partition_result(partitions)
@@ -167,7 +165,7 @@ mod tests {
     use crate::controller::decide::create_topics;
     use crate::controller::fixture::{Cluster, LISTENER, name, topic};
 
-    /// Leader and replicas in sync of each partition.
+    /// Each partition's leader and ISR.
     struct Leaders(Vec<(i32, Vec<i32>)>);
 
     impl PartitionLeaders for Leaders {
@@ -182,12 +180,12 @@ mod tests {
     }
 
     #[test]
-    fn the_lead_goes_to_a_preferred_replica_that_is_in_sync() {
-        let mut cluster = Cluster::of(3);
+    fn elects_preferred_replica_only_if_in_sync() {
+        let mut cluster = Cluster::new(3);
         let request = CreateTopicsRequest::default().with_topics(vec![topic("t", 4, 3)]);
         cluster.decide(|context, ids| create_topics(context, &request, ids));
         let replicas = |index: usize| cluster.image.topic("t").unwrap().partitions[index].replicas.to_vec();
-        // Led by the preferred one; by another, with that one in sync and without; by nobody.
+        // In order: the preferred replica leads; it follows and is in sync; it is out of sync; there is no leader.
         let leaders = Leaders(vec![
             (replicas(0)[0], replicas(0)),
             (replicas(1)[1], replicas(1)),
@@ -210,9 +208,9 @@ mod tests {
                 .with_topic_partitions(named.then(|| vec![topic]));
             let Elections { response, wanted } = elect_leaders(&view, &request);
             let results = response.replica_election_results[0].partition_result.iter();
-            let told: Vec<_> = results.map(|it| (it.partition_id, it.error_code)).collect();
+            let codes: Vec<_> = results.map(|it| (it.partition_id, it.error_code)).collect();
             let wanted: Vec<_> = wanted.iter().map(|it| (it.group.partition, it.preferred)).collect();
-            (told, wanted)
+            (codes, wanted)
         };
         let moves = vec![(1, replicas(1)[0])];
         assert_eq!(
@@ -220,7 +218,7 @@ mod tests {
             (vec![(0, 84), (1, 0), (2, 80), (3, 80), (4, 3)], moves.clone())
         );
         assert_eq!(elect(PREFERRED, false), (vec![(1, 0), (2, 80), (3, 80)], moves));
-        // Nobody is made a leader who lacks anything.
+        // An unclean election never elects a replica that lacks committed records.
         assert_eq!(
             elect(UNCLEAN, true),
             (vec![(0, 84), (1, 84), (2, 84), (3, 83), (4, 3)], Vec::new())

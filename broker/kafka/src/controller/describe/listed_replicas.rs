@@ -12,14 +12,14 @@ use storage::journal::GroupId;
 
 use super::View;
 
-/// The replicas that are shown, and those of them that are in sync.
+/// The replicas and ISR that clients see.
 pub(super) struct ListedReplicas<'p> {
     pub(super) replicas: Cow<'p, [i32]>,
     pub(super) in_sync: Cow<'p, [i32]>,
 }
 
 impl View<'_> {
-    pub(super) fn listed<'p>(
+    pub(super) fn listed_replicas<'p>(
         &self,
         (topic, index): (&Topic, i32),
         partition: &'p Partition,
@@ -35,7 +35,7 @@ impl View<'_> {
             if !replicas.contains(&leader) {
                 show_leader(replicas.to_mut(), &in_sync, leader);
             }
-            // A replica here knows the leader before that has reported.
+            // A local replica learns of a new leader before that leader has reported its ISR.
             if !in_sync.contains(&leader) {
                 in_sync.to_mut().push(leader);
             }
@@ -66,7 +66,8 @@ impl View<'_> {
     }
 }
 
-/// Adds a leader that is not listed, never as the preferred replica. During a reassignment the list is longer anyway.
+/// Adds a leading tie-breaker to the list, never as the preferred replica. It replaces a replica, except during a
+/// reassignment, when the list is longer anyway.
 fn show_leader(replicas: &mut Vec<i32>, in_sync: &[i32], leader: i32) {
     if replicas.len() == 2 {
         let successor = replicas.iter().rposition(|node| in_sync.contains(node));

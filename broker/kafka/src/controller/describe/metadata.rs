@@ -1,9 +1,9 @@
 //! Metadata (api key 3), versions 0 to 13.
 //!
-//! No topics (null; in version 0, an empty list) asks for all. From version 12 on topics may be asked for by id; a
-//! request that has an id is answered by ids only, as Kafka does. Version 0 leaves out replicas that are not alive and
-//! answers error 9 for their partitions; up to version 5 a leader without the client's listener is error 5, then 72.
-//! Deviation: the topics come in the request's order, or by name.
+//! A null topic list (an empty one in version 0) selects all topics. From version 12, topics can be requested by id; as
+//! in Kafka, names are then ignored. Version 0 omits dead replicas and returns REPLICA_NOT_AVAILABLE for their
+//! partitions. A leader without the client's listener gives LEADER_NOT_AVAILABLE up to version 5, and
+//! LISTENER_NOT_FOUND later. Deviation: topics are in request order, or sorted by name.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ use kafka_protocol::messages::metadata_response::{
 use kafka_protocol::messages::{BrokerId, MetadataRequest, MetadataResponse, TopicName};
 use uuid::Uuid;
 
-use super::authorized_operations::{NOT_ASKED, ON_CLUSTER, ON_TOPIC};
-use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, nodes, text, topic_name};
+use super::authorized_operations::{NOT_REQUESTED, ON_CLUSTER, ON_TOPIC};
+use super::{LeaderAndEpoch, NO_BROKER, TopicDescription, View, broker_ids, text, topic_name};
 use node::metadata::image::{Broker, Image, Partition, Topic};
 use node::metadata::topic_name::{SHARE_GROUP_STATE_TOPIC, is_internal_topic, validate_topic_name};
 
@@ -26,11 +26,11 @@ enum RequestedTopics<'r> {
     All,
     Names(Vec<&'r TopicName>),
     Ids(Vec<Uuid>),
-    /// A null name, or an id, at a version that has none.
+    /// An entry has neither name nor id, or has an id before version 12.
     Malformed(&'r [MetadataRequestTopic]),
 }
 
-fn asked(request: &MetadataRequest, version: i16) -> RequestedTopics<'_> {
+fn requested_topics(request: &MetadataRequest, version: i16) -> RequestedTopics<'_> {
     let topics = match &request.topics {
         None => return RequestedTopics::All,
         Some(topics) if topics.is_empty() && version == 0 => return RequestedTopics::All,
@@ -65,10 +65,9 @@ fn asked(request: &MetadataRequest, version: i16) -> RequestedTopics<'_> {
     )
 }
 
-/// The topics that a request names, that do not exist, and that it allows to be created. Those that have no valid name
-/// are not among them, nor is the one of share groups, which nobody here would write.
+/// The missing topics that a request allows to be auto-created, except invalid names and `__share_group_state`.
 pub fn topics_to_create(image: &Image, request: &MetadataRequest, version: i16) -> Vec<String> {
-    let RequestedTopics::Names(names) = asked(request, version) else {
+    let RequestedTopics::Names(names) = requested_topics(request, version) else {
         return Vec::new();
     };
     if !request.allow_auto_topic_creation {
@@ -85,9 +84,9 @@ pub fn topics_to_create(image: &Image, request: &MetadataRequest, version: i16) 
         .collect()
 }
 
-/// Answers a Metadata request. Topics that were to be created are in the image by now, or answered with error 3.
+/// Builds the Metadata response. Auto-created topics that are not in the image yet get UNKNOWN_TOPIC_OR_PARTITION.
 pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> MetadataResponse {
-    let mut topics: Vec<MetadataResponseTopic> = match asked(request, version) {
+    let mut topics: Vec<MetadataResponseTopic> = match requested_topics(request, version) {
         RequestedTopics::All => view.topics().map(|topic| known_topic(view, &topic, version)).collect(),
         RequestedTopics::Names(names) => names
             .into_iter()
@@ -101,22 +100,22 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
     if request.unknown_tagged_fields.contains_key(&TIE_BREAKER_TAG) {
         topics.iter_mut().for_each(|topic| view.tag_tie_breakers(topic));
     }
-    // One that the controller does not hear may lead all the same. It is told whatever topics were asked for: librdkafka drops a
-    // broker that one answer lacks, with its connection, its requests and the group that it coordinates.
+    // A fenced broker may still lead partitions. List it regardless of the requested topics: librdkafka drops a broker
+    // that is missing from one response, along with its connection, its requests and the group that it coordinates.
     let leads = |id: i32| {
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
         partitions.any(|partition| partition.leader_id == BrokerId(id))
     };
     let runs = |broker: &Broker| !broker.fenced && !view.leaders.has_stopped(broker.id);
-    let told =
+    let is_listed =
         |(broker, _): &(&Broker, _)| runs(broker) || leads(broker.id) || view.leaders.leads_though_fenced(broker.id);
-    let brokers: Vec<_> = view.brokers(true).filter(told).collect();
+    let brokers: Vec<_> = view.brokers(true).filter(is_listed).collect();
     let operations = if request.include_topic_authorized_operations {
         ON_TOPIC
     } else {
-        NOT_ASKED
+        NOT_REQUESTED
     };
-    // Of a name that no topic has, too, as Kafka answers; of an id that none has, nothing is known.
+    // As in Kafka, unknown topic names get authorized operations too, but unknown ids do not.
     let topics = topics.into_iter().map(|topic| match topic.name {
         Some(_) => topic.with_topic_authorized_operations(operations),
         None => topic,
@@ -131,7 +130,7 @@ pub fn metadata(view: &View<'_>, request: &MetadataRequest, version: i16) -> Met
     let cluster_operations = if request.include_cluster_authorized_operations {
         ON_CLUSTER
     } else {
-        NOT_ASKED
+        NOT_REQUESTED
     };
     MetadataResponse::default()
         .with_brokers(brokers.collect())
@@ -165,7 +164,7 @@ fn topic_by_id(view: &View<'_>, id: Uuid, version: i16) -> MetadataResponseTopic
     }
 }
 
-/// Kafka answers each topic of a malformed request with error 42, a null name as the empty one.
+/// Kafka returns INVALID_REQUEST for each topic of a malformed request, with null names as empty strings.
 fn malformed(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
     MetadataResponseTopic::default()
         .with_error_code(ResponseError::InvalidRequest.code())
@@ -173,14 +172,15 @@ fn malformed(topic: &MetadataRequestTopic) -> MetadataResponseTopic {
         .with_topic_id(topic.topic_id)
 }
 
-fn known_topic(view: &View<'_>, told: &TopicDescription<'_>, version: i16) -> MetadataResponseTopic {
-    let topic = told.topic;
+fn known_topic(view: &View<'_>, described: &TopicDescription<'_>, version: i16) -> MetadataResponseTopic {
+    let topic = described.topic;
     MetadataResponseTopic::default()
         .with_name(Some(topic_name(&topic.name)))
         .with_topic_id(topic.id)
         .with_is_internal(is_internal_topic(&topic.name))
         .with_partitions(
-            told.partitions()
+            described
+                .partitions()
                 .map(|(index, known, leadership)| partition(view, (topic, index), known, leadership, version))
                 .collect(),
         )
@@ -194,8 +194,8 @@ fn partition(
     version: i16,
 ) -> MetadataResponsePartition {
     let alive_only = version == 0;
-    let shown = |ids: &[i32]| nodes(ids.iter().filter(|id| !alive_only || view.is_alive(**id)));
-    let listed = view.listed((topic, index), partition, leadership.leader);
+    let shown = |ids: &[i32]| broker_ids(ids.iter().filter(|id| !alive_only || view.is_alive(**id)));
+    let listed = view.listed_replicas((topic, index), partition, leadership.leader);
     let (replicas, isr) = (shown(&listed.replicas), shown(&listed.in_sync));
     let first_with_listener_error = 6;
     let error = match view.image.broker(leadership.leader) {

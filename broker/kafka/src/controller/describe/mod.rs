@@ -1,9 +1,8 @@
-//! Answers that are read from the image alone.
+//! Read-only responses, built from the metadata image.
 //!
-//! Invariant: an answer is a function of the request, the image and the leaders it is given; equal ones give equal
-//! answers, in the same order.
+//! Invariant: a response, including its order, depends only on the request, the image and the given leaders.
 //!
-//! Clients are told a broker's address on the listener that they came by, as it registered it.
+//! Clients get each broker's registered address for the listener that they connected to.
 
 mod authorized_operations;
 mod client_quotas;
@@ -37,32 +36,30 @@ pub use metadata::{metadata, topics_to_create};
 pub use partition_reassignments::list_partition_reassignments;
 pub use users::describe_users;
 
-/// "No broker", where a leader or controller is told.
+/// The id of an absent leader or controller.
 const NO_BROKER: i32 = -1;
 
-/// Who leads a partition, and since which epoch.
+/// A partition's leader and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaderAndEpoch {
     /// The leader's `node.id`, or −1 if there is none.
     pub leader: i32,
-    /// Its epoch: the Raft term of the partition's group.
+    /// The Raft term of the partition's group.
     pub epoch: i32,
 }
 
-/// Knows the leaders of the moment. Each partition's Raft group elects its leader by itself, and a new one at each
-/// start: no metadata record is written for that.
+/// Provides the current leaders. Raft elects them, also after every restart, without writing a metadata record.
 pub trait PartitionLeaders {
-    /// The leaders of a topic's partitions, by index. Clients are not told of partitions that are being made, and not of a
-    /// topic that is being deleted: partitions without a leader make some fail altogether. So there may be fewer than the
-    /// image has; where there is none, the topic is not told.
+    /// The leaders of a topic's partitions, by index. Omits partitions that are being created or deleted, because
+    /// leaderless partitions make some clients fail. If the result is empty, the topic is not reported.
     fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch>;
 
-    /// The replicas of a partition that are in sync, where its leader has told that; else it is what the image has.
+    /// The ISR that the partition's leader has reported. `None` selects the ISR in the image.
     fn in_sync(&self, _topic: &Topic, _index: i32) -> Option<Box<[i32]>> {
         None
     }
 
-    /// Whether a broker that is fenced runs and leads some partition all the same.
+    /// Whether a fenced broker is still running and leading a partition.
     fn leads_though_fenced(&self, _broker: i32) -> bool {
         false
     }
@@ -73,7 +70,7 @@ pub trait PartitionLeaders {
     }
 }
 
-/// Tells the leaders that the image holds.
+/// Reports the leaders recorded in the image.
 pub struct RecordedLeaders;
 
 impl PartitionLeaders for RecordedLeaders {
@@ -83,7 +80,7 @@ impl PartitionLeaders for RecordedLeaders {
 }
 
 impl LeaderAndEpoch {
-    /// As the image has it.
+    /// The leader recorded in the image.
     pub fn recorded(partition: &Partition) -> Self {
         LeaderAndEpoch {
             leader: partition.leader,
@@ -95,7 +92,7 @@ impl LeaderAndEpoch {
 /// A topic as it is reported to clients.
 struct TopicDescription<'a> {
     topic: &'a Topic,
-    /// Of each partition that is told.
+    /// One entry per reported partition.
     leaders: Vec<LeaderAndEpoch>,
 }
 
@@ -109,39 +106,38 @@ impl<'a> TopicDescription<'a> {
     }
 }
 
-/// What every answer is read from.
+/// The cluster state from which responses are built.
 #[derive(Clone, Copy)]
 pub struct View<'a> {
     /// The newest committed image.
     pub image: &'a Image,
-    /// The leaders of the moment.
     pub leaders: &'a dyn PartitionLeaders,
-    /// Name of the listener that the client came by.
+    /// The name of the listener that the client connected to.
     pub listener: &'a str,
-    /// The broker that leads `__cluster_metadata`, or −1. Clients send it what changes the metadata.
+    /// The broker to which clients send metadata changes, or −1.
     pub controller_id: i32,
 }
 
 impl<'a> View<'a> {
-    fn told(&self, topic: &'a Topic) -> Option<TopicDescription<'a>> {
+    fn describe(&self, topic: &'a Topic) -> Option<TopicDescription<'a>> {
         let leaders = self.leaders.leaders(topic);
         (!leaders.is_empty()).then_some(TopicDescription { topic, leaders })
     }
 
-    /// All topics, by name.
+    /// All visible topics, sorted by name.
     fn topics(&self) -> impl Iterator<Item = TopicDescription<'a>> {
-        self.image.topics().filter_map(|topic| self.told(topic))
+        self.image.topics().filter_map(|topic| self.describe(topic))
     }
 
     fn topic(&self, name: &str) -> Option<TopicDescription<'a>> {
-        self.told(self.image.topic(name)?)
+        self.describe(self.image.topic(name)?)
     }
 
     fn topic_by_id(&self, id: Uuid) -> Option<TopicDescription<'a>> {
-        self.told(self.image.topic_by_id(id)?)
+        self.describe(self.image.topic_by_id(id)?)
     }
 
-    /// Whether clients can be sent to that broker.
+    /// Whether a broker is unfenced and reachable on this listener.
     fn is_alive(&self, id: i32) -> bool {
         self.image
             .broker(id)
@@ -149,12 +145,12 @@ impl<'a> View<'a> {
     }
 
     /// The brokers with an address on the listener; fenced ones only if asked for.
-    fn brokers(&self, fenced_too: bool) -> impl Iterator<Item = (&'a Broker, &'a BrokerEndpoint)> {
+    fn brokers(&self, with_fenced: bool) -> impl Iterator<Item = (&'a Broker, &'a BrokerEndpoint)> {
         let listener = self.listener;
         let brokers = self
             .image
             .replica_hosts()
-            .filter(move |broker| fenced_too || !broker.fenced);
+            .filter(move |broker| with_fenced || !broker.fenced);
         brokers.filter_map(move |broker| Some((broker, broker.endpoint(listener)?)))
     }
 
@@ -169,16 +165,18 @@ impl<'a> View<'a> {
 
     /// The replicas of a partition that are in sync.
     fn in_sync<'p>(&self, topic: &Topic, index: i32, partition: &'p Partition) -> Cow<'p, [i32]> {
-        let told = self.leaders.in_sync(topic, index);
-        told.map_or(Cow::Borrowed(&partition.isr), |told| Cow::Owned(told.into_vec()))
+        let reported = self.leaders.in_sync(topic, index);
+        reported.map_or(Cow::Borrowed(&partition.isr), |reported| {
+            Cow::Owned(reported.into_vec())
+        })
     }
 
     fn offline(&self, replicas: &[i32]) -> Vec<BrokerId> {
-        nodes(replicas.iter().filter(|id| !self.is_alive(**id)))
+        broker_ids(replicas.iter().filter(|id| !self.is_alive(**id)))
     }
 }
 
-fn nodes<'i>(ids: impl IntoIterator<Item = &'i i32>) -> Vec<BrokerId> {
+fn broker_ids<'i>(ids: impl IntoIterator<Item = &'i i32>) -> Vec<BrokerId> {
     ids.into_iter().map(|id| BrokerId(*id)).collect()
 }
 

@@ -5,12 +5,11 @@ use kafka_protocol::messages::list_partition_reassignments_response::{
 };
 use kafka_protocol::messages::{ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse};
 
-use super::{nodes, topic_name};
+use super::{broker_ids, topic_name};
 use node::metadata::image::{Image, Topic};
 use storage::journal::GroupId;
 
-/// Answers a ListPartitionReassignments request: the partitions that are being moved, of the topics that are named or of
-/// all. What is not moved, or does not exist, is left out, and so are tie-breakers.
+/// Lists the ongoing reassignments of the named partitions, or of all. Omits unknown partitions and tie-breakers.
 pub fn list_partition_reassignments(
     image: &Image,
     request: &ListPartitionReassignmentsRequest,
@@ -18,11 +17,11 @@ pub fn list_partition_reassignments(
     let topics: Vec<_> = match &request.topics {
         Some(topics) => topics
             .iter()
-            .filter_map(|asked| {
+            .filter_map(|requested| {
                 reassignments(
                     image,
-                    image.topic(&asked.name)?,
-                    asked.partition_indexes.iter().copied(),
+                    image.topic(&requested.name)?,
+                    requested.partition_indexes.iter().copied(),
                 )
             })
             .collect(),
@@ -42,9 +41,9 @@ fn reassignments(image: &Image, topic: &Topic, indexes: impl Iterator<Item = i32
         Some(
             OngoingPartitionReassignment::default()
                 .with_partition_index(index)
-                .with_replicas(nodes(&change.replicas))
-                .with_adding_replicas(nodes(&change.adding))
-                .with_removing_replicas(nodes(&change.removing)),
+                .with_replicas(broker_ids(&change.replicas))
+                .with_adding_replicas(broker_ids(&change.adding))
+                .with_removing_replicas(broker_ids(&change.removing)),
         )
     };
     let partitions: Vec<_> = indexes.filter_map(ongoing).collect();

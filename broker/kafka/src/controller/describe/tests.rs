@@ -12,7 +12,7 @@ use crate::controller::fixture::{Cluster, LISTENER, name, topic};
 use node::metadata::record::{PartitionChangeRecord, Record, RegisterBrokerRecord};
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of(2);
+    let mut cluster = Cluster::new(2);
     let topics = vec![topic("b", 3, 2), topic("a", 2, 2), topic("__consumer_offsets", 1, 1)];
     let request = CreateTopicsRequest::default().with_topics(topics);
     cluster.decide(|context, ids| create_topics(context, &request, ids));
@@ -48,7 +48,6 @@ fn ids(request: &[(Option<&str>, u128)]) -> MetadataRequest {
     MetadataRequest::default().with_topics(Some(topics.collect()))
 }
 
-/// Fences a broker.
 fn fence(cluster: &mut Cluster, id: i32) {
     let broker = cluster.image.broker(id).unwrap().clone();
     let record = Record::RegisterBroker(RegisterBrokerRecord {
@@ -73,7 +72,7 @@ fn topic_codes(response: &kafka_protocol::messages::MetadataResponse) -> Vec<(Op
 }
 
 #[test]
-fn no_list_asks_for_all_topics_and_an_empty_one_for_none() {
+fn null_topic_list_selects_all_and_empty_list_none() {
     let cluster = cluster();
     let count = |request: &MetadataRequest, version| metadata(&view(&cluster), request, version).topics.len();
     assert_eq!(count(&all(), 1), 3);
@@ -89,7 +88,7 @@ fn no_list_asks_for_all_topics_and_an_empty_one_for_none() {
 }
 
 #[test]
-fn brokers_cluster_and_controller_are_told() {
+fn metadata_reports_brokers_cluster_id_and_controller() {
     let mut cluster = cluster();
     let response = metadata(&view(&cluster), &all(), 13);
     let brokers: Vec<(i32, &str, i32)> = response
@@ -105,7 +104,7 @@ fn brokers_cluster_and_controller_are_told() {
     fence(&mut cluster, 1);
     let response = metadata(&view(&cluster), &named(&[]), 13);
     assert_eq!((response.controller_id.0, response.brokers.len()), (-1, 1));
-    // It still leads: clients need its address.
+    // The fenced broker still leads partitions, so clients need its address.
     assert_eq!(metadata(&view(&cluster), &all(), 13).brokers.len(), 2);
 }
 
@@ -139,7 +138,7 @@ fn every_version_can_be_encoded() {
 }
 
 #[test]
-fn unknown_names_are_3_and_invalid_ones_17() {
+fn reports_unknown_and_invalid_topic_names() {
     let cluster = cluster();
     let request = named(&["a", "nowhere", "not valid", "a"]);
     let response = metadata(&view(&cluster), &request, 9);
@@ -150,7 +149,7 @@ fn unknown_names_are_3_and_invalid_ones_17() {
 }
 
 #[test]
-fn operations_are_told_of_names_that_no_topic_has() {
+fn unknown_topic_names_get_authorized_operations() {
     let cluster = cluster();
     let operations = |request: MetadataRequest, version| {
         let request = request.with_include_topic_authorized_operations(true);
@@ -169,14 +168,14 @@ fn operations_are_told_of_names_that_no_topic_has() {
 }
 
 #[test]
-fn topics_are_asked_for_by_id() {
+fn looks_up_topics_by_id() {
     let cluster = cluster();
     let a = cluster.image.topic("a").unwrap().id;
     let request = ids(&[(None, a.as_u128()), (None, 7), (Some("b"), 0)]);
     let response = metadata(&view(&cluster), &request, 12);
     assert_eq!(topic_codes(&response), [(Some("a"), 0), (None, 100)]);
     assert_eq!(response.topics[1].topic_id, Uuid::from_u128(7));
-    // Below version 12 there are names only.
+    // Topic ids are invalid before version 12.
     assert_eq!(
         topic_codes(&metadata(&view(&cluster), &request, 11)),
         [(Some(""), 42), (Some(""), 42), (Some("b"), 42)]
@@ -188,7 +187,7 @@ fn topics_are_asked_for_by_id() {
 }
 
 #[test]
-fn missing_topics_are_created_where_the_request_allows_it() {
+fn selects_missing_topics_for_auto_creation() {
     let cluster = cluster();
     let mut request = named(&[
         "a",
@@ -209,7 +208,7 @@ fn missing_topics_are_created_where_the_request_allows_it() {
 }
 
 #[test]
-fn the_leaders_of_the_moment_win_over_the_recorded_ones() {
+fn current_leaders_override_recorded_leaders() {
     struct Elected;
     impl PartitionLeaders for Elected {
         fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch> {
@@ -247,9 +246,9 @@ fn the_leaders_of_the_moment_win_over_the_recorded_ones() {
 }
 
 #[test]
-fn a_fenced_broker_that_leads_is_told_whatever_is_asked_for() {
-    struct Unheard;
-    impl PartitionLeaders for Unheard {
+fn fenced_leader_is_listed_regardless_of_requested_topics() {
+    struct Fenced;
+    impl PartitionLeaders for Fenced {
         fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch> {
             RecordedLeaders.leaders(topic)
         }
@@ -268,12 +267,12 @@ fn a_fenced_broker_that_leads_is_told_whatever_is_asked_for() {
         let brokers = metadata(&view, &named(&[]), 9).brokers;
         Vec::from_iter(brokers.iter().map(|it| it.node_id.0))
     };
-    assert_eq!((brokers(&RecordedLeaders), brokers(&Unheard)), (vec![1], vec![1, 2]));
+    assert_eq!((brokers(&RecordedLeaders), brokers(&Fenced)), (vec![1], vec![1, 2]));
 }
 
 #[test]
-fn what_is_being_made_or_deleted_is_not_told() {
-    /// "a" is there as a whole, "b" is growing, and the other is new or going.
+fn hides_partitions_being_created_or_deleted() {
+    /// "a" is complete, "b" is being expanded, and the third topic is being created or deleted.
     struct Changing;
     impl PartitionLeaders for Changing {
         fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch> {
@@ -305,24 +304,27 @@ fn what_is_being_made_or_deleted_is_not_told() {
         [(None, 100)]
     );
 
-    let told = |names: &[&str]| {
+    let listed = |names: &[&str]| {
         let response = describe_topic_partitions(&view, &partitions_request(names, 9, None), 9);
         let topics = response.topics.iter();
-        let told = topics.map(|it| {
+        let listed = topics.map(|it| {
             (
                 it.name.as_ref().unwrap().to_string(),
                 it.error_code,
                 it.partitions.len(),
             )
         });
-        told.collect::<Vec<_>>()
+        listed.collect::<Vec<_>>()
     };
-    assert_eq!(told(&[]), [("a".to_owned(), 0, 2), ("b".to_owned(), 0, 1)]);
-    assert_eq!(told(&["__consumer_offsets"]), [("__consumer_offsets".to_owned(), 3, 0)]);
+    assert_eq!(listed(&[]), [("a".to_owned(), 0, 2), ("b".to_owned(), 0, 1)]);
+    assert_eq!(
+        listed(&["__consumer_offsets"]),
+        [("__consumer_offsets".to_owned(), 3, 0)]
+    );
 }
 
 #[test]
-fn a_partition_without_a_reachable_leader_says_so() {
+fn reports_missing_or_unreachable_leader() {
     let mut cluster = cluster();
     let change = PartitionChangeRecord {
         partition_id: 0,
@@ -382,7 +384,7 @@ fn fenced_replicas_are_offline_and_left_out_of_version_0() {
 }
 
 #[test]
-fn authorized_operations_are_told_when_asked_for() {
+fn reports_authorized_operations_only_on_request() {
     let cluster = cluster();
     let mut request = named(&["a", "nowhere"]);
     let plain = metadata(&view(&cluster), &request, 9);
@@ -390,18 +392,18 @@ fn authorized_operations_are_told_when_asked_for() {
     assert_eq!(plain.cluster_authorized_operations, i32::MIN);
     request.include_topic_authorized_operations = true;
     request.include_cluster_authorized_operations = true;
-    let told = metadata(&view(&cluster), &request, 9);
+    let listed = metadata(&view(&cluster), &request, 9);
     assert_eq!(
         (
-            told.topics[0].topic_authorized_operations,
-            told.cluster_authorized_operations
+            listed.topics[0].topic_authorized_operations,
+            listed.cluster_authorized_operations
         ),
         (3576, 8096)
     );
 }
 
 #[test]
-fn the_cluster_is_described() {
+fn describe_cluster_honors_fenced_flag_and_endpoint_type() {
     let mut cluster = cluster();
     fence(&mut cluster, 2);
     let ask = |endpoint_type, fenced| {
@@ -492,14 +494,14 @@ fn a_cursor_walks_all_partitions_once() {
 }
 
 #[test]
-fn named_topics_come_sorted_with_their_errors() {
+fn requested_topics_are_sorted_and_carry_their_errors() {
     let cluster = cluster();
     let response = describe_topic_partitions(
         &view(&cluster),
         &partitions_request(&["b", "x y", "a", "n"], 0, None),
         0,
     );
-    // A limit below one is one.
+    // A limit below 1 is treated as 1.
     let codes: Vec<(&str, i16)> = response
         .topics
         .iter()
@@ -527,7 +529,7 @@ fn named_topics_come_sorted_with_their_errors() {
 }
 
 #[test]
-fn a_bad_cursor_is_42() {
+fn rejects_invalid_cursor() {
     let cluster = cluster();
     let codes = |request| -> Vec<i16> {
         describe_topic_partitions(&view(&cluster), &request, 9)
@@ -539,7 +541,7 @@ fn a_bad_cursor_is_42() {
     assert_eq!(codes(partitions_request(&["a", "b"], 9, Some(("c", 0)))), [42, 42]);
     assert_eq!(codes(partitions_request(&["a", "b"], 9, Some(("b", -1)))), [42, 42]);
     assert_eq!(codes(partitions_request(&["a", "b"], 9, Some(("b", 0)))), [0]);
-    // Beyond the topic's end there is nothing, and it says so.
+    // A cursor past the last partition returns an empty, final page.
     let request = partitions_request(&["b"], 9, Some(("b", i32::MAX)));
     let response = describe_topic_partitions(&view(&cluster), &request, 9);
     assert_eq!((response.topics[0].partitions.len(), response.next_cursor), (0, None));

@@ -15,7 +15,7 @@ use super::text;
 const NO_CREDENTIALS: &str = "The user does not exist: it has no SCRAM credentials.";
 const NAMED_TWICE: &str = "The request names the same user twice.";
 
-/// The users that are named, or all where none is, ordered by name.
+/// Describes the named users, or all if none is named, sorted by name.
 pub fn describe_users(
     image: &Image,
     request: &DescribeUserScramCredentialsRequest,

@@ -13,14 +13,14 @@ fn heartbeat(epoch: i32, topics: Option<&[&str]>) -> ConsumerGroupHeartbeatReque
         .with_subscribed_topic_names(topics.map(|topics| topics.iter().copied().map(name).collect()))
 }
 
-fn with_everything(request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRequest {
+fn full_heartbeat(request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatRequest {
     request
         .with_rebalance_timeout_ms(60_000)
         .with_topic_partitions(Some(Vec::new()))
 }
 
 #[tokio::test]
-async fn a_revocation_that_follows_a_change_of_subscription_is_held() {
+async fn delays_revocation_after_subscription_change() {
     let node = TestNode::start(&[("offsets.topic.num.partitions", "1")]);
     for topic in ["a", "b"] {
         node.create_topic(topic, 1, &[]).await;
@@ -29,7 +29,7 @@ async fn a_revocation_that_follows_a_change_of_subscription_is_held() {
         .await;
     let limit = Instant::now() + Duration::from_secs(60);
     let joined = loop {
-        let response = node.call(1, &with_everything(heartbeat(0, Some(&["a", "b"])))).await;
+        let response = node.call(1, &full_heartbeat(heartbeat(0, Some(&["a", "b"])))).await;
         if response.error_code == 0 {
             break response;
         }
@@ -46,13 +46,13 @@ async fn a_revocation_that_follows_a_change_of_subscription_is_held() {
 }
 
 #[test]
-fn the_heartbeats_of_other_rebalances_are_never_held() {
+fn only_subscription_changes_qualify_for_the_delay() {
     assert!(changes_subscription(&heartbeat(3, Some(&["a"]))));
     assert!(changes_subscription(
         &heartbeat(3, None).with_subscribed_topic_regex(Some(text("a.*")))
     ));
-    let joining = with_everything(heartbeat(0, Some(&["a"])));
-    let recovering = with_everything(heartbeat(3, Some(&["a"])));
+    let joining = full_heartbeat(heartbeat(0, Some(&["a"])));
+    let recovering = full_heartbeat(heartbeat(3, Some(&["a"])));
     let acknowledging = heartbeat(3, None).with_topic_partitions(Some(Vec::new()));
     for request in [
         joining,

@@ -8,7 +8,10 @@ use node::metadata::image::ResourceType;
 use security::acl::CLUSTER;
 use weir_network::connection::Request;
 
-use super::{AuditEvent, AuditEvents, EventResult, decode_unless, event, listed, only, result, setting, whole};
+use super::{
+    AuditEvent, AuditEvents, EventResult, decode_unless, detail_list, event, format_setting, request_event,
+    request_result, result,
+};
 use crate::api::Context;
 use crate::controller::decide::acls::{created_rule, filter_of, removed_rule};
 use crate::controller::describe::BROKER_LOGGER;
@@ -17,7 +20,7 @@ fn cluster() -> Arc<str> {
     format!("Cluster:{CLUSTER}").into()
 }
 
-fn configured(kind: i8, name: &str) -> String {
+fn config_resource(kind: i8, name: &str) -> String {
     match ResourceType::from_code(kind) {
         Some(kind) => format!("{kind:?}:{name}"),
         None if kind == BROKER_LOGGER => format!("BrokerLogger:{name}"),
@@ -25,8 +28,7 @@ fn configured(kind: i8, name: &str) -> String {
     }
 }
 
-/// An event for each detail.
-fn each_on(resource: String, details: impl Iterator<Item = String>) -> impl Iterator<Item = AuditEvent> {
+fn event_per_detail(resource: String, details: impl Iterator<Item = String>) -> impl Iterator<Item = AuditEvent> {
     let resource: Arc<str> = resource.into();
     details.map(move |detail| AuditEvent {
         key: Some(resource.clone()),
@@ -42,13 +44,14 @@ pub(in crate::api::guard) fn alter_configs(_: &Context, request: &Request) -> Op
         let settings = resource
             .configs
             .iter()
-            .map(move |it| format!("set {}", setting(kind, &it.name, it.value.as_deref())));
+            .map(move |it| format!("set {}", format_setting(kind, &it.name, it.value.as_deref())));
         let changes = ["remove all".to_owned()].into_iter().chain(settings);
-        each_on(configured(kind, &resource.resource_name), changes)
+        event_per_detail(config_resource(kind, &resource.resource_name), changes)
     });
-    Some(AuditEvents::new(events, |answer: AlterConfigsResponse| {
-        let each = answer.responses.iter();
-        each.map(|it| result(&configured(it.resource_type, &it.resource_name), it.error_code))
+    Some(AuditEvents::new(events, |response: AlterConfigsResponse| {
+        let results = response.responses.iter();
+        results
+            .map(|it| result(&config_resource(it.resource_type, &it.resource_name), it.error_code))
             .collect()
     }))
 }
@@ -58,16 +61,17 @@ pub(in crate::api::guard) fn incremental_alter_configs(_: &Context, request: &Re
     let events = body.resources.iter().flat_map(|resource| {
         let kind = resource.resource_type;
         let changes = resource.configs.iter().map(move |it| {
-            let how = ["set", "remove", "append", "subtract"]
+            let action = ["set", "remove", "append", "subtract"]
                 .get(it.config_operation as usize)
                 .unwrap_or(&"change");
-            format!("{how} {}", setting(kind, &it.name, it.value.as_deref()))
+            format!("{action} {}", format_setting(kind, &it.name, it.value.as_deref()))
         });
-        each_on(configured(kind, &resource.resource_name), changes)
+        event_per_detail(config_resource(kind, &resource.resource_name), changes)
     });
-    Some(AuditEvents::new(events, |answer: IncrementalAlterConfigsResponse| {
-        let each = answer.responses.iter();
-        each.map(|it| result(&configured(it.resource_type, &it.resource_name), it.error_code))
+    Some(AuditEvents::new(events, |response: IncrementalAlterConfigsResponse| {
+        let results = response.responses.iter();
+        results
+            .map(|it| result(&config_resource(it.resource_type, &it.resource_name), it.error_code))
             .collect()
     }))
 }
@@ -75,60 +79,58 @@ pub(in crate::api::guard) fn incremental_alter_configs(_: &Context, request: &Re
 pub(in crate::api::guard) fn create_acls(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: CreateAclsRequest = request.decode().ok()?;
     let creations = body.creations.iter().enumerate();
-    let events = creations.map(|(place, creation)| match created_rule(creation) {
+    let events = creations.map(|(i, creation)| match created_rule(creation) {
         Some(rule) => event(
-            &place.to_string(),
+            &i.to_string(),
             format!("{}:{}", rule.resource, rule.name),
             Some(rule.to_string()),
         ),
-        None => event(&place.to_string(), cluster(), None),
+        None => event(&i.to_string(), cluster(), None),
     });
-    Some(AuditEvents::new(events, |answer: CreateAclsResponse| {
-        let results = answer.results.iter().enumerate();
-        results
-            .map(|(place, it)| result(&place.to_string(), it.error_code))
-            .collect()
+    Some(AuditEvents::new(events, |response: CreateAclsResponse| {
+        let results = response.results.iter().enumerate();
+        results.map(|(i, it)| result(&i.to_string(), it.error_code)).collect()
     }))
 }
 
-/// A line for each rule that is removed.
+/// Logs one line per deleted ACL.
 pub(in crate::api::guard) fn delete_acls(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: DeleteAclsRequest = request.decode().ok()?;
-    let events = body.filters.iter().enumerate().map(|(place, filter)| {
+    let events = body.filters.iter().enumerate().map(|(i, filter)| {
         let filter = filter_of(filter).unwrap_or_default();
         let resource = filter.resource.map_or("*", |it| it.name());
         let name = filter.name.as_deref().unwrap_or("*");
         let detail = format!("matching ACLs for {}", filter.principal.as_deref().unwrap_or("anybody"));
-        event(&place.to_string(), format!("{resource}:{name}"), Some(detail))
+        event(&i.to_string(), format!("{resource}:{name}"), Some(detail))
     });
-    Some(AuditEvents::new(events, |answer: DeleteAclsResponse| {
-        let each = answer.filter_results.iter().enumerate().flat_map(|(place, filter)| {
+    Some(AuditEvents::new(events, |response: DeleteAclsResponse| {
+        let results = response.filter_results.iter().enumerate().flat_map(|(i, filter)| {
             let rules = filter
                 .matching_acls
                 .iter()
                 .map(|it| removed_rule(it).map(|rule| rule.to_string()));
             rules.chain([None]).map(move |detail| EventResult {
                 detail,
-                ..result(&place.to_string(), filter.error_code)
+                ..result(&i.to_string(), filter.error_code)
             })
         });
-        each.collect()
+        results.collect()
     }))
 }
 
 pub(in crate::api::guard) fn alter_users(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: AlterUserScramCredentialsRequest = request.decode().ok()?;
-    let change = |name: &str, how: &str, mechanism: i8| {
+    let change = |name: &str, action: &str, mechanism: i8| {
         let bits = if mechanism == 1 { 256 } else { 512 };
-        let detail = format!("{how} the credential for SCRAM-SHA-{bits}");
+        let detail = format!("{action} the credential for SCRAM-SHA-{bits}");
         event(name, format!("User:{name}"), Some(detail))
     };
     let deleted = body.deletions.iter().map(|it| change(&it.name, "remove", it.mechanism));
     let set = body.upsertions.iter().map(|it| change(&it.name, "set", it.mechanism));
     Some(AuditEvents::new(
         deleted.chain(set),
-        |answer: AlterUserScramCredentialsResponse| {
-            let results = answer.results.iter();
+        |response: AlterUserScramCredentialsResponse| {
+            let results = response.results.iter();
             results.map(|it| result(&it.user, it.error_code)).collect()
         },
     ))
@@ -139,37 +141,37 @@ pub(in crate::api::guard) fn create_token(_: &Context, request: &Request) -> Opt
     let other = body.owner_principal_name.as_deref().filter(|name| !name.is_empty());
     let owner = other.unwrap_or(&request.connection.identity().principal.name);
     Some(AuditEvents::new(
-        [only(format!("User:{owner}"), None)],
-        |answer: CreateDelegationTokenResponse| {
-            let detail = (answer.error_code == 0).then(|| format!("token {}", answer.token_id.as_str()));
+        [request_event(format!("User:{owner}"), None)],
+        |response: CreateDelegationTokenResponse| {
+            let detail = (response.error_code == 0).then(|| format!("token {}", response.token_id.as_str()));
             vec![EventResult {
                 detail,
-                ..whole(answer.error_code)
+                ..request_result(response.error_code)
             }]
         },
     ))
 }
 
-/// The request names its token by the secret alone, so the line cannot.
+/// The request identifies the token only by its secret, so the audit line cannot name it.
 pub(in crate::api::guard) fn renew_token(_: &Context, request: &Request) -> Option<AuditEvents> {
     let period_ms = request.decode::<RenewDelegationTokenRequest>().ok()?.renew_period_ms;
-    let renewal = only("DelegationToken:", Some(format!("for {period_ms} ms")));
-    Some(AuditEvents::new([renewal], |answer: RenewDelegationTokenResponse| {
-        vec![whole(answer.error_code)]
+    let renewal = request_event("DelegationToken:", Some(format!("for {period_ms} ms")));
+    Some(AuditEvents::new([renewal], |response: RenewDelegationTokenResponse| {
+        vec![request_result(response.error_code)]
     }))
 }
 
 pub(in crate::api::guard) fn expire_token(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: ExpireDelegationTokenRequest = request.decode().ok()?;
     let period_ms = body.expiry_time_period_ms;
-    let ending = only("DelegationToken:", Some(format!("in {} ms", period_ms.max(0))));
-    Some(AuditEvents::new([ending], |answer: ExpireDelegationTokenResponse| {
-        vec![whole(answer.error_code)]
+    let ending = request_event("DelegationToken:", Some(format!("in {} ms", period_ms.max(0))));
+    Some(AuditEvents::new([ending], |response: ExpireDelegationTokenResponse| {
+        vec![request_result(response.error_code)]
     }))
 }
 
-/// Answers need not keep the order of its parts.
-fn entity<'a>(parts: impl Iterator<Item = (&'a StrBytes, &'a Option<StrBytes>)>) -> String {
+/// Sorts the components, because the response may order them differently.
+fn quota_resource<'a>(parts: impl Iterator<Item = (&'a StrBytes, &'a Option<StrBytes>)>) -> String {
     let parts = parts.map(|(kind, name)| format!("{}={}", kind.as_str(), name.as_deref().unwrap_or("<default>")));
     let mut parts: Vec<String> = parts.collect();
     parts.sort_unstable();
@@ -184,14 +186,14 @@ pub(in crate::api::guard) fn alter_quotas(_: &Context, request: &Request) -> Opt
             false => format!("set {}={}", it.key.as_str(), it.value),
         });
         let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
-        each_on(entity(parts), changes)
+        event_per_detail(quota_resource(parts), changes)
     });
-    Some(AuditEvents::new(events, |answer: AlterClientQuotasResponse| {
-        let each = answer.entries.iter().map(|entry| {
+    Some(AuditEvents::new(events, |response: AlterClientQuotasResponse| {
+        let results = response.entries.iter().map(|entry| {
             let parts = entry.entity.iter().map(|it| (&it.entity_type, &it.entity_name));
-            result(&entity(parts), entry.error_code)
+            result(&quota_resource(parts), entry.error_code)
         });
-        each.collect()
+        results.collect()
     }))
 }
 
@@ -202,40 +204,40 @@ pub(in crate::api::guard) fn update_features(_: &Context, request: &Request) -> 
         .iter()
         .map(|it| format!("{}={}", it.feature.as_str(), it.max_version_level));
     Some(AuditEvents::new(
-        [only(cluster(), listed("set", levels))],
-        |answer: UpdateFeaturesResponse| vec![whole(answer.error_code)],
+        [request_event(cluster(), detail_list("set", levels))],
+        |response: UpdateFeaturesResponse| vec![request_result(response.error_code)],
     ))
 }
 
-/// Its messages have the layout of UnregisterBroker's.
+/// UnregisterController has the same wire format as UnregisterBroker.
 pub(in crate::api::guard) fn unregister_controller(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
     Some(AuditEvents::new(
-        [only(format!("Controller:{id}"), None)],
-        |answer: UnregisterBrokerResponse| vec![whole(answer.error_code)],
+        [request_event(format!("Controller:{id}"), None)],
+        |response: UnregisterBrokerResponse| vec![request_result(response.error_code)],
     ))
 }
 
 pub(in crate::api::guard) fn add_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<AddRaftVoterRequest>().ok()?.voter_id;
     Some(AuditEvents::new(
-        [only(format!("Broker:{id}"), None)],
-        |answer: AddRaftVoterResponse| vec![whole(answer.error_code)],
+        [request_event(format!("Broker:{id}"), None)],
+        |response: AddRaftVoterResponse| vec![request_result(response.error_code)],
     ))
 }
 
 pub(in crate::api::guard) fn remove_raft_voter(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<RemoveRaftVoterRequest>().ok()?.voter_id;
     Some(AuditEvents::new(
-        [only(format!("Broker:{id}"), None)],
-        |answer: RemoveRaftVoterResponse| vec![whole(answer.error_code)],
+        [request_event(format!("Broker:{id}"), None)],
+        |response: RemoveRaftVoterResponse| vec![request_result(response.error_code)],
     ))
 }
 
 pub(in crate::api::guard) fn unregister_broker(_: &Context, request: &Request) -> Option<AuditEvents> {
     let id = request.decode::<UnregisterBrokerRequest>().ok()?.broker_id.0;
     Some(AuditEvents::new(
-        [only(format!("Broker:{id}"), None)],
-        |answer: UnregisterBrokerResponse| vec![whole(answer.error_code)],
+        [request_event(format!("Broker:{id}"), None)],
+        |response: UnregisterBrokerResponse| vec![request_result(response.error_code)],
     ))
 }

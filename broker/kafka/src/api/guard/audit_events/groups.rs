@@ -7,7 +7,7 @@ use weir_network::audit::Kind;
 use weir_network::connection::Request;
 use weir_wire::codec_gaps;
 
-use super::{AuditEvents, event, listed, of_parts, result, whole};
+use super::{AuditEvents, detail_list, event, request_result, result, summarize};
 use crate::api::Context;
 
 fn group(id: &str) -> Arc<str> {
@@ -23,7 +23,7 @@ pub(in crate::api::guard) fn delete_groups(_: &Context, request: &Request) -> Op
     }))
 }
 
-/// Only where members are removed by another: a member names itself alone, and by its id.
+/// Audits only removals by an admin. A member that leaves by itself names only its own member id.
 pub(in crate::api::guard) fn leave_group(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: LeaveGroupRequest = request.decode().ok()?;
     let is_by_admin = |it: &leave_group_request::MemberIdentity| {
@@ -36,14 +36,14 @@ pub(in crate::api::guard) fn leave_group(_: &Context, request: &Request) -> Opti
         .members
         .iter()
         .map(|it| it.group_instance_id.as_ref().unwrap_or(&it.member_id).as_str());
-    let removal = event("", group(&body.group_id), listed("remove", members));
-    Some(AuditEvents::new([removal], |answer: LeaveGroupResponse| {
-        let each = answer.members.iter().map(|it| result("", it.error_code));
-        each.chain([whole(answer.error_code)]).collect()
+    let removal = event("", group(&body.group_id), detail_list("remove", members));
+    Some(AuditEvents::new([removal], |response: LeaveGroupResponse| {
+        let each = response.members.iter().map(|it| result("", it.error_code));
+        each.chain([request_result(response.error_code)]).collect()
     }))
 }
 
-/// Only those from outside the group, which have no generation.
+/// Audits only commits from outside the group, which have no generation.
 pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request) -> Option<AuditEvents> {
     let body = codec_gaps::offset_commit::decode(&request.body, request.header.api_version).ok();
     let body = body.filter(|body| body.generation_id_or_member_epoch < 0)?;
@@ -56,12 +56,12 @@ pub(in crate::api::guard) fn offset_commit(context: &Context, request: &Request)
         let partitions = topic.partitions.iter();
         let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.committed_offset));
         let key = format!("{}{}", topic.topic_id, topic.name.as_str());
-        event(&key, group.clone(), listed(name, offsets))
+        event(&key, group.clone(), detail_list(name, offsets))
     });
-    let mut events = AuditEvents::new(events, |answer: OffsetCommitResponse| {
-        let each = answer.topics.iter().flat_map(|topic| {
+    let mut events = AuditEvents::new(events, |response: OffsetCommitResponse| {
+        let each = response.topics.iter().flat_map(|topic| {
             let key = format!("{}{}", topic.topic_id, topic.name.as_str());
-            of_parts(&key, topic.partitions.iter().map(|it| it.error_code))
+            summarize(&key, topic.partitions.iter().map(|it| it.error_code))
         });
         each.collect()
     });
@@ -75,12 +75,12 @@ pub(in crate::api::guard) fn offset_delete(_: &Context, request: &Request) -> Op
     let topics = body.topics.iter().filter(|topic| !topic.partitions.is_empty());
     let events = topics.map(|topic| {
         let partitions = topic.partitions.iter().map(|it| it.partition_index);
-        event(&topic.name, group.clone(), listed(topic.name.as_str(), partitions))
+        event(&topic.name, group.clone(), detail_list(topic.name.as_str(), partitions))
     });
-    Some(AuditEvents::new(events, |answer: OffsetDeleteResponse| {
-        let topics = answer.topics.iter();
-        let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
-        each.chain([whole(answer.error_code)]).collect()
+    Some(AuditEvents::new(events, |response: OffsetDeleteResponse| {
+        let topics = response.topics.iter();
+        let each = topics.flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
+        each.chain([request_result(response.error_code)]).collect()
     }))
 }
 
@@ -92,13 +92,13 @@ pub(in crate::api::guard) fn alter_share_offsets(_: &Context, request: &Request)
         let partitions = topic.partitions.iter();
         let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.start_offset));
         let name = topic.topic_name.as_str();
-        event(name, group.clone(), listed(name, offsets))
+        event(name, group.clone(), detail_list(name, offsets))
     });
-    Some(AuditEvents::new(events, |answer: AlterShareGroupOffsetsResponse| {
-        let topics = answer.responses.iter();
+    Some(AuditEvents::new(events, |response: AlterShareGroupOffsetsResponse| {
+        let topics = response.responses.iter();
         let each =
-            topics.flat_map(|topic| of_parts(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code)));
-        each.chain([whole(answer.error_code)]).collect()
+            topics.flat_map(|topic| summarize(&topic.topic_name, topic.partitions.iter().map(|it| it.error_code)));
+        each.chain([request_result(response.error_code)]).collect()
     }))
 }
 
@@ -109,8 +109,11 @@ pub(in crate::api::guard) fn delete_share_offsets(_: &Context, request: &Request
         .topics
         .iter()
         .map(|it| event(&it.topic_name, group.clone(), Some(it.topic_name.to_string())));
-    Some(AuditEvents::new(events, |answer: DeleteShareGroupOffsetsResponse| {
-        let each = answer.responses.iter().map(|it| result(&it.topic_name, it.error_code));
-        each.chain([whole(answer.error_code)]).collect()
+    Some(AuditEvents::new(events, |response: DeleteShareGroupOffsetsResponse| {
+        let each = response
+            .responses
+            .iter()
+            .map(|it| result(&it.topic_name, it.error_code));
+        each.chain([request_result(response.error_code)]).collect()
     }))
 }

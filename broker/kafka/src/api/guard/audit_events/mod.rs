@@ -16,17 +16,17 @@ pub(super) use topics::*;
 use node::metadata::record::ConfigRecord;
 use weir_network::connection::Request;
 
-use super::auditor::{AuditEvent, AuditEvents, EventResult, WHOLE};
+use super::auditor::{AuditEvent, AuditEvents, EventResult, TOP_LEVEL};
 use crate::api::Context;
-use crate::api::metadata_change::log::shown;
+use crate::api::metadata_change::log::redacted_value;
 
-/// `None`: it does nothing that is noted, or cannot be read, so that nothing is done.
+/// Returns `None` if the request does nothing auditable, or is malformed and thus has no effect.
 pub(super) type ReadEvents = fn(&Context, &Request) -> Option<AuditEvents>;
 
-/// More than a line keeps of a detail.
-const MAX_BYTES: usize = 2_500;
+/// Exceeds the length to which an audit line truncates its detail.
+const MAX_DETAIL_BYTES: usize = 2_500;
 
-/// An event that the answer tells of by this key.
+/// An event whose result appears under `key` in the response.
 fn event(key: &str, resource: impl Into<Arc<str>>, detail: Option<String>) -> AuditEvent {
     AuditEvent {
         key: Some(key.into()),
@@ -35,8 +35,8 @@ fn event(key: &str, resource: impl Into<Arc<str>>, detail: Option<String>) -> Au
     }
 }
 
-/// One of a request whose answer has one error.
-fn only(resource: impl Into<Arc<str>>, detail: Option<String>) -> AuditEvent {
+/// An event whose result is the response's top-level error code.
+fn request_event(resource: impl Into<Arc<str>>, detail: Option<String>) -> AuditEvent {
     AuditEvent {
         key: None,
         resource: resource.into(),
@@ -44,8 +44,8 @@ fn only(resource: impl Into<Arc<str>>, detail: Option<String>) -> AuditEvent {
     }
 }
 
-/// An event on a topic, which the answer tells of by its name.
-fn on_topic(name: &str, detail: Option<String>) -> AuditEvent {
+/// An event whose result is keyed by topic name.
+fn topic_event(name: &str, detail: Option<String>) -> AuditEvent {
     event(name, format!("Topic:{name}"), detail)
 }
 
@@ -57,19 +57,19 @@ fn result(key: &str, code: i16) -> EventResult {
     }
 }
 
-fn whole(code: i16) -> EventResult {
+fn request_result(code: i16) -> EventResult {
     EventResult {
-        key: WHOLE,
+        key: TOP_LEVEL,
         code,
         detail: None,
     }
 }
 
-/// Some words, and these behind them, as far as a line has room.
-fn listed<T: Display>(before: impl Display, items: impl IntoIterator<Item = T>) -> Option<String> {
-    let mut text = before.to_string();
+/// Appends `items` to `prefix`, up to about [`MAX_DETAIL_BYTES`].
+fn detail_list<T: Display>(prefix: impl Display, items: impl IntoIterator<Item = T>) -> Option<String> {
+    let mut text = prefix.to_string();
     for item in items {
-        if text.len() > MAX_BYTES {
+        if text.len() > MAX_DETAIL_BYTES {
             break;
         }
         write!(text, " {item}").expect("a String takes any text");
@@ -77,22 +77,22 @@ fn listed<T: Display>(before: impl Display, items: impl IntoIterator<Item = T>) 
     Some(text)
 }
 
-/// What an answer says of the parts of one event: whether one was done, and the first error.
-fn of_parts<C: Iterator<Item = i16> + Clone>(key: &str, mut codes: C) -> Vec<EventResult> {
+/// Reduces an event's per-partition codes to at most one success and the first error.
+fn summarize<C: Iterator<Item = i16> + Clone>(key: &str, mut codes: C) -> Vec<EventResult> {
     let found = [codes.clone().find(|code| *code == 0), codes.find(|code| *code != 0)];
     found.into_iter().flatten().map(|code| result(key, code)).collect()
 }
 
-/// `NAME=VALUE` of a resource of this type, unless nobody is to see the value.
-fn setting(resource_type: i8, name: &str, value: Option<&str>) -> String {
+/// Formats `NAME=VALUE`, hiding sensitive values.
+fn format_setting(resource_type: i8, name: &str, value: Option<&str>) -> String {
     let record = ConfigRecord {
         resource_type,
         resource_name: String::new(),
         name: name.to_owned(),
-        // Who mistakes the resource may send a password along.
+        // A client may send a password with the wrong resource type.
         value: value.map(|value| if is_secret(name) { "(hidden)" } else { value }.to_owned()),
     };
-    shown(&record).map_or_else(|| name.to_owned(), |value| format!("{name}={value}"))
+    redacted_value(&record).map_or_else(|| name.to_owned(), |value| format!("{name}={value}"))
 }
 
 fn is_secret(name: &str) -> bool {

@@ -6,7 +6,10 @@ use node::metadata::image::ResourceType;
 use weir_coordinator::transaction::by_topic;
 use weir_network::connection::Request;
 
-use super::{AuditEvents, decode_unless, event, listed, of_parts, on_topic, only, result, setting, whole};
+use super::{
+    AuditEvents, decode_unless, detail_list, event, format_setting, request_event, request_result, result, summarize,
+    topic_event,
+};
 use crate::api::Context;
 
 pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Option<AuditEvents> {
@@ -19,20 +22,20 @@ pub(in crate::api::guard) fn create_topics(_: &Context, request: &Request) -> Op
         let settings = topic
             .configs
             .iter()
-            .map(|it| setting(ResourceType::Topic.code(), &it.name, it.value.as_deref()));
-        on_topic(&topic.name, listed(sizes, settings))
+            .map(|it| format_setting(ResourceType::Topic.code(), &it.name, it.value.as_deref()));
+        topic_event(&topic.name, detail_list(sizes, settings))
     });
-    Some(AuditEvents::new(events, |answer: CreateTopicsResponse| {
-        let results = answer.topics.iter();
+    Some(AuditEvents::new(events, |response: CreateTopicsResponse| {
+        let results = response.topics.iter();
         results.map(|it| result(&it.name, it.error_code)).collect()
     }))
 }
 
 pub(in crate::api::guard) fn delete_topics(context: &Context, request: &Request) -> Option<AuditEvents> {
     let (body, image) = (request.decode::<DeleteTopicsRequest>().ok()?, context.node.image());
-    let by_name = body.topic_names.iter().map(|name| on_topic(name, None));
+    let by_name = body.topic_names.iter().map(|name| topic_event(name, None));
     let others = body.topics.iter().map(|topic| match &topic.name {
-        Some(name) => on_topic(name, None),
+        Some(name) => topic_event(name, None),
         None => {
             let id = topic.topic_id.to_string();
             let name = image.topic_by_id(topic.topic_id).map_or(&*id, |topic| &topic.name);
@@ -41,8 +44,8 @@ pub(in crate::api::guard) fn delete_topics(context: &Context, request: &Request)
     });
     Some(AuditEvents::new(
         by_name.chain(others),
-        |answer: DeleteTopicsResponse| {
-            let topics = || answer.responses.iter();
+        |response: DeleteTopicsResponse| {
+            let topics = || response.responses.iter();
             let by_id = topics().map(|it| result(&it.topic_id.to_string(), it.error_code));
             let by_name = topics().filter_map(|it| Some(result(it.name.as_ref()?, it.error_code)));
             by_id.chain(by_name).collect()
@@ -55,9 +58,9 @@ pub(in crate::api::guard) fn create_partitions(_: &Context, request: &Request) -
     let events = body
         .topics
         .iter()
-        .map(|it| on_topic(&it.name, Some(format!("partitions={}", it.count))));
-    Some(AuditEvents::new(events, |answer: CreatePartitionsResponse| {
-        let results = answer.results.iter();
+        .map(|it| topic_event(&it.name, Some(format!("partitions={}", it.count))));
+    Some(AuditEvents::new(events, |response: CreatePartitionsResponse| {
+        let results = response.results.iter();
         results.map(|it| result(&it.name, it.error_code)).collect()
     }))
 }
@@ -68,12 +71,12 @@ pub(in crate::api::guard) fn delete_records(_: &Context, request: &Request) -> O
     let events = topics.map(|topic| {
         let partitions = topic.partitions.iter();
         let offsets = partitions.map(|it| format!("{}={}", it.partition_index, it.offset));
-        on_topic(&topic.name, listed("before", offsets))
+        topic_event(&topic.name, detail_list("before", offsets))
     });
-    Some(AuditEvents::new(events, |answer: DeleteRecordsResponse| {
-        let topics = answer.topics.iter();
+    Some(AuditEvents::new(events, |response: DeleteRecordsResponse| {
+        let topics = response.topics.iter();
         topics
-            .flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
+            .flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
             .collect()
     }))
 }
@@ -83,40 +86,40 @@ pub(in crate::api::guard) fn write_txn_markers(_: &Context, request: &Request) -
     let events = all.iter().flat_map(|markers| {
         let producer = markers.marker.producer_id;
         let ending = if markers.marker.commits { "commit" } else { "abort" };
-        let what = format!("{ending} the transaction of producer {producer} in partitions");
+        let action = format!("{ending} the transaction of producer {producer} in partitions");
         let topics = by_topic(&markers.partitions).into_iter();
-        topics.map(move |(topic, indexes)| on_topic(topic, listed(&what, indexes)))
+        topics.map(move |(topic, indexes)| topic_event(topic, detail_list(&action, indexes)))
     });
-    Some(AuditEvents::new(events, |answer: WriteTxnMarkersResponse| {
-        let topics = answer.markers.iter().flat_map(|markers| &markers.topics);
+    Some(AuditEvents::new(events, |response: WriteTxnMarkersResponse| {
+        let topics = response.markers.iter().flat_map(|markers| &markers.topics);
         topics
-            .flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
+            .flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)))
             .collect()
     }))
 }
 
 pub(in crate::api::guard) fn elect_leaders(_: &Context, request: &Request) -> Option<AuditEvents> {
     let body: ElectLeadersRequest = request.decode().ok()?;
-    let how = match body.unknown_tagged_fields.contains_key(&SURVIVOR_TAG) {
+    let action = match body.unknown_tagged_fields.contains_key(&SURVIVOR_TAG) {
         true => "unclean recovery from a surviving replica: partitions",
         false => "partitions",
     };
-    let all = body.topic_partitions.is_none().then(|| only("Topic:*", None));
+    let all = body.topic_partitions.is_none().then(|| request_event("Topic:*", None));
     let repair = body.unknown_tagged_fields.get(&client::admin::REMOTE_REPAIR_TAG);
     let all = all.or(repair.map(|request| {
-        let request = String::from_utf8_lossy(&request[..request.len().min(super::MAX_BYTES)]);
-        only("Topic:*", Some(format!("remote repair {request}")))
+        let request = String::from_utf8_lossy(&request[..request.len().min(super::MAX_DETAIL_BYTES)]);
+        request_event("Topic:*", Some(format!("remote repair {request}")))
     }));
     let named = body
         .topic_partitions
         .iter()
         .flatten()
-        .map(|it| on_topic(&it.topic, listed(how, &it.partitions)));
-    Some(AuditEvents::new(named.chain(all), |answer: ElectLeadersResponse| {
-        let topics = answer.replica_election_results.iter();
+        .map(|it| topic_event(&it.topic, detail_list(action, &it.partitions)));
+    Some(AuditEvents::new(named.chain(all), |response: ElectLeadersResponse| {
+        let topics = response.replica_election_results.iter();
         let each =
-            topics.flat_map(|topic| of_parts(&topic.topic, topic.partition_result.iter().map(|it| it.error_code)));
-        each.chain([whole(answer.error_code)]).collect()
+            topics.flat_map(|topic| summarize(&topic.topic, topic.partition_result.iter().map(|it| it.error_code)));
+        each.chain([request_result(response.error_code)]).collect()
     }))
 }
 
@@ -124,8 +127,8 @@ pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<
     let body: AlterPartitionReassignmentsRequest = request.decode().ok()?;
     let command = body.unknown_tagged_fields.get(&client::admin::REBALANCE_TAG);
     let rebalance = command.map(|command| {
-        let command = String::from_utf8_lossy(&command[..command.len().min(super::MAX_BYTES)]);
-        only("Topic:*", Some(format!("rebalance {command}")))
+        let command = String::from_utf8_lossy(&command[..command.len().min(super::MAX_DETAIL_BYTES)]);
+        request_event("Topic:*", Some(format!("rebalance {command}")))
     });
     let events = body.topics.iter().map(|topic| {
         let moves = topic.partitions.iter().map(|it| match &it.replicas {
@@ -136,14 +139,14 @@ pub(in crate::api::guard) fn reassign(_: &Context, request: &Request) -> Option<
             ),
             None => format!("{}=cancel", it.partition_index),
         });
-        on_topic(&topic.name, listed("replicas", moves))
+        topic_event(&topic.name, detail_list("replicas", moves))
     });
     Some(AuditEvents::new(
         events.chain(rebalance),
-        |answer: AlterPartitionReassignmentsResponse| {
-            let topics = answer.responses.iter();
-            let each = topics.flat_map(|topic| of_parts(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
-            each.chain([whole(answer.error_code)]).collect()
+        |response: AlterPartitionReassignmentsResponse| {
+            let topics = response.responses.iter();
+            let each = topics.flat_map(|topic| summarize(&topic.name, topic.partitions.iter().map(|it| it.error_code)));
+            each.chain([request_result(response.error_code)]).collect()
         },
     ))
 }

@@ -1,4 +1,4 @@
-//! APIs 29 to 31, and that the rules in force are those of the metadata.
+//! The ACL APIs, and the authorizer's consistency with the metadata.
 
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use kafka_protocol::messages::*;
@@ -12,7 +12,7 @@ use weir_metrics::Limit;
 use super::{Client, creation, message, start};
 use crate::api::test_node::{TestNode, text};
 
-pub(super) fn of_topic(name: Option<&str>) -> DeleteAclsFilter {
+pub(super) fn name_filter(name: Option<&str>) -> DeleteAclsFilter {
     message!(DeleteAclsFilter {
         resource_type_filter: 1,
         resource_name_filter: name.map(text),
@@ -24,7 +24,7 @@ pub(super) fn of_topic(name: Option<&str>) -> DeleteAclsFilter {
     })
 }
 
-pub(super) fn all() -> DescribeAclsRequest {
+pub(super) fn describe_all() -> DescribeAclsRequest {
     message!(DescribeAclsRequest {
         resource_type_filter: 1,
         resource_name_filter: None,
@@ -37,7 +37,7 @@ pub(super) fn all() -> DescribeAclsRequest {
 }
 
 async fn count(node: &TestNode, version: i16) -> usize {
-    node.call(version, &all())
+    node.call(version, &describe_all())
         .await
         .resources
         .iter()
@@ -46,7 +46,7 @@ async fn count(node: &TestNode, version: i16) -> usize {
 }
 
 #[tokio::test]
-async fn rules_are_made_once_within_their_limit_and_removed() {
+async fn acls_are_deduplicated_limited_and_deleted() {
     let node = start(&[("weir.max.acls", "2")]).await;
     for version in 1..=3 {
         let rule = |name| creation("alice", Allow, (Read, Topic, name));
@@ -56,55 +56,62 @@ async fn rules_are_made_once_within_their_limit_and_removed() {
             rule("a").with_host(text("10.0.0.0/33")),
         ];
         let creations = [&[rule("a"), rule("a"), rule("b"), rule("c")], &wrong[..]].concat();
-        let answer = node
+        let resp = node
             .call(version, &message!(CreateAclsRequest { creations: creations }))
             .await;
         assert_eq!(
-            answer.results.iter().map(|it| it.error_code).collect::<Vec<_>>(),
+            resp.results.iter().map(|it| it.error_code).collect::<Vec<_>>(),
             [0, 0, 0, 44, 42, 42, 42]
         );
         assert_eq!(count(&node, version).await, 2);
-        let filters = vec![of_topic(Some("a")), of_topic(None), of_topic(None).with_operation(99)];
-        let answer = node
+        let filters = vec![
+            name_filter(Some("a")),
+            name_filter(None),
+            name_filter(None).with_operation(99),
+        ];
+        let resp = node
             .call(version, &message!(DeleteAclsRequest { filters: filters }))
             .await;
-        let told: Vec<_> = answer
+        let results: Vec<_> = resp
             .filter_results
             .iter()
             .map(|it| (it.error_code, it.matching_acls.len()))
             .collect();
-        assert_eq!((told, count(&node, version).await), (vec![(0, 1), (0, 2), (42, 0)], 0));
+        assert_eq!(
+            (results, count(&node, version).await),
+            (vec![(0, 1), (0, 2), (42, 0)], 0)
+        );
     }
     assert_eq!(node.context.limits.get(Limit::MaxAcls), 3);
 }
 
 #[tokio::test]
-async fn the_rules_in_force_follow_the_metadata_and_outlast_a_start() {
+async fn authorizer_follows_acl_changes_and_survives_restart() {
     const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
     let seed = std::env::var("WEIR_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("WEIR_SEED={seed}");
     let (node, mut random) = (start(&[]).await, StdRng::seed_from_u64(seed));
-    let client = Client::with(&node, "alice", &[]).await;
+    let client = Client::new(&node, "alice", &[]).await;
     let connection = client.connection.clone();
     let allowed = |node: &TestNode| NAMES.map(|name| node.context.access.may(&connection, Write, Topic, name));
     let mut model = [false; NAMES.len()];
     for _ in 0..100 {
-        let place = random.random_range(0..NAMES.len());
-        model[place] = random.random();
-        match model[place] {
-            true => client.is(Allow, &[(Write, Topic, NAMES[place])]).await,
+        let index = random.random_range(0..NAMES.len());
+        model[index] = random.random();
+        match model[index] {
+            true => client.add_acls(Allow, &[(Write, Topic, NAMES[index])]).await,
             false => {
                 _ = node
                     .call(
                         3,
                         &message!(DeleteAclsRequest {
-                            filters: vec![of_topic(Some(NAMES[place]))]
+                            filters: vec![name_filter(Some(NAMES[index]))]
                         }),
                     )
                     .await
             }
         }
-        // Mostly several changes are taken at once.
+        // Check only sometimes, so that the authorizer often applies several changes at once.
         if random.random_range(0..4) == 0 {
             assert_eq!(allowed(&node), model);
         }
@@ -116,7 +123,7 @@ async fn the_rules_in_force_follow_the_metadata_and_outlast_a_start() {
 }
 
 #[tokio::test]
-async fn without_an_authorizer_there_are_no_rules() {
+async fn acl_apis_return_security_disabled_without_authorizer() {
     let node = TestNode::start(&[]);
     for version in 1..=3 {
         let described = node.call(version, &DescribeAclsRequest::default()).await;
@@ -141,7 +148,7 @@ async fn without_an_authorizer_there_are_no_rules() {
             (described.error_code, codes, deleted.filter_results[0].error_code),
             (54, vec![54, 54], 54)
         );
-        // Scripts look for these words.
+        // Scripts match this text.
         assert!(described.error_message.unwrap().contains("No Authorizer is configured"));
     }
 }

@@ -1,4 +1,4 @@
-//! What the audit log is told, and that it gets where it belongs.
+//! The contents of the audit log, and its delivery to topics and files.
 
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::*;
@@ -8,10 +8,10 @@ use security::acl::ResourceType::{Cluster, Group, Topic};
 use serde_json::Value;
 use weir_network::connection::Service;
 
-use super::{Client, coordinate, id_of, message, start};
+use super::{Client, id_of, message, start, start_coordinators};
 use crate::api::test_node::{TestNode, name, request, text};
 
-/// The lines since the last call, without what all have.
+/// The audit lines since the last call, without their common fields.
 fn lines(node: &TestNode) -> Vec<String> {
     let waiting = node.context.audit.waiting(true);
     node.context.audit.written(waiting.len());
@@ -37,10 +37,10 @@ fn lines(node: &TestNode) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn acts_are_noted_with_their_outcome_and_without_secrets() {
+async fn audits_operations_with_outcome_and_without_secrets() {
     let node = start(&[]).await;
-    coordinate(&node, 0).await;
-    let client = Client::with(
+    start_coordinators(&node, 0).await;
+    let client = Client::new(
         &node,
         "alice",
         &[(All, Topic, "t"), (All, Cluster, ""), (Read, Group, "g")],
@@ -73,16 +73,16 @@ async fn acts_are_noted_with_their_outcome_and_without_secrets() {
     ];
     let alter = message!(IncrementalAlterConfigsRequest { resources: resources });
     client.call(1, &alter).await;
-    let noted = lines(&node);
+    let logged = lines(&node);
     assert_eq!(
-        noted[..3],
+        logged[..3],
         [
             "User:alice | IncrementalAlterConfigs | AlterConfigs | Topic:u | no ACL allows it",
             "User:alice | IncrementalAlterConfigs | Topic:t | set retention.ms=5 | done",
             "User:alice | IncrementalAlterConfigs | Topic:u | set ssl.key.password=(hidden) | failed | TopicAuthorizationFailed",
         ]
     );
-    assert!(noted[3].contains("Broker:9 | set x.y=(hidden) | failed"), "{noted:?}");
+    assert!(logged[3].contains("Broker:9 | set x.y=(hidden) | failed"), "{logged:?}");
     node.call(1, &alter.with_validate_only(true)).await;
     client.call(12, &message!(MetadataRequest { topics: None })).await;
     assert_eq!(lines(&node), [""; 0]);
@@ -132,7 +132,7 @@ async fn acts_are_noted_with_their_outcome_and_without_secrets() {
         )
         .await;
     assert_eq!(lines(&node), ["User:alice | Metadata | Topic:t | auto-created | done"]);
-    // Its client goes before the answer.
+    // The client disconnects before the response.
     drop(node.api().call(request(
         DeleteTopicsRequest::KEY,
         5,
@@ -144,9 +144,9 @@ async fn acts_are_noted_with_their_outcome_and_without_secrets() {
 }
 
 #[tokio::test]
-async fn lines_go_into_a_topic_that_is_made_for_them() {
+async fn creates_and_writes_the_audit_topic() {
     let node = start(&[("weir.audit.to", "topic:audit"), ("auto.create.topics.enable", "false")]).await;
-    node.context.write_waiting(true).await.unwrap();
+    node.context.flush_audit(true).await.unwrap();
     let partition = message!(fetch_request::FetchPartition {
         partition_max_bytes: 1 << 20
     });
@@ -171,26 +171,26 @@ async fn lines_go_into_a_topic_that_is_made_for_them() {
 }
 
 #[tokio::test]
-async fn lines_wait_for_a_file_that_cannot_be_written() {
+async fn keeps_lines_until_the_audit_file_is_writable() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("later/audit.log");
     let node = start(&[("weir.audit.to", &format!("file:{}", path.display()))]).await;
     assert!(
         node.context
-            .write_waiting(true)
+            .flush_audit(true)
             .await
             .unwrap_err()
             .contains("later/audit.log")
     );
     std::fs::create_dir(path.parent().unwrap()).unwrap();
-    node.context.write_waiting(true).await.unwrap();
+    node.context.flush_audit(true).await.unwrap();
     assert_eq!(std::fs::read_to_string(path).unwrap().lines().count(), 2);
 }
 
 #[tokio::test]
-async fn what_asks_for_nothing_has_no_line_and_what_asks_twice_has_one() {
+async fn skips_empty_operations_and_deduplicates_repeated_ones() {
     let node = start(&[]).await;
-    let client = Client::with(&node, "mallory", &[]).await;
+    let client = Client::new(&node, "mallory", &[]).await;
     lines(&node);
     let topics = vec![message!(delete_records_request::DeleteRecordsTopic { name: name("t") }); 1_000];
     client.call(2, &message!(DeleteRecordsRequest { topics: topics })).await;

@@ -1,11 +1,11 @@
-//! What is left out of answers, what is not done for who is refused, and sessions.
+//! ACL filtering of responses, absence of side effects after a denial, and session ownership.
 
 use kafka_protocol::messages::*;
 use security::acl::Operation::*;
 use security::acl::Permission;
 use security::acl::ResourceType::{Cluster, Group, Topic, TransactionalId as Txn};
 
-use super::{Client, coordinate, id_of, message, start};
+use super::{Client, id_of, message, start, start_coordinators};
 use crate::api::test_node::{TestNode, name, text};
 
 fn metadata(names: &[&str]) -> MetadataRequest {
@@ -15,7 +15,7 @@ fn metadata(names: &[&str]) -> MetadataRequest {
     })
 }
 
-/// Makes a group by an offset in each of the two topics.
+/// Creates a group by committing an offset for both topics.
 async fn commit(node: &TestNode, group: &str) {
     let topic = |it| {
         message!(offset_commit_request::OffsetCommitRequestTopic {
@@ -31,33 +31,33 @@ async fn commit(node: &TestNode, group: &str) {
 }
 
 #[tokio::test]
-async fn topics_are_shown_and_made_for_who_may() {
+async fn topic_visibility_and_creation_follow_acls() {
     let node = start(&[]).await;
     let rights = [(Read, Topic, "u"), (Write, Topic, "seen"), (All, Topic, "made")];
-    let client = Client::with(&node, "alice", &rights).await;
+    let client = Client::new(&node, "alice", &rights).await;
     let all = message!(MetadataRequest {
         topics: None,
         include_topic_authorized_operations: true,
         include_cluster_authorized_operations: true
     });
-    let answer = client.call(10, &all).await;
-    let shown: Vec<_> = answer
+    let response = client.call(10, &all).await;
+    let shown: Vec<_> = response
         .topics
         .iter()
         .map(|it| (it.name.clone(), it.topic_authorized_operations))
         .collect();
     assert_eq!(
-        (shown, answer.cluster_authorized_operations),
+        (shown, response.cluster_authorized_operations),
         (vec![(Some(name("u")), 1 << 3 | 1 << 8)], 0)
     );
 
-    let answer = client.call(12, &metadata(&["t", "unseen", "seen", "made"])).await;
-    let told: Vec<_> = answer
+    let response = client.call(12, &metadata(&["t", "unseen", "seen", "made"])).await;
+    let results: Vec<_> = response
         .topics
         .iter()
         .map(|it| (it.error_code, it.topic_id.is_nil()))
         .collect();
-    assert_eq!(told, [(29, true), (29, true), (29, true), (0, false)]);
+    assert_eq!(results, [(29, true), (29, true), (29, true), (0, false)]);
     assert_eq!(node.context.node.image().topics().count(), 3);
     let only_look = metadata(&["seen"]).with_allow_auto_topic_creation(false);
     assert_eq!(client.call(12, &only_look).await.topics[0].error_code, 3);
@@ -94,7 +94,7 @@ async fn topics_are_shown_and_made_for_who_may() {
             topic_id: id_of(&node, it)
         })
     };
-    let answer = client
+    let response = client
         .call(
             6,
             &message!(DeleteTopicsRequest {
@@ -102,15 +102,15 @@ async fn topics_are_shown_and_made_for_who_may() {
             }),
         )
         .await;
-    let mut told: Vec<_> = answer
+    let mut results: Vec<_> = response
         .responses
         .into_iter()
         .map(|it| (it.error_code, it.name))
         .collect();
-    told.sort();
-    assert_eq!(told, [(29, None), (29, Some(name("u")))]);
+    results.sort();
+    assert_eq!(results, [(29, None), (29, Some(name("u")))]);
 
-    let maker = Client::with(&node, "bob", &[(Create, Topic, "blind"), (Alter, Cluster, "")]).await;
+    let maker = Client::new(&node, "bob", &[(Create, Topic, "blind"), (Alter, Cluster, "")]).await;
     let topic = message!(create_topics_request::CreatableTopic {
         name: name("blind"),
         num_partitions: 1,
@@ -143,15 +143,15 @@ async fn topics_are_shown_and_made_for_who_may() {
 }
 
 #[tokio::test]
-async fn groups_and_offsets_are_shown_to_who_may() {
+async fn group_and_offset_visibility_follows_acls() {
     let node = start(&[]).await;
-    coordinate(&node, 0).await;
+    start_coordinators(&node, 0).await;
     commit(&node, "g").await;
     commit(&node, "h").await;
-    let client = Client::with(&node, "alice", &[(Delete, Group, "g"), (Read, Topic, "u")]).await;
+    let client = Client::new(&node, "alice", &[(Delete, Group, "g"), (Read, Topic, "u")]).await;
     let listed = async || client.call(4, &ListGroupsRequest::default()).await.groups.len();
     assert_eq!(listed().await, 1);
-    client.is(Permission::Allow, &[(Describe, Cluster, "")]).await;
+    client.add_acls(Permission::Allow, &[(Describe, Cluster, "")]).await;
     assert_eq!(listed().await, 2);
 
     let describe = message!(DescribeGroupsRequest {
@@ -166,7 +166,7 @@ async fn groups_and_offsets_are_shown_to_who_may() {
         group_id: text("g").into(),
         topics: None
     });
-    let topics = |answer: OffsetFetchResponse| answer.topics.into_iter().map(|it| it.name).collect::<Vec<_>>();
+    let topics = |response: OffsetFetchResponse| response.topics.into_iter().map(|it| it.name).collect::<Vec<_>>();
     assert_eq!(topics(client.call(7, &all).await), [name("u")]);
 
     let topic = |it| {
@@ -175,7 +175,7 @@ async fn groups_and_offsets_are_shown_to_who_may() {
             partitions: vec![Default::default()]
         })
     };
-    let answer = client
+    let response = client
         .call(
             0,
             &message!(OffsetDeleteRequest {
@@ -185,7 +185,7 @@ async fn groups_and_offsets_are_shown_to_who_may() {
         )
         .await;
     assert_eq!(
-        answer
+        response
             .topics
             .iter()
             .map(|it| it.partitions[0].error_code)
@@ -196,11 +196,11 @@ async fn groups_and_offsets_are_shown_to_who_may() {
 }
 
 #[tokio::test]
-async fn offsets_of_share_groups_are_changed_only_in_topics_that_may_be_read() {
+async fn changing_share_offsets_requires_read_on_the_topic() {
     let node = start(&[]).await;
     tokio::spawn(node.context.carry_out_share_orders());
-    coordinate(&node, 0).await;
-    let client = Client::with(&node, "alice", &[(All, Group, "g"), (Read, Topic, "u")]).await;
+    start_coordinators(&node, 0).await;
+    let client = Client::new(&node, "alice", &[(All, Group, "g"), (Read, Topic, "u")]).await;
     use alter_share_group_offsets_request::AlterShareGroupOffsetsRequestTopic;
     let topic = |it| {
         message!(AlterShareGroupOffsetsRequestTopic {
@@ -212,9 +212,9 @@ async fn offsets_of_share_groups_are_changed_only_in_topics_that_may_be_read() {
         group_id: text("g").into(),
         topics: vec![topic("u"), topic("t")]
     });
-    let answer = client.call(0, &alter).await;
+    let response = client.call(0, &alter).await;
     assert_eq!(
-        answer
+        response
             .responses
             .iter()
             .map(|it| it.partitions[0].error_code)
@@ -242,10 +242,10 @@ async fn offsets_of_share_groups_are_changed_only_in_topics_that_may_be_read() {
 }
 
 #[tokio::test]
-async fn a_regular_expression_matches_what_its_member_may_describe() {
+async fn subscription_regex_matches_only_authorized_topics() {
     let node = start(&[]).await;
-    coordinate(&node, 0).await;
-    let client = Client::with(&node, "alice", &[(Read, Group, "g"), (Read, Topic, "u")]).await;
+    start_coordinators(&node, 0).await;
+    let client = Client::new(&node, "alice", &[(Read, Group, "g"), (Read, Topic, "u")]).await;
     let mut heartbeat = message!(ConsumerGroupHeartbeatRequest {
         group_id: text("g").into(),
         member_id: text("m"),
@@ -254,10 +254,10 @@ async fn a_regular_expression_matches_what_its_member_may_describe() {
         topic_partitions: Some(Vec::new()),
     });
     let assigned = loop {
-        let answer = client.call(1, &heartbeat).await;
-        assert_eq!(answer.error_code, 0, "{answer:?}");
-        heartbeat.member_epoch = answer.member_epoch;
-        match answer.assignment.filter(|it| !it.topic_partitions.is_empty()) {
+        let response = client.call(1, &heartbeat).await;
+        assert_eq!(response.error_code, 0, "{response:?}");
+        heartbeat.member_epoch = response.member_epoch;
+        match response.assignment.filter(|it| !it.topic_partitions.is_empty()) {
             Some(assignment) => break assignment.topic_partitions,
             None => tokio::time::sleep(std::time::Duration::from_millis(5)).await,
         }
@@ -270,17 +270,17 @@ async fn a_regular_expression_matches_what_its_member_may_describe() {
         group_ids: vec![text("g").into()]
     });
     assert_eq!(client.call(1, &describe).await.groups[0].members.len(), 1);
-    let other = Client::with(&node, "bob", &[(Describe, Group, "g")]).await;
+    let other = Client::new(&node, "bob", &[(Describe, Group, "g")]).await;
     let group = other.call(1, &describe).await.groups.remove(0);
     assert_eq!((group.error_code, group.members.len()), (29, 0));
 }
 
 #[tokio::test]
-async fn transactions_are_shown_to_who_may_and_take_in_nothing_that_is_refused() {
+async fn transactions_are_filtered_by_acls_and_exclude_denied_topics() {
     let node = start(&[]).await;
     tokio::spawn(node.context.carry_out_orders());
-    coordinate(&node, 1).await;
-    let client = Client::with(&node, "alice", &[(Write, Txn, "x"), (Write, Topic, "t")]).await;
+    start_coordinators(&node, 1).await;
+    let client = Client::new(&node, "alice", &[(Write, Txn, "x"), (Write, Topic, "t")]).await;
     let init = |id| {
         message!(InitProducerIdRequest {
             transactional_id: Some(text(id).into()),
@@ -307,9 +307,9 @@ async fn transactions_are_shown_to_who_may_and_take_in_nothing_that_is_refused()
         transactional_id: Some(text("x").into()),
         topic_data: vec![topic("t"), topic("u")]
     });
-    let answer = client.call(12, &produce).await;
+    let response = client.call(12, &produce).await;
     assert_eq!(
-        answer
+        response
             .responses
             .iter()
             .map(|it| it.partition_responses[0].error_code)
@@ -320,7 +320,7 @@ async fn transactions_are_shown_to_who_may_and_take_in_nothing_that_is_refused()
         transactional_ids: vec![text("x").into()]
     });
     assert_eq!(node.call(0, &describe).await.transaction_states[0].topics.len(), 1);
-    let other = Client::with(&node, "bob", &[(Describe, Txn, "x")]).await;
+    let other = Client::new(&node, "bob", &[(Describe, Txn, "x")]).await;
     assert_eq!(other.call(0, &describe).await.transaction_states[0].topics.len(), 0);
     assert_eq!(
         other
@@ -339,15 +339,17 @@ async fn transactions_are_shown_to_who_may_and_take_in_nothing_that_is_refused()
         ),
         (0, 31)
     );
-    other.is(Permission::Allow, &[(IdempotentWrite, Cluster, "")]).await;
+    other
+        .add_acls(Permission::Allow, &[(IdempotentWrite, Cluster, "")])
+        .await;
     assert_eq!(other.call(4, &idempotent).await.error_code, 0);
 }
 
 #[tokio::test]
-async fn a_fetch_session_is_its_principals_and_is_checked_each_time() {
+async fn fetch_session_is_bound_to_principal_and_reauthorized() {
     let node = start(&[]).await;
-    let alice = Client::with(&node, "alice", &[(Read, Topic, "t")]).await;
-    let bob = Client::with(&node, "bob", &[(Read, Topic, "t")]).await;
+    let alice = Client::new(&node, "alice", &[(Read, Topic, "t")]).await;
+    let bob = Client::new(&node, "bob", &[(Read, Topic, "t")]).await;
     let topic = message!(fetch_request::FetchTopic {
         topic_id: id_of(&node, "t"),
         partitions: vec![Default::default()]
@@ -370,22 +372,22 @@ async fn a_fetch_session_is_its_principals_and_is_checked_each_time() {
     };
     assert_eq!(bob.call(13, &next(1)).await.error_code, 70);
     bob.call(13, &next(-1)).await;
-    let answer = alice.call(13, &next(1)).await;
+    let response = alice.call(13, &next(1)).await;
     assert_eq!(
-        (answer.error_code, answer.session_id, answer.responses.len()),
+        (response.error_code, response.session_id, response.responses.len()),
         (0, id, 0)
     );
-    alice.is(Permission::Deny, &[(Read, Topic, "t")]).await;
+    alice.add_acls(Permission::Deny, &[(Read, Topic, "t")]).await;
     assert_eq!(alice.call(13, &next(2)).await.responses[0].partitions[0].error_code, 29);
 }
 
 #[tokio::test]
-async fn so_is_a_share_session() {
+async fn share_session_is_bound_to_principal_and_reauthorized() {
     let node = start(&[]).await;
     let rights = [(Read, Group, "g"), (Read, Topic, "t")];
     let (alice, bob) = (
-        Client::with(&node, "alice", &rights).await,
-        Client::with(&node, "bob", &rights).await,
+        Client::new(&node, "alice", &rights).await,
+        Client::new(&node, "bob", &rights).await,
     );
     let (id, group, member) = (id_of(&node, "t"), Some(GroupId(text("g"))), Some(text("m")));
     let fetch = |epoch| {
@@ -408,7 +410,7 @@ async fn so_is_a_share_session() {
     for (epoch, code) in [(0, 30), (1, 122), (-1, 122)] {
         assert_eq!(bob.call(1, &fetch(epoch)).await.error_code, code);
     }
-    alice.is(Permission::Deny, &[(Read, Topic, "t")]).await;
+    alice.add_acls(Permission::Deny, &[(Read, Topic, "t")]).await;
     assert_eq!(alice.call(1, &fetch(1)).await.responses[0].partitions[0].error_code, 29);
     use share_acknowledge_request::{AcknowledgePartition, AcknowledgeTopic, AcknowledgementBatch};
     let verdict = message!(AcknowledgementBatch {

@@ -1,5 +1,5 @@
-//! Every API in each version, asked without a rule, with rules for something else, for reading, with all that it needs but one, and with
-//! all. What it needs is said here once more, apart from the table.
+//! Calls every API version with no ACLs, unrelated ACLs, read-only ACLs, all required ACLs but one, and all of them.
+//! The requirements are restated here, independently of the permissions table.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -13,28 +13,28 @@ use security::acl::ResourceType::{Cluster, Group, Topic, TransactionalId as Txn}
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
-use super::{Client, Right, acls, creation, id_of, message, start};
-use crate::api::guard::permissions::{ROWS, row};
-use crate::api::served;
+use super::{Client, Grant, acls, creation, id_of, message, start};
+use crate::api::guard::permissions::{POLICIES, policy};
+use crate::api::served_apis;
 use crate::api::test_node::{TestNode, name, text};
 
-const ELSEWHERE: &[Right] = &[(All, Topic, "u"), (All, Group, "h"), (All, Txn, "y")];
-const READING: &[Right] = &[
+const UNRELATED: &[Grant] = &[(All, Topic, "u"), (All, Group, "h"), (All, Txn, "y")];
+const READ_ONLY: &[Grant] = &[
     (Read, Topic, "*"),
     (Read, Group, "*"),
     (Describe, Txn, "*"),
     (Describe, Cluster, ""),
 ];
-const MEMBER: Right = (Read, Group, "g");
-const SEES_GROUP: Right = (Describe, Group, "g");
-const READS: Right = (Read, Topic, "t");
-const SEES: Right = (Describe, Topic, "t");
-const TRANSACTS: Right = (Write, Txn, "x");
-const BROKER: Right = (ClusterAction, Cluster, "");
-const ADMIN: Right = (Alter, Cluster, "");
-const ONLOOKER: Right = (Describe, Cluster, "");
-/// Those that refuse nothing: all may ask them, they leave out what may not be seen, or a token says who may.
-const NEVER_REFUSED: [ApiKey; 12] = [
+const READ_GROUP: Grant = (Read, Group, "g");
+const DESCRIBE_GROUP: Grant = (Describe, Group, "g");
+const READ_TOPIC: Grant = (Read, Topic, "t");
+const DESCRIBE_TOPIC: Grant = (Describe, Topic, "t");
+const WRITE_TXN: Grant = (Write, Txn, "x");
+const BROKER: Grant = (ClusterAction, Cluster, "");
+const ADMIN: Grant = (Alter, Cluster, "");
+const DESCRIBE_CLUSTER: Grant = (Describe, Cluster, "");
+/// APIs that the matrix skips: they are open to all, filter their response, or are authorized per token.
+const NEVER_DENIED: [ApiKey; 12] = [
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
     ApiKey::ApiVersions,
@@ -51,30 +51,30 @@ const NEVER_REFUSED: [ApiKey; 12] = [
 
 struct Matrix<'a> {
     node: &'a TestNode,
-    asked: BTreeSet<i16>,
-    wrong: Vec<String>,
+    covered: BTreeSet<i16>,
+    failures: Vec<String>,
 }
 
 impl Matrix<'_> {
-    async fn check<R: CodecRequest<Response: Debug>>(&mut self, needs: &[Right], request: impl Fn(i16) -> R) {
-        self.check_some(needs, |version| Some(request(version))).await;
+    async fn check<R: CodecRequest<Response: Debug>>(&mut self, needs: &[Grant], request: impl Fn(i16) -> R) {
+        self.check_versions(needs, |version| Some(request(version))).await;
     }
 
-    /// `needs` are in the order in which they are refused; `request` gives none for a version that this is not about.
-    async fn check_some<R: CodecRequest<Response: Debug>>(
+    /// `needs` must be in the order in which they are checked. `request` returns `None` to skip a version.
+    async fn check_versions<R: CodecRequest<Response: Debug>>(
         &mut self,
-        needs: &[Right],
+        needs: &[Grant],
         request: impl Fn(i16) -> Option<R>,
     ) {
-        let Some(api) = served().find(|api| api.key == R::KEY) else {
+        let Some(api) = served_apis().find(|api| api.key == R::KEY) else {
             return;
         };
-        self.asked.insert(R::KEY);
+        self.covered.insert(R::KEY);
         let but_one = (0..needs.len()).map(|lacking| [&needs[..lacking], &needs[lacking + 1..]].concat());
-        let others = [ELSEWHERE.to_vec(), READING.to_vec(), needs.to_vec()];
+        let others = [UNRELATED.to_vec(), READ_ONLY.to_vec(), needs.to_vec()];
         for rights in [Vec::new()].into_iter().chain(but_one).chain(others) {
-            let has = |(needed, resource, name): &Right| {
-                let fits = |(_, on, of): &&Right| on == resource && (of == name || *of == "*");
+            let has = |(needed, resource, name): &Grant| {
+                let fits = |(_, on, of): &&Grant| on == resource && (of == name || *of == "*");
                 rights
                     .iter()
                     .filter(fits)
@@ -84,26 +84,26 @@ impl Matrix<'_> {
                 .iter()
                 .find(|need| !has(need))
                 .map(|(_, resource, _)| match resource {
-                    // As in Kafka, for who claims to be a replica.
+                    // As in Kafka, a denied replica fetch gets TOPIC_AUTHORIZATION_FAILED.
                     Cluster if api.is(ApiKey::Fetch) => 29,
                     Topic => 29,
                     Group => 30,
                     Cluster => 31,
                     _ => 53,
                 });
-            let client = Client::with(self.node, &format!("{rights:?}"), &rights).await;
+            let client = Client::new(self.node, &format!("{rights:?}"), &rights).await;
             for version in api.min..=api.max.min(R::VERSIONS.max) {
                 let Some(request) = request(version) else { continue };
                 let answer = format!("{:?}", client.call(version, &request).await);
-                let is_told = |code: &i16| {
+                let has_code = |code: &i16| {
                     answer
                         .replace("config_error_code", "")
                         .contains(&format!("error_code: {code},"))
                 };
-                let told: Vec<i16> = [29, 30, 31, 53].into_iter().filter(is_told).collect();
-                if told != Vec::from_iter(expected) {
-                    self.wrong.push(format!(
-                        "{} {version} with {rights:?}: {told:?}, not {expected:?}",
+                let codes: Vec<i16> = [29, 30, 31, 53].into_iter().filter(has_code).collect();
+                if codes != Vec::from_iter(expected) {
+                    self.failures.push(format!(
+                        "{} {version} with {rights:?}: {codes:?}, not {expected:?}",
                         api.name
                     ));
                 }
@@ -113,33 +113,34 @@ impl Matrix<'_> {
 }
 
 #[test]
-fn every_api_that_is_served_has_one_row() {
-    let lacking: Vec<_> = served()
-        .filter(|api| row(api.key).is_none())
+fn every_served_api_has_one_policy() {
+    let lacking: Vec<_> = served_apis()
+        .filter(|api| policy(api.key).is_none())
         .map(|api| api.name)
         .collect();
     assert_eq!(lacking, [""; 0]);
-    assert!(ROWS.windows(2).all(|pair| pair[0].key < pair[1].key));
+    assert!(POLICIES.windows(2).all(|pair| pair[0].key < pair[1].key));
     assert!(
-        ROWS.iter()
-            .all(|row| row.refusal.is_none() || row.on(Cluster).is_some())
+        POLICIES
+            .iter()
+            .all(|row| row.deny.is_none() || row.needs(Cluster).is_some())
     );
 }
 
 #[tokio::test]
-async fn an_api_without_a_row_is_not_served() {
+async fn api_without_a_policy_is_not_served() {
     let node = TestNode::start(&[]);
     let handler = crate::api::api_versions::handle;
-    assert!(crate::api::guard::before(&node.context, ApiKey::Vote as i16, handler).is_none());
+    assert!(crate::api::guard::wrap(&node.context, ApiKey::Vote as i16, handler).is_none());
 }
 
 #[tokio::test]
-async fn each_api_refuses_what_it_should_and_no_more() {
+async fn each_api_requires_exactly_its_permissions() {
     let node = start(&[]).await;
     let mut matrix = Matrix {
         node: &node,
-        asked: BTreeSet::new(),
-        wrong: Vec::new(),
+        covered: BTreeSet::new(),
+        failures: Vec::new(),
     };
     Box::pin(records(&mut matrix)).await;
     Box::pin(groups(&mut matrix)).await;
@@ -147,10 +148,13 @@ async fn each_api_refuses_what_it_should_and_no_more() {
     Box::pin(transactions(&mut matrix)).await;
     Box::pin(settings(&mut matrix)).await;
     Box::pin(cluster(&mut matrix)).await;
-    Box::pin(what_makes_and_removes(&mut matrix)).await;
-    assert!(matrix.wrong.is_empty(), "{}", matrix.wrong.join("\n"));
-    let is_left = |key: i16| !matrix.asked.contains(&key) && !NEVER_REFUSED.iter().any(|it| *it as i16 == key);
-    let left: Vec<_> = served().filter(|api| is_left(api.key)).map(|api| api.name).collect();
+    Box::pin(creation_and_deletion(&mut matrix)).await;
+    assert!(matrix.failures.is_empty(), "{}", matrix.failures.join("\n"));
+    let is_left = |key: i16| !matrix.covered.contains(&key) && !NEVER_DENIED.iter().any(|it| *it as i16 == key);
+    let left: Vec<_> = served_apis()
+        .filter(|api| is_left(api.key))
+        .map(|api| api.name)
+        .collect();
     assert_eq!(left, [""; 0], "these are not in the matrix");
 }
 
@@ -168,7 +172,7 @@ async fn records(m: &mut Matrix<'_>) {
         let mut batch = BatchBuilder::new(Codec::None);
         batch.push(0, None, Some(b"v"), &[]);
         let mut bytes = batch.build().to_vec();
-        // The attributes: the rules are asked before the checksum is.
+        // Patch the attributes. The CRC is then wrong, but authorization comes first.
         bytes[22] |= u8::from(is_transactional) << 4;
         let data = message!(produce_request::PartitionProduceData {
             records: Some(bytes.into())
@@ -185,14 +189,14 @@ async fn records(m: &mut Matrix<'_>) {
         })
     };
     m.check(&[(Write, Topic, "t")], |_| produce(false)).await;
-    m.check(&[TRANSACTS, (Write, Topic, "t")], |_| produce(true)).await;
+    m.check(&[WRITE_TXN, (Write, Topic, "t")], |_| produce(true)).await;
     let topic = message!(fetch_request::FetchTopic {
         topic: name("t"),
         topic_id: id,
         partitions: vec![Default::default()]
     });
     let fetch = message!(FetchRequest { topics: vec![topic] });
-    m.check(&[READS], |_| fetch.clone()).await;
+    m.check(&[READ_TOPIC], |_| fetch.clone()).await;
     m.check(&[BROKER], |version| match version {
         15.. => fetch
             .clone()
@@ -204,7 +208,7 @@ async fn records(m: &mut Matrix<'_>) {
         name: name("t"),
         partitions: vec![Default::default()]
     });
-    m.check(&[SEES], |_| {
+    m.check(&[DESCRIBE_TOPIC], |_| {
         message!(ListOffsetsRequest {
             topics: vec![topic.clone()]
         })
@@ -214,7 +218,7 @@ async fn records(m: &mut Matrix<'_>) {
         topic: name("t"),
         partitions: vec![Default::default()]
     });
-    m.check(&[SEES], |_| {
+    m.check(&[DESCRIBE_TOPIC], |_| {
         message!(OffsetForLeaderEpochRequest {
             topics: vec![topic.clone()]
         })
@@ -234,21 +238,21 @@ async fn records(m: &mut Matrix<'_>) {
         name: name("t"),
         partition_indexes: vec![0]
     });
-    m.check(&[READS], |_| {
+    m.check(&[READ_TOPIC], |_| {
         message!(DescribeProducersRequest {
             topics: vec![topic.clone()]
         })
     })
     .await;
     let topic = message!(metadata_request::MetadataRequestTopic { name: Some(name("t")) });
-    m.check(&[SEES], |_| {
+    m.check(&[DESCRIBE_TOPIC], |_| {
         message!(MetadataRequest {
             topics: Some(vec![topic.clone()])
         })
     })
     .await;
     let topic = message!(describe_topic_partitions_request::TopicRequest { name: name("t") });
-    m.check(&[SEES], |_| {
+    m.check(&[DESCRIBE_TOPIC], |_| {
         message!(DescribeTopicPartitionsRequest {
             topics: vec![topic.clone()]
         })
@@ -257,14 +261,14 @@ async fn records(m: &mut Matrix<'_>) {
 }
 
 async fn groups(m: &mut Matrix<'_>) {
-    m.check(&[MEMBER], |_| message!(JoinGroupRequest { group_id: group() }))
+    m.check(&[READ_GROUP], |_| message!(JoinGroupRequest { group_id: group() }))
         .await;
-    m.check(&[MEMBER], |_| message!(HeartbeatRequest { group_id: group() }))
+    m.check(&[READ_GROUP], |_| message!(HeartbeatRequest { group_id: group() }))
         .await;
-    m.check(&[MEMBER], |_| message!(LeaveGroupRequest { group_id: group() }))
+    m.check(&[READ_GROUP], |_| message!(LeaveGroupRequest { group_id: group() }))
         .await;
     let protocol = || Some(text("p"));
-    m.check(&[MEMBER], |_| {
+    m.check(&[READ_GROUP], |_| {
         message!(SyncGroupRequest {
             group_id: group(),
             protocol_type: protocol(),
@@ -272,11 +276,11 @@ async fn groups(m: &mut Matrix<'_>) {
         })
     })
     .await;
-    m.check(&[SEES_GROUP], |_| {
+    m.check(&[DESCRIBE_GROUP], |_| {
         message!(DescribeGroupsRequest { groups: vec![group()] })
     })
     .await;
-    m.check(&[SEES_GROUP], |_| {
+    m.check(&[DESCRIBE_GROUP], |_| {
         message!(ConsumerGroupDescribeRequest {
             group_ids: vec![group()]
         })
@@ -292,7 +296,7 @@ async fn groups(m: &mut Matrix<'_>) {
         name: name("t"),
         partitions: vec![Default::default()]
     });
-    m.check(&[MEMBER, READS], |_| {
+    m.check(&[READ_GROUP, READ_TOPIC], |_| {
         message!(OffsetCommitRequest {
             group_id: group(),
             topics: vec![topic.clone()]
@@ -300,7 +304,7 @@ async fn groups(m: &mut Matrix<'_>) {
     })
     .await;
     let topics = || Some(vec![name("t")]);
-    m.check(&[MEMBER, SEES], |_| {
+    m.check(&[READ_GROUP, DESCRIBE_TOPIC], |_| {
         message!(ConsumerGroupHeartbeatRequest {
             group_id: group(),
             subscribed_topic_names: topics()
@@ -311,7 +315,7 @@ async fn groups(m: &mut Matrix<'_>) {
         group_ids: vec!["g".into()],
         include_authorized_operations: false,
     };
-    m.check(&[SEES_GROUP], |_| describe.clone()).await;
+    m.check(&[DESCRIBE_GROUP], |_| describe.clone()).await;
     let part = client::streams::Subtopology {
         subtopology_id: "0".into(),
         source_topics: vec!["t".into()],
@@ -331,31 +335,31 @@ async fn groups(m: &mut Matrix<'_>) {
         warmup_tasks: Some(Vec::new()),
         ..Default::default()
     };
-    m.check(&[MEMBER, SEES], |_| heartbeat.clone()).await;
+    m.check(&[READ_GROUP, DESCRIBE_TOPIC], |_| heartbeat.clone()).await;
     let update = client::streams::TopologyDescriptionUpdateRequest {
         group_id: "g".into(),
         ..Default::default()
     };
-    m.check(&[MEMBER], |_| update.clone()).await;
+    m.check(&[READ_GROUP], |_| update.clone()).await;
 }
 
 async fn share_groups(m: &mut Matrix<'_>) {
     let (id, member) = (id_of(m.node, "t"), || Some(text("m")));
     let topics = || Some(vec![name("t")]);
-    m.check(&[MEMBER, SEES], |_| {
+    m.check(&[READ_GROUP, DESCRIBE_TOPIC], |_| {
         message!(ShareGroupHeartbeatRequest {
             group_id: group(),
             subscribed_topic_names: topics()
         })
     })
     .await;
-    m.check(&[SEES_GROUP], |_| {
+    m.check(&[DESCRIBE_GROUP], |_| {
         message!(ShareGroupDescribeRequest {
             group_ids: vec![group()]
         })
     })
     .await;
-    // A partition that there is not is answered without a wait.
+    // Use an unknown partition, so that the fetch does not wait.
     let partition = message!(share_fetch_request::FetchPartition { partition_index: 7 });
     let topic = message!(share_fetch_request::FetchTopic {
         topic_id: id,
@@ -367,8 +371,8 @@ async fn share_groups(m: &mut Matrix<'_>) {
         max_records: 1,
         topics: vec![topic]
     });
-    m.check(&[MEMBER, READS], |_| fetch.clone()).await;
-    m.check(&[MEMBER], |_| {
+    m.check(&[READ_GROUP, READ_TOPIC], |_| fetch.clone()).await;
+    m.check(&[READ_GROUP], |_| {
         message!(ShareAcknowledgeRequest {
             group_id: Some(group()),
             member_id: member()
@@ -384,7 +388,7 @@ async fn share_groups(m: &mut Matrix<'_>) {
         group_id: group(),
         topics: Some(vec![topic])
     });
-    m.check(&[SEES_GROUP, (Describe, Topic, "none")], |_| {
+    m.check(&[DESCRIBE_GROUP, (Describe, Topic, "none")], |_| {
         message!(DescribeShareGroupOffsetsRequest {
             groups: vec![asked.clone()]
         })
@@ -406,19 +410,19 @@ async fn share_groups(m: &mut Matrix<'_>) {
 }
 
 async fn transactions(m: &mut Matrix<'_>) {
-    m.check(&[TRANSACTS], |_| {
+    m.check(&[WRITE_TXN], |_| {
         message!(InitProducerIdRequest {
             transactional_id: Some(transaction())
         })
     })
     .await;
-    m.check(&[TRANSACTS], |_| {
+    m.check(&[WRITE_TXN], |_| {
         message!(EndTxnRequest {
             transactional_id: transaction()
         })
     })
     .await;
-    m.check(&[TRANSACTS, MEMBER], |_| {
+    m.check(&[WRITE_TXN, READ_GROUP], |_| {
         message!(AddOffsetsToTxnRequest {
             transactional_id: transaction(),
             group_id: group()
@@ -439,11 +443,11 @@ async fn transactions(m: &mut Matrix<'_>) {
         v3_and_below_transactional_id: transaction(),
         v3_and_below_topics: vec![topic]
     });
-    m.check_some(&[TRANSACTS, (Write, Topic, "t")], |version| {
+    m.check_versions(&[WRITE_TXN, (Write, Topic, "t")], |version| {
         (version < 4).then(|| add.clone())
     })
     .await;
-    m.check_some(&[BROKER], |version| {
+    m.check_versions(&[BROKER], |version| {
         (version >= 4).then(AddPartitionsToTxnRequest::default)
     })
     .await;
@@ -456,7 +460,7 @@ async fn transactions(m: &mut Matrix<'_>) {
         group_id: group(),
         topics: vec![topic]
     });
-    m.check(&[TRANSACTS, MEMBER, READS], |_| commit.clone()).await;
+    m.check(&[WRITE_TXN, READ_GROUP, READ_TOPIC], |_| commit.clone()).await;
     let topic = message!(write_txn_markers_request::WritableTxnMarkerTopic {
         name: name("t"),
         partition_indexes: vec![7]
@@ -561,20 +565,20 @@ async fn settings(m: &mut Matrix<'_>) {
 }
 
 async fn cluster(m: &mut Matrix<'_>) {
-    m.check(&[ONLOOKER], |_| acls::all()).await;
+    m.check(&[DESCRIBE_CLUSTER], |_| acls::describe_all()).await;
     m.check(&[ADMIN], |_| {
         message!(CreateAclsRequest {
-            creations: vec![creation("nobody", Permission::Deny, READS)]
+            creations: vec![creation("nobody", Permission::Deny, READ_TOPIC)]
         })
     })
     .await;
     m.check(&[ADMIN], |_| {
         message!(DeleteAclsRequest {
-            filters: vec![acls::of_topic(Some("unnamed"))]
+            filters: vec![acls::name_filter(Some("unnamed"))]
         })
     })
     .await;
-    m.check(&[ONLOOKER], |_| DescribeUserScramCredentialsRequest::default())
+    m.check(&[DESCRIBE_CLUSTER], |_| DescribeUserScramCredentialsRequest::default())
         .await;
     m.check(&[ADMIN], |_| {
         message!(AlterUserScramCredentialsRequest {
@@ -582,7 +586,7 @@ async fn cluster(m: &mut Matrix<'_>) {
         })
     })
     .await;
-    m.check_some(&[ONLOOKER], |version| {
+    m.check_versions(&[DESCRIBE_CLUSTER], |version| {
         (version >= 3).then(DescribeLogDirsRequest::default)
     })
     .await;
@@ -609,9 +613,9 @@ async fn cluster(m: &mut Matrix<'_>) {
     .await;
     m.check(&[ADMIN], |_| AlterPartitionReassignmentsRequest::default())
         .await;
-    m.check(&[ONLOOKER], |_| ListPartitionReassignmentsRequest::default())
+    m.check(&[DESCRIBE_CLUSTER], |_| ListPartitionReassignmentsRequest::default())
         .await;
-    m.check(&[ONLOOKER], |_| DescribeQuorumRequest::default()).await;
+    m.check(&[DESCRIBE_CLUSTER], |_| DescribeQuorumRequest::default()).await;
     m.check(&[ADMIN], |_| UpdateFeaturesRequest::default()).await;
     m.check(&[ADMIN], |_| AddRaftVoterRequest::default()).await;
     m.check(&[ADMIN], |_| RemoveRaftVoterRequest::default()).await;
@@ -619,9 +623,9 @@ async fn cluster(m: &mut Matrix<'_>) {
         .await;
     // The codec lacks UnregisterController, whose messages have the same layout.
     let key = weir_wire::versions::UNREGISTER_CONTROLLER;
-    m.asked.insert(key);
-    for (rights, code) in [(ONLOOKER, 31), (ADMIN, 136)] {
-        let client = Client::with(m.node, &format!("{:?}", [rights]), &[rights]).await;
+    m.covered.insert(key);
+    for (rights, code) in [(DESCRIBE_CLUSTER, 31), (ADMIN, 136)] {
+        let client = Client::new(m.node, &format!("{:?}", [rights]), &[rights]).await;
         let response = client
             .call_as(key, 0, &message!(UnregisterBrokerRequest { broker_id: 9.into() }))
             .await;
@@ -629,11 +633,11 @@ async fn cluster(m: &mut Matrix<'_>) {
     }
 }
 
-/// Last, for afterwards there are coordinators, and no topic `t`.
-async fn what_makes_and_removes(m: &mut Matrix<'_>) {
-    for (key_type, since, need) in [(0, 0, SEES_GROUP), (1, 1, (Describe, Txn, "x")), (2, 6, BROKER)] {
+/// Must run last, because it starts the coordinators and deletes topic `t`.
+async fn creation_and_deletion(m: &mut Matrix<'_>) {
+    for (key_type, since, need) in [(0, 0, DESCRIBE_GROUP), (1, 1, (Describe, Txn, "x")), (2, 6, BROKER)] {
         let find = message!(FindCoordinatorRequest { key_type: key_type });
-        m.check_some(&[need], |version| match version {
+        m.check_versions(&[need], |version| match version {
             _ if version < since => None,
             4.. => Some(find.clone().with_coordinator_keys(vec![text(need.2)])),
             _ => Some(find.clone().with_key(text(need.2))),
@@ -653,7 +657,7 @@ async fn what_makes_and_removes(m: &mut Matrix<'_>) {
         name: name("t"),
         partition_indexes: vec![0]
     });
-    m.check(&[SEES_GROUP, SEES], |version| match version {
+    m.check(&[DESCRIBE_GROUP, DESCRIBE_TOPIC], |version| match version {
         8.. => message!(OffsetFetchRequest {
             groups: vec![asked.clone()]
         }),
@@ -663,7 +667,7 @@ async fn what_makes_and_removes(m: &mut Matrix<'_>) {
         }),
     })
     .await;
-    // Topics are only answered where the group is there; those are tested apart.
+    // Per-topic errors require an existing group, and are tested separately.
     m.check(&[(Delete, Group, "g")], |_| {
         message!(OffsetDeleteRequest { group_id: group() })
     })
@@ -672,7 +676,7 @@ async fn what_makes_and_removes(m: &mut Matrix<'_>) {
         message!(DeleteShareGroupOffsetsRequest { group_id: group() })
     })
     .await;
-    m.check(&[MEMBER], |_| {
+    m.check(&[READ_GROUP], |_| {
         message!(AlterShareGroupOffsetsRequest { group_id: group() })
     })
     .await;
@@ -696,7 +700,7 @@ async fn what_makes_and_removes(m: &mut Matrix<'_>) {
         match need.1 {
             Topic => m.check(&[need], |_| create.clone()).await,
             _ => assert_eq!(
-                Client::with(m.node, "maker", &[need])
+                Client::new(m.node, "maker", &[need])
                     .await
                     .call(7, &create)
                     .await

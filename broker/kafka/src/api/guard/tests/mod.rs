@@ -1,4 +1,4 @@
-//! A node with an authorizer, and clients of any name.
+//! Fixtures: a node with an authorizer, and clients with arbitrary principals.
 
 mod acls;
 mod audited;
@@ -17,10 +17,10 @@ use weir_network::connection::{ConnectionInfo, Outcome};
 
 use crate::api::test_node::{TestNode, decode, request, text};
 
-/// An operation on the resource of this name.
-type Right = (Operation, ResourceType, &'static str);
+/// An operation on a named resource.
+type Grant = (Operation, ResourceType, &'static str);
 
-/// The node's own calls are those of a super user. It has the topics `t` and `u`.
+/// Starts a node with topics `t` and `u`. Calls made directly on it run as a super user.
 async fn start(more: &[(&str, &str)]) -> TestNode {
     let own = [
         (
@@ -39,8 +39,8 @@ async fn start(more: &[(&str, &str)]) -> TestNode {
     node
 }
 
-/// Has the coordinators of groups (0) or transactions (1) serve.
-async fn coordinate(node: &TestNode, key_type: i8) {
+/// Starts the group (0) or transaction (1) coordinators.
+async fn start_coordinators(node: &TestNode, key_type: i8) {
     let find = FindCoordinatorRequest::default()
         .with_key_type(key_type)
         .with_key(text("any"));
@@ -51,7 +51,7 @@ fn id_of(node: &TestNode, topic: &str) -> Uuid {
     node.context.node.image().topic(topic).unwrap().id
 }
 
-fn creation(user: &str, permission: Permission, (operation, resource, name): Right) -> AclCreation {
+fn creation(user: &str, permission: Permission, (operation, resource, name): Grant) -> AclCreation {
     AclCreation::default()
         .with_resource_type(resource.code())
         .with_resource_name(text(if resource == ResourceType::Cluster {
@@ -73,7 +73,7 @@ struct Client<'a> {
 }
 
 impl<'a> Client<'a> {
-    async fn with(node: &'a TestNode, user: &str, rights: &[Right]) -> Self {
+    async fn new(node: &'a TestNode, user: &str, grants: &[Grant]) -> Self {
         let address = "10.1.2.3:4".parse().unwrap();
         let identity = Identity {
             principal: Principal::user(user),
@@ -81,19 +81,21 @@ impl<'a> Client<'a> {
         };
         let connection = Arc::new(ConnectionInfo::new(1, address, address, "PLAINTEXT".into()).of(identity));
         let client = Client { node, connection };
-        client.is(Permission::Allow, rights).await;
+        client.add_acls(Permission::Allow, grants).await;
         client
     }
 
-    /// Makes rules for it.
-    async fn is(&self, permission: Permission, rights: &[Right]) {
+    async fn add_acls(&self, permission: Permission, grants: &[Grant]) {
         let user = &self.connection.identity().principal.name;
-        let creations = rights.iter().map(|right| creation(user, permission, *right)).collect();
-        let answer = self
+        let creations = grants.iter().map(|right| creation(user, permission, *right)).collect();
+        let response = self
             .node
             .call(3, &CreateAclsRequest::default().with_creations(creations))
             .await;
-        assert!(answer.results.iter().all(|result| result.error_code == 0), "{answer:?}");
+        assert!(
+            response.results.iter().all(|result| result.error_code == 0),
+            "{response:?}"
+        );
     }
 
     async fn call<R: CodecRequest>(&self, version: i16, body: &R) -> R::Response {
@@ -111,7 +113,7 @@ impl<'a> Client<'a> {
     }
 }
 
-/// A message of the codec with these fields, and the defaults of the others.
+/// Builds a codec message with these fields and defaults for the rest.
 macro_rules! message {
     ($kind:ty { $($field:ident: $value:expr),* $(,)? }) => {{
         let mut message = <$kind>::default();

@@ -9,7 +9,7 @@ use super::*;
 use crate::api::produce::tests::request as produce_request;
 use crate::api::test_node::{TestNode, batch, decode, request};
 
-/// A batch of so many records of 1 KB.
+/// A batch of 1 KB records.
 fn big(codec: Codec, records: usize) -> Bytes {
     let mut batch = BatchBuilder::new(codec);
     for number in 0..records {
@@ -18,7 +18,7 @@ fn big(codec: Codec, records: usize) -> Bytes {
     batch.build()
 }
 
-/// Calls requests as a connection does, all before the first answer; the error codes and base offsets.
+/// Sends all requests before awaiting any response. Returns the error codes and base offsets.
 async fn pipelined(node: &TestNode, batches: &[Bytes]) -> Vec<(i16, i64)> {
     let call = |records: &Bytes| {
         let body = produce_request(&[("t", &[(0, records.clone())])]);
@@ -41,7 +41,7 @@ async fn pipelined(node: &TestNode, batches: &[Bytes]) -> Vec<(i16, i64)> {
 }
 
 #[tokio::test]
-async fn what_follows_a_heavy_batch_stays_behind_it() {
+async fn light_batches_do_not_overtake_heavy_ones() {
     let node = TestNode::start(&[]);
     node.create_topic("t", 1, &[("max.message.bytes", "10000000")]).await;
     let light = batch(b"v").bytes;
@@ -61,11 +61,11 @@ async fn what_follows_a_heavy_batch_stays_behind_it() {
     let heavy = &node.context.validation_pool;
     assert!(!heavy.is_busy(0));
     assert_eq!(heavy.queued_bytes.load(Ordering::Relaxed), 0);
-    assert_eq!(heavy.units.available_permits(), pool_bytes() / UNIT);
+    assert_eq!(heavy.permits.available_permits(), pool_bytes() / MIB);
 }
 
 #[tokio::test]
-async fn heavy_batches_are_recompressed_and_limited_as_light_ones() {
+async fn pool_applies_recompression_and_size_limit() {
     let node = TestNode::start(&[("weir.max.decompressed.batch.bytes", "2000000")]);
     let configs = [("compression.type", "gzip"), ("max.message.bytes", "10000000")];
     node.create_topic("t", 1, &configs).await;
@@ -81,11 +81,11 @@ async fn heavy_batches_are_recompressed_and_limited_as_light_ones() {
 }
 
 static RUNNING: AtomicUsize = AtomicUsize::new(0);
-static MAX: AtomicUsize = AtomicUsize::new(0);
+static MAX_RUNNING: AtomicUsize = AtomicUsize::new(0);
 
 fn step(left: &mut usize, _: ValidationSite) -> Option<usize> {
     let running = RUNNING.fetch_add(1, Ordering::SeqCst) + 1;
-    MAX.fetch_max(running, Ordering::SeqCst);
+    MAX_RUNNING.fetch_max(running, Ordering::SeqCst);
     std::thread::sleep(Duration::from_millis(5));
     RUNNING.fetch_sub(1, Ordering::SeqCst);
     *left -= 1;
@@ -93,24 +93,24 @@ fn step(left: &mut usize, _: ValidationSite) -> Option<usize> {
 }
 
 #[tokio::test]
-async fn the_pool_takes_no_more_than_it_has_room_for() {
+async fn pool_enforces_memory_and_queue_limits() {
     let pool = Arc::new(ValidationPool::default());
-    let told: Vec<_> = (0..12)
+    let done: Vec<_> = (0..12)
         .map(|connection| {
-            let room = pool.room(1).unwrap();
-            pool.run(connection, room, Some(64 << 20), 3, step)
+            let slot = pool.try_reserve(1).unwrap();
+            pool.run(connection, slot, Some(64 << 20), 3, step)
         })
         .collect();
     assert!(pool.is_busy(11));
-    for told in told {
-        assert_eq!(told.await, Ok(0));
+    for done in done {
+        assert_eq!(done.await, Ok(0));
     }
-    assert_eq!(MAX.load(Ordering::SeqCst), 2, "batches of 64 MiB at once");
+    assert_eq!(MAX_RUNNING.load(Ordering::SeqCst), 2, "batches of 64 MiB at once");
     assert!(!pool.is_busy(11));
-    assert!(pool.room(QUEUE_BYTES).is_some());
-    assert!(pool.room(1).is_none());
+    assert!(pool.try_reserve(QUEUE_BYTES).is_some());
+    assert!(pool.try_reserve(1).is_none());
     pool.queued_bytes.store(0, Ordering::Relaxed);
     pool.close().await;
-    let room = pool.room(1).unwrap();
-    assert!(pool.run(1, room, None, 1, step).await.is_err(), "it is closed");
+    let slot = pool.try_reserve(1).unwrap();
+    assert!(pool.run(1, slot, None, 1, step).await.is_err(), "it is closed");
 }

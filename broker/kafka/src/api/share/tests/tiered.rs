@@ -69,9 +69,9 @@ impl Store for MemoryStore {
     }
 }
 
-struct Tasks(Handle, Instant);
+struct TokioRuntime(Handle, Instant);
 
-impl Runtime for Tasks {
+impl Runtime for TokioRuntime {
     fn spawn(&self, _: Lane, task: BoxFuture<()>) {
         self.0.spawn(task);
     }
@@ -90,11 +90,14 @@ impl Runtime for Tasks {
 }
 
 /// The topic `jobs` with [`JOBS`] remote records, for a group that has read none.
-async fn tiered(start_offset: i64) -> (Scene, Arc<MemoryStore>) {
-    tiered_with(start_offset, |job, ms| built(BatchBuilder::new(Codec::None), job, ms)).await
+async fn tiered(start_offset: i64) -> (Fixture, Arc<MemoryStore>) {
+    tiered_with(start_offset, |job, ms| {
+        job_batch(BatchBuilder::new(Codec::None), job, ms)
+    })
+    .await
 }
 
-fn built(mut builder: BatchBuilder, job: i64, written_ms: i64) -> ProducedBatch {
+fn job_batch(mut builder: BatchBuilder, job: i64, written_ms: i64) -> ProducedBatch {
     let bytes = builder
         .push(written_ms, None, Some(format!("job {job}").as_bytes()), &[])
         .build();
@@ -103,7 +106,7 @@ fn built(mut builder: BatchBuilder, job: i64, written_ms: i64) -> ProducedBatch 
     batch
 }
 
-async fn tiered_with(start_offset: i64, batch_of: fn(i64, i64) -> ProducedBatch) -> (Scene, Arc<MemoryStore>) {
+async fn tiered_with(start_offset: i64, batch_of: fn(i64, i64) -> ProducedBatch) -> (Fixture, Arc<MemoryStore>) {
     let properties = [
         ONE_PARTITION[0],
         ("remote.log.storage.system.enable", "true"),
@@ -115,7 +118,7 @@ async fn tiered_with(start_offset: i64, batch_of: fn(i64, i64) -> ProducedBatch)
     let inner = node.context.node.clone();
     inner.start_tiering(RemoteStorage {
         store: store.clone(),
-        runtime: Arc::new(Tasks(Handle::current(), Instant::now())),
+        runtime: Arc::new(TokioRuntime(Handle::current(), Instant::now())),
         keys: None,
         settings,
     });
@@ -142,15 +145,15 @@ async fn tiered_with(start_offset: i64, batch_of: fn(i64, i64) -> ProducedBatch)
     persister::initialize(&node.context, &key, None, 1, start_offset)
         .await
         .unwrap();
-    (Scene { node, key }, store)
+    (Fixture { node, key }, store)
 }
 
-/// The offsets that a consumer gets, each for the first time, up to a new local record.
-async fn delivered(scene: &Scene, by: &mut Consumer) -> Vec<i64> {
-    scene.produce("local").await;
+/// Produces a local record and consumes up to it. Returns the offsets, which must all be first deliveries.
+async fn delivered(env: &Fixture, by: &mut Consumer) -> Vec<i64> {
+    env.produce("local").await;
     let mut offsets = Vec::new();
     while offsets.last() != Some(&JOBS) {
-        for (offset, deliveries) in scene.take(by, 100).await {
+        for (offset, deliveries) in env.acquire(by, 100).await {
             assert_eq!(deliveries, 1);
             offsets.push(offset);
         }
@@ -159,9 +162,9 @@ async fn delivered(scene: &Scene, by: &mut Consumer) -> Vec<i64> {
 }
 
 async fn delivered_from(reset: &str) -> Vec<i64> {
-    let (scene, _) = tiered(-1).await;
-    assert_eq!(scene.configure("share.auto.offset.reset", reset).await, 0);
-    delivered(&scene, &mut consumer("one")).await
+    let (env, _) = tiered(-1).await;
+    assert_eq!(env.configure("share.auto.offset.reset", reset).await, 0);
+    delivered(&env, &mut consumer("one")).await
 }
 
 #[tokio::test]
@@ -170,7 +173,7 @@ async fn a_new_group_starts_at_the_log_start_offset() {
 }
 
 #[tokio::test]
-async fn a_queue_that_skips_remote_records_is_caught() {
+async fn detects_planted_bug_that_skips_remote_records() {
     Defect::plant(Some(Defect::RemoteRecordsSkippedByQueue));
     let offsets = delivered_from("earliest").await;
     Defect::plant(None);
@@ -191,18 +194,18 @@ async fn an_aborted_remote_record_is_delivered_only_with_read_uncommitted() {
         commits: false,
     };
     for (isolation, is_delivered) in [("read_committed", false), ("read_uncommitted", true)] {
-        let (scene, _) = tiered_with(0, |job, ms| match job {
-            1 => built(
+        let (env, _) = tiered_with(0, |job, ms| match job {
+            1 => job_batch(
                 BatchBuilder::new(Codec::None).producer(7, 0, 0).transactional(),
                 job,
                 ms,
             ),
             5 => ABORT.batch(ms),
-            _ => built(BatchBuilder::new(Codec::None), job, ms),
+            _ => job_batch(BatchBuilder::new(Codec::None), job, ms),
         })
         .await;
-        assert_eq!(scene.configure("share.isolation.level", isolation).await, 0);
-        let offsets = delivered(&scene, &mut consumer("one")).await;
+        assert_eq!(env.configure("share.isolation.level", isolation).await, 0);
+        let offsets = delivered(&env, &mut consumer("one")).await;
         assert_eq!(
             offsets,
             Vec::from_iter((0..=JOBS).filter(|job| *job != 1 || is_delivered))
@@ -211,17 +214,14 @@ async fn an_aborted_remote_record_is_delivered_only_with_read_uncommitted() {
 }
 
 #[tokio::test]
-async fn a_store_that_is_down_is_a_retriable_error_and_costs_no_record() {
+async fn store_outage_is_retriable_and_loses_no_records() {
     for (start_offset, expected) in [(0, 0..=JOBS), (-1, 3..=JOBS)] {
-        let ((scene, store), mut one) = (tiered(start_offset).await, consumer("one"));
-        assert_eq!(
-            scene.configure("share.auto.offset.reset", "by_duration:PT3H30M").await,
-            0
-        );
+        let ((env, store), mut one) = (tiered(start_offset).await, consumer("one"));
+        assert_eq!(env.configure("share.auto.offset.reset", "by_duration:PT3H30M").await, 0);
         store.is_down.store(true, Ordering::SeqCst);
         let mut errors = 0;
         while errors < 3 {
-            let answer = scene.ask(&mut one, &[], 100, 50).await;
+            let answer = env.fetch(&mut one, &[], 100, 50).await;
             for partition in answer.responses.iter().flat_map(|it| &it.partitions) {
                 assert!(
                     partition.acquired_records.is_empty() && [0, 56].contains(&partition.error_code),
@@ -230,14 +230,14 @@ async fn a_store_that_is_down_is_a_retriable_error_and_costs_no_record() {
                 errors += usize::from(partition.error_code == 56);
             }
         }
-        let stored = persister::summary(&scene.node.context, &scene.key).await.unwrap();
+        let stored = persister::summary(&env.node.context, &env.key).await.unwrap();
         assert_eq!(stored.start_offset, start_offset);
         store.is_down.store(false, Ordering::SeqCst);
-        scene.produce("local").await;
+        env.produce("local").await;
         // The failure stays cached for a while.
         let mut offsets = Vec::new();
         while offsets.last() != Some(&JOBS) {
-            let answer = scene.ask(&mut one, &[], 100, 50).await;
+            let answer = env.fetch(&mut one, &[], 100, 50).await;
             let partitions = answer.responses.iter().flat_map(|it| &it.partitions);
             for acquired in partitions.flat_map(|it| &it.acquired_records) {
                 assert_eq!(acquired.delivery_count, 1);
@@ -249,24 +249,23 @@ async fn a_store_that_is_down_is_a_retriable_error_and_costs_no_record() {
 }
 
 #[tokio::test]
-async fn a_dead_letter_has_its_remote_record() {
-    let ((scene, _), mut one) = (tiered(0).await, consumer("one"));
+async fn dead_letter_copies_the_remote_record() {
+    let ((env, _), mut one) = (tiered(0).await, consumer("one"));
     for (name, value) in [
         ("errors.deadletterqueue.topic.name", "dead"),
         ("errors.deadletterqueue.copy.record.enable", "true"),
     ] {
-        assert_eq!(scene.configure(name, value).await, 0);
+        assert_eq!(env.configure(name, value).await, 0);
     }
-    scene.node.create_topic("dead", 1, &[]).await;
-    delivered(&scene, &mut one).await;
+    env.node.create_topic("dead", 1, &[]).await;
+    delivered(&env, &mut one).await;
     assert_eq!(
-        scene
-            .say(&mut one, &[ACCEPT, REJECT, ACCEPT, ACCEPT, ACCEPT, REJECT, REJECT])
+        env.ack(&mut one, &[ACCEPT, REJECT, ACCEPT, ACCEPT, ACCEPT, REJECT, REJECT])
             .await,
         0
     );
-    scene.until_start_is(JOBS + 1).await;
-    let dead = scene.node.context.node.topics().partition("dead", 0).unwrap();
+    env.await_start_offset(JOBS + 1).await;
+    let dead = env.node.context.node.topics().partition("dead", 0).unwrap();
     let slice = dead
         .reader()
         .read(0, dead.reader().high_watermark(), 1 << 20)

@@ -12,7 +12,7 @@ const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of(2);
+    let mut cluster = Cluster::new(2);
     let a = topic("a", 1, 1).with_configs(vec![config("retention.ms", Some("5"))]);
     let request = CreateTopicsRequest::default().with_topics(vec![a]);
     cluster.decide(|context, ids| create_topics(context, &request, ids));
@@ -43,8 +43,8 @@ fn value(cluster: &Cluster, kind: ResourceType, resource: &str, name: &str) -> O
     cluster.image.overrides(kind, resource).get(name).cloned()
 }
 
-/// What all resources take, counted anew.
-fn counted(cluster: &Cluster) -> usize {
+/// Recomputes the total size of all overrides.
+fn total_bytes(cluster: &Cluster) -> usize {
     let kinds = [
         ResourceType::Topic,
         ResourceType::Broker,
@@ -56,21 +56,21 @@ fn counted(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn configuration_has_a_bound_in_bytes() {
+fn enforces_total_config_size_limit() {
     const GROUP: i8 = 32;
     let mut cluster = cluster();
     let value = "x".repeat(30_000);
     let set = |name: &str| resource(GROUP, name, &[("compression.type", SET, Some(&value))]);
     let before = cluster.image.config_bytes();
-    // 1 MiB is the limit here. What is refused in a request takes nothing from what follows.
+    // The limit is 1 MiB. A rejected resource uses none of the budget.
     let names: Vec<String> = (0..40).map(|number| format!("g{number}")).collect();
-    let answered = codes(&mut cluster, names.iter().map(|name| set(name)).collect());
-    let taken = answered.iter().filter(|code| **code == 0).count();
-    assert!((30..36).contains(&taken), "{answered:?}");
-    assert!(answered[..taken].iter().all(|code| *code == 0) && answered[taken..].iter().all(|code| *code == 44));
-    assert_eq!(cluster.image.config_bytes(), counted(&cluster));
+    let results = codes(&mut cluster, names.iter().map(|name| set(name)).collect());
+    let accepted = results.iter().filter(|code| **code == 0).count();
+    assert!((30..36).contains(&accepted), "{results:?}");
+    assert!(results[..accepted].iter().all(|code| *code == 0) && results[accepted..].iter().all(|code| *code == 44));
+    assert_eq!(cluster.image.config_bytes(), total_bytes(&cluster));
     assert!(cluster.image.config_bytes() <= cluster.settings.max_config_bytes);
-    // Small ones, and those that need no more, go on; a new topic has no room for much either.
+    // Changes that need no extra space still succeed. New topics are subject to the same limit.
     let small = resource(GROUP, "g0", &[("compression.type", SET, Some("y"))]);
     assert_eq!(
         codes(&mut cluster, vec![set("g1"), small, set("g39"), set("new")]),
@@ -82,7 +82,7 @@ fn configuration_has_a_bound_in_bytes() {
     assert_eq!(response.topics[0].error_code, 44);
     let delete = |name: &String| resource(GROUP, name, &[("compression.type", DELETE, None)]);
     codes(&mut cluster, names.iter().map(delete).collect());
-    assert_eq!((cluster.image.config_bytes(), counted(&cluster)), (before, before));
+    assert_eq!((cluster.image.config_bytes(), total_bytes(&cluster)), (before, before));
     let response = cluster.decide(|context, ids| create_topics(context, &request, ids));
     assert_eq!(response.topics[0].error_code, 0);
     let deleted = DeleteTopicsRequest::default().with_topic_names(vec![response.topics[0].name.clone()]);
@@ -91,18 +91,18 @@ fn configuration_has_a_bound_in_bytes() {
 }
 
 #[test]
-fn subscriptions_to_client_metrics_have_a_bound() {
+fn limits_client_metrics_subscriptions() {
     const CLIENT_METRICS: i8 = 16;
     let mut cluster = cluster();
     let set = |name: &str, value: &str| resource(CLIENT_METRICS, name, &[("retention.ms", SET, Some(value))]);
     assert_eq!(codes(&mut cluster, vec![set("a", "1"), set("b", "1")]), [0, 0]);
     assert_eq!(codes(&mut cluster, vec![set("c", "1"), set("d", "1")]), [0, 44]);
-    // To read one takes long: no more are read at once either.
+    // Parsing is slow, so the limit also applies to the subscriptions in one request.
     let again = ["a", "b", "c", "x"].map(|name| set(name, "wrong"));
     assert_eq!(codes(&mut cluster, again.into()), [40, 40, 40, 44]);
     let delete = resource(CLIENT_METRICS, "a", &[("retention.ms", DELETE, None)]);
     assert_eq!(codes(&mut cluster, vec![delete, set("d", "1")]), [0, 0]);
-    assert_eq!(cluster.image.config_bytes(), counted(&cluster));
+    assert_eq!(cluster.image.config_bytes(), total_bytes(&cluster));
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn values_are_set_and_deleted() {
         value(&cluster, ResourceType::Topic, "a", "retention.ms").as_deref(),
         Some("7")
     );
-    // What is so already makes no record.
+    // An unchanged value writes no record.
     let offset = cluster.image.offset();
     assert_eq!(
         (codes(&mut cluster, vec![set]), cluster.image.offset()),
@@ -138,7 +138,7 @@ fn values_are_set_and_deleted() {
 }
 
 #[test]
-fn lists_grow_and_shrink() {
+fn appends_to_and_subtracts_from_lists() {
     let mut cluster = cluster();
     let mut change = |operation, given: &str| {
         assert_eq!(
@@ -150,18 +150,18 @@ fn lists_grow_and_shrink() {
         );
         value(&cluster, ResourceType::Topic, "a", "cleanup.policy").unwrap()
     };
-    // The default is where an append begins.
+    // An append starts from the default value.
     assert_eq!(change(APPEND, "compact"), "delete,compact");
     assert_eq!(change(APPEND, "delete,compact"), "delete,compact");
     assert_eq!(change(SUBTRACT, "delete"), "compact");
-    // White space belongs to an element.
+    // Whitespace is part of an element.
     assert_eq!(change(SUBTRACT, " compact"), "compact");
     let not_a_list = resource(2, "a", &[("retention.ms", APPEND, Some("1"))]);
     assert_eq!(codes(&mut cluster, vec![not_a_list]), [40]);
 }
 
 #[test]
-fn a_resource_is_changed_whole_or_not_at_all() {
+fn each_resource_is_changed_atomically() {
     let mut cluster = cluster();
     let bad = resource(2, "a", &[("retention.ms", SET, Some("7")), ("no.such", SET, Some("1"))]);
     let good = resource(4, "", &[("retention.ms", SET, Some("9"))]);
@@ -177,7 +177,7 @@ fn a_resource_is_changed_whole_or_not_at_all() {
 }
 
 #[test]
-fn each_kind_of_resource_has_its_checks() {
+fn validates_names_and_keys_per_resource_type() {
     let mut cluster = cluster();
     let set = |kind, name: &str, property: &str| resource(kind, name, &[(property, SET, Some("1"))]);
     let code = |cluster: &mut Cluster, resource| codes(cluster, vec![resource])[0];
@@ -202,7 +202,7 @@ fn each_kind_of_resource_has_its_checks() {
 }
 
 #[test]
-fn what_is_given_twice_or_without_a_value_is_42() {
+fn rejects_duplicate_keys_and_null_values() {
     let mut cluster = cluster();
     let ok = resource(2, "a", &[("retention.ms", SET, Some("7"))]);
     assert_eq!(codes(&mut cluster, vec![ok.clone(), ok]), [42, 42]);
@@ -234,7 +234,7 @@ fn what_is_given_twice_or_without_a_value_is_42() {
 }
 
 #[test]
-fn only_validating_changes_nothing() {
+fn validate_only_changes_nothing() {
     let mut cluster = cluster();
     let resources = vec![resource(2, "a", &[("retention.ms", SET, Some("7"))])];
     let request = IncrementalAlterConfigsRequest::default()
@@ -249,7 +249,7 @@ fn only_validating_changes_nothing() {
 }
 
 #[test]
-fn an_empty_element_is_not_appended_to_a_list_that_has_some() {
+fn rejects_appending_an_empty_element() {
     let mut cluster = cluster();
     let mut change = |operation, value| {
         let change = ("cleanup.policy", operation, Some(value));

@@ -5,13 +5,13 @@ use crate::controller::decide::{create_partitions, create_topics};
 use crate::controller::fixture::{Cluster, config, name, topic};
 
 fn cluster() -> Cluster {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::new(3);
     let request = CreateTopicsRequest::default().with_topics(vec![topic("a", 2, 2), topic("b", 1, 1)]);
     cluster.decide(|context, ids| create_topics(context, &request, ids));
     cluster
 }
 
-fn more(topic: &str, count: i32) -> CreatePartitionsTopic {
+fn grow(topic: &str, count: i32) -> CreatePartitionsTopic {
     CreatePartitionsTopic::default()
         .with_name(name(topic))
         .with_count(count)
@@ -22,7 +22,7 @@ fn assigned(count: i32, assignments: &[&[i32]]) -> CreatePartitionsTopic {
     let assignments = assignments.iter().map(|brokers| {
         CreatePartitionsAssignment::default().with_broker_ids(brokers.iter().map(|id| BrokerId(*id)).collect())
     });
-    more("a", count).with_assignments(Some(assignments.collect()))
+    grow("a", count).with_assignments(Some(assignments.collect()))
 }
 
 fn codes(cluster: &mut Cluster, topics: Vec<CreatePartitionsTopic>) -> Vec<i16> {
@@ -34,7 +34,7 @@ fn codes(cluster: &mut Cluster, topics: Vec<CreatePartitionsTopic>) -> Vec<i16> 
 #[test]
 fn partitions_are_added_with_the_topics_replication_factor() {
     let mut cluster = cluster();
-    assert_eq!(codes(&mut cluster, vec![more("a", 5), more("b", 2)]), [0, 0]);
+    assert_eq!(codes(&mut cluster, vec![grow("a", 5), grow("b", 2)]), [0, 0]);
     let a = cluster.image.topic("a").unwrap();
     assert_eq!(a.partitions.len(), 5);
     assert!(a.partitions.iter().all(|partition| partition.replicas.len() == 2));
@@ -42,20 +42,20 @@ fn partitions_are_added_with_the_topics_replication_factor() {
 }
 
 #[test]
-fn no_increase_is_37_and_no_topic_is_3() {
+fn rejects_invalid_counts_and_unknown_topics() {
     let mut cluster = cluster();
     assert_eq!(
-        codes(&mut cluster, vec![more("a", 2), more("b", 0), more("c", 5)]),
+        codes(&mut cluster, vec![grow("a", 2), grow("b", 0), grow("c", 5)]),
         [37, 37, 3]
     );
-    assert_eq!(codes(&mut cluster, vec![more("a", -1)]), [37]);
-    assert_eq!(codes(&mut cluster, vec![more("a", i32::MAX)]), [44]);
+    assert_eq!(codes(&mut cluster, vec![grow("a", -1)]), [37]);
+    assert_eq!(codes(&mut cluster, vec![grow("a", i32::MAX)]), [44]);
     cluster.settings.max_partitions = 4;
-    assert_eq!(codes(&mut cluster, vec![more("a", 3), more("b", 2)]), [0, 37]);
+    assert_eq!(codes(&mut cluster, vec![grow("a", 3), grow("b", 2)]), [0, 37]);
 }
 
 #[test]
-fn a_table_is_refused_with_the_reason_and_the_alternative() {
+fn rejects_adding_partitions_to_a_table() {
     let mut cluster = cluster();
     let configs = vec![
         config("cleanup.policy", Some("compact")),
@@ -64,7 +64,7 @@ fn a_table_is_refused_with_the_reason_and_the_alternative() {
     let request = CreateTopicsRequest::default().with_topics(vec![topic("t", 2, 1).with_configs(configs)]);
     cluster.decide(|context, ids| create_topics(context, &request, ids));
     for count in [1, 2, 4] {
-        let request = CreatePartitionsRequest::default().with_topics(vec![more("t", count)]);
+        let request = CreatePartitionsRequest::default().with_topics(vec![grow("t", count)]);
         let response = cluster.decide(|context, _| create_partitions(context, &request));
         assert_eq!(response.results[0].error_code, 37);
         let message = response.results[0].error_message.as_deref().unwrap();
@@ -82,16 +82,16 @@ fn a_table_is_refused_with_the_reason_and_the_alternative() {
 }
 
 #[test]
-fn a_topic_named_twice_is_42_once() {
+fn duplicate_topic_gets_one_error() {
     let mut cluster = cluster();
     assert_eq!(
-        codes(&mut cluster, vec![more("a", 3), more("b", 2), more("a", 4)]),
+        codes(&mut cluster, vec![grow("a", 3), grow("b", 2), grow("a", 4)]),
         [42, 0]
     );
 }
 
 #[test]
-fn assignments_are_checked() {
+fn validates_manual_assignments() {
     let mut cluster = cluster();
     assert_eq!(codes(&mut cluster, vec![assigned(4, &[&[1, 2]])]), [39]);
     assert_eq!(codes(&mut cluster, vec![assigned(3, &[&[1]])]), [39]);
@@ -102,10 +102,10 @@ fn assignments_are_checked() {
 }
 
 #[test]
-fn only_validating_changes_nothing() {
+fn validate_only_changes_nothing() {
     let mut cluster = cluster();
     let request = CreatePartitionsRequest::default()
-        .with_topics(vec![more("a", 5)])
+        .with_topics(vec![grow("a", 5)])
         .with_validate_only(true);
     let response = cluster.decide(|context, _| create_partitions(context, &request));
     assert_eq!(

@@ -29,7 +29,7 @@ fn assigned(topic_name: &str, assignment: &[(i32, &[i32])]) -> CreatableTopic {
 
 #[test]
 fn a_topic_is_created_with_its_configuration() {
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::new(1);
     let configs = vec![config("retention.ms", Some("5"))];
     let response = create(&mut cluster, vec![topic("a", 3, 1).with_configs(configs)]);
     let result = &response.topics[0];
@@ -45,15 +45,15 @@ fn a_topic_is_created_with_its_configuration() {
 }
 
 #[test]
-fn minus_one_is_the_default() {
-    let mut cluster = Cluster::of(1);
+fn minus_one_selects_default_partitions_and_replicas() {
+    let mut cluster = Cluster::new(1);
     let result = create(&mut cluster, vec![topic("a", -1, -1)]).topics.remove(0);
     assert_eq!((result.num_partitions, result.replication_factor), (2, 1));
 }
 
 #[test]
-fn bad_names_are_17() {
-    let mut cluster = Cluster::of(1);
+fn rejects_invalid_topic_names() {
+    let mut cluster = Cluster::new(1);
     let longest = "x".repeat(249);
     assert_eq!(code(&mut cluster, topic(&longest, 1, 1)), 0);
     for bad in ["", ".", "..", "a b", "ä", "a/b", &"x".repeat(250)] {
@@ -65,28 +65,28 @@ fn bad_names_are_17() {
 }
 
 #[test]
-fn what_exists_is_36() {
-    let mut cluster = Cluster::of(1);
+fn rejects_existing_topic() {
+    let mut cluster = Cluster::new(1);
     assert_eq!(code(&mut cluster, topic("a.b", 1, 1)), 0);
     assert_eq!(code(&mut cluster, topic("a.b", 1, 1)), 36);
 }
 
 #[test]
-fn bad_counts_are_37_and_38() {
-    let mut cluster = Cluster::of(2);
+fn rejects_invalid_partition_count_and_replication_factor() {
+    let mut cluster = Cluster::new(2);
     assert_eq!(code(&mut cluster, topic("a", 0, 1)), 37);
     assert_eq!(code(&mut cluster, topic("a", -2, 1)), 37);
     assert_eq!(code(&mut cluster, topic("a", 1, 0)), 38);
     assert_eq!(code(&mut cluster, topic("a", 1, -2)), 38);
     assert_eq!(code(&mut cluster, topic("a", 1, 3)), 38);
     assert_eq!(code(&mut cluster, topic("a", 1, i16::MAX)), 38);
-    assert_eq!(code(&mut Cluster::of(0), topic("a", 1, 1)), 38);
+    assert_eq!(code(&mut Cluster::new(0), topic("a", 1, 1)), 38);
     assert_eq!(code(&mut cluster, topic("a", 1, 2)), 0);
 }
 
 #[test]
-fn too_many_partitions_are_refused_before_anything_is_made() {
-    let mut cluster = Cluster::of(1);
+fn enforces_partition_limits() {
+    let mut cluster = Cluster::new(1);
     assert_eq!(code(&mut cluster, topic("a", i32::MAX, 1)), 44);
     let response = create(&mut cluster, vec![topic("a", 6_000, 1), topic("b", 6_000, 1)]);
     assert!(response.topics.iter().all(|topic| topic.error_code == 44));
@@ -96,12 +96,12 @@ fn too_many_partitions_are_refused_before_anything_is_made() {
         response.topics.iter().map(|topic| topic.error_code).collect::<Vec<_>>(),
         [0, 37, 0]
     );
-    // Internal topics are made at any limit, and do not count.
+    // Internal topics are exempt from the limit.
     cluster.settings.max_partitions = 11;
     assert_eq!(code(&mut cluster, topic("__consumer_offsets", 50, 1)), 0);
     assert_eq!(code(&mut cluster, topic("e", 1, 1)), 0);
     assert_eq!(code(&mut cluster, topic("f", 1, 1)), 37);
-    // Ten thousand partitions and their topic are one record too many for a batch.
+    // 10,000 partition records plus the topic record exceed the batch limit by one.
     cluster.settings.max_partitions = 20_000;
     assert_eq!(code(&mut cluster, topic("d", 10_000, 1)), 44);
     assert_eq!(cluster.image.topic_count(), 4);
@@ -109,7 +109,7 @@ fn too_many_partitions_are_refused_before_anything_is_made() {
 
 #[test]
 fn partitions_and_replicas_spread_over_the_brokers() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::new(3);
     create(&mut cluster, vec![topic("a", 6, 2)]);
     let topic = cluster.image.topic("a").unwrap();
     for id in 1..=3 {
@@ -139,8 +139,8 @@ fn partitions_and_replicas_spread_over_the_brokers() {
 }
 
 #[test]
-fn a_manual_assignment_is_checked() {
-    let mut cluster = Cluster::of(3);
+fn validates_manual_assignments() {
+    let mut cluster = Cluster::new(3);
     assert_eq!(code(&mut cluster, assigned("a", &[(0, &[1]), (2, &[1])])), 39);
     assert_eq!(code(&mut cluster, assigned("a", &[(1, &[1])])), 39);
     assert_eq!(code(&mut cluster, assigned("a", &[(-1, &[1]), (0, &[1])])), 39);
@@ -166,8 +166,8 @@ fn a_manual_assignment_is_checked() {
 }
 
 #[test]
-fn bad_configurations_are_40() {
-    let mut cluster = Cluster::of(1);
+fn rejects_invalid_configs() {
+    let mut cluster = Cluster::new(1);
     let with = |name: &str, value| topic("a", 1, 1).with_configs(vec![config(name, value)]);
     assert_eq!(code(&mut cluster, with("no.such", Some("1"))), 40);
     assert_eq!(code(&mut cluster, with("retention.ms", Some("x"))), 40);
@@ -176,8 +176,8 @@ fn bad_configurations_are_40() {
 }
 
 #[test]
-fn a_name_given_twice_is_refused_once_and_the_others_are_created() {
-    let mut cluster = Cluster::of(1);
+fn duplicate_topic_gets_one_error_and_others_are_created() {
+    let mut cluster = Cluster::new(1);
     let response = create(&mut cluster, vec![topic("a", 1, 1), topic("b", 1, 1), topic("a", 1, 1)]);
     let codes: Vec<(&str, i16)> = response
         .topics
@@ -189,8 +189,8 @@ fn a_name_given_twice_is_refused_once_and_the_others_are_created() {
 }
 
 #[test]
-fn only_validating_changes_nothing() {
-    let mut cluster = Cluster::of(1);
+fn validate_only_changes_nothing() {
+    let mut cluster = Cluster::new(1);
     let request = CreateTopicsRequest::default()
         .with_topics(vec![topic("a", 3, 1), topic("b", 0, 1)])
         .with_validate_only(true);
@@ -204,8 +204,8 @@ fn only_validating_changes_nothing() {
 }
 
 #[test]
-fn ids_that_cannot_be_used_are_drawn_again() {
-    let mut cluster = Cluster::of(1);
+fn regenerates_reserved_and_duplicate_topic_ids() {
+    let mut cluster = Cluster::new(1);
     let request = CreateTopicsRequest::default().with_topics(vec![topic("a", 1, 1), topic("b", 1, 1)]);
     let dash = u128::from_be_bytes([0xf9; 16]);
     let mut drawn = [0, 1, dash, 5000, 5000, 5001].into_iter();
@@ -219,8 +219,8 @@ fn ids_that_cannot_be_used_are_drawn_again() {
 }
 
 #[test]
-fn topics_are_created_on_demand() {
-    let mut cluster = Cluster::of(1);
+fn auto_creates_user_and_internal_topics() {
+    let mut cluster = Cluster::new(1);
     let names = ["a", "a", "__consumer_offsets", "__transaction_state", "b c"];
     let created = cluster.decide(|context, ids| auto_create_topics(context, names, ids));
     let results: Vec<(&str, i16)> = created
@@ -237,7 +237,7 @@ fn topics_are_created_on_demand() {
         ]
     );
     let offsets = cluster.image.topic("__consumer_offsets").unwrap();
-    // Three replicas are wanted, but there is one broker.
+    // The replication factor of 3 is capped by the single broker.
     assert_eq!((offsets.partitions.len(), offsets.partitions[0].replicas.len()), (5, 1));
     let overrides = cluster.image.overrides(ResourceType::Topic, "__consumer_offsets");
     assert_eq!(
@@ -248,7 +248,7 @@ fn topics_are_created_on_demand() {
         cluster.image.overrides(ResourceType::Topic, "__transaction_state")["min.insync.replicas"],
         "1"
     );
-    // Asked again, they are there.
+    // A repeated request succeeds without new records.
     let offset = cluster.image.offset();
     let again = cluster.decide(|context, ids| auto_create_topics(context, ["a"], ids));
     assert_eq!((again[0].result.clone(), cluster.image.offset()), (Ok(()), offset));
@@ -264,7 +264,7 @@ fn a_table_defaults_to_uncompressed_unless_it_is_a_mirror() {
         (&[compact, table, ("weir.link", "prod")], None),
         (&[compact, ("kv.enable", "false")], None),
     ] {
-        let mut cluster = Cluster::of(1);
+        let mut cluster = Cluster::new(1);
         let configs = settings.iter().map(|(name, value)| config(name, Some(value)));
         assert_eq!(code(&mut cluster, topic("t", 1, 1).with_configs(configs.collect())), 0);
         let overrides = cluster.image.overrides(ResourceType::Topic, "t");
@@ -275,7 +275,7 @@ fn a_table_defaults_to_uncompressed_unless_it_is_a_mirror() {
 #[test]
 fn names_that_differ_only_in_case_are_refused_outside_linux() {
     let expected = if storage::host::IS_LINUX { 0 } else { 17 };
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::new(1);
     let both = create(&mut cluster, vec![topic("ab", 1, 1), topic("AB", 1, 1)]).topics;
     assert_eq!((both[0].error_code, both[1].error_code), (0, expected));
     for name in ["Ab", "__Cluster_metadata", "__Consumer_offsets"] {

@@ -7,7 +7,7 @@ use crate::controller::decide::{create_topics, delete_topics};
 use crate::controller::fixture::{Cluster, name, topic};
 
 fn cluster_with(topics: &[&str]) -> Cluster {
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::new(1);
     let topics = topics.iter().map(|name| topic(name, 2, 1)).collect();
     let request = CreateTopicsRequest::default().with_topics(topics);
     cluster.decide(|context, ids| create_topics(context, &request, ids));
@@ -43,7 +43,7 @@ fn topics_are_deleted_by_name_and_by_id() {
     let mut cluster = cluster_with(&["a", "b", "__consumer_offsets"]);
     let id = |name| cluster.image.topic(name).unwrap().id;
     let (a, b, offsets) = (id("a"), id("b"), id("__consumer_offsets"));
-    let answers = delete(
+    let results = delete(
         &mut cluster,
         vec![by_name("a"), by_id(b), by_name("__consumer_offsets")],
     );
@@ -52,36 +52,36 @@ fn topics_are_deleted_by_name_and_by_id() {
         (Some("b".into()), b, 0),
         (Some("__consumer_offsets".into()), offsets, 0),
     ];
-    assert_eq!(answers, expected);
+    assert_eq!(results, expected);
     assert_eq!(cluster.image.topic_count(), 0);
 }
 
 #[test]
-fn unknown_topics_are_3_by_name_and_100_by_id() {
+fn rejects_unknown_names_and_ids() {
     let mut cluster = cluster_with(&[]);
     let id = Uuid::from_u128(77);
-    let answers = delete(&mut cluster, vec![by_name("a"), by_id(id)]);
-    assert_eq!(answers, [(Some("a".into()), Uuid::nil(), 3), (None, id, 100)]);
+    let results = delete(&mut cluster, vec![by_name("a"), by_id(id)]);
+    assert_eq!(results, [(Some("a".into()), Uuid::nil(), 3), (None, id, 100)]);
 }
 
 #[test]
-fn what_is_named_neither_once_nor_in_one_way_is_42() {
+fn rejects_duplicate_and_malformed_entries() {
     let mut cluster = cluster_with(&["a", "b"]);
     let a = cluster.image.topic("a").unwrap().id;
     let b = cluster.image.topic("b").unwrap().id;
     let both = by_name("a").with_topic_id(a);
-    let answers = delete(&mut cluster, vec![both, by_id(Uuid::nil())]);
-    assert_eq!(answers, [(Some("a".into()), a, 42), (None, Uuid::nil(), 42)]);
-    let answers = delete(&mut cluster, vec![by_name("a"), by_name("a"), by_id(b), by_id(b)]);
-    assert_eq!(answers, [(Some("a".into()), Uuid::nil(), 42), (None, b, 42)]);
-    // By its name and by its id: neither is obeyed, and both are answered as one.
-    let answers = delete(&mut cluster, vec![by_name("a"), by_id(a)]);
-    assert_eq!(answers, [(Some("a".into()), a, 42)]);
+    let results = delete(&mut cluster, vec![both, by_id(Uuid::nil())]);
+    assert_eq!(results, [(Some("a".into()), a, 42), (None, Uuid::nil(), 42)]);
+    let results = delete(&mut cluster, vec![by_name("a"), by_name("a"), by_id(b), by_id(b)]);
+    assert_eq!(results, [(Some("a".into()), Uuid::nil(), 42), (None, b, 42)]);
+    // A topic listed both by name and by id is not deleted, and gets one result.
+    let results = delete(&mut cluster, vec![by_name("a"), by_id(a)]);
+    assert_eq!(results, [(Some("a".into()), a, 42)]);
     assert_eq!(cluster.image.topic_count(), 2);
 }
 
 #[test]
-fn before_version_6_topics_are_named_only() {
+fn deletes_by_name_before_version_6() {
     let mut cluster = cluster_with(&["a"]);
     let request = DeleteTopicsRequest::default().with_topic_names(vec![name("a"), name("b")]);
     let response = cluster.decide(|context, _| delete_topics(context, &request, 5));
@@ -100,7 +100,7 @@ fn before_version_6_topics_are_named_only() {
 }
 
 #[test]
-fn deletion_can_be_switched_off() {
+fn rejects_deletion_if_disabled() {
     let mut cluster = cluster_with(&["a"]);
     cluster.settings.delete_topic_enable = false;
     let request = DeleteTopicsRequest::default().with_topic_names(vec![name("a")]);

@@ -9,7 +9,7 @@ use node::metadata::record::{ProducerIdsRecord, Record};
 
 #[test]
 fn a_broker_registers_once_and_again_when_its_address_changes() {
-    let mut cluster = Cluster::of(1);
+    let mut cluster = Cluster::new(1);
     let features = [
         ("group.version", 1),
         ("metadata.version", 33),
@@ -30,8 +30,8 @@ fn a_broker_registers_once_and_again_when_its_address_changes() {
 }
 
 #[test]
-fn blocks_of_producer_ids_follow_each_other() {
-    let mut cluster = Cluster::of(1);
+fn producer_id_blocks_are_consecutive() {
+    let mut cluster = Cluster::new(1);
     let block = |cluster: &mut Cluster| {
         let decision = allocate_producer_ids(&cluster.image, 1, 0, 1000, &BTreeSet::new()).unwrap();
         cluster.apply(decision)
@@ -48,8 +48,8 @@ fn blocks_of_producer_ids_follow_each_other() {
 }
 
 #[test]
-fn producer_ids_that_partitions_know_are_passed_over() {
-    let cluster = Cluster::of(1);
+fn allocation_skips_producer_ids_in_use() {
+    let cluster = Cluster::new(1);
     let first = |remembered: &[i64]| {
         let remembered = remembered.iter().copied().collect();
         let decision = allocate_producer_ids(&cluster.image, 1, 0, 1000, &remembered);
@@ -61,8 +61,8 @@ fn producer_ids_that_partitions_know_are_passed_over() {
 }
 
 #[test]
-fn the_last_producer_ids_are_not_overrun() {
-    let cluster = Cluster::of(1);
+fn reports_producer_id_exhaustion() {
+    let cluster = Cluster::new(1);
     let next = i64::MAX - 999;
     let record = Record::ProducerIds(ProducerIdsRecord {
         broker_id: 1,

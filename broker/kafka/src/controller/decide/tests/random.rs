@@ -113,11 +113,11 @@ fn serve(cluster: &mut Cluster, request: Request) {
 
 proptest! {
     #[test]
-    fn the_image_is_that_of_its_records_and_of_its_snapshot(
+    fn log_replay_and_snapshot_reproduce_the_image(
         brokers in 0..4i32,
         requests in vec(requests(), 0..30),
     ) {
-        let mut cluster = Cluster::of(brokers);
+        let mut cluster = Cluster::new(brokers);
         for request in requests {
             serve(&mut cluster, request);
         }

@@ -38,7 +38,7 @@ fn create_pair(cluster: &mut Cluster) {
 }
 
 fn with_pair(count: i32) -> Cluster {
-    let mut cluster = Cluster::of(count);
+    let mut cluster = Cluster::new(count);
     upgrade(&mut cluster);
     create_pair(&mut cluster);
     cluster
@@ -99,9 +99,9 @@ fn every_way_to_create_two_replicas_adds_a_tie_breaker() {
 }
 
 /// The leader and the ISR of every partition.
-struct Led(i32, &'static [i32]);
+struct Fixed(i32, &'static [i32]);
 
-impl PartitionLeaders for Led {
+impl PartitionLeaders for Fixed {
     fn leaders(&self, topic: &Topic) -> Vec<LeaderAndEpoch> {
         let (leader, epoch) = (self.0, 1);
         vec![LeaderAndEpoch { leader, epoch }; topic.partitions.len()]
@@ -115,13 +115,13 @@ impl PartitionLeaders for Led {
 #[test]
 fn clients_see_two_replicas_with_the_leader_among_them() {
     let cluster = with_pair(3);
-    let cases: [(Led, [i32; 2], &[i32]); 6] = [
-        (Led(1, &[1, 2, 3]), [1, 2], &[1, 2]),
-        (Led(2, &[2, 3]), [1, 2], &[2]),
-        (Led(3, &[1, 2, 3]), [1, 3], &[1, 3]),
-        (Led(3, &[2, 3]), [1, 3], &[3]),
-        (Led(3, &[1, 3]), [2, 3], &[3]),
-        (Led(3, &[]), [1, 3], &[3]),
+    let cases: [(Fixed, [i32; 2], &[i32]); 6] = [
+        (Fixed(1, &[1, 2, 3]), [1, 2], &[1, 2]),
+        (Fixed(2, &[2, 3]), [1, 2], &[2]),
+        (Fixed(3, &[1, 2, 3]), [1, 3], &[1, 3]),
+        (Fixed(3, &[2, 3]), [1, 3], &[3]),
+        (Fixed(3, &[1, 3]), [2, 3], &[3]),
+        (Fixed(3, &[]), [1, 3], &[3]),
     ];
     for (leaders, replicas, in_sync) in cases {
         let view = View {
@@ -179,10 +179,10 @@ fn a_reassignment_is_listed_and_cancelled_without_the_tie_breaker() {
 }
 
 #[test]
-fn adding_a_tie_breaker_says_why_it_fails() {
+fn failure_to_add_a_tie_breaker_reports_the_cause() {
     let add = |cluster: &mut Cluster| reassign(cluster, &[&[1, 2]], Some(TieBreakerChange::Add));
     assert!(add(&mut with_pair(2)).1.contains("no third broker"));
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::new(3);
     create_pair(&mut cluster);
     assert!(add(&mut cluster).1.contains("weir cluster upgrade"));
     upgrade(&mut cluster);

@@ -1,4 +1,4 @@
-//! What Kafka 4.4 added is refused while a node of the previous release may be in the cluster.
+//! Kafka 4.4 features are rejected while a node of the previous release may be in the cluster.
 
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
@@ -12,8 +12,8 @@ use crate::controller::decide::{Decision, create_topics, update_features};
 use crate::controller::fixture::{Cluster, config, topic};
 
 /// Two nodes at the feature levels of the previous release.
-fn released() -> Cluster {
-    let mut cluster = Cluster::of(2);
+fn previous_release() -> Cluster {
+    let mut cluster = Cluster::new(2);
     // Only the nodes of a cluster register their directories.
     let mut member = cluster.image.broker(2).unwrap().clone();
     member.directory = Some(Directory {
@@ -41,8 +41,8 @@ fn raise(cluster: &mut Cluster, levels: &[(&'static str, i16)]) -> bool {
 }
 
 #[test]
-fn new_feature_levels_and_settings_need_level_2() {
-    let mut cluster = released();
+fn new_feature_levels_and_settings_require_weir_version_2() {
+    let mut cluster = previous_release();
     let limited = topic("t", 1, 1).with_configs(vec![config("max.decompressed.message.bytes", Some("9"))]);
     let request = CreateTopicsRequest::default().with_topics(vec![limited]);
     let create = |cluster: &mut Cluster| {
