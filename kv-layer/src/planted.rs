@@ -1,28 +1,28 @@
-//! Mistakes that this crate's tests plant, to see that they are found. No other build has them.
+//! Bugs that this crate's tests inject to prove that they are detected. Other builds do not contain them.
 
 /// A safety rule that a test switches off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PlantedBug {
-    /// The vote of a leader counts though another one has begun to serve.
+    /// A former leader's vote still counts after a new leader has started to serve.
     NoFence,
-    /// A new leader serves without the rows that are owed.
-    OwedRowsLeftOut,
-    /// What a transaction has read can be written before it is decided.
-    ReadsNotHeld,
-    /// The same of what it has searched.
-    SearchesNotHeld,
-    /// A follower answers without asking what its leader holds.
-    FollowerReadsHeldRow,
+    /// A new leader serves without writing the missing rows of committed transactions.
+    MissingRowsNotWritten,
+    /// The rows that a transaction has read are not locked.
+    ReadsNotLocked,
+    /// A transaction's queries take no lock.
+    QueriesNotLocked,
+    /// A follower serves a read without waiting for its leader's locks.
+    FollowerReadsLockedRow,
     /// Each replica hides rows by its own clock.
-    EndedByOwnClock,
-    /// The past reaches as far as the lag of now says.
+    ExpiredByOwnClock,
+    /// Point-in-time reads consider only the current `min.compaction.lag.ms`, not earlier values.
     EarlierLagsForgotten,
-    /// A partition calls a unique value free for which one of its writers is asking.
-    IntentUnseen,
-    /// It does so though what has freed the value can still be lost.
+    /// A partition reports a unique value as free although one of its writers has an intent for it.
+    IntentIgnored,
+    /// A partition reports a unique value as free before the write that freed it is durable.
     FreedTooEarly,
-    /// A transaction holds a unique value only in the partition of its row.
-    ValueHeldInOnePlace,
+    /// A transaction locks a unique value only in the partition of its row.
+    ValueLockedInOnePartition,
     /// A scan collects offsets from a keydir that is behind the compacted log.
     ScanWithStaleKeydir,
     /// A scan reads segments that compaction swapped in while it collected offsets.

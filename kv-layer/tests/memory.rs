@@ -14,7 +14,7 @@ use storage::disk::RealDisk;
 use tables::{AsStored, Tables, Topic, block_on};
 
 static HEAP: AtomicUsize = AtomicUsize::new(0);
-/// The heap is that of the whole process.
+/// Serializes the tests, because the heap counter is global.
 static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
 
 struct Counting;
@@ -135,7 +135,7 @@ fn number(key: &[u8]) -> usize {
     str::from_utf8(key).unwrap().parse().unwrap()
 }
 
-/// The first two rows.
+/// Returns the keys of the first two matching rows.
 fn query(topic: &Topic, condition: &str, order: &str) -> Vec<usize> {
     let find = Find {
         limit: Some(2),
@@ -229,7 +229,7 @@ fn a_build_that_does_not_fit_releases_its_memory_and_the_query_scans() {
 }
 
 #[test]
-fn writes_evict_what_reads_have_built_even_during_a_query() {
+fn writes_evict_read_caches_even_during_a_query() {
     const LIMIT: usize = 700_000;
     let db = Database::open(LIMIT);
     let (table, unique, other) = (db.table("t", INDEXES), db.table("u", "n:unique"), db.table("other", ""));

@@ -15,8 +15,8 @@ use crate::runtime::Task;
 use crate::table::{Catalog, Cluster, Network, Opening, Participant, not_running};
 
 impl Tables {
-    /// Has them work with the tables of other nodes. To be called once: when the node has the metadata of a moment after its start, and
-    /// before they are told of topics.
+    /// Connects to the tables of other nodes. Call it once: after the node has caught up with the metadata since its
+    /// start, and before the catalog is notified of topics.
     pub fn join(self: &Arc<Self>, network: Arc<dyn Network>) {
         let cluster = Arc::new(Cluster {
             node: self.node.clone(),
@@ -30,9 +30,9 @@ impl Tables {
         cluster.start_maintenance();
     }
 
-    /// Answers what another node has asked by [`Network::ask`]. It has to be polled to its end.
+    /// Handles a request that another node sent with [`Network::ask`]. The future must be polled to completion.
     pub async fn answer(&self, request: Bytes) -> Bytes {
-        let answer = async { self.cluster()?.clone().answer(Request::decode(&request)?).await };
+        let answer = async { self.cluster()?.clone().handle(Request::decode(&request)?).await };
         Response::encode(answer.await)
     }
 
@@ -45,29 +45,29 @@ impl Tables {
         self.cluster.get().is_some_and(|cluster| cluster.is_in_use())
     }
 
-    /// The post of a table's partition, in a cluster. It is to be asked for before the partition gets any other gate.
+    /// The partition's two-phase commit participant, in a cluster. Call it before installing any other gate.
     pub(crate) fn participant_of(&self, partition: &Arc<Partition>) -> Option<Arc<Participant>> {
-        let is_of_rows = !node::metadata::topic_name::is_internal_topic(&partition.topic);
-        let cluster = self.cluster.get().filter(|_| is_of_rows)?;
+        let is_user_topic = !node::metadata::topic_name::is_internal_topic(&partition.topic);
+        let cluster = self.cluster.get().filter(|_| is_user_topic)?;
         Some(cluster.participant_of(partition))
     }
 }
 
 impl Catalog for Tables {
     fn begin_open(&self, partition: &Arc<Partition>) -> Result<Opening> {
-        self.check_sure()?;
+        self.check_recovered()?;
         self.open(partition, &self.node.image().clone())
     }
 
     fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>> {
-        let made = Definition::Define(TableSpec::of(Values::Bytes));
-        Box::pin(async move { self.change(TABLE_COMMITS_TOPIC, &made).await })
+        let definition = Definition::Define(TableSpec::of(Values::Bytes));
+        Box::pin(async move { self.change(TABLE_COMMITS_TOPIC, &definition).await })
     }
 
-    fn end_commits_alone(&self) -> Result<()> {
-        self.check_sure()?;
-        match self.commits.try_lock() {
-            Ok(mut commits) if self.open_commits.lock().is_empty() => {
+    fn stop_local_coordinator(&self) -> Result<()> {
+        self.check_recovered()?;
+        match self.coordinator.try_lock() {
+            Ok(mut commits) if self.in_flight.lock().is_empty() => {
                 *commits = None;
                 Ok(())
             }

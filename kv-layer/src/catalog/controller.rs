@@ -1,4 +1,4 @@
-//! How topics become tables in a cluster.
+//! Forwards changes of table definitions to the cluster's controller.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,10 +7,9 @@ use model::Result;
 
 use super::{Definition, Tables};
 
-/// Has the node that decides on the metadata change a topic, by its [`Tables::change_here`]. Answers what that did, once it is in force on
-/// all nodes that answer.
+/// The connection to the active controller.
 pub trait Controller: Send + Sync {
-    /// See above.
+    /// Runs [`Tables::change_here`] on the controller, and waits until all responsive nodes have the change.
     fn change<'c>(
         &'c self,
         topic: &'c str,
@@ -19,14 +18,14 @@ pub trait Controller: Send + Sync {
 }
 
 impl Tables {
-    /// Who is asked to change topics in a cluster. Set once.
+    /// Sets the connection to the controller. Later calls are ignored.
     pub fn set_controller(&self, controller: Arc<dyn Controller>) {
         let _ = self.controller.set(controller);
     }
 
-    /// Changes a topic, for this node decides on the metadata. Whether that was as said: it had the index that is to go.
+    /// Changes a topic on this node, which must be the controller. Returns `false` if an index to drop did not exist.
     pub async fn change_here(&self, topic: &str, change: &Definition) -> Result<bool> {
-        self.definer.change(&self.node, topic, change).await
+        self.admin.change(&self.node, topic, change).await
     }
 
     pub(crate) async fn change(&self, topic: &str, change: &Definition) -> Result<bool> {

@@ -26,11 +26,10 @@ pub struct PartitionSet {
 /// Which of a partition's replicas is read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Preference {
-    /// That on this node, or else on as few nodes as possible: for short queries.
+    /// The replica on this node, or else on as few nodes as possible. For short queries.
     Node(i32),
-    /// Each node reads about as many: for scans.
+    /// Partitions are spread evenly over the nodes. For scans.
     Even,
-    /// The leader.
     Leader,
 }
 
@@ -40,7 +39,7 @@ pub struct Cover {
     topic_id: Uuid,
     preference: Preference,
     missing: BTreeSet<i32>,
-    /// By node and partition. `None` excludes the replica.
+    /// The number of failures by node and partition. `None` excludes the replica.
     failures: BTreeMap<(i32, i32), Option<usize>>,
     #[cfg(test)]
     read: BTreeSet<i32>,
@@ -52,7 +51,6 @@ impl PartitionSet {
         &self.partitions
     }
 
-    /// Whether this partition is among them.
     pub fn contains(&self, partition: i32) -> bool {
         self.partitions.binary_search(&partition).is_ok()
     }
@@ -132,7 +130,7 @@ impl Cover {
         }
     }
 
-    /// Gives each missing partition to one of its `candidates`, of which the leader is the first. Fails with those that have none.
+    /// Assigns each unread partition to one of its `candidates` (leader first). The error lists those without any.
     fn assign(&mut self, candidates: impl Fn(i32) -> Vec<i32>) -> Result<Vec<(i32, PartitionSet)>, Vec<i32>> {
         let (mut shares, mut unavailable) = (BTreeMap::<i32, Vec<i32>>::new(), Vec::new());
         for &partition in &self.missing {
@@ -187,7 +185,7 @@ impl Tables {
         })
     }
 
-    /// Starts a query of all partitions of a table, or of that of one key. `None` if the topic does not exist.
+    /// Starts a query of all partitions of a table, or of one key's partition. `None` if the topic does not exist.
     pub fn cover(&self, topic: &str, key: Option<&[u8]>, preference: Preference) -> Option<Cover> {
         let image = self.node.image();
         let known = image.topic(topic)?;
@@ -212,7 +210,7 @@ impl Tables {
             });
             nodes.sort_by_key(|node| Some(*node) != leader);
             if nodes.is_empty() && is_assigned(known, own, partition) {
-                // It is about to open, or can say why it has failed.
+                // The local replica is about to open, or can report why it failed.
                 nodes.push(own);
             }
             nodes
@@ -235,7 +233,7 @@ mod tests {
     }
 
     /// Runs a query while nodes are down or fail. Returns whether it read each partition once, or failed for a reason.
-    fn is_exact(seed: u64) -> bool {
+    fn reads_each_partition_once(seed: u64) -> bool {
         let mut random = StdRng::seed_from_u64(seed);
         let preference = [Preference::Node(0), Preference::Even, Preference::Leader][random.random_range(0..3)];
         let (mut cover, mut read) = (Cover::new(Uuid::nil(), 0..24, preference), Vec::new());
@@ -271,14 +269,14 @@ mod tests {
 
     #[test]
     fn each_partition_is_read_once_or_the_query_fails() {
-        assert_eq!((0..2_000).find(|seed| !is_exact(*seed)), None);
+        assert_eq!((0..2_000).find(|seed| !reads_each_partition_once(*seed)), None);
     }
 
     #[test]
     fn planted_bugs_are_caught() {
         let caught = [PlantedBug::RetryReadsTwice, PlantedBug::MissingPartitionIgnored].map(|bug| {
             PLANTED.set(Some(bug));
-            let seed = (0..100).find(|seed| !is_exact(*seed));
+            let seed = (0..100).find(|seed| !reads_each_partition_once(*seed));
             PLANTED.set(None);
             seed
         });
@@ -297,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_is_parsed_as_it_is_written() {
+    fn partition_set_round_trips_through_text() {
         let text = "00000000000000000000000000000007:1,4";
         assert_eq!(text.parse::<PartitionSet>().unwrap().to_string(), text);
         for invalid in [

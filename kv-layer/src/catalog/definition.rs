@@ -19,35 +19,32 @@ use crate::store::{
     INDEXES, KEYS, MAX_BYTES_TOGETHER, VALUES, check_change, check_list_indexes, check_partitions, check_settings,
     check_view_change, indexes_of, unavailable,
 };
-use crate::table::{DECISIONS, IS_THERE};
+use crate::table::{DECISIONS, TEXT_ENABLED};
 
-/// What a table's topic is given. Overwritten rows leave the disk when full segments are cleaned: with Kafka's segments a busy
+/// The settings of a new table's topic. Only sealed segments are compacted, so with Kafka's default segment size a busy
 /// counter would keep 2 GB.
-const TABLE: [(&str, &str); 4] = [
+const TABLE_SETTINGS: [(&str, &str); 4] = [
     ("cleanup.policy", "compact"),
     ("compression.type", "uncompressed"),
     ("kv.enable", "true"),
     ("segment.bytes", "104857600"),
 ];
 
-/// The most bytes of a decision: all rows of a transaction, and what stands beside them.
-const DECISION_BYTES: usize = 2 * MAX_BYTES_TOGETHER;
+/// The maximum size of a commit decision: all rows of a transaction, plus overhead.
+const MAX_DECISION_BYTES: usize = 2 * MAX_BYTES_TOGETHER;
 
 /// The definition that a table gets if a write creates it. An existing table gets the indexes that it lacks.
 #[derive(Debug, Clone)]
 pub struct TableSpec {
-    /// What its keys are.
     pub keys: KeyFormat,
-    /// What its values are.
     pub values: Values,
-    /// Its indexes.
     pub indexes: Vec<Index>,
-    /// An existing one has had them from here, and may lack one on purpose.
+    /// The caller has created these indexes before. They are not added again, since one may have been dropped.
     pub is_given: bool,
 }
 
 impl TableSpec {
-    /// Without indexes, and with any keys.
+    /// A table with the default key format and no indexes.
     pub fn of(values: Values) -> Self {
         TableSpec {
             keys: KeyFormat::default(),
@@ -58,20 +55,19 @@ impl TableSpec {
     }
 }
 
-/// What is made of a topic.
+/// A change to a table's definition.
 #[derive(Debug, Clone)]
 pub enum Definition {
-    /// It is a table, with these indexes among its own. One that does not exist is made.
+    /// Creates the table if it does not exist, and adds missing indexes.
     Define(TableSpec),
-    /// It has other settings.
+    /// Sets these topic settings.
     Alter(Vec<(String, String)>),
-    /// It lacks an index.
     DropIndex(Index),
 }
 
 const REPLICATION_FACTOR: &str = "default.replication.factor";
-/// Nobody has said how many replicas topics get.
-const NOT_SAID: i16 = 0;
+/// `default.replication.factor` is not set.
+const UNSET: i16 = 0;
 
 /// Creates and alters topics by the same rules as a broker.
 pub(crate) struct TableAdmin {
@@ -90,7 +86,7 @@ impl TableAdmin {
             node_id,
             num_partitions: 1,
             default_replication_factor: match settings.origin(REPLICATION_FACTOR) {
-                Origin::Default => NOT_SAID,
+                Origin::Default => UNSET,
                 _ => i16::try_from(settings.int(REPLICATION_FACTOR)).unwrap_or(1),
             },
             delete_topic_enable: true,
@@ -106,32 +102,32 @@ impl TableAdmin {
         TableAdmin { settings, decide }
     }
 
-    /// Has this node, which decides on the metadata, change a topic. Whether that was as said: it had the index that is to go.
+    /// Changes a topic on this node, which must be the controller. Returns `false` if an index to drop did not exist.
     pub(crate) async fn change(&self, node: &Node, topic: &str, change: &Definition) -> Result<bool> {
         match change {
-            Definition::Define(made) => self.define(node, topic, made).await.map(|()| true),
+            Definition::Define(spec) => self.define(node, topic, spec).await.map(|()| true),
             Definition::Alter(settings) => self.alter(node, topic, settings).await.map(|()| true),
             Definition::DropIndex(index) => self.drop_index(node, topic, index).await,
         }
     }
 
-    /// Makes the topic as a table of one partition, and waits until it takes records. An existing one has to be a table. Either
-    /// gets these indexes, beside those that it has. Of the cluster's own topics only [`TABLE_COMMITS_TOPIC`] is one.
-    async fn define(&self, node: &Node, topic: &str, made: &TableSpec) -> Result<()> {
+    /// Creates a table with one partition and waits until it accepts records. An existing topic must be a table, and
+    /// gets the missing indexes. [`TABLE_COMMITS_TOPIC`] is the only internal topic that is allowed.
+    async fn define(&self, node: &Node, topic: &str, spec: &TableSpec) -> Result<()> {
         let is_for_cluster = topic == TABLE_COMMITS_TOPIC && node.meta().place.is_some();
         if is_for_cluster {
-            // That of a node that was alone has one replica, and nothing stands in it any more.
+            // Delete the decision log of a former single broker. It has only one replica, and is empty by now.
             let remove = |context: &Context<'_>| {
                 let old = context.image.topic(topic).filter(|old| old.id != DECISIONS.topic_id);
                 Ok(Vec::from_iter(old.map(|old| decide::delete_topic(old))))
             };
             self.propose(node, remove).await?;
         }
-        self.propose(node, |context| decide(context, topic, made, is_for_cluster))
+        self.propose(node, |context| define_records(context, topic, spec, is_for_cluster))
             .await
     }
 
-    /// Gives a topic other settings, whether it is a table or not.
+    /// Changes the settings of a topic, which need not be a table.
     async fn alter(&self, node: &Node, topic: &str, settings: &[(String, String)]) -> Result<()> {
         let decide = |context: &Context<'_>| {
             let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
@@ -146,14 +142,14 @@ impl TableAdmin {
         self.propose(node, decide).await
     }
 
-    /// Takes an index away; whether the topic had it.
+    /// Returns whether the index existed.
     async fn drop_index(&self, node: &Node, topic: &str, index: &Index) -> Result<bool> {
-        let mut had_it = false;
+        let mut existed = false;
         let decide = |context: &Context<'_>| {
             let mut known = indexes_of(context.image, topic);
             let before = known.len();
             known.retain(|known| known != index);
-            had_it = known.len() < before;
+            existed = known.len() < before;
             let mut overrides = context.image.overrides(ResourceType::Topic, topic).clone();
             match known.is_empty() {
                 true => overrides.remove(INDEXES),
@@ -162,7 +158,7 @@ impl TableAdmin {
             alter(context, topic, &overrides, [INDEXES].into_iter())
         };
         self.propose(node, decide).await?;
-        Ok(had_it)
+        Ok(existed)
     }
 
     /// Changes the metadata, and waits until that has been applied.
@@ -184,14 +180,14 @@ impl TableAdmin {
             Decision { records, response }
         });
         let proposal = proposal.map_err(|error| match error {
-            // The lead of the metadata is just beginning, or being handed over.
+            // The controller was just elected, or is transferring its leadership.
             node::MetadataError::Append(consensus::AppendError::NotReady) if node.meta().place.is_some() => {
                 Error::Elsewhere(error.to_string())
             }
             error => unavailable(error),
         })?;
         proposal.response.map_err(|it| Error::invalid(it.message))?;
-        // Somebody else may have made it just now.
+        // Wait even if nothing was proposed: a concurrent request may have just made the same change.
         let metadata = node.metadata_partition();
         let end = proposal.end.unwrap_or_else(|| metadata.end());
         let is_committed = metadata.committed(end).await == Ok(Committed::Yes);
@@ -203,30 +199,35 @@ impl TableAdmin {
         Ok(())
     }
 
-    /// The most bytes of a record in a topic, whether that exists or not.
-    pub(crate) fn most_bytes(&self, image: &Image, topic: &str) -> usize {
+    /// The maximum record size of a topic, which need not exist yet.
+    pub(crate) fn max_bytes(&self, image: &Image, topic: &str) -> usize {
         let overrides = image.overrides(ResourceType::Topic, topic);
         let config = TopicConfig::resolve(&self.settings, overrides, TopicKind::User);
         usize::try_from(config.max_message_bytes).unwrap_or_default()
     }
 }
 
-/// `is_for_cluster`: it is the topic for the decisions of several nodes.
-fn decide(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
-    if let Some(index) = made.indexes.iter().find(|index| index.is_text() && !IS_THERE) {
+/// The metadata records that define a table. `is_for_cluster` is set for the cluster's decision log.
+fn define_records(
+    context: &Context<'_>,
+    topic: &str,
+    spec: &TableSpec,
+    is_for_cluster: bool,
+) -> Result<Vec<Record>, Refusal> {
+    if let Some(index) = spec.indexes.iter().find(|index| index.is_text() && !TEXT_ENABLED) {
         let message = format!("index {index} needs the `text` feature of the weir crate: enable it in Cargo.toml");
         return Err(Refusal::new(RefusalKind::Config, message));
     }
     match context.image.topic(topic) {
-        _ if is_internal_topic(topic) && topic != TABLE_COMMITS_TOPIC => Err(own_topic(topic)),
-        None => create(context, topic, made, is_for_cluster),
-        Some(_) if is_table(context.image, topic) && made.is_given => Ok(Vec::new()),
-        Some(_) if is_table(context.image, topic) => add_indexes(context, topic, &made.indexes),
-        Some(_) => Err(no_table(topic)),
+        _ if is_internal_topic(topic) && topic != TABLE_COMMITS_TOPIC => Err(internal_topic_error(topic)),
+        None => create(context, topic, spec, is_for_cluster),
+        Some(_) if is_table(context.image, topic) && spec.is_given => Ok(Vec::new()),
+        Some(_) if is_table(context.image, topic) => add_indexes(context, topic, &spec.indexes),
+        Some(_) => Err(not_a_table(topic)),
     }
 }
 
-/// The records that give a topic these settings in place of its own. `changed`: the names of those that may be others.
+/// The metadata records that replace a topic's settings with `overrides`. `changed` names the settings that may differ.
 fn alter<'a>(
     context: &Context<'_>,
     topic: &str,
@@ -234,15 +235,17 @@ fn alter<'a>(
     changed: impl Iterator<Item = &'a str>,
 ) -> Result<Vec<Record>, Refusal> {
     if is_internal_topic(topic) {
-        return Err(own_topic(topic));
+        return Err(internal_topic_error(topic));
     }
     check_list_indexes(context.image, overrides)?;
-    let mut room = ConfigBudget::new(context);
-    decide::configure(context, &mut room, ResourceType::Topic, topic, overrides, changed)
+    let mut budget = ConfigBudget::new(context);
+    decide::configure(context, &mut budget, ResourceType::Topic, topic, overrides, changed)
 }
 
 fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: bool) -> Result<Vec<Record>, Refusal> {
-    let mut configs: Overrides = TABLE.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
+    let mut configs: Overrides = TABLE_SETTINGS
+        .map(|(name, value)| (name.to_owned(), value.to_owned()))
+        .into();
     if made.keys != KeyFormat::default() {
         configs.insert(KEYS.to_owned(), made.keys.to_string());
     }
@@ -253,13 +256,13 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
         configs.insert(INDEXES.to_owned(), Index::text(&made.indexes));
     }
     if topic == TABLE_COMMITS_TOPIC {
-        configs.insert("max.message.bytes".to_owned(), DECISION_BYTES.to_string());
+        configs.insert("max.message.bytes".to_owned(), MAX_DECISION_BYTES.to_string());
     }
     check_list_indexes(context.image, &configs)?;
     let new = NewTopic {
         name: topic.to_owned(),
         partitions: Some(1),
-        replicas: Some(replicas(context, is_for_cluster)),
+        replicas: Some(replication_factor(context, is_for_cluster)),
         configs,
         ..NewTopic::default()
     };
@@ -276,8 +279,8 @@ fn create(context: &Context<'_>, topic: &str, made: &TableSpec, is_for_cluster: 
     made.map(|MadeTopic { records, .. }| records)
 }
 
-/// As many as other topics get, as far as there are nodes.
-fn replicas(context: &Context<'_>, is_for_cluster: bool) -> i16 {
+/// The replication factor of a new table: the default for topics, limited by the number of nodes.
+fn replication_factor(context: &Context<'_>, is_for_cluster: bool) -> i16 {
     let nodes = context
         .image
         .replica_hosts()
@@ -285,9 +288,9 @@ fn replicas(context: &Context<'_>, is_for_cluster: bool) -> i16 {
         .count();
     let nodes = i16::try_from(nodes).unwrap_or(i16::MAX).max(1);
     match default_replicas(context) {
-        // Any one node may be lost then.
-        NOT_SAID if nodes >= 3 => 3,
-        // All tables depend on it.
+        // Tolerates the loss of any one node.
+        UNSET if nodes >= 3 => 3,
+        // All tables depend on the decision log.
         wanted if is_for_cluster && nodes >= 3 => wanted.clamp(3, nodes),
         wanted => wanted.clamp(1, nodes),
     }
@@ -296,11 +299,9 @@ fn replicas(context: &Context<'_>, is_for_cluster: bool) -> i16 {
 /// `default.replication.factor`. A controller-only node that does not set it takes the brokers' value.
 fn default_replicas(context: &Context<'_>) -> i16 {
     match context.settings.default_replication_factor {
-        NOT_SAID if !context.image.hosts_replicas(context.settings.node_id) => {
+        UNSET if !context.image.hosts_replicas(context.settings.node_id) => {
             let of_brokers = topic_default(context.image, REPLICATION_FACTOR);
-            of_brokers
-                .and_then(|count| i16::try_from(count).ok())
-                .unwrap_or(NOT_SAID)
+            of_brokers.and_then(|count| i16::try_from(count).ok()).unwrap_or(UNSET)
         }
         own => own,
     }
@@ -337,12 +338,12 @@ impl ConfigRules for TableAdmin {
     }
 }
 
-pub(crate) fn own_topic(topic: &str) -> Refusal {
+pub(crate) fn internal_topic_error(topic: &str) -> Refusal {
     let message = format!("topic '{topic}' is internal and cannot be a table: choose another name");
     Refusal::new(RefusalKind::Config, message)
 }
 
-pub(crate) fn no_table(topic: &str) -> Refusal {
+pub(crate) fn not_a_table(topic: &str) -> Refusal {
     let message = format!(
         "topic '{topic}' is not a table: set cleanup.policy=compact and kv.enable=true on it (compaction then deletes all but the \
          latest record of each key), or choose another name"
@@ -350,7 +351,7 @@ pub(crate) fn no_table(topic: &str) -> Refusal {
     Refusal::new(RefusalKind::Config, message)
 }
 
-/// Puts a node that serves no clients into its own metadata, unless a broker has done so: topics lie on nodes that are known.
+/// Registers an embedded node in its own metadata, unless a broker has. Only registered nodes get replicas.
 pub fn register_alone(node: &Node) -> Result<()> {
     let registration = Registration {
         node_id: node.meta().node_id,

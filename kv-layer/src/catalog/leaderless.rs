@@ -11,28 +11,28 @@ use super::Tables;
 use super::partitions::outage;
 
 impl Tables {
-    /// Has the tables of a topic opened, whether anybody leads them or not. Whether this node knows such a topic.
+    /// Starts to open a topic's tables without waiting for leaders. Returns whether this node knows the topic.
     pub(crate) fn open_leaderless(&self, topic: &str) -> Result<bool> {
         let Some(partitions) = self.partitions(topic)? else {
             return Ok(false);
         };
-        self.check_sure()?;
+        self.check_recovered()?;
         let image = self.node.image().clone();
         for partition in partitions.iter().filter(|partition| partition.has_company()) {
             if outage(partition).is_some() {
                 continue;
             }
             self.open(partition, &image)?;
-            if let Some(known) = self.opened.read().get(&partition.id) {
-                known.needs_no_leader.notify_one();
+            if let Some(handle) = self.opened.read().get(&partition.id) {
+                handle.needs_no_leader.notify_one();
             }
         }
         Ok(true)
     }
 }
 
-/// Waits until the table of a partition is to be opened; whether it can be.
-pub(super) async fn is_due(partition: &Partition, needs_no_leader: &Notify) -> bool {
+/// Waits until the partition is writable or a follower read needs its table. `false` if it cannot be opened.
+pub(super) async fn wait_until_openable(partition: &Partition, needs_no_leader: &Notify) -> bool {
     match select(partition.writable(), pin!(needs_no_leader.notified())).await {
         Either::Left((writable, _)) => writable.is_ok(),
         Either::Right(_) => true,

@@ -12,15 +12,13 @@ use storage::journal::GroupId;
 
 use super::Tables;
 use super::partitions::outage;
-use crate::table::{Table, explained};
+use crate::table::{Table, load_error};
 
 /// A partition whose table failed to load the last time that it was tried. A later request for it tries again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClosedTable {
-    /// The table's topic.
     pub topic: String,
-    /// The partition.
     pub partition: i32,
     /// The error that its requests get.
     pub reason: String,
@@ -31,11 +29,11 @@ pub struct ClosedTable {
 pub(super) struct LoadFailures(Mutex<BTreeMap<GroupId, (Weak<Partition>, String)>>);
 
 impl LoadFailures {
-    pub(super) fn note(&self, partition: &Arc<Partition>, opened: &Result<Arc<Table>>) {
+    pub(super) fn record_result(&self, partition: &Arc<Partition>, opened: &Result<Arc<Table>>) {
         let mut failures = self.0.lock();
         failures.retain(|id, (replica, _)| *id != partition.id && replica.strong_count() > 0);
         if let Err(error) = opened {
-            let reason = explained(error.clone(), partition).to_string();
+            let reason = load_error(error.clone(), partition).to_string();
             failures.insert(partition.id, (Arc::downgrade(partition), reason));
         }
     }

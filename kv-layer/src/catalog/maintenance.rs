@@ -7,73 +7,74 @@ use node::Partition;
 use node::metadata::image::ResourceType;
 
 use super::Tables;
-use super::unique::PAUSE;
+use super::unique::REOPEN_BACKOFF;
 use crate::store::{CachePriority, TTL};
 use crate::table::Table;
 
-/// So long the deletion of ended rows may take for one table before others have their turn.
-const ENDING_TIME: Duration = Duration::from_millis(300);
-/// So long one call makes lists of keys.
-const LISTING_TIME: Duration = Duration::from_millis(300);
-/// So long an orderly stop makes them: what is missing then is read at the next start.
-const LAST_LISTING_TIME: Duration = Duration::from_secs(2);
-/// So long one call writes down indexes.
-const SAVING_TIME: Duration = Duration::from_millis(50);
-/// So long an orderly stop takes for both. It has to end before it is broken off.
-const LAST_TIME: Duration = Duration::from_secs(3);
+/// The time limit for deleting one table's expired rows, so that other tables are not starved.
+const EXPIRY_BUDGET: Duration = Duration::from_millis(300);
+/// The time limit for writing key lists in one maintenance pass.
+const KEY_LIST_BUDGET: Duration = Duration::from_millis(300);
+/// The time limit for writing key lists at shutdown. The next start reads the segments that still have none.
+const SHUTDOWN_KEY_LIST_BUDGET: Duration = Duration::from_secs(2);
+/// The time limit for saving indexes in one maintenance pass.
+const INDEX_SAVE_BUDGET: Duration = Duration::from_millis(50);
+/// The time limit for key lists and indexes together. Shutdown must finish before it is aborted.
+const SHUTDOWN_BUDGET: Duration = Duration::from_secs(3);
 
 impl Tables {
-    /// Does what is due: rows that have ended are deleted, of the tables that are open, commits over several partitions are
-    /// forgotten that can no longer be lost, segments that lack one get a list of their keys, and indexes are saved that have
-    /// changed much. To be called about once a second.
+    /// Deletes the expired rows of open tables and the decisions of durable transactions, writes missing key lists, and
+    /// saves indexes that have changed enough. Call it about once a second.
     pub fn housekeep(&self) {
         self.memory.make_room(0, CachePriority::Required);
-        self.open_ending();
+        self.open_ttl_tables();
         self.count_unloaded();
-        self.prepare(LISTING_TIME, Table::time_some);
-        self.end_rows();
-        self.keep_commits();
-        self.prepare(LISTING_TIME, |table| table.list_some(false));
-        self.prepare(SAVING_TIME, |table| table.save_some(false));
+        self.run_steps(KEY_LIST_BUDGET, Table::ttl_step);
+        self.maintain_tables();
+        self.maintain_commits();
+        self.run_steps(KEY_LIST_BUDGET, |table| table.key_list_step(false));
+        self.run_steps(INDEX_SAVE_BUDGET, |table| table.save_index_step(false));
     }
 
-    fn end_rows(&self) {
+    fn maintain_tables(&self) {
         self.maintain_unique();
         for table in self.open_tables() {
-            // Who waits for a Kafka transaction looks at the clock.
+            // Lets requests that wait for a Kafka transaction check their timeout.
             table.transactions.wake();
             table.evict_history();
-            table.tidy_ledgers();
+            table.expire_write_ids();
             table.log_skipped();
-            let begun = Instant::now();
-            while !table.end_rows().is_empty() && begun.elapsed() < ENDING_TIME {}
+            let started = Instant::now();
+            while !table.end_rows().is_empty() && started.elapsed() < EXPIRY_BUDGET {}
         }
     }
 
-    /// Writes down what makes the next start fast. To be called at an orderly stop, when nobody writes any more.
+    /// Saves key lists and indexes to speed up the next start. Call it at shutdown, after writes have stopped.
     pub fn stop(&self) {
-        let begun = Instant::now();
-        self.prepare(LAST_LISTING_TIME, |table| table.list_some(true));
-        self.prepare(LAST_TIME.saturating_sub(begun.elapsed()), |table| table.save_some(true));
+        let started = Instant::now();
+        self.run_steps(SHUTDOWN_KEY_LIST_BUDGET, |table| table.key_list_step(true));
+        self.run_steps(SHUTDOWN_BUDGET.saturating_sub(started.elapsed()), |table| {
+            table.save_index_step(true)
+        });
     }
 
-    /// Takes steps for the next start, of one table after the other, until there are no more or the time is over. Those come first
-    /// whose writers would wait.
-    fn prepare(&self, time: Duration, step: impl Fn(&Table) -> bool) {
-        let begun = Instant::now();
+    /// Repeats `step` on each table until it returns `false` or the time is up. Tables with unique indexes go first,
+    /// because their writers wait while they load.
+    fn run_steps(&self, budget: Duration, step: impl Fn(&Table) -> bool) {
+        let started = Instant::now();
         let mut tables = self.open_tables();
         tables.sort_by_key(|table| !table.has_unique());
         for table in tables {
             while step(&table) {
-                if begun.elapsed() > time {
+                if started.elapsed() > budget {
                     return;
                 }
             }
         }
     }
 
-    /// Opens the tables with the setting that are led here: their rows end even if only Kafka's clients use them.
-    pub(crate) fn open_ending(&self) {
+    /// Opens the tables with `kv.ttl.ms` that this node leads, so that rows expire even if only Kafka clients use them.
+    pub(crate) fn open_ttl_tables(&self) {
         let (image, here) = (self.node.image().clone(), self.node.topics().load_full());
         let topics = image.resources(ResourceType::Topic);
         let topics = topics.filter(|(_, overrides)| overrides.contains_key(TTL));
@@ -81,18 +82,18 @@ impl Tables {
         let is_due = |partition: &&Arc<Partition>| {
             partition.settings().ttl_ms.is_some()
                 && partition.leader_epoch().is_some()
-                && !self.was_just_tried(partition)
+                && !self.is_backing_off(partition)
         };
         for partition in topics.flat_map(|topic| topic.partitions.values()).filter(is_due) {
-            // What keeps it from that is tried again.
+            // A later pass retries after a failure.
             let _ = self.open(partition, &image);
         }
     }
 
-    fn was_just_tried(&self, partition: &Partition) -> bool {
+    fn is_backing_off(&self, partition: &Partition) -> bool {
         let opened = self.opened.read();
         opened
             .get(&partition.id)
-            .is_some_and(|known| known.begun.elapsed() < PAUSE)
+            .is_some_and(|handle| handle.started.elapsed() < REOPEN_BACKOFF)
     }
 }

@@ -16,34 +16,32 @@ use crate::write::PartitionGate;
 
 const LOG_TARGET: &str = "tables::table";
 
-/// What a table is opened with.
+/// The options for opening a table.
 #[derive(Debug, Clone)]
 pub struct Setup {
-    /// What its keys are hashed with, which should be random.
+    /// The secret for hashing keys. It should be random.
     pub secret: [u8; SECRET_LEN],
-    /// The most bytes that a batch may decompress to.
+    /// The maximum size of a decompressed batch, in bytes.
     pub max_decompressed: usize,
-    /// How its rows lie in the topic.
     pub layout: Layout,
-    /// Where the memory is counted that it takes.
+    /// The budget to which the table's memory is charged.
     pub memory: Arc<Memory>,
-    /// Whether it takes writes at once: not where rows of a decided commit are missing.
+    /// Whether the table accepts writes immediately. `false` if it lacks rows of a committed transaction.
     pub is_open: bool,
-    /// Its indexes. Writes wait until the unique ones are in force.
+    /// The table's indexes. Writes wait until the unique ones are enforced.
     pub indexes: Vec<Index>,
-    /// Who knows schemas, once somebody does.
+    /// The schema validator, which may be set later.
     pub value_check: Arc<OnceLock<Arc<dyn ValueCheck>>>,
 }
 
 impl Table {
-    /// Makes the table of a partition that has a replica here: of the lists of keys beside its log, and of the log where these say
-    /// nothing. Both are read on the caller's thread.
+    /// Loads the table of a local replica from its key lists and its log. Blocks the caller's thread on disk reads.
     pub async fn open(node: &Arc<Node>, partition: &Arc<Partition>, setup: Setup) -> Result<Arc<Table>> {
-        Self::open_at(node, partition, setup, None).await
+        Self::open_with(node, partition, setup, None).await
     }
 
-    /// The same with the partition's post.
-    pub(crate) async fn open_at(
+    /// Like [`Table::open`], with the partition's participant in two-phase commit.
+    pub(crate) async fn open_with(
         node: &Arc<Node>,
         partition: &Arc<Partition>,
         setup: Setup,
@@ -56,11 +54,11 @@ impl Table {
             keydir: Keydir::new(setup.secret),
             files: SegmentFiles::default(),
             indexes: Indexes::default(),
-            ends: Expiries::new(node.clone()),
+            expiries: Expiries::new(node.clone()),
             uniques: Constraints::opening(&setup.indexes),
             siblings: OnceLock::new(),
             pending: Mutex::default(),
-            holds: RowLocks::default(),
+            locks: RowLocks::default(),
             ledgers: Ledgers::default(),
             transactions: KafkaTransactions::default(),
             participant,
@@ -68,17 +66,17 @@ impl Table {
             queue: WriteQueue::default(),
             applied: AtomicI64::new(reader.start_offset()),
             applying: Mutex::default(),
-            own: AppendCache::default(),
+            append_cache: AppendCache::default(),
             cache_owner: setup.memory.batches().new_owner(),
-            past: HistoryCache::new(&setup.memory),
-            lists: Mutex::default(),
+            history: HistoryCache::new(&setup.memory),
+            key_lists: Mutex::default(),
             cleaned: Mutex::default(),
-            watched_from: AtomicI64::new(0),
+            tracked_from: AtomicI64::new(0),
             checked_from: AtomicI64::new(i64::MAX),
             write_epoch: AtomicI64::new(NO_EPOCH),
             has_failed: AtomicBool::new(false),
-            lets_all_in: AtomicBool::new(false),
-            is_made: AtomicBool::new(false),
+            has_unchecked: AtomicBool::new(false),
+            is_loaded: AtomicBool::new(false),
             writers: AtomicUsize::new(0),
             catch_up: node.errands().errand({
                 let table = table.clone();
@@ -99,58 +97,58 @@ impl Table {
             reader,
         });
         let link = Arc::new(PartitionGate::new(&table));
-        table.guard();
-        if !table.has_company() {
+        table.install_gate();
+        if !table.is_replicated() {
             let _gate = table.gate.lock();
             let end = table.reader.end_offset();
-            table.watch_from(end);
+            table.track_from(end);
             table.checked_from.store(end, Ordering::Release);
         }
         partition.set_follower(Some(link));
-        if !table.has_company() {
-            // What the last life has appended is committed first: writes are checked against the newest form of each row.
+        if !table.is_replicated() {
+            // Commit the records from before the restart first: writes are validated against the newest rows.
             table.settle_all().await?;
         }
-        table.begin_ttl();
+        table.init_ttl();
         table.load()?;
         table.check_memory()?;
         table.memory().register(Arc::<Table>::downgrade(&table));
-        table.is_made.store(true, Ordering::Release);
+        table.is_loaded.store(true, Ordering::Release);
         table.catch_up.ask();
         Ok(table)
     }
 
-    /// Has all that is written to the partition pass here.
-    pub(crate) fn guard(self: &Arc<Self>) {
+    /// Routes all appends to the partition through this table.
+    pub(crate) fn install_gate(self: &Arc<Self>) {
         self.partition.set_gate(Some(Arc::new(PartitionGate::new(self))));
     }
 
-    /// Applies what nobody who writes is going to apply.
+    /// Applies the committed records that no writer is going to apply.
     fn catch_up(self: &Arc<Self>) {
-        if !self.is_made() {
+        if !self.is_loaded() {
             return;
         }
         if let Err(error) = self.apply_to(self.reader.high_watermark().offset) {
             tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot apply the log to the table; will retry");
         }
-        self.note_cleaned();
-        self.notice_election();
+        self.relocate_compacted();
+        self.check_elected();
     }
 
-    /// Looks whether this node was elected.
-    pub(crate) fn notice_election(self: &Arc<Self>) {
+    /// Prepares the table for writes if this node has become the leader.
+    pub(crate) fn check_elected(self: &Arc<Self>) {
         if self.is_ready_leader() || self.partition.established_epoch().is_none() {
             return;
         }
-        let is_taken = {
+        let is_leader = {
             let _gate = self.gate.lock();
             self.assume_leadership().is_ok()
         };
-        if is_taken && self.has_unique() {
+        if is_leader && self.has_unique() {
             let table = self.clone();
-            let tend = async move { table.maintain_unique().await };
-            // Else it is done with the next housekeeping.
-            let _ = self.on_own_thread("weir-unique", Box::pin(tend));
+            let task = async move { table.maintain_unique().await };
+            // If the thread cannot start, the next maintenance pass does the work.
+            let _ = self.spawn_long("weir-unique", Box::pin(task));
         }
     }
 }

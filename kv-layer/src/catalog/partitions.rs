@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{PartitionSet, Tables, table_in};
 use crate::store::Layout;
-use crate::table::{Opening, Table, when_open};
+use crate::table::{Opening, Table, await_open};
 
 /// How long a query over a whole table waits for leader elections, in milliseconds.
 const ELECTION_WAIT_MS: u64 = 5_000;
@@ -25,7 +25,7 @@ const ELECTION_POLL_MS: u64 = 50;
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Needed<'k> {
     All,
-    /// Those that have a replica here and a leader: the request does not say which keys it uses.
+    /// All partitions with a local replica and a leader, for a request that does not name its keys.
     Available,
     Key(&'k [u8]),
     Keys(&'k [Bytes]),
@@ -59,7 +59,6 @@ impl LocalPartitions {
         GroupId { topic_id, partition }
     }
 
-    /// The table of a partition.
     pub(crate) fn get(&self, partition: i32) -> Result<&Arc<Table>> {
         let table = self.tables[partition as usize].as_ref().map_err(Error::clone)?;
         match table.partition.dir().is_blocked() {
@@ -83,7 +82,7 @@ impl LocalPartitions {
         set.partitions().iter().map(|it| self.get(*it).cloned()).collect()
     }
 
-    /// Fails if the set is of another topic with this name: one of the two nodes has old metadata.
+    /// Fails if the set belongs to another topic with the same name, because one node has stale metadata.
     fn check(&self, set: &PartitionSet) -> Result<()> {
         match set.topic_id == self.topic_id && set.partitions().iter().all(|it| *it < self.layout.partitions) {
             true => Ok(()),
@@ -98,7 +97,7 @@ impl LocalPartitions {
     }
 
     /// The stored form of a key. Fails for an invalid key.
-    pub(crate) fn stored<'k>(&self, key: &'k [u8]) -> Result<Cow<'k, [u8]>> {
+    pub(crate) fn stored_key<'k>(&self, key: &'k [u8]) -> Result<Cow<'k, [u8]>> {
         self.layout.keys.stored(key)
     }
 
@@ -108,8 +107,8 @@ impl LocalPartitions {
         Ok((partition, self.get(partition)?))
     }
 
-    /// Whether this snapshot still serves a request. Tables are retired if their topic is deleted or changes its layout, so the answer
-    /// must rest on at least one of them.
+    /// Whether this snapshot is still valid for a request. At least one table must be checked, because a deleted topic
+    /// or a new layout shows only in retired tables.
     pub(crate) fn serves(&self, needed: Needed<'_>) -> bool {
         let serves = |table: &Result<Arc<Table>>| table.as_ref().is_ok_and(|table| table.serves());
         let partitions = match needed {
@@ -135,12 +134,12 @@ pub(crate) fn partitions_of(layout: &Layout, keys: impl IntoIterator<Item = impl
     partitions
 }
 
-/// Whether a request to this replica does not have to wait for an election.
+/// Whether this replica can serve requests without waiting for an election.
 pub(crate) fn has_leader(partition: &Partition) -> bool {
     !partition.has_company() || partition.leader_epoch().is_some() || partition.known_leader().is_some()
 }
 
-/// Why a replica cannot serve, if it cannot.
+/// The reason why a replica is out of service, if it is.
 pub(super) fn outage(partition: &Partition) -> Option<String> {
     // Reads must not wait for the replica's lock, which is held during writes. A replica that fails forgets its leader.
     if partition.has_company() && partition.known_leader().is_some() {
@@ -152,7 +151,7 @@ pub(super) fn outage(partition: &Partition) -> Option<String> {
     }
 }
 
-/// Partitions for a message, such as `users-1, users-4`.
+/// Formats partitions for a message, such as `users-1, users-4`.
 pub(super) fn names(topic: &str, partitions: &[i32]) -> String {
     const MAX_NAMED: usize = 12;
     let named: Vec<_> = partitions
@@ -170,14 +169,14 @@ impl Tables {
     /// Starts to open all partitions of a table that have a replica here, and waits for the needed ones. `None` if there is no such topic.
     pub(crate) async fn find_local(&self, topic: &str, needed: Needed<'_>) -> Result<Option<LocalPartitions>> {
         if self.id_of(topic).is_none() && self.is_clustered() {
-            // Another node may have created it, and answered a client.
+            // Another node may have just created the topic and acknowledged that to a client.
             self.know_newest().await?;
         }
         let image = self.node.image().clone();
         let Some(topic_id) = table_in(&image, topic)?.map(|known| known.id) else {
             return Ok(None);
         };
-        self.check_sure()?;
+        self.check_recovered()?;
         let layout = Layout::of(&image, topic);
         let local = |layout, tables| LocalPartitions {
             name: topic.into(),
@@ -248,13 +247,13 @@ impl Tables {
     /// The tables of all partitions of a topic, if each is open and serves. Every HTTP request comes here, so the broker-wide lock is
     /// taken once, for reading, and not once for each partition.
     fn all_serving(&self, topic_id: Uuid, partitions: i32) -> Option<Vec<Result<Arc<Table>>>> {
-        let (held, opened) = (self.node.topics(), self.opened.read());
+        let (topics, opened) = (self.node.topics(), self.opened.read());
         let serving = |index| {
-            let partition = held.partition_by_id(topic_id, index)?;
-            let known = opened
+            let partition = topics.partition_by_id(topic_id, index)?;
+            let handle = opened
                 .get(&partition.id)
-                .filter(|known| Arc::ptr_eq(&known.partition, &partition))?;
-            let table = known.table.borrow().clone()?.ok()?;
+                .filter(|handle| Arc::ptr_eq(&handle.partition, &partition))?;
+            let table = handle.table.borrow().clone()?.ok()?;
             (table.serves() && table.is_open()).then_some(Ok(table))
         };
         (0..partitions).map(serving).collect()
@@ -262,11 +261,11 @@ impl Tables {
 
     /// A partition that has failed to open is tried again only for a request that needs it.
     fn start_opening(&self, partition: &Arc<Partition>, image: &Image, is_needed: bool) -> Result<Opening> {
-        if let Some(known) = self.opened.read().get(&partition.id)
-            && Arc::ptr_eq(&known.partition, partition)
-            && (!is_needed || known.serves())
+        if let Some(handle) = self.opened.read().get(&partition.id)
+            && Arc::ptr_eq(&handle.partition, partition)
+            && (!is_needed || handle.is_usable())
         {
-            return Ok(known.table.clone());
+            return Ok(handle.table.clone());
         }
         match outage(partition) {
             Some(reason) => Err(Error::Unavailable(format!("{partition}: {reason}"))),
@@ -279,10 +278,10 @@ impl Tables {
         if !is_needed && !is_ready {
             return Err(self.not_ready(&partition.topic, partition.id.partition, "is not loaded on this node"));
         }
-        let table = when_open(opening, partition).await?;
+        let table = await_open(opening, partition).await?;
         if !table.is_open() {
-            // Nobody may have looked since it was opened.
-            self.open_settled();
+            // Recovery may have finished since the table was opened.
+            self.open_recovered();
         }
         if !table.is_open() {
             let reason = format!("{partition} is recovering a committed transaction: retry");
@@ -291,7 +290,7 @@ impl Tables {
         Ok(table)
     }
 
-    /// In a cluster the request is routed again.
+    /// A retriable error. In a cluster it causes the request to be routed again.
     fn not_ready(&self, topic: &str, partition: i32, why: &str) -> Error {
         let reason = format!("{topic}-{partition} {why}: retry");
         match self.is_clustered() {

@@ -18,28 +18,27 @@ use crate::table::leader_of;
 /// The node that should serve a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Route {
-    /// This node.
     Here,
-    /// Another one.
+    /// Another node, by its id.
     Node(i32),
-    /// Nobody for now: a leader is about to be elected, or too few nodes run.
+    /// No node is available: an election is in progress, or too few nodes are running.
     Nowhere,
 }
 
 impl Tables {
-    /// Whether there are other nodes.
+    /// Whether this node is part of a cluster.
     pub fn is_clustered(&self) -> bool {
         self.node.meta().place.is_some()
     }
 
-    /// Who can be asked for any rows of a topic. One that does not exist is nowhere else.
+    /// The node that can read all rows of a topic. For an unknown topic that is this node.
     pub fn read_at(&self, topic: &str) -> Route {
-        self.reader_of(topic, None)
+        self.route_read(topic, None)
     }
 
     /// The node that can read all of these keys.
     pub fn keys_read_at(&self, topic: &str, keys: &[Bytes]) -> Route {
-        self.reader_of(topic, Some(keys))
+        self.route_read(topic, Some(keys))
     }
 
     /// The node for a table's statistics: one with all partitions, and if possible [the leader of the first](Tables::led_at_first).
@@ -87,7 +86,7 @@ impl Tables {
         }
     }
 
-    fn reader_of(&self, topic: &str, keys: Option<&[Bytes]>) -> Route {
+    fn route_read(&self, topic: &str, keys: Option<&[Bytes]>) -> Route {
         if !self.is_clustered() {
             return Route::Here;
         }
@@ -108,7 +107,7 @@ impl Tables {
         choose_while_moving(known, &partitions, own, leader, can_read, is_new_and_in_sync)
     }
 
-    /// Tells whether a node has an assigned, working replica of a partition, as far as this node knows.
+    /// Returns a predicate: whether a node has an assigned, working replica of a partition, as far as this node knows.
     pub(super) fn can_read(&self, topic: &Topic) -> impl Fn(i32, i32) -> bool {
         let is_working = self.is_working(topic);
         move |node, partition| is_assigned(topic, node, partition) && is_working(node, partition)
@@ -128,7 +127,7 @@ impl Tables {
         }
     }
 
-    /// Who can write the row of this key.
+    /// The node that can write this key: the leader of its partition.
     pub fn written_at(&self, topic: &str, key: &[u8]) -> Result<Route> {
         if !self.is_clustered() {
             return Ok(Route::Here);
@@ -137,10 +136,11 @@ impl Tables {
         let Some(known) = image.topic(topic) else {
             return Ok(Route::Here);
         };
-        Ok(self.led_at(known, partition_of(&image, known, key)?))
+        Ok(self.route_to_leader(known, partition_of(&image, known, key)?))
     }
 
-    /// Who can read and write these rows together. A search of a topic has no key. `None`: they [lie apart](Tables::lie_apart).
+    /// The node that can read and write these rows atomically. A query is given without a key. `None` if they [span
+    /// several partitions](Tables::lie_apart).
     pub fn written_together_at<'r>(
         &self,
         rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>,
@@ -149,40 +149,40 @@ impl Tables {
             return Ok(Some(Route::Here));
         }
         let image = self.node.image();
-        let mut places = BTreeSet::new();
+        let mut partitions = BTreeSet::new();
         for (name, key) in rows {
             let known = image.topic(name);
             match (known, key) {
-                (Some(known), Some(key)) => _ = places.insert((name, partition_of(&image, known, key)?)),
-                (Some(known), None) => places.extend((0..known.partitions.len() as i32).map(|it| (name, it))),
-                (None, _) => _ = places.insert((name, 0)),
+                (Some(known), Some(key)) => _ = partitions.insert((name, partition_of(&image, known, key)?)),
+                (Some(known), None) => partitions.extend((0..known.partitions.len() as i32).map(|it| (name, it))),
+                (None, _) => _ = partitions.insert((name, 0)),
             }
         }
-        Ok(match places.first() {
-            _ if places.len() > 1 => None,
+        Ok(match partitions.first() {
+            _ if partitions.len() > 1 => None,
             Some((name, partition)) => Some(
                 image
                     .topic(name)
-                    .map_or(Route::Here, |known| self.led_at(known, *partition)),
+                    .map_or(Route::Here, |known| self.route_to_leader(known, *partition)),
             ),
             None => Some(Route::Here),
         })
     }
 
-    /// Whether these rows lie in several partitions of a cluster. Any node can have their leaders read and write them together.
+    /// Whether these rows span several partitions of a cluster. Any node can then start the transaction.
     pub fn lie_apart<'r>(&self, rows: impl Iterator<Item = (&'r str, Option<&'r [u8]>)>) -> bool {
         self.written_together_at(rows) == Ok(None)
     }
 
-    /// Who leads the first partition: he also knows how far its unique indexes are.
+    /// The leader of partition 0, which also knows the state of the table's unique indexes.
     pub fn led_at_first(&self, topic: &str) -> Route {
         match self.node.image().topic(topic) {
-            Some(known) if self.is_clustered() => self.led_at(known, 0),
+            Some(known) if self.is_clustered() => self.route_to_leader(known, 0),
             _ => Route::Here,
         }
     }
 
-    fn led_at(&self, topic: &Topic, partition: i32) -> Route {
+    fn route_to_leader(&self, topic: &Topic, partition: i32) -> Route {
         match leader_of(&self.node, topic, partition) {
             Some(leader) if leader == self.node.meta().node_id => Route::Here,
             Some(leader) => Route::Node(leader),
@@ -192,7 +192,7 @@ impl Tables {
 }
 
 impl Route {
-    /// The other node, if it is one.
+    /// The id of the remote node, if any.
     pub fn node(self) -> Option<i32> {
         match self {
             Route::Node(node) => Some(node),
@@ -208,7 +208,6 @@ pub(super) fn no_replica(topic: &str, partitions: &[i32]) -> String {
     )
 }
 
-/// The partition that has the row of a key.
 pub(super) fn partition_of(image: &Image, topic: &Topic, key: &[u8]) -> Result<i32> {
     if topic.partitions.len() == 1 {
         return Ok(0);
@@ -278,7 +277,7 @@ fn choose(
     let has_all = |node: &&i32| (0..topic.partitions.len() as i32).all(|it| is_assigned(topic, **node, it));
     match candidates.clone().find(has_all).or_else(|| candidates.next()) {
         Some(node) => Route::Node(*node),
-        // The replicas here are about to open, or can say why they have failed.
+        // The local replicas are about to open, or can report why they failed.
         None if partitions.iter().all(|it| is_assigned(topic, own, *it)) => Route::Here,
         None => Route::Nowhere,
     }

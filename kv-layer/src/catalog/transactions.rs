@@ -13,15 +13,15 @@ use storage::record_batch::ProducedBatch;
 
 use super::{Definition, TableSpec, Tables};
 use crate::runtime::block_on;
-use crate::table::{DECISIONS, Table, when_open};
+use crate::table::{DECISIONS, Table, await_open};
 use crate::transaction::{FindTable, LocalCoordinator};
 use crate::write::PartitionGate;
 
 const LOG_TARGET: &str = "tables::tables::commits";
 
 impl Tables {
-    /// Writes what a commit over several partitions has decided, and a kill has kept from being written. To be called before anybody
-    /// else writes or reads. Where it cannot be done now no table serves until it is: [`Tables::housekeep`] tries again.
+    /// Writes the rows of committed multi-partition transactions that a crash has interrupted. Call it before any other
+    /// read or write. If it fails, all tables are unavailable until a retry by [`Tables::housekeep`] succeeds.
     pub async fn recover(&self) {
         if let Err(error) = self.try_to_recover().await {
             tracing::error!(target: LOG_TARGET, %error, "tables are unavailable until committed transactions are recovered");
@@ -29,40 +29,40 @@ impl Tables {
     }
 
     async fn try_to_recover(&self) -> Result<()> {
-        if self.check_sure().is_ok() {
+        if self.check_recovered().is_ok() {
             return Ok(());
         }
-        if self.has_own_log() {
-            self.commits().await?;
+        if self.has_local_decision_log() {
+            self.coordinator().await?;
         }
-        self.is_unsure.store(false, Ordering::Release);
-        self.release_kept();
-        self.open_settled();
+        self.is_recovering.store(false, Ordering::Release);
+        self.unblock_partitions();
+        self.open_recovered();
         Ok(())
     }
 
-    /// Has a table's partition take nothing, and the cleaner leave it as it is, as long as nobody knows what it lacks.
-    pub(super) fn keep_if_unsure(&self, partition: &Arc<Partition>) {
+    /// Blocks appends and compaction in a table's partition until recovery knows which rows it lacks.
+    pub(super) fn block_if_recovering(&self, partition: &Arc<Partition>) {
         let topic = &*partition.topic;
-        if self.check_sure().is_err() && topic != TABLE_COMMITS_TOPIC && is_table(&self.node.image(), topic) {
+        if self.check_recovered().is_err() && topic != TABLE_COMMITS_TOPIC && is_table(&self.node.image(), topic) {
             partition.keep_uncleaned(Some(0));
             partition.set_gate(Some(Arc::new(ClosedGate)));
-            self.kept.lock().push(partition.clone());
+            self.blocked.lock().push(partition.clone());
         }
     }
 
-    fn release_kept(&self) {
-        let kept = std::mem::take(&mut *self.kept.lock());
-        for partition in kept {
-            // Nobody opens it meanwhile.
+    fn unblock_partitions(&self) {
+        let blocked = std::mem::take(&mut *self.blocked.lock());
+        for partition in blocked {
+            // The lock keeps the table from being opened meanwhile.
             let opened = self.opened.write();
-            let open = self.open_commits.lock();
-            partition.keep_uncleaned(open.looked_at_from(partition.id));
-            match opened.get(&partition.id).map(|known| known.table.borrow().clone()) {
-                // An open table has a gate of its own, and gets it back; one that is being opened will have it.
-                Some(Some(Ok(table))) => table.guard(),
+            let open = self.in_flight.lock();
+            partition.keep_uncleaned(open.recovery_offset(partition.id));
+            match opened.get(&partition.id).map(|handle| handle.table.borrow().clone()) {
+                // Restore the gate of an open table. A table that is loading installs its gate later.
+                Some(Some(Ok(table))) => table.install_gate(),
                 Some(_) => {}
-                None if open.owes(partition.id) => {}
+                None if open.has_unwritten(partition.id) => {}
                 None => partition.set_gate(
                     self.participant_of(&partition)
                         .as_ref()
@@ -73,18 +73,18 @@ impl Tables {
         self.open_unique(&self.node.image().clone());
     }
 
-    /// Lets others into the tables that lack nothing any more.
-    pub(super) fn open_settled(&self) {
+    /// Makes the tables available that no longer lack rows of committed transactions.
+    pub(super) fn open_recovered(&self) {
         let tables = self.open_tables().into_iter().filter(|table| !table.is_open());
         let tables: Vec<_> = tables.collect();
-        let open = self.open_commits.lock();
-        let tables = tables.iter().filter(|table| !open.owes(table.partition.id));
-        tables.for_each(|table| table.open_up());
+        let open = self.in_flight.lock();
+        let tables = tables.iter().filter(|table| !open.has_unwritten(table.partition.id));
+        tables.for_each(|table| table.set_open());
     }
 
-    /// An error as long as nobody knows what was decided.
-    pub(super) fn check_sure(&self) -> Result<()> {
-        match self.is_unsure.load(Ordering::Acquire) {
+    /// Fails until the decision log has been read.
+    pub(super) fn check_recovered(&self) -> Result<()> {
+        match self.is_recovering.load(Ordering::Acquire) {
             false => Ok(()),
             true => Err(Error::Unavailable(format!(
                 "cannot read {TABLE_COMMITS_TOPIC} to recover committed transactions: see the server log"
@@ -92,69 +92,69 @@ impl Tables {
         }
     }
 
-    /// The same for who begins one. Among several nodes it is `transaction::two_phase`.
-    pub(crate) async fn commits_to_begin(&self) -> Result<Arc<LocalCoordinator>> {
+    /// The coordinator for a new transaction. Fails in a cluster, which uses `transaction::two_phase`.
+    pub(crate) async fn local_coordinator(&self) -> Result<Arc<LocalCoordinator>> {
         match self.is_clustered() {
-            false => self.commits().await,
+            false => self.coordinator().await,
             true => Err(Error::Elsewhere(
                 "the rows now span several partitions: retry".to_owned(),
             )),
         }
     }
 
-    /// Whether the log of decisions is that of a node by itself: a cluster puts its own in its place.
-    fn has_own_log(&self) -> bool {
+    /// Whether the decision log is that of a single broker. A cluster replaces it with its own.
+    fn has_local_decision_log(&self) -> bool {
         !self.is_clustered()
             || self
                 .id_of(TABLE_COMMITS_TOPIC)
                 .is_some_and(|id| id != DECISIONS.topic_id)
     }
 
-    /// The commits over several partitions.
-    pub(crate) async fn commits(&self) -> Result<Arc<LocalCoordinator>> {
-        let mut commits = self.commits.lock().await;
-        if let Some(known) = commits.as_ref().filter(|known| known.serve()) {
+    /// Returns the coordinator of multi-partition transactions, and starts it if necessary.
+    pub(crate) async fn coordinator(&self) -> Result<Arc<LocalCoordinator>> {
+        let mut coordinator = self.coordinator.lock().await;
+        if let Some(known) = coordinator.as_ref().filter(|known| known.is_available()) {
             return Ok(known.clone());
         }
         let topic = TABLE_COMMITS_TOPIC;
         if self.node.image().topic(topic).is_none() {
             let made = Definition::Define(TableSpec::of(Values::Bytes));
-            self.definer.change(&self.node, topic, &made).await?;
+            self.admin.change(&self.node, topic, &made).await?;
         }
         let partition = self.node.topics().partition(topic, 0);
         let partition = partition.ok_or_else(|| Error::Unavailable(format!("{topic} is not open")))?;
-        let log = when_open(self.open(&partition, &self.node.image().clone())?, &partition).await?;
-        let made = LocalCoordinator::start(log, self.open_commits.clone(), self).await?;
-        Ok(commits.insert(made).clone())
+        let log = await_open(self.open(&partition, &self.node.image().clone())?, &partition).await?;
+        let made = LocalCoordinator::start(log, self.in_flight.clone(), self).await?;
+        Ok(coordinator.insert(made).clone())
     }
 
-    /// Forgets commits that can no longer be lost, and tries again what could not be written.
-    pub(super) fn keep_commits(&self) {
-        if self.check_sure().is_err() {
+    /// Deletes the decisions of durable transactions, and retries rows that could not be written.
+    pub(super) fn maintain_commits(&self) {
+        if self.check_recovered().is_err() {
             if let Err(error) = block_on(self.try_to_recover()) {
                 tracing::debug!(target: LOG_TARGET, %error, "cannot recover multi-partition transactions yet");
             }
             return;
         }
-        let commits = self.commits.try_lock().ok().and_then(|commits| commits.clone());
+        let commits = self.coordinator.try_lock().ok().and_then(|commits| commits.clone());
         match commits {
-            Some(commits) if commits.serve() => {
+            Some(commits) if commits.is_available() => {
                 commits.sweep();
-                block_on(commits.finish(self));
-                self.open_settled();
+                block_on(commits.recover(self));
+                self.open_recovered();
             }
-            // Their log may be in service again: then what was decided is carried out.
-            Some(_) if self.has_own_log() => drop(block_on(self.commits())),
+            // The decision log may be back in service. If so, this completes the committed transactions.
+            Some(_) if self.has_local_decision_log() => drop(block_on(self.coordinator())),
             _ => {}
         }
     }
 
-    /// A partition that lacks rows of a commit takes none from others: they would be older than those that come late. And none is
-    /// cleaned away: then nobody could say whether they are there.
-    pub(super) fn close_if_owed(&self, partition: &Arc<Partition>) {
-        let mut open = self.open_commits.lock();
+    /// Closes a partition that lacks rows of a committed transaction, because those would overwrite newer writes. Also
+    /// stops compaction, so that recovery can tell which rows were written.
+    pub(super) fn close_if_incomplete(&self, partition: &Arc<Partition>) {
+        let mut open = self.in_flight.lock();
         open.pin_reopened(partition);
-        if open.owes(partition.id) {
+        if open.has_unwritten(partition.id) {
             partition.set_gate(Some(Arc::new(ClosedGate)));
         }
     }
@@ -171,9 +171,9 @@ impl FindTable for Tables {
         let Some(topic) = topic else { return Ok(None) };
         let partition = self.node.topics().partition(&topic, id.partition);
         let partition = partition.ok_or_else(|| Error::Unavailable(format!("{topic}-{} is not open", id.partition)))?;
-        let table = when_open(self.open(&partition, &self.node.image().clone())?, &partition).await;
+        let table = await_open(self.open(&partition, &self.node.image().clone())?, &partition).await;
         if table.is_err() {
-            self.close_if_owed(&partition);
+            self.close_if_incomplete(&partition);
         }
         table.map(Some)
     }

@@ -1,4 +1,4 @@
-//! Opens the tables with unique indexes before producers write to them, and brings their constraints into force.
+//! Opens the tables with unique indexes before producers write to them, and activates their constraints.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,56 +8,54 @@ use node::Partition;
 use node::metadata::image::{Image, ResourceType};
 
 use super::Tables;
-use crate::store::{checks_producers, indexes_of, says_checked};
+use crate::store::{checks_producers, indexes_of, needs_producer_checks};
 
-/// A table that could not be opened is not tried again before.
-pub(super) const PAUSE: Duration = Duration::from_secs(5);
+/// The delay before a table that failed to open is tried again.
+pub(super) const REOPEN_BACKOFF: Duration = Duration::from_secs(5);
 
-/// Whether a table can be had of it.
-fn serves(partition: &Partition) -> bool {
+fn can_open_table(partition: &Partition) -> bool {
     partition.has_company() || partition.leader_epoch().is_some()
 }
 
 impl Tables {
-    /// Opens the tables that check their producers. Until they are open no producer is let in.
+    /// Opens the tables that validate producers' batches. Producers are rejected until these are open.
     pub(crate) fn open_unique(&self, image: &Image) {
-        for partition in self.checking(image) {
-            // What keeps it from that is tried again.
+        for partition in self.validated_partitions(image) {
+            // Maintenance retries after a failure.
             let _ = self.open(&partition, image);
         }
     }
 
-    /// The partitions here of those tables.
-    fn checking(&self, image: &Image) -> Vec<Arc<Partition>> {
+    /// The local partitions of the tables that validate producers' batches.
+    fn validated_partitions(&self, image: &Image) -> Vec<Arc<Partition>> {
         let topics = image.resources(ResourceType::Topic);
-        let topics = topics.filter(|(_, overrides)| says_checked(overrides));
+        let topics = topics.filter(|(_, overrides)| needs_producer_checks(overrides));
         let here = self.node.topics().load_full();
         let topics = topics.filter_map(|(topic, _)| here.by_id(image.topic(topic)?.id));
         topics.flat_map(|topic| topic.partitions.values().cloned()).collect()
     }
 
-    /// Brings unique indexes into force that are not, and opens the tables again that could not be read. To be called when there
-    /// are new ones, and now and then.
+    /// Activates unique indexes, and reopens failed tables. Call it periodically and after adding an index.
     pub(crate) fn maintain_unique(&self) {
         let image = self.node.image().clone();
         let (mut tables, mut closed) = (Vec::new(), Vec::new());
         let opened = self.opened.read();
-        // One that could not even be begun with, or was forgotten when others were opened.
-        let is_closed = |partition: &Arc<Partition>| serves(partition) && !opened.contains_key(&partition.id);
-        closed.extend(self.checking(&image).into_iter().filter(is_closed));
-        for known in opened.values() {
-            if !checks_producers(&image, &known.partition.topic) {
-                // Somebody may wait for a batch that wanted a value of an index which is gone since.
-                if let Some(Ok(table)) = &*known.table.borrow() {
-                    table.forget_unfetched();
+        // A table has no handle if its load never started, or if the handle was dropped as stale.
+        let is_closed = |partition: &Arc<Partition>| can_open_table(partition) && !opened.contains_key(&partition.id);
+        closed.extend(self.validated_partitions(&image).into_iter().filter(is_closed));
+        for handle in opened.values() {
+            if !checks_producers(&image, &handle.partition.topic) {
+                // A writer may still wait for the intent of a batch whose index has since been dropped.
+                if let Some(Ok(table)) = &*handle.table.borrow() {
+                    table.expire_clearances();
                 }
                 continue;
             }
-            match &*known.table.borrow() {
-                Some(Ok(table)) if table.serves() => tables.push((table.clone(), known.indexes.clone())),
-                // One that is out of service is opened anew by the node.
-                Some(Err(_)) if known.begun.elapsed() > PAUSE && serves(&known.partition) => {
-                    closed.push(known.partition.clone());
+            match &*handle.table.borrow() {
+                Some(Ok(table)) if table.serves() => tables.push((table.clone(), handle.indexes.clone())),
+                // The node itself reopens a partition that is out of service.
+                Some(Err(_)) if handle.started.elapsed() > REOPEN_BACKOFF && can_open_table(&handle.partition) => {
+                    closed.push(handle.partition.clone());
                 }
                 _ => {}
             }
@@ -66,47 +64,46 @@ impl Tables {
         for partition in closed {
             let _ = self.open(&partition, &image);
         }
-        // In their order, so that simulations replay.
+        // Sorted, so that simulations are deterministic.
         tables.sort_by_key(|(table, _)| table.partition.id);
         for (table, listed) in &tables {
-            // An older image would take away a rule that has come meanwhile.
-            let _nobody_changes_them = listed.lock();
+            // Read the image under the lock: an older one would remove a constraint that was just added.
+            let _indexes = listed.lock();
             table.set_unique(&indexes_of(&self.node.image(), &table.partition().topic));
         }
         let mut tables: Vec<_> = tables.into_iter().map(|(table, _)| table).collect();
         for table in &tables {
-            table.forget_unfetched();
+            table.expire_clearances();
             table.wake_waiters_if_follower();
-            table.survey_if_due();
+            table.start_duplicate_scans();
         }
         tables.retain(|table| table.needs_maintenance());
         if let Some(first) = tables.first().cloned() {
-            let tend = async move {
+            let task = async move {
                 for table in tables {
                     table.maintain_unique().await;
                 }
             };
-            // Else the next call does it.
-            let _ = first.on_own_thread("weir-unique", Box::pin(tend));
+            // If the thread cannot start, the next call retries.
+            let _ = first.spawn_long("weir-unique", Box::pin(task));
         }
     }
 
-    /// Waits until it is known of these indexes whether they come into force, where the topic's table is open. One that is opened
-    /// later has its writers wait.
-    pub(crate) async fn unique_settled(&self, topic: &str, indexes: &[Index]) {
+    /// Waits for the builds of these unique indexes in open tables. A table that opens later blocks its writers.
+    pub(crate) async fn await_unique(&self, topic: &str, indexes: &[Index]) {
         if !indexes.iter().any(Index::is_unique) {
             return;
         }
         self.maintain_unique();
         let tables: Vec<_> = {
             let opened = self.opened.read();
-            let of_topic = opened.values().filter(|known| *known.partition.topic == *topic);
-            let tables = of_topic.filter_map(|known| known.table.borrow().clone()?.ok());
-            // Elsewhere nothing comes of waiting.
+            let of_topic = opened.values().filter(|handle| *handle.partition.topic == *topic);
+            let tables = of_topic.filter_map(|handle| handle.table.borrow().clone()?.ok());
+            // Only a leader activates constraints.
             tables.filter(|table| table.is_ready_leader()).collect()
         };
         for table in tables {
-            table.unique_settled(indexes).await;
+            table.await_unique(indexes).await;
         }
     }
 }

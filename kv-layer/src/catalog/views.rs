@@ -10,7 +10,7 @@ use node::Partition;
 use super::Tables;
 use crate::runtime::Task;
 use crate::store::Reservation;
-use crate::table::{Table, when_open};
+use crate::table::{Table, await_open};
 
 /// What a reader requires of a view.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,12 +28,12 @@ pub struct Freshness {
     /// The view may be paused, because the read is of its history.
     #[doc(hidden)]
     pub allows_paused: bool,
-    /// The longest wait.
+    /// How long to wait for the view to catch up.
     pub timeout: Duration,
 }
 
 impl Freshness {
-    /// No requirement yet, and this timeout.
+    /// No requirements, with this timeout.
     pub fn within(timeout: Duration) -> Self {
         Freshness {
             timeout,
@@ -45,11 +45,9 @@ impl Freshness {
 /// A view partition that this node leads and that makes no progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ViewProblem {
-    /// The view's name.
     pub view: String,
     /// Whether it needs an operator, or retries by itself.
     pub is_stopped: bool,
-    /// The cause.
     pub reason: String,
 }
 
@@ -112,6 +110,6 @@ impl Tables {
     /// Loads the table of one local replica, unless it is loaded.
     pub async fn load_partition(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
         let opening = self.open(partition, &self.node.image())?;
-        when_open(opening, partition).await
+        await_open(opening, partition).await
     }
 }

@@ -4,26 +4,26 @@ use std::hash::{BuildHasher, RandomState};
 
 use model::{AsStored, Find, Groups, KvRow, Matcher, Result, Sample, Summary};
 
-use super::Pace;
+use super::YieldBudget;
 use super::plan::Plan;
 use crate::runtime::yield_now;
 use crate::topic::{Blocks, Topic};
 
-/// Of the first rows of an order so many bytes are held at a time.
+/// The page size for reading an ordered query with a limit or cursor.
 const PAGE_BYTES: usize = 8 << 20;
 
 impl Topic {
-    /// The groups of the rows that a search finds, as [`Groups::into_json`] writes them.
+    /// Aggregates the matching rows, and returns the groups in the format of [`Groups::into_json`].
     pub async fn summary(&self, find: &Find, shape: AsStored, summary: &Summary) -> Result<String> {
         self.groups(find, shape, summary).await?.into_json()
     }
 
-    /// The same groups in a form that can be merged with those of other partitions.
+    /// Like [`Topic::summary`], but the result can be merged with those of other partitions.
     pub async fn groups<'s>(&self, find: &Find, shape: AsStored, summary: &'s Summary) -> Result<Groups<'s>> {
         if let Some(mut blocks) = self.blocks_for(&find.as_set(), &shape).await? {
             let mut groups = Groups::filtered(summary, &find.condition);
             while let Some((_, block)) = blocks.next_block()? {
-                let (mut rows, mut pace) = (block.rows(), Pace::default());
+                let (mut rows, mut pace) = (block.rows(), YieldBudget::default());
                 while rows.len() > 0 {
                     pace.yield_if_due().await;
                     groups.add_valid(std::iter::from_fn(|| match pace.is_due() {
@@ -36,39 +36,44 @@ impl Topic {
             return Ok(groups);
         }
         let mut groups = Groups::new(summary);
-        self.each_found(find, shape, |row| groups.add(row)).await?;
+        self.for_each_match(find, shape, |row| groups.add(row)).await?;
         Ok(groups)
     }
 
-    /// So many of the rows that a search finds, by chance.
+    /// Returns a random sample of up to `wanted` matching rows.
     pub async fn sample(&self, find: &Find, shape: AsStored, wanted: usize) -> Result<Vec<KvRow>> {
         self.sample_with_seed(find, shape, wanted, RandomState::new().hash_one(()))
             .await
     }
 
-    /// A sample of several samples with the same seed equals the sample of all their rows.
+    /// Like [`Topic::sample`]. Samples with the same seed can be merged: sampling their union equals sampling all rows.
     pub async fn sample_with_seed(&self, find: &Find, shape: AsStored, wanted: usize, seed: u64) -> Result<Vec<KvRow>> {
         let mut sample = Sample::new(wanted, seed)?;
-        self.each_found(find, shape, |row| sample.add(row)).await?;
+        self.for_each_match(find, shape, |row| sample.add(row)).await?;
         Ok(sample.into_rows())
     }
 
     /// All rows, if the query has to read them all and can use their values as they are stored.
     async fn blocks_for(&self, find: &Find, shape: &AsStored) -> Result<Option<Blocks>> {
         let is_whole = find.limit.is_none() && find.after.is_none() && shape.is_plain_json();
-        match is_whole && matches!(self.way(find, false).await?, Plan::All) {
+        match is_whole && matches!(self.plan(find, false).await?, Plan::FullScan) {
             true => self.blocks(usize::MAX).await,
             false => Ok(None),
         }
     }
 
-    async fn each_found(&self, find: &Find, shape: AsStored, mut take: impl FnMut(&KvRow) -> Result<()>) -> Result<()> {
+    async fn for_each_match(
+        &self,
+        find: &Find,
+        shape: AsStored,
+        mut visit: impl FnMut(&KvRow) -> Result<()>,
+    ) -> Result<()> {
         let mut find = find.as_set();
         if find.has_order() && (find.limit.is_some() || find.after.is_some()) {
             find.most_bytes = PAGE_BYTES;
             while find.limit != Some(0) {
                 let page = self.page(&find, shape.clone()).await?;
-                page.rows.iter().try_for_each(&mut take)?;
+                page.rows.iter().try_for_each(&mut visit)?;
                 let Some(next) = page.next else { break };
                 find.limit = find.limit.map(|limit| limit - page.rows.len());
                 find.after = Some(next);
@@ -79,7 +84,7 @@ impl Topic {
         let mut matches = self.matches(&find, &matcher).await?;
         for _ in 0..find.limit.unwrap_or(usize::MAX) {
             let Some(row) = matches.next().await? else { break };
-            take(&row)?;
+            visit(&row)?;
         }
         Ok(())
     }

@@ -1,21 +1,21 @@
 //! Explains why a search cannot match: in a sample of the table a field is missing, or never has the type that its test needs.
 //!
-//! That is a warning and no error. Rows have no schema, so a correct query can meet the same data: an optional field that no row has
-//! yet, or an enum that is a string in some rows and an object in others.
+//! This is a warning, not an error. Rows have no schema, so a correct query can meet the same data: an optional field
+//! that no row has yet, or an enum that is a string in some rows and an object in others.
 
 use model::{AsStored, Condition, ExtendedTest, FieldPath, Find, Found, Matcher, Picker, Result, Test, Value, Values};
 
 use super::plan::MAX_ROWS;
 use crate::topic::Topic;
 
-/// Rows that are examined at most. The first one is enough if its fields fit.
+/// The maximum number of rows to examine. One is enough if its fields have the right types.
 const SAMPLE_ROWS: usize = 256;
-/// Tests and sort fields that are examined at most.
+/// The maximum number of tests and sort fields to examine.
 const MAX_PROBES: usize = 32;
 
 impl Topic {
-    /// Why a part of a search can match no row, if that seems so. `is_empty`: it has found nothing. Otherwise it is examined only if it
-    /// names `key`, which users take for the row's key.
+    /// Returns a warning if part of a query seems unable to match any row. Unless the result `is_empty`, this checks
+    /// only a field named `key`, which users mistake for the row's key.
     pub async fn diagnose(&self, find: &Find, is_empty: bool) -> Result<Option<String>> {
         let mut probes = probes(find);
         probes.retain(|probe| is_empty || probe.field.names() == ["key"]);
@@ -45,28 +45,28 @@ impl Topic {
 /// One test of a condition, or one field of an order.
 struct Probe<'f> {
     field: &'f FieldPath,
-    /// `None` for an order.
+    /// `None` for a sort field.
     test: Option<&'f Test>,
-    /// The fields that it lies in, outermost first, and then itself. Only itself if it has `[]`.
+    /// The enclosing fields, outermost first, then the field itself. Only the field itself if its path has `[]`.
     paths: Vec<FieldPath>,
     picker: Picker,
-    /// What a row has instead of a value that fits, and at which of the paths.
-    misfit: Option<(usize, Found<'static>)>,
+    /// The first value of a wrong type that was seen, with its index in `paths`.
+    mismatch: Option<(usize, Found<'static>)>,
 }
 
 fn probes(find: &Find) -> Vec<Probe<'_>> {
-    let mut asked = Vec::new();
-    collect(&find.condition, &mut asked);
-    asked.extend(find.order.iter().map(|order| (&order.field, None)));
-    asked.into_iter().take(MAX_PROBES).map(Probe::new).collect()
+    let mut tests = Vec::new();
+    collect(&find.condition, &mut tests);
+    tests.extend(find.order.iter().map(|order| (&order.field, None)));
+    tests.into_iter().take(MAX_PROBES).map(Probe::new).collect()
 }
 
-fn collect<'f>(condition: &'f Condition, asked: &mut Vec<(&'f FieldPath, Option<&'f Test>)>) {
+fn collect<'f>(condition: &'f Condition, tests: &mut Vec<(&'f FieldPath, Option<&'f Test>)>) {
     match condition {
         Condition::All => {}
-        Condition::Test { field, test } => asked.push((field, Some(test))),
-        Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| collect(part, asked)),
-        // `!= null` is true of the very rows that `= null` would be explained with.
+        Condition::Test { field, test } => tests.push((field, Some(test))),
+        Condition::And(parts) | Condition::Or(parts) => parts.iter().for_each(|part| collect(part, tests)),
+        // Skip `!= null`: it matches exactly the rows that would cause a warning for `= null`.
         Condition::Not(inner)
             if matches!(
                 **inner,
@@ -75,7 +75,7 @@ fn collect<'f>(condition: &'f Condition, asked: &mut Vec<(&'f FieldPath, Option<
                     ..
                 }
             ) => {}
-        Condition::Not(inner) => collect(inner, asked),
+        Condition::Not(inner) => collect(inner, tests),
     }
 }
 
@@ -94,11 +94,11 @@ impl<'f> Probe<'f> {
             test,
             picker: Picker::new(&paths),
             paths,
-            misfit: None,
+            mismatch: None,
         }
     }
 
-    /// Whether a row has a value of a type that can pass. If not, notes what it has.
+    /// Whether the row's value has a type that can pass the test. If not, records the mismatch.
     fn fits(&mut self, row: &[u8]) -> bool {
         let Ok(mut found) = self.picker.pick(row) else {
             return false;
@@ -119,8 +119,8 @@ impl<'f> Probe<'f> {
             Found::Other => *depth == last,
             _ => true,
         };
-        if self.misfit.is_none() {
-            self.misfit = found.into_iter().enumerate().find(is_obstacle).map(|(depth, found)| {
+        if self.mismatch.is_none() {
+            self.mismatch = found.into_iter().enumerate().find(is_obstacle).map(|(depth, found)| {
                 let found = match found {
                     Found::List(elements) => {
                         Found::List(elements.into_iter().take(1).map(Found::into_sorted).collect())
@@ -136,7 +136,7 @@ impl<'f> Probe<'f> {
     fn warning(&self, examined: usize) -> String {
         let field = self.field;
         let rows = format!("rows examined: {examined}");
-        let Some((depth, found)) = &self.misfit else {
+        let Some((depth, found)) = &self.mismatch else {
             let advice = match field.names() {
                 [name] if name == "key" => {
                     "it does not refer to the row's key. Get the row by key, search by prefix, or name the key over HTTP: key=id&where=id = 'a'"
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_cannot_match_is_explained() {
+    fn warns_about_condition_that_cannot_match() {
         for (condition, fact, advice) in [
             ("key = 'a'", "no row has the field `key`", "key=id"),
             ("value.name = 'Ana'", "no row has the field `value.name`", "directly"),
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_that_could_match_another_value_is_not() {
+    fn does_not_warn_if_another_value_could_match() {
         for condition in [
             "name = 'Bo' and age > 99 and on = false and home.zip starts with '9'",
             "tags has 'x' and tags contains 'x' and tags matches 'x' and ids has 8 and none has 1",

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 use model::{Error, Find, KvRow, Matcher, Result, Shape};
 
-use super::Pace;
+use super::YieldBudget;
 use crate::runtime::yield_now;
 use crate::store::{RowBlock, RowRef};
 use crate::topic::{Blocks, Rows};
@@ -28,10 +28,10 @@ pub struct Matches<M> {
     matcher: M,
     prefix: Vec<u8>,
     skip_invalid: bool,
-    /// Why the first row was left out that does not have its shape.
-    left_out: Option<Error>,
+    /// The error of the first row that was skipped because it cannot be decoded.
+    first_skipped: Option<Error>,
     has_started: bool,
-    pace: Pace,
+    pace: YieldBudget,
 }
 
 impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
@@ -45,21 +45,21 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
             matcher,
             prefix: find.prefix.clone(),
             skip_invalid: find.skip_invalid,
-            left_out: None,
+            first_skipped: None,
             has_started: false,
-            pace: Pace::default(),
+            pace: YieldBudget::default(),
         }
     }
 
-    /// Why a row was left out because it does not have its shape, if one was.
+    /// The error of the first row that was skipped because it cannot be decoded, if any.
     pub fn into_left_out(self) -> Option<Error> {
-        self.left_out
+        self.first_skipped
     }
 
-    /// The next row. It loses nothing when it is given up, and called again.
+    /// Returns the next matching row. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<KvRow>> {
         let copy = |partition: i32, row: RowRef<'_>, json: Cow<'_, [u8]>| {
-            let mut row = row.to_row().of(partition);
+            let mut row = row.to_row().into_kv(partition);
             if let Cow::Owned(completed) = json {
                 row.value = Bytes::from(completed);
             }
@@ -110,7 +110,7 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
                     json.map(|json| json.map(|json| of_block(self.partition, row, json)))
                 }
                 (Candidates::Blocks(blocks), None) => {
-                    // The scan can then reuse its buffer.
+                    // Drop the block first, so that the scan can reuse its buffer.
                     self.block = RowBlock::default();
                     let Some(next) = blocks.next_block()? else {
                         return Ok(None);
@@ -123,7 +123,7 @@ impl<S: Shape, M: Deref<Target = Matcher<S>>> Matches<M> {
             match found {
                 Ok(None) => {}
                 Err(error @ Error::Decode { .. }) if self.skip_invalid => {
-                    self.left_out.get_or_insert(error);
+                    self.first_skipped.get_or_insert(error);
                 }
                 found => return found,
             }

@@ -15,13 +15,13 @@ impl Topic {
 
     /// Whether the query's ranking depends on [`Topic::term_statistics`]. Needs no replica.
     pub fn uses_text_index(&self, find: &Find) -> bool {
-        matches!(Plan::choose(find, self, true), Plan::Words(_))
+        matches!(Plan::choose(find, self, true), Plan::Text(_))
     }
 
     /// The frequencies of each of the query's [`SearchTerms`].
     pub async fn term_statistics(&self, find: &Find) -> Result<Vec<TermStatistics>> {
         match Plan::choose(find, self, true) {
-            Plan::Words(words) => Ok(words.look(self).await?.1),
+            Plan::Text(words) => Ok(words.search(self).await?.1),
             _ => Ok(SearchTerms::all(&find.condition)
                 .iter()
                 .map(TermStatistics::new)
@@ -30,7 +30,7 @@ impl Topic {
     }
 }
 
-/// Merges the pages of disjoint sets of partitions into the page of them all.
+/// Merges the pages of disjoint sets of partitions into one page.
 pub fn merge_pages(find: &Find, ranking: &Ranking, pages: Vec<Page<KvRow>>) -> Result<Page<KvRow>> {
     // The rows that a page has left out come after its cursor, and maybe before the later rows of other pages.
     let ends = pages.iter().filter_map(|page| page.next.as_ref());

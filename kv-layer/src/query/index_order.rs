@@ -2,38 +2,34 @@
 
 use model::{Error, Find, Matcher, Rank, Ranking, Result, Shape, encode};
 
-use super::Pace;
+use super::YieldBudget;
 use super::plan::IndexOrder;
 use super::top_n::TopN;
 use crate::table::value_range;
 use crate::topic::Topic;
 
 impl Topic {
-    /// Collects the rows that a search is for, and ends with each partition as soon as all others come behind those.
+    /// Collects matching rows in index order. Stops reading a partition once its remaining rows cannot be on the page.
     pub(super) async fn collect_in_order<S: Shape>(
         &self,
         find: &Find,
-        way: &IndexOrder,
+        plan: &IndexOrder,
         matcher: &Matcher<S>,
         ranking: &Ranking,
         sorted: &mut TopN<'_, S::Row>,
     ) -> Result<()> {
-        let behind = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
-        let is_meant = |rank: &Rank| {
-            behind
-                .as_ref()
-                .is_none_or(|behind| ranking.compare(rank, behind).is_gt())
+        let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
+        let is_after_cursor = |rank: &Rank| after.as_ref().is_none_or(|after| ranking.compare(rank, after).is_gt());
+        // Skip the entries before the cursor.
+        let range = plan.lookup.ranges.first().cloned().unwrap_or_else(value_range);
+        let range = match after.as_ref().and_then(Rank::first) {
+            Some(value) => encode::from_value(&range, &plan.lookup.begin, value, plan.descending),
+            None => range,
         };
-        // What comes before the cursor is not looked at.
-        let part = way.lookup.ranges.first().cloned().unwrap_or_else(value_range);
-        let part = match behind.as_ref().and_then(Rank::first) {
-            Some(value) => encode::from_value(&part, &way.lookup.begin, value, way.descending),
-            None => part,
-        };
-        for table in self.tables_released().await?.iter() {
-            let part = (way.lookup.known, part.clone());
-            let mut search = table.search_in_order(&way.index, part, way.descending).await?;
-            let mut pace = Pace::default();
+        for table in self.readable_tables().await?.iter() {
+            let range = (plan.lookup.known, range.clone());
+            let mut search = table.search_in_order(&plan.index, range, plan.descending).await?;
+            let mut pace = YieldBudget::default();
             while let Some(row) = search.next() {
                 let row = match row {
                     Err(Error::Decode { .. }) if find.skip_invalid => continue,
@@ -41,8 +37,8 @@ impl Topic {
                 };
                 pace.add_row(row.value.len());
                 pace.yield_if_due().await;
-                let is_in_place = search.is_in_place(&row);
-                let row = table.shown(row).of(table.number());
+                let is_in_order = search.is_in_order(&row);
+                let row = table.display(row).into_kv(table.number());
                 let row = match row.key.starts_with(&find.prefix) {
                     true => matcher.complete(row),
                     false => Ok(None),
@@ -54,10 +50,10 @@ impl Topic {
                     Err(error) => return Err(error),
                 };
                 let (rank, size) = (ranking.rank(&row.key, &row.value)?, row.key.len() + row.value.len());
-                if is_in_place && sorted.has_all_before(&rank) {
+                if is_in_order && sorted.can_stop_at(&rank) {
                     search.skip_rest();
                 }
-                if is_meant(&rank)
+                if is_after_cursor(&rank)
                     && let Some(row) = find.read(matcher.shape(), row)?
                 {
                     sorted.push(rank, size, row);

@@ -18,21 +18,20 @@ use crate::store::SHARDS;
 use crate::table::Table;
 use crate::topic::Topic;
 
-/// Bits of a hash in a cursor, and of a shard's number.
+/// The widths of a cursor's fields.
 const HASH_BITS: u32 = 28;
 const SHARD_BITS: u32 = SHARDS.ilog2();
 const TAG_BITS: u32 = 18;
 const NODE_BITS: u32 = 12;
 const PARTITION_SHIFT: u32 = SHARD_BITS + HASH_BITS + TAG_BITS;
-/// To find a page one part of the table is looked through. So a page has at least this share of it.
-const LEAST_SHARE: usize = 256;
+/// Each page scans a whole keydir shard, so this limits how often a shard is scanned.
+const MAX_PAGES_PER_SHARD: usize = 256;
 
 /// A page of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Keys {
-    /// The keys.
     pub keys: Vec<Bytes>,
-    /// Where the next page begins; 0 behind the last one.
+    /// The cursor of the next page, or 0 after the last page.
     pub next: u64,
 }
 
@@ -49,8 +48,8 @@ impl Keys {
 }
 
 impl Topic {
-    /// About `count` keys from `cursor` on, which is 0 or the `next` of another page. There may be none in a page, and more to
-    /// come. It may wait for the disk.
+    /// Returns about `count` keys from `cursor`, which is 0 or the `next` of a previous page. A page may be empty
+    /// without being the last. May block on disk reads.
     pub async fn keys(&self, cursor: u64, count: usize) -> Result<Keys> {
         page(&self.caught_up().await?, cursor, count)
     }
@@ -93,11 +92,11 @@ pub(crate) fn page(tables: &[Arc<Table>], cursor: u64, count: usize) -> Result<K
         let wanted = count.saturating_sub(keys.len()).max(1);
         let (hashes, next) = table
             .keydir
-            .in_order(shard, u64::BITS - HASH_BITS, from, wanted, LEAST_SHARE);
+            .page_by_hash(shard, u64::BITS - HASH_BITS, from, wanted, MAX_PAGES_PER_SHARD);
         for hash in hashes {
-            // It may have been deleted since.
-            let row = table.unless_over(hash, table.stored(hash)?)?;
-            keys.extend(row.map(|row| table.shown(row).key));
+            // The row may have been deleted meanwhile.
+            let row = table.unless_expired(hash, table.stored(hash)?)?;
+            keys.extend(row.map(|row| table.display(row).key));
         }
         (number, shard, from) = match next.filter(|next| next >> HASH_BITS == 0) {
             Some(next) => (number, shard, next),

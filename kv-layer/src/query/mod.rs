@@ -30,22 +30,21 @@ pub use filter::Matches;
 pub use gather::merge_pages;
 pub use key_scan::Keys;
 
-/// Rows read between two yields to other tasks.
-const ROWS_AT_ONCE: usize = 256;
-/// The same in bytes. A condition's cost grows with the size of a row, and a query can be cancelled only when it yields.
-const BYTES_AT_ONCE: usize = 64 << 10;
+const ROWS_PER_YIELD: usize = 256;
+/// A condition's cost grows with the size of a row, and a query can be cancelled only when it yields.
+const BYTES_PER_YIELD: usize = 64 << 10;
 
 /// The work of a query since it last yielded.
 #[derive(Default)]
-struct Pace(usize);
+struct YieldBudget(usize);
 
-impl Pace {
+impl YieldBudget {
     fn add_row(&mut self, bytes: usize) {
-        self.0 += bytes.max(BYTES_AT_ONCE / ROWS_AT_ONCE);
+        self.0 += bytes.max(BYTES_PER_YIELD / ROWS_PER_YIELD);
     }
 
     fn is_due(&self) -> bool {
-        self.0 >= BYTES_AT_ONCE
+        self.0 >= BYTES_PER_YIELD
     }
 
     async fn yield_if_due(&mut self) {
@@ -57,19 +56,19 @@ impl Pace {
 }
 
 impl Topic {
-    /// The rows. Without an order, and a place to begin behind, they come in no particular one, but for all: these come by their
-    /// keys.
+    /// Runs a query. Without an order or a cursor the order of the rows is unspecified, except that a query for all
+    /// rows returns them in key order.
     pub async fn rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
         match find.has_order() {
             true => Ok(self.page(find, shape).await?.rows),
-            false => self.as_they_come(find, shape).await,
+            false => self.unordered_rows(find, shape).await,
         }
     }
 
-    async fn as_they_come<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
-        let way = self.way(find, false).await?;
+    async fn unordered_rows<S: Shape>(&self, find: &Find, shape: S) -> Result<Vec<S::Row>> {
+        let plan = self.plan(find, false).await?;
         let matcher = Matcher::new(&find.condition, shape);
-        let mut matches = Matches::new(way.candidates(find, self).await?, &matcher, find);
+        let mut matches = Matches::new(plan.candidates(find, self).await?, &matcher, find);
         let (mut rows, limit) = (Vec::new(), find.limit.unwrap_or(usize::MAX));
         while rows.len() < limit
             && let Some(row) = matches.next().await?
@@ -79,26 +78,26 @@ impl Topic {
         Ok(rows)
     }
 
-    /// The rows in their order, by their keys if there is none, with the place where the next ones begin.
+    /// Returns a page of rows in the query's order (by default key order), with the cursor of the next page.
     pub async fn page<S: Shape>(&self, find: &Find, shape: S) -> Result<Page<S::Row>> {
         let order = shape.whole_order(&find.order);
         let matcher = Matcher::new(&find.condition, shape).sorted_by(&order);
         let ranking = Ranking::of(find, order, self.key_format().await?)?;
         let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
-        let way = self.way(find, true).await?;
-        if let Plan::Words(way) = &way
+        let plan = self.plan(find, true).await?;
+        if let Plan::Text(plan) = &plan
             && find.is_ranked()
         {
-            return self.best_first(find, way, &matcher).await;
+            return self.ranked_page(find, plan, &matcher).await;
         }
         let mut sorted = TopN::new(&ranking, find.limit.unwrap_or(usize::MAX), find.most_bytes);
-        if let Plan::InOrder(way) = &way {
-            self.collect_in_order(find, way, &matcher, &ranking, &mut sorted)
+        if let Plan::InOrder(plan) = &plan {
+            self.collect_in_order(find, plan, &matcher, &ranking, &mut sorted)
                 .await?;
             return Ok(sorted.into_page());
         }
-        let mut matches = Matches::new(way.candidates(find, self).await?, &matcher, find);
-        while !(way.is_in_order(find) && sorted.is_full())
+        let mut matches = Matches::new(plan.candidates(find, self).await?, &matcher, find);
+        while !(plan.is_in_order(find) && sorted.is_full())
             && let Some(row) = matches.next().await?
         {
             let (rank, size) = (ranking.rank(&row.key, &row.value)?, row.key.len() + row.value.len());
@@ -115,32 +114,32 @@ impl Topic {
         Ok(sorted.into_page())
     }
 
-    /// The same with what the search has surely seen.
+    /// Like [`Topic::page`], and also returns the offsets up to which the query has seen all records.
     pub async fn page_seen<S: Shape>(&self, find: &Find, shape: S) -> Result<(Page<S::Row>, QuerySnapshot)> {
         let seen = QuerySnapshot {
             keys: self.key_format().await?,
-            ends: self.ends().await?,
+            ends: self.stable_offsets().await?,
         };
         let mut find = find.clone();
         if find.is_ranked() {
-            // Its order must not depend on rows that it does not find: nobody looks whether these change.
+            // The ranking must not depend on rows that do not match, because the commit does not validate them.
             let condition = &find.condition;
             find.after.get_or_insert_with(|| Relevance::even(condition).beginning());
         }
         Ok((self.page(&find, shape).await?, seen))
     }
 
-    /// The rows that meet the condition as they come, whatever order and limit say.
+    /// Streams the rows that match the condition, ignoring the query's order and limit.
     pub async fn matches<S: Shape, M: Deref<Target = Matcher<S>>>(
         &self,
         find: &Find,
         matcher: M,
     ) -> Result<Matches<M>> {
-        let way = self.way(find, false).await?;
-        Ok(Matches::new(way.candidates(find, self).await?, matcher, find))
+        let plan = self.plan(find, false).await?;
+        Ok(Matches::new(plan.candidates(find, self).await?, matcher, find))
     }
 
-    /// How many rows there are. They are counted as they are stored, whether they have their shape or not.
+    /// Counts the matching rows as they are stored, whether or not they can be decoded as `shape`.
     pub async fn count<S: Shape>(&self, find: &Find, shape: S) -> Result<u64> {
         let limit = find.limit.map_or(u64::MAX, |limit| limit as u64);
         if find.condition == Condition::All && find.prefix.is_empty() {
@@ -150,22 +149,22 @@ impl Topic {
         self.matches(find, &matcher).await?.count(limit).await
     }
 
-    /// Says what the search is and how it runs, without running it. `is_page`: as [`Topic::page`].
+    /// Describes the query and its plan without running it. With `is_page`, the plan is that of [`Topic::page`].
     pub async fn explain(&self, find: &Find, is_page: bool) -> Result<String> {
         plan::explain(find, self, is_page).await
     }
 
-    async fn way(&self, find: &Find, is_page: bool) -> Result<Plan> {
-        let way = Plan::choose(find, self, is_page);
-        way.check_size(find, self).await?;
+    async fn plan(&self, find: &Find, is_page: bool) -> Result<Plan> {
+        let plan = Plan::choose(find, self, is_page);
+        plan.check_size(find, self).await?;
         // Without the key index, a walk to the first matches could take many scans. One is enough to sort them.
-        if matches!(way, Plan::Keys) && way.is_limited_by_size(find) && self.past().is_none() {
+        if matches!(plan, Plan::KeyOrder) && plan.is_limited_by_size(find) && self.past().is_none() {
             for table in self.tables().await?.unwrap_or_default().iter() {
                 if !table.try_index(&IndexKind::Keys).await? {
-                    return Ok(Plan::All);
+                    return Ok(Plan::FullScan);
                 }
             }
         }
-        Ok(way)
+        Ok(plan)
     }
 }

@@ -1,4 +1,4 @@
-//! How a search runs.
+//! The query planner.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -14,27 +14,27 @@ use crate::topic::{Rows, Topic};
 
 const LOG_TARGET: &str = "tables::find::plan";
 
-/// The largest table that is searched row by row unless the search says `scan`.
+/// The maximum table size for a full scan, unless the query sets `scan`.
 pub(super) const MAX_ROWS: u64 = 100_000;
-/// From so many rows on the log names the fields that an index is missing for, so that nobody meets the limit unwarned.
-const MANY_ROWS: u64 = 10_000;
-/// It does so for so many tables and sets of fields: whoever searches can name any.
-const MAX_SAID: usize = 1_000;
+/// From this table size on, a full scan logs the missing index, as an early warning of [`MAX_ROWS`].
+const WARN_ROWS: u64 = 10_000;
+/// Limits the distinct warnings, because clients can query arbitrary fields.
+const MAX_WARNINGS: usize = 1_000;
 
 /// The access path of a query: where its candidate rows come from.
 pub(super) enum Plan {
-    /// There is one at most, of a known key.
+    /// A lookup of one key.
     Key(Vec<u8>),
-    /// An index names them.
+    /// A range scan of a secondary index.
     Index(Index, Lookup),
-    /// An index has them in the order that is wanted.
+    /// A scan of an index that has the requested order.
     InOrder(IndexOrder),
-    /// Text indexes name them.
-    Words(TextPlan),
-    /// By their keys, in order.
-    Keys,
-    /// All, as they come.
-    All,
+    /// A search of text indexes.
+    Text(TextPlan),
+    /// A scan in key order.
+    KeyOrder,
+    /// An unordered full scan.
+    FullScan,
 }
 
 /// An index that returns rows in the requested order.
@@ -45,8 +45,8 @@ pub(super) struct IndexOrder {
 }
 
 impl IndexOrder {
-    /// Where only the first rows of an order are wanted, and no index names fewer that may be meant.
-    fn choose(find: &Find, topic: &Topic, named: Option<&(Index, Lookup)>) -> Option<Self> {
+    /// Chooses an index for an ordered query with a limit, unless `best` is more selective.
+    fn choose(find: &Find, topic: &Topic, best: Option<&(Index, Lookup)>) -> Option<Self> {
         find.limit?;
         let first = find.order.first()?;
         let in_key = find.in_key.paths();
@@ -56,13 +56,13 @@ impl IndexOrder {
             let lookup = index.lookup_in_order(&find.condition, &first.field)?;
             Some((index, lookup))
         });
-        // Of equal ones the one with the fewest fields.
+        // On a tie, prefer the index with the fewest fields.
         let rank = |(index, lookup): &(Index, Lookup)| (lookup.known, lookup.fields, Reverse(index.fields().len()));
         let (index, lookup) = in_order.max_by_key(rank)?;
-        let names_fewer = |(index, named): &(Index, Lookup)| {
-            index.names_one(&find.condition) || (named.known, named.fields) > (lookup.known, lookup.fields)
+        let is_more_selective = |(index, best): &(Index, Lookup)| {
+            index.names_one(&find.condition) || (best.known, best.fields) > (lookup.known, lookup.fields)
         };
-        (!named.is_some_and(names_fewer)).then_some(IndexOrder {
+        (!best.is_some_and(is_more_selective)).then_some(IndexOrder {
             index,
             lookup,
             descending: first.descending,
@@ -71,32 +71,30 @@ impl IndexOrder {
 }
 
 impl Plan {
-    /// `is_page`: the rows are wanted in an order.
+    /// With `is_page`, the rows must be returned in order.
     pub(super) fn choose(find: &Find, topic: &Topic, is_page: bool) -> Self {
         if let Some(key) = &find.key {
             return Plan::Key(key.clone());
         }
-        let named = topic.lookup(&find.condition, find.in_key.paths());
-        let names_one = named
-            .as_ref()
-            .is_some_and(|(index, _)| index.names_one(&find.condition));
-        if !names_one && let Some(words) = TextPlan::choose(find, topic) {
-            return Plan::Words(words);
+        let best = topic.best_index(&find.condition, find.in_key.paths());
+        let is_unique_lookup = best.as_ref().is_some_and(|(index, _)| index.names_one(&find.condition));
+        if !is_unique_lookup && let Some(words) = TextPlan::choose(find, topic) {
+            return Plan::Text(words);
         }
-        if is_page && let Some(in_order) = IndexOrder::choose(find, topic, named.as_ref()) {
+        if is_page && let Some(in_order) = IndexOrder::choose(find, topic, best.as_ref()) {
             return Plan::InOrder(in_order);
         }
-        match named {
+        match best {
             Some((index, lookup)) => Plan::Index(index, lookup),
-            // Who wants all rows has them sorted when they are read.
-            None if !find.prefix.is_empty() || (is_page && is_by_keys(find) && is_part(find)) => Plan::Keys,
-            None => Plan::All,
+            // A query for all rows needs no key index: they are sorted after the scan.
+            None if !find.prefix.is_empty() || (is_page && is_key_ordered(find) && is_paged(find)) => Plan::KeyOrder,
+            None => Plan::FullScan,
         }
     }
 
-    /// Whether the rows come in the order of a page without one.
+    /// Whether the plan returns rows in key order, and the query wants that order.
     pub(super) fn is_in_order(&self, find: &Find) -> bool {
-        matches!(self, Plan::Keys) && is_by_keys(find)
+        matches!(self, Plan::KeyOrder) && is_key_ordered(find)
     }
 
     pub(super) async fn candidates(&self, find: &Find, topic: &Topic) -> Result<Candidates> {
@@ -106,14 +104,14 @@ impl Plan {
             Plan::Index(index, lookup) | Plan::InOrder(IndexOrder { index, lookup, .. }) => {
                 topic.search(index, lookup).await
             }
-            Plan::Keys => {
-                // With an order the place says nothing about the key.
-                let behind = find.after.as_ref().filter(|_| is_by_keys(find));
-                let behind = behind.map(|after| after.place(&[])).transpose()?;
-                topic.walk(&find.prefix, behind.map(|(_, key)| key)).await
+            Plan::KeyOrder => {
+                // With an explicit order, the cursor is no lower bound for the keys.
+                let behind = find.after.as_ref().filter(|_| is_key_ordered(find));
+                let after = behind.map(|after| after.place(&[])).transpose()?;
+                topic.walk(&find.prefix, after.map(|(_, key)| key)).await
             }
-            Plan::Words(words) => words.rows(topic).await,
-            Plan::All => {
+            Plan::Text(words) => words.rows(topic).await,
+            Plan::FullScan => {
                 let stops_at_limit = find.condition == Condition::All && find.order.is_empty() && find.after.is_none();
                 let needed = find.limit.filter(|_| stops_at_limit).unwrap_or(usize::MAX);
                 if let Some(blocks) = topic.blocks(needed).await? {
@@ -127,14 +125,14 @@ impl Plan {
 
     /// Whether the query may read all rows where an index could help.
     pub(super) fn is_limited_by_size(&self, find: &Find) -> bool {
-        // Who names the beginning of the keys has narrowed it himself.
+        // A key prefix also counts as narrowing the query.
         let is_narrow = match self {
-            Plan::Key(_) | Plan::Index(..) | Plan::Words(_) => true,
-            // Where it knows nothing of the condition it may find the first row that meets it late.
+            Plan::Key(_) | Plan::Index(..) | Plan::Text(_) => true,
+            // An index that does not cover the condition may read many rows before the first match.
             Plan::InOrder(in_order) => in_order.lookup.fields > 0 || find.condition == Condition::All,
-            Plan::Keys | Plan::All => false,
+            Plan::KeyOrder | Plan::FullScan => false,
         };
-        !is_narrow && find.prefix.is_empty() && asks(find)
+        !is_narrow && find.prefix.is_empty() && filters_or_sorts(find)
     }
 
     /// Refuses to read all rows of a large table, unless the search allows it.
@@ -143,7 +141,7 @@ impl Plan {
             return Ok(());
         }
         let rows = topic.table_rows().await?;
-        let mut helpful = helpful_index(&find.condition, find.in_key.paths());
+        let mut helpful = suggest_index(&find.condition, find.in_key.paths());
         helpful.retain(|_| topic.past().is_none());
         if rows > MAX_ROWS && !find.scan {
             return Err(Error::NeedsIndex {
@@ -151,33 +149,31 @@ impl Plan {
                 fields: helpful,
             });
         }
-        if rows >= MANY_ROWS && !find.scan {
+        if rows >= WARN_ROWS && !find.scan {
             warn_once(topic.name(), &helpful.join("+"));
         }
         Ok(())
     }
 }
 
-/// Whether a page has its rows in the order of their keys.
-fn is_by_keys(find: &Find) -> bool {
+fn is_key_ordered(find: &Find) -> bool {
     find.order.is_empty() && !find.is_ranked()
 }
 
-/// Whether not all rows are wanted of those that there are.
-fn is_part(find: &Find) -> bool {
+/// Whether the query has a limit, a cursor or a size limit.
+fn is_paged(find: &Find) -> bool {
     find.limit.is_some() || find.after.is_some() || find.most_bytes < usize::MAX
 }
 
-/// Who asks for all rows as they come, or for those with a prefix, is given them: no index could help.
-fn asks(find: &Find) -> bool {
+/// No index could help a query that does neither, so it is always allowed.
+fn filters_or_sorts(find: &Find) -> bool {
     find.condition != Condition::All || !find.order.is_empty()
 }
 
-/// The fields of the index that would serve a condition best: those whose value is known first, then one with a range. None
-/// where no index serves it.
-fn helpful_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
-    let sought = SearchTerms::all(condition).into_iter().map(|sought| sought.field);
-    if let Some(index) = TextPlan::missing(condition, sought.filter(|field| !in_key.contains(field)).collect()) {
+/// The fields of the best index for a condition: equality fields, then one range field. Empty if none would help.
+fn suggest_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
+    let terms = SearchTerms::all(condition).into_iter().map(|terms| terms.field);
+    if let Some(index) = TextPlan::missing(condition, terms.filter(|field| !in_key.contains(field)).collect()) {
         return vec![index];
     }
     let mut fields = condition.fields();
@@ -195,17 +191,17 @@ fn helpful_index(condition: &Condition, in_key: &[FieldPath]) -> Vec<String> {
 struct Warned(BTreeSet<u64>);
 
 impl Warned {
-    /// Whether this is to be said: once, and not where so much was said already.
+    /// Records a warning and returns whether to log it: each only once, and at most [`MAX_WARNINGS`].
     fn is_new(&mut self, topic: &str, fields: &str) -> bool {
-        self.0.len() < MAX_SAID && self.0.insert(checksum(format!("{topic} {fields}").as_bytes()))
+        self.0.len() < MAX_WARNINGS && self.0.insert(checksum(format!("{topic} {fields}").as_bytes()))
     }
 }
 
-/// Says once for each table and set of fields that an index is missing.
+/// Logs a missing index, once per table and set of fields.
 fn warn_once(topic: &str, fields: &str) {
-    static SAID: Mutex<Warned> = Mutex::new(Warned(BTreeSet::new()));
-    let mut said = SAID.lock().unwrap_or_else(PoisonError::into_inner);
-    if !fields.is_empty() && said.is_new(topic, fields) {
+    static WARNED: Mutex<Warned> = Mutex::new(Warned(BTreeSet::new()));
+    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
+    if !fields.is_empty() && warned.is_new(topic, fields) {
         tracing::warn!(target: LOG_TARGET,
             topic,
             fields,
@@ -214,10 +210,10 @@ fn warn_once(topic: &str, fields: &str) {
     }
 }
 
-/// How an index stands, if something is still missing.
+/// The state of an index that is not ready, as a suffix for [`explain`].
 fn state(topic: &Topic, index: &Index) -> String {
     let name = index.clone().plain().to_string();
-    if let Some(percent) = topic.building().get(&name) {
+    if let Some(percent) = topic.build_progress().get(&name) {
         return format!(" (building {percent} %)");
     }
     let states = topic.unique_states().into_iter().filter(|_| index.is_unique());
@@ -225,7 +221,7 @@ fn state(topic: &Topic, index: &Index) -> String {
     state.map(|(_, state)| format!(" ({state})")).collect()
 }
 
-/// What will run, in two lines.
+/// Describes the query and its plan in two lines.
 pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result<String> {
     let rows = topic.table_rows().await?;
     let mut text = topic.name().to_owned();
@@ -243,8 +239,8 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         true => "",
         false => ", and sorts the results",
     };
-    let way = Plan::choose(find, topic, is_page || find.after.is_some() || !find.order.is_empty());
-    let refused = match way.check_size(find, topic).await {
+    let plan = Plan::choose(find, topic, is_page || find.after.is_some() || !find.order.is_empty());
+    let refused = match plan.check_size(find, topic).await {
         Err(Error::NeedsIndex { .. }) => format!("; rejected without scan: more than {MAX_ROWS} rows"),
         _ => String::new(),
     };
@@ -252,7 +248,7 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
         let fields = index.fields()[..lookup.fields].iter().map(ToString::to_string);
         fields.collect::<Vec<_>>().join(" and ")
     };
-    text += &match (way, find.limit.filter(|_| is_by_keys(find))) {
+    text += &match (plan, find.limit.filter(|_| is_key_ordered(find))) {
         (Plan::Key(_), _) => "\nreads the row of its key".to_owned(),
         (Plan::Index(index, lookup), _) => {
             let fields = looked_up(&index, &lookup);
@@ -270,16 +266,16 @@ pub(super) async fn explain(find: &Find, topic: &Topic, is_page: bool) -> Result
                 find.order[0]
             )
         }
-        (Plan::Words(words), _) => {
+        (Plan::Text(words), _) => {
             let indexes = words.indexes().into_iter();
             let indexes: Vec<_> = indexes.map(|index| format!("{index}{}", state(topic, index))).collect();
             format!("\nindex {}: looks up the words{sorts}", indexes.join(" and "))
         }
-        (Plan::Keys, _) => format!("\nno index: reads rows in the order of their keys{sorts}{refused}"),
-        (Plan::All, Some(limit)) => {
+        (Plan::KeyOrder, _) => format!("\nno index: reads rows in the order of their keys{sorts}{refused}"),
+        (Plan::FullScan, Some(limit)) => {
             format!("\nno index: reads up to {rows} rows, until it has found {limit}{refused}")
         }
-        (Plan::All, None) => format!("\nno index: reads all {rows} rows{sorts}{refused}"),
+        (Plan::FullScan, None) => format!("\nno index: reads all {rows} rows{sorts}{refused}"),
     };
     Ok(text)
 }
@@ -289,16 +285,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_remembered_of_searches_has_a_bound() {
-        let mut said = Warned(BTreeSet::new());
-        assert!(said.is_new("users", "city") && !said.is_new("users", "city"));
-        let new = (0..5_000).filter(|field| said.is_new("users", &field.to_string()));
-        assert_eq!((new.count(), said.0.len()), (MAX_SAID - 1, MAX_SAID));
+    fn remembered_warnings_are_bounded() {
+        let mut warned = Warned(BTreeSet::new());
+        assert!(warned.is_new("users", "city") && !warned.is_new("users", "city"));
+        let new = (0..5_000).filter(|field| warned.is_new("users", &field.to_string()));
+        assert_eq!((new.count(), warned.0.len()), (MAX_WARNINGS - 1, MAX_WARNINGS));
     }
 
     #[test]
-    fn only_indexes_that_help_are_advised() {
-        let helpful = |condition: &str| helpful_index(&condition.parse().unwrap(), &[FieldPath::named("id")]).join("+");
+    fn suggests_only_useful_indexes() {
+        let helpful = |condition: &str| suggest_index(&condition.parse().unwrap(), &[FieldPath::named("id")]).join("+");
         assert_eq!(helpful("age >= 18 and city = 'Oslo'"), "city+age");
         assert_eq!(
             helpful("age >= 18 and zip > 5 and city = 'Oslo' and tags has 'a'"),

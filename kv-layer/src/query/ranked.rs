@@ -4,38 +4,38 @@ use std::collections::BinaryHeap;
 
 use model::{Error, Find, Matcher, Page, Rank, Ranking, Relevance, Result, Shape, TermStatistics};
 
-use super::Pace;
-use super::full_text::{TextPlan, UNKNOWN};
+use super::YieldBudget;
+use super::full_text::{TextPlan, UNKNOWN_SCORE};
 use super::top_n::TopN;
 use crate::topic::Topic;
 
 impl Topic {
     /// The page of a search that [is ranked](Find::is_ranked).
-    pub(super) async fn best_first<S: Shape>(
+    pub(super) async fn ranked_page<S: Shape>(
         &self,
         find: &Find,
-        way: &TextPlan,
+        plan: &TextPlan,
         matcher: &Matcher<S>,
     ) -> Result<Page<S::Row>> {
         let keys = self.key_format().await?;
-        let (mut partitions, statistics) = way.look(self).await?;
+        let (mut partitions, statistics) = plan.search(self).await?;
         let weights: Vec<_> = statistics.iter().map(TermStatistics::weights).collect();
         let ranking = match &find.after {
             Some(_) => Ranking::of(find, Vec::new(), keys)?,
-            None => Ranking::best_first(Relevance::new(way.sought.clone(), weights.clone()), keys),
+            None => Ranking::best_first(Relevance::new(plan.terms.clone(), weights.clone()), keys),
         };
         let weights = ranking.relevance().map_or(&weights[..], Relevance::weights);
         let after = find.after.as_ref().map(|after| ranking.rank_of(after)).transpose()?;
         let mut hits = Vec::new();
         for (number, partition) in (0..).zip(&mut partitions) {
-            hits.append(&mut way.hits(partition, number, weights).await?);
+            hits.append(&mut plan.hits(partition, number, weights).await?);
         }
-        // The others were on earlier pages.
-        let best = after.as_ref().map_or(UNKNOWN, Rank::score);
-        hits.retain(|hit| hit.score <= best || hit.score == UNKNOWN);
+        // Hits with higher scores were on earlier pages.
+        let best = after.as_ref().map_or(UNKNOWN_SCORE, Rank::score);
+        hits.retain(|hit| hit.score <= best || hit.score == UNKNOWN_SCORE);
         let mut hits = BinaryHeap::from(hits);
         let mut sorted = TopN::new(&ranking, find.limit.unwrap_or(usize::MAX), find.most_bytes);
-        let mut pace = Pace::default();
+        let mut pace = YieldBudget::default();
         while let Some(hit) = hits.pop() {
             pace.yield_if_due().await;
             let row = partitions[hit.partition as usize].read(&hit)?;
@@ -43,13 +43,14 @@ impl Topic {
             let Some(row) = row.filter(|row| row.key.starts_with(&find.prefix)) else {
                 continue;
             };
-            let scored = (way.knows_scores() && row.offset == hit.offset).then(|| ranking.scored(&row.key, hit.score));
+            let scored =
+                (plan.has_exact_scores() && row.offset == hit.offset).then(|| ranking.scored(&row.key, hit.score));
             match &scored {
-                Some(rank) if sorted.has_all_before(rank) => break,
-                Some(rank) if sorted.leaves_out(rank) => continue,
+                Some(rank) if sorted.can_stop_at(rank) => break,
+                Some(rank) if sorted.excludes(rank) => continue,
                 _ => {}
             }
-            let row = match matcher.complete(row.of(partitions[hit.partition as usize].table.number())) {
+            let row = match matcher.complete(row.into_kv(partitions[hit.partition as usize].table.number())) {
                 Ok(Some(row)) => row,
                 Ok(None) => continue,
                 Err(Error::Decode { .. }) if find.skip_invalid => continue,

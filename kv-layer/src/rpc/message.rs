@@ -1,4 +1,4 @@
-//! What the tables of two nodes ask and answer each other, as JSON. None of it is stored.
+//! The JSON requests and responses between the tables of two nodes. They are never stored.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,42 +15,42 @@ use crate::table::TxnId;
 /// A request to another node. The names of variants and fields are the wire format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Of any node: that nothing is left of what it has decided while it was alone.
+    /// To every node: confirm that no transactions remain from its time as a single broker.
     MayBegin,
-    /// Of any node: that it fences, and its readers ask for holds.
+    /// To every node: confirm that it has enabled fences and the read barrier.
     HasBegun,
-    /// Of the decider: to carry this out.
+    /// To the coordinator: run this transaction.
     Commit(Transaction),
-    /// Of the decider: to count no vote that this partition was asked for until now, and to tell what is owed to it.
+    /// To the coordinator: invalidate this partition's earlier votes, and return the committed rows that it may lack.
     Fence(PartitionId),
-    /// Of the decider: whether a hold is still needed.
+    /// To the coordinator: check whether this transaction still needs its locks.
     IsNeeded(PartitionId, TxnId),
-    /// Of the decider: from where on rows of decisions may lie.
+    /// To the coordinator: list the offsets from which partitions may contain rows of pending decisions.
     Standing,
-    /// Of a leader: to check and hold.
+    /// To a leader: validate this part and lock its rows.
     Vote(PartRequest, TxnId),
-    /// Of a leader: to write what it holds, which lies at or above this offset if it is written.
+    /// To a leader: write the prepared rows. If they are already written, they are at or above this offset.
     Finish(PartitionId, TxnId, i64),
-    /// Of a leader: to let go without writing.
+    /// To a leader: release the locks without writing.
     LetGo(PartitionId, TxnId),
-    /// Of a leader: to wait for what is about to write this row, or any.
+    /// To a leader: wait for the write lock on this row, or on all rows.
     Released(PartitionId, Option<Blob>),
-    /// Of a leader: to delete this row, or any, if it has ended.
+    /// To a leader: delete this row if it has expired, or all expired rows.
     EndRows(PartitionId, Option<Blob>),
-    /// Of a leader: a row.
+    /// To a leader: read a row.
     Get(PartitionId, Blob),
-    /// Of a leader: whether rows have these unique values, or are about to.
+    /// To a leader: check whether these unique values are taken or about to be.
     Values(PartitionId, ValueQuery),
-    /// Of a leader: what other tries have made of the writes of these rows.
+    /// To a leader: return the outcomes of earlier attempts of these writes.
     Earlier(PartitionId, Vec<(Blob, WriteId)>),
-    /// Of a leader: a step of the scan for duplicates in this unique index. Needs level 2 of `weir.version`.
+    /// To a leader: run a step of the scan for duplicates in this unique index. Needs level 2 of `weir.version`.
     Survey(PartitionId, String, SurveyStep),
 }
 
-/// What the scan for duplicates in a unique index asks of a partition.
+/// A request to one partition during the scan for duplicates in a unique index.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum SurveyStep {
-    /// To catch up, and describe the rows whose values cannot be indexed.
+    /// Catch up, and describe the rows whose values cannot be indexed.
     Prepare,
     /// The next index entries from this value on.
     Entries(Blob),
@@ -63,7 +63,7 @@ pub(crate) enum SurveyReply {
     Prepared(Vec<String>),
     /// Values with offsets, and where to continue.
     Entries(Vec<(Blob, i64)>, Option<Blob>),
-    /// The row has been written since.
+    /// The row was overwritten or deleted after its entry was read.
     Changed,
     /// The entry stands for a missing field.
     NoValue,
@@ -75,13 +75,14 @@ pub(crate) enum SurveyReply {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Response {
     Is(bool),
-    /// For each share.
+    /// One response for each part of the transaction.
     Done(Vec<PartResponse>),
-    /// Decisions as they are stored, the oldest first.
+    /// Encoded decisions, oldest first.
     Owed(Vec<Blob>),
     Standing(Vec<(PartitionId, i64)>),
     Vote(Vote),
-    /// The offset of the first row, unless the log has lost them since.
+    /// For `Finish`, the offset of the first row, unless the log has lost it. For `EndRows`, the time up to which
+    /// expired rows are hidden.
     At(Option<i64>),
     Epoch(i32),
     Row(Option<FoundRow>),
@@ -90,12 +91,12 @@ pub(crate) enum Response {
     Survey(SurveyReply),
 }
 
-/// What is done together.
+/// The reads and writes of a distributed transaction.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Transaction {
-    /// Each is of another partition.
+    /// One part per partition.
     pub(crate) shares: Vec<PartRequest>,
-    /// Topics of which it has seen that they do not exist.
+    /// Topics that did not exist when the transaction read them.
     pub(crate) missing: Vec<String>,
 }
 
@@ -104,14 +105,14 @@ pub(crate) struct Transaction {
 pub(crate) struct PartRequest {
     pub(crate) id: PartitionId,
     pub(crate) reads: Vec<(Blob, OnlyIf)>,
-    /// Whether the rows of `reads` are wanted.
+    /// Whether to return the rows of `reads`.
     pub(crate) tells: bool,
     pub(crate) searches: Vec<SearchRequest>,
     pub(crate) writes: Vec<WriteRequest>,
-    /// The unique values that the transaction gives to rows of this table, in whichever partition. The decider fills them in.
+    /// The unique values that the transaction writes to any partition of this table. Filled in by the coordinator.
     #[serde(default)]
     pub(crate) unique: ValueQuery,
-    /// The id of each write, if they have any.
+    /// The idempotency id of each write, or empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) ids: Vec<WriteId>,
 }
@@ -137,21 +138,21 @@ enum SentEnd {
 /// The outcome of a part.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct PartResponse {
-    /// Of its reads, then of its writes.
+    /// The outcomes of the reads, followed by those of the writes.
     pub(crate) outcomes: Vec<Outcome>,
-    /// The rows of its reads, where they are wanted.
+    /// The rows that were read, if [`PartRequest::tells`] was set.
     pub(crate) found: Vec<Option<FoundRow>>,
 }
 
-/// What a leader says of a share. It holds it unless an outcome is a refusal.
+/// A leader's vote on a part. The leader holds the locks unless an outcome is a rejection.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Vote {
     pub(crate) done: PartResponse,
-    /// The batch that it would append.
+    /// The batch to append if the transaction commits.
     pub(crate) rows: Option<Blob>,
-    /// That will lie at or above this offset.
+    /// A lower bound for the offset of that batch.
     pub(crate) from: i64,
-    /// Those of the share's unique values that other rows have. Then it holds nothing.
+    /// The part's unique values that other rows already have. If there are any, nothing is locked.
     #[serde(default)]
     pub(crate) taken: Vec<ValuePosition>,
 }
@@ -191,53 +192,53 @@ enum WireError {
 
 impl Request {
     pub(crate) fn encode(&self) -> Result<Bytes> {
-        serde_json::to_vec(self).map(Bytes::from).map_err(unreadable)
+        serde_json::to_vec(self).map(Bytes::from).map_err(invalid_message)
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self> {
-        serde_json::from_slice(bytes).map_err(unreadable)
+        serde_json::from_slice(bytes).map_err(invalid_message)
     }
 
-    /// Whether it can be asked again, whatever became of it.
-    pub(super) fn is_repeatable(&self) -> bool {
+    /// Whether the request can be retried even if its outcome is unknown.
+    pub(super) fn is_idempotent(&self) -> bool {
         match self {
-            Request::Commit(transaction) => transaction.shares.iter().all(|share| share.writes.is_empty()),
+            Request::Commit(transaction) => transaction.shares.iter().all(|part| part.writes.is_empty()),
             _ => true,
         }
     }
 }
 
 impl Response {
-    pub(crate) fn encode(answer: Result<Response>) -> Bytes {
-        let answer = answer.map_err(|error| match error {
+    pub(crate) fn encode(response: Result<Response>) -> Bytes {
+        let response = response.map_err(|error| match error {
             Error::Elsewhere(reason) => WireError::Elsewhere(reason),
             other => WireError::Other(other.to_json()),
         });
-        serde_json::to_vec(&answer)
+        serde_json::to_vec(&response)
             .expect("all of it has a form in JSON")
             .into()
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Response> {
-        let answer: Result<Response, WireError> = serde_json::from_slice(bytes).map_err(unreadable)?;
-        answer.map_err(|refusal| match refusal {
+        let response: Result<Response, WireError> = serde_json::from_slice(bytes).map_err(invalid_message)?;
+        response.map_err(|refusal| match refusal {
             WireError::Elsewhere(reason) => Error::Elsewhere(reason),
             WireError::Other(written) => Error::from_json(&written).unwrap_or_else(unexpected),
         })
     }
 }
 
-fn unreadable(error: serde_json::Error) -> Error {
+fn invalid_message(error: serde_json::Error) -> Error {
     Error::Unavailable(format!("invalid table message between nodes: {error}"))
 }
 
-/// An answer is not one to its question.
+/// The error for a response that does not match its request.
 pub(crate) fn unexpected() -> Error {
     Error::Unavailable("unexpected response from another node".to_owned())
 }
 
 impl PartRequest {
-    /// Nothing of this partition yet.
+    /// An empty part for this partition.
     pub(crate) fn of(id: GroupId) -> Self {
         PartRequest {
             id: id.into(),
@@ -245,7 +246,7 @@ impl PartRequest {
         }
     }
 
-    /// It rests on this search, too.
+    /// Adds a query that the commit must validate.
     pub(crate) fn add_search(&mut self, searched: &PredicateRead) {
         let (find, partition) = (&searched.find, self.id.1);
         let here = |all: &[Revision]| {

@@ -21,18 +21,17 @@ pub(crate) use message::{
     WriteRequest, unexpected,
 };
 
-/// So long something is tried for which a leader is missing, in milliseconds. Doors wait longer.
+/// How long a request is retried while its partition has no leader. The gateways' timeout is longer.
 pub(crate) const REQUEST_TIMEOUT_MS: u64 = 20_000;
 
-/// Between two tries, in milliseconds.
-const AGAIN_MS: u64 = 20;
-/// So often it is looked whether who was asked leads still.
-const LOOK_MS: u64 = 100;
-/// So long a decider is waited for that is none any more, or whose time is over: it may be about to tell what it has done.
+const RETRY_BACKOFF_MS: u64 = 20;
+/// How often a pending request checks that its target is still the leader.
+const LEADER_CHECK_MS: u64 = 100;
+/// The extra wait for a coordinator that has lost its leadership or timed out: it may be about to report the outcome.
 const GRACE_MS: u64 = 3_000;
 
 impl Cluster {
-    /// Tries something until it is done, is refused, or the time is over.
+    /// Retries an operation after [`Error::Elsewhere`], for up to [`REQUEST_TIMEOUT_MS`].
     pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(&self, mut try_once: impl FnMut() -> F) -> Result<T> {
         let until = self.now_ms() + REQUEST_TIMEOUT_MS;
         loop {
@@ -41,37 +40,38 @@ impl Cluster {
                 Err(Error::Elsewhere(_)) => {}
                 done => return done,
             }
-            self.network.pause(AGAIN_MS).await;
+            self.network.pause(RETRY_BACKOFF_MS).await;
         }
     }
 
-    /// Asks the leader once, and waits as long as it is that.
-    pub(crate) async fn ask_leader(self: &Arc<Self>, id: GroupId, request: &Request) -> Result<Response> {
+    /// Sends one request to the partition's leader, and waits for the response while that node remains the leader.
+    pub(crate) async fn call_leader(self: &Arc<Self>, id: GroupId, request: &Request) -> Result<Response> {
         if self.node.is_deleted(id.topic_id) {
             return Err(Error::Unavailable("a table was just deleted".to_owned()));
         }
         let _running = self.tables()?;
         let current = || leader_of(&self.node, self.node.image().topic_by_id(id.topic_id)?, id.partition);
         let leader = current().ok_or_else(|| self.leaderless(id))?;
-        match self.ask(leader, request, || current() == Some(leader)).await {
-            Ok(answer) => answer,
-            Err(RpcError::NotAnswered) if !request.is_repeatable() => Err(in_doubt()),
+        match self.call(leader, request, || current() == Some(leader)).await {
+            Ok(response) => response,
+            Err(RpcError::NotAnswered) if !request.is_idempotent() => Err(in_doubt()),
             Err(_) => Err(self.leaderless(id)),
         }
     }
 
-    /// Asks a node once, which may be this one, and waits as long as it is the right one.
-    pub(crate) async fn ask(
+    /// Sends one request to a node, which may be this one, and waits for the response while `is_target` returns `true`.
+    pub(crate) async fn call(
         self: &Arc<Self>,
         node: i32,
         request: &Request,
-        is_right: impl Fn() -> bool,
+        is_target: impl Fn() -> bool,
     ) -> Result<Result<Response>, RpcError> {
         let answered = async {
             if node == self.node.meta().node_id {
-                let (answer, (tell, told)) = (self.clone().answer(request.clone()), oneshot::channel());
-                self.network.spawn(Box::pin(async move { _ = tell.send(answer.await) }));
-                return told.await.map_err(|_| RpcError::NotAnswered);
+                let (response, (sender, receiver)) = (self.clone().handle(request.clone()), oneshot::channel());
+                self.network
+                    .spawn(Box::pin(async move { _ = sender.send(response.await) }));
+                return receiver.await.map_err(|_| RpcError::NotAnswered);
             }
             match request.encode() {
                 Ok(bytes) => Ok(Response::decode(&self.network.ask(node, bytes).await?)),
@@ -79,29 +79,29 @@ impl Cluster {
             }
         };
         let until = self.now_ms() + REQUEST_TIMEOUT_MS;
-        let given_up = async {
-            while is_right() && self.now_ms() < until {
-                self.network.pause(LOOK_MS).await;
+        let timeout = async {
+            while is_target() && self.now_ms() < until {
+                self.network.pause(LEADER_CHECK_MS).await;
             }
-            if !request.is_repeatable() {
+            if !request.is_idempotent() {
                 self.network.pause(GRACE_MS).await;
             }
         };
-        match select(pin!(answered), pin!(given_up)).await {
-            Either::Left((answer, _)) => answer,
+        match select(pin!(answered), pin!(timeout)).await {
+            Either::Left((response, _)) => response,
             Either::Right(_) => Err(RpcError::NotAnswered),
         }
     }
 
     /// Asks the leader of a partition whether earlier attempts have performed these writes.
-    pub(crate) async fn earlier(
+    pub(crate) async fn earlier_attempts(
         self: &Arc<Self>,
         id: GroupId,
         writes: Vec<(Bytes, WriteId)>,
     ) -> Result<Vec<Option<EarlierAttempt>>> {
-        let writes = writes.into_iter().map(|(key, once)| (Blob(key), once));
+        let writes = writes.into_iter().map(|(key, write_id)| (Blob(key), write_id));
         let request = Request::Earlier(id.into(), writes.collect());
-        match self.retry(|| self.ask_leader(id, &request)).await? {
+        match self.retry(|| self.call_leader(id, &request)).await? {
             Response::Earlier(found) => Ok(found),
             _ => Err(unexpected()),
         }
@@ -113,7 +113,7 @@ pub(crate) fn in_doubt() -> Error {
     Error::Unavailable(reason.to_owned())
 }
 
-/// An error of something that has written nothing, or can be done twice.
+/// Marks an error as retriable. Only for operations that wrote nothing or are idempotent.
 pub(crate) fn retriable(error: Error) -> Error {
     match error {
         Error::Unavailable(reason) => Error::Elsewhere(reason),
@@ -122,18 +122,18 @@ pub(crate) fn retriable(error: Error) -> Error {
 }
 
 impl Cluster {
-    /// Those of these values that rows of a partition have. `None`: who asks with this rank has to give way.
-    pub(crate) async fn ask_for_values(
+    /// Asks a partition which of these unique values are taken. `None` if a writer with this priority must back off.
+    pub(crate) async fn query_values(
         self: &Arc<Self>,
         id: GroupId,
-        sought: &ValueQuery,
-        rank: Option<Priority>,
+        query: &ValueQuery,
+        priority: Option<Priority>,
     ) -> Result<Option<Vec<ValuePosition>>> {
-        let request = &Request::Values(id.into(), sought.clone());
+        let request = &Request::Values(id.into(), query.clone());
         self.retry(|| async move {
-            match self.ask_leader(id, request).await? {
+            match self.call_leader(id, request).await? {
                 Response::Values(ValueStatus::Taken(taken)) => Ok(Some(taken)),
-                Response::Values(ValueStatus::Wanted(by)) if by < rank => Ok(None),
+                Response::Values(ValueStatus::Wanted(by)) if by < priority => Ok(None),
                 Response::Values(ValueStatus::Wanted(_)) => Err(Error::Elsewhere(
                     "a concurrent write uses the same value in a unique index: retry".to_owned(),
                 )),

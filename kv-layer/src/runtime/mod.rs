@@ -12,11 +12,11 @@ pub(crate) use worker::Worker;
 pub use yielding::yield_now;
 pub(crate) use yielding::yield_sometimes;
 
-/// Something that takes a while.
+/// A boxed future.
 pub type Task<T = ()> = Pin<Box<dyn Future<Output = T> + Send>>;
 
-/// Does work that reads a whole log: that is nothing for a thread that serves others.
-pub(crate) fn on_own_thread(name: &str, work: Task) -> std::io::Result<()> {
+/// Runs a task on a new thread. For work that would block a shared thread, such as reading a whole log.
+pub(crate) fn spawn_thread(name: &str, work: Task) -> std::io::Result<()> {
     let thread = Builder::new().name(name.to_owned());
     thread.spawn(move || block_on(work)).map(drop)
 }

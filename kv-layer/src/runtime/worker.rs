@@ -1,4 +1,4 @@
-//! A thread that brings work to its end, whoever waits for it.
+//! A thread that runs tasks to completion, even if their callers are cancelled.
 
 use std::panic::AssertUnwindSafe;
 use std::task::Poll;
@@ -16,20 +16,20 @@ use super::block_on;
 
 const LOG_TARGET: &str = "tables::worker";
 
-/// The thread, from its first work on.
+/// A handle to the thread, which starts with the first task.
 #[derive(Default)]
 pub(crate) struct Worker(Mutex<Option<UnboundedSender<Task>>>);
 
 impl Worker {
-    /// Does some work there, beside other work, and answers what came of it.
+    /// Runs a task on the worker, concurrently with others, and returns its result.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         work: impl Future<Output = Result<T>> + Send + 'static,
     ) -> Result<T> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let work = async move {
-            // Who has asked may be gone.
-            let _ = tell.send(work.await);
+            // The caller may have been cancelled.
+            let _ = sender.send(work.await);
         };
         let work = AssertUnwindSafe(work).catch_unwind().map(|done| {
             if done.is_err() {
@@ -38,14 +38,14 @@ impl Worker {
                 );
             }
         });
-        self.begin(Box::pin(work))?;
+        self.spawn(Box::pin(work))?;
         let broken =
             Error::Unavailable("internal error; the transaction may have been done: check before you retry".to_owned());
-        told.await.unwrap_or(Err(broken))
+        receiver.await.unwrap_or(Err(broken))
     }
 
-    /// Begins work there that nobody waits for.
-    pub(crate) fn begin(&self, work: Task) -> Result<()> {
+    /// Starts a task on the worker without waiting for it.
+    pub(crate) fn spawn(&self, work: Task) -> Result<()> {
         let mut queue = self.0.lock();
         let Some(work) = (match &*queue {
             Some(queue) => queue.send(work).err().map(|refused| refused.0),
@@ -53,28 +53,28 @@ impl Worker {
         }) else {
             return Ok(());
         };
-        let (to_do, works) = unbounded_channel();
+        let (sender, tasks) = unbounded_channel();
         let thread = Builder::new().name("weir-commit".to_owned());
-        let started = thread.spawn(move || block_on(do_all(works)));
+        let started = thread.spawn(move || block_on(run_tasks(tasks)));
         started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
-        let sent = to_do.send(work);
-        *queue = Some(to_do);
+        let sent = sender.send(work);
+        *queue = Some(sender);
         sent.map_err(|_| Error::Unavailable("the transaction thread has stopped".to_owned()))
     }
 }
 
-/// Does all that comes, at the same time, until nobody can send more.
-async fn do_all(mut works: UnboundedReceiver<Task>) {
-    let (mut under_way, mut is_open) = (FuturesUnordered::new(), true);
+/// Runs all received tasks concurrently, until the channel is closed and they have finished.
+async fn run_tasks(mut tasks: UnboundedReceiver<Task>) {
+    let (mut running, mut is_open) = (FuturesUnordered::new(), true);
     std::future::poll_fn(move |context| {
-        while is_open && let Poll::Ready(work) = works.poll_recv(context) {
+        while is_open && let Poll::Ready(work) = tasks.poll_recv(context) {
             match work {
-                Some(work) => under_way.push(work),
+                Some(work) => running.push(work),
                 None => is_open = false,
             }
         }
-        while let Poll::Ready(Some(())) = under_way.poll_next_unpin(context) {}
-        match is_open || !under_way.is_empty() {
+        while let Poll::Ready(Some(())) = running.poll_next_unpin(context) {}
+        match is_open || !running.is_empty() {
             true => Poll::Pending,
             false => Poll::Ready(()),
         }
@@ -91,17 +91,17 @@ mod tests {
     use crate::runtime::yield_now;
 
     #[test]
-    fn work_comes_to_its_end_when_nobody_waits() {
-        let (worker, (tell, told)) = (Worker::default(), std::sync::mpsc::channel());
+    fn task_completes_after_caller_is_cancelled() {
+        let (worker, (sender, receiver)) = (Worker::default(), std::sync::mpsc::channel());
         {
             let work = worker.run(async move {
                 yield_now().await;
-                tell.send("done").unwrap();
+                sender.send("done").unwrap();
                 Ok(())
             });
             let _ = pin!(work).poll(&mut Context::from_waker(Waker::noop()));
         }
-        assert_eq!(told.recv(), Ok("done"));
+        assert_eq!(receiver.recv(), Ok("done"));
         let broken = block_on(worker.run::<()>(async { panic!("a fault") }));
         assert!(matches!(broken, Err(Error::Unavailable(_))));
         assert_eq!(block_on(worker.run(async { Ok(7) })), Ok(7));

@@ -4,32 +4,31 @@ use std::cell::Cell;
 use std::future::poll_fn;
 use std::task::Poll;
 
-/// So many calls are answered before other tasks get their turn.
-const CALLS_AT_ONCE: u32 = 64;
+const CALLS_PER_YIELD: u32 = 64;
 
 thread_local! {
-    /// How often [`yield_sometimes`] was called. A simulation begins with 0, or its run would depend on those before it.
+    /// Counts the calls of [`yield_sometimes`]. A simulation resets it, so that it does not depend on earlier runs.
     pub(crate) static CALLS: Cell<u32> = const { Cell::new(0) };
 }
 
-/// Lets the executor's other tasks run, and goes on at once.
+/// Yields once to the executor's other tasks.
 pub async fn yield_now() {
-    let mut breathed = false;
+    let mut yielded = false;
     poll_fn(|context| {
-        if breathed {
+        if yielded {
             return Poll::Ready(());
         }
-        breathed = true;
+        yielded = true;
         context.waker().wake_by_ref();
         Poll::Pending
     })
     .await;
 }
 
-/// The same once in a while: for what is done at once most often, and so would never let others have their turn.
+/// Yields on some calls. For operations that usually complete immediately, and would otherwise starve other tasks.
 pub(crate) async fn yield_sometimes() {
     let calls = CALLS.with(|calls| calls.replace(calls.get().wrapping_add(1)));
-    if calls.is_multiple_of(CALLS_AT_ONCE) {
+    if calls.is_multiple_of(CALLS_PER_YIELD) {
         yield_now().await;
     }
 }

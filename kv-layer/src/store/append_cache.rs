@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use storage::log::{Appended, LogReader, Segment};
 
-/// Beyond so many bytes the log is read: that costs less for each record.
+/// Above this size, reading the log is cheaper per record.
 const MAX_BYTES: usize = 64 << 10;
 
 /// The most recently appended batches.
@@ -23,44 +23,44 @@ pub(crate) struct CachedBatch {
 }
 
 impl AppendCache {
-    /// This was appended. Only under the gate.
-    pub(crate) fn note(&self, appended: Appended, bytes: Bytes) {
+    /// Caches a batch that was just appended. The caller must hold the gate.
+    pub(crate) fn push(&self, appended: Appended, bytes: Bytes) {
         let mut batches = self.0.lock();
-        if batches.iter().map(|own| own.bytes.len()).sum::<usize>() + bytes.len() > MAX_BYTES {
-            // Nobody applies them for now.
+        if batches.iter().map(|cached| cached.bytes.len()).sum::<usize>() + bytes.len() > MAX_BYTES {
+            // The cached batches are not being applied.
             batches.clear();
             return;
         }
         batches.push_back(CachedBatch { appended, bytes });
     }
 
-    /// They may have been overruled.
-    pub(crate) fn forget(&self) {
+    /// Drops all batches, because another leader may have overwritten them.
+    pub(crate) fn clear(&self) {
         self.0.lock().clear();
     }
 
-    /// The batch that begins at this offset, if it is here and all of it is below `end`. Earlier ones go.
+    /// Removes and returns the batch at `offset`, if it is entirely below `end`. Drops earlier batches.
     pub(crate) fn take(&self, offset: i64, end: i64) -> Option<CachedBatch> {
         let mut batches = self.0.lock();
         while batches.front()?.appended.start.offset < offset {
             batches.pop_front();
         }
-        batches.pop_front_if(|own| own.appended.start.offset == offset && own.appended.end.offset <= end)
+        batches.pop_front_if(|cached| cached.appended.start.offset == offset && cached.appended.end.offset <= end)
     }
 }
 
 impl CachedBatch {
-    /// Whether it is the one that was committed there, and not another leader's.
+    /// Whether the log has this batch at its offset, and not another leader's.
     pub(crate) fn is_in(&self, reader: &LogReader) -> bool {
         let epoch = reader.epoch_of(self.appended.start.offset);
         epoch.is_none_or(|epoch| epoch == self.appended.header.leader_epoch)
     }
 
-    /// The file that has it, unless the cleaner has put another one in its place.
+    /// The segment that contains the batch, unless compaction has replaced it.
     pub(crate) fn segment(&self, reader: &LogReader) -> Option<Arc<Segment>> {
         let segments = reader.segments();
-        let is_it = |segment: &&Arc<Segment>| segment.base_offset() == self.appended.start.segment_base;
-        let found = segments.iter().rev().find(is_it)?;
+        let has_batch = |segment: &&Arc<Segment>| segment.base_offset() == self.appended.start.segment_base;
+        let found = segments.iter().rev().find(has_batch)?;
         found.cleaned().is_none().then(|| found.clone())
     }
 }

@@ -16,7 +16,7 @@ use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords};
 
 use super::unavailable;
 
-/// What an entry takes besides its records.
+/// The memory overhead of an entry, excluding its records.
 const ENTRY_BYTES: usize = 256;
 
 /// Identifies a table in the cache.

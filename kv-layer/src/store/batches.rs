@@ -13,10 +13,10 @@ use storage::txn_index::AbortedSet;
 use super::expiry::EXPIRES;
 use super::{FileLocation, Location, checksum, unavailable};
 
-/// Bytes of the log that are read at once, unless one batch has more.
+/// The size of one read from the log, unless a single batch is larger.
 pub(crate) const READ_BYTES: u64 = 1 << 20;
 
-/// The first batches of a byte range of a segment, at least one. `offset` comes next at the start of the range.
+/// Reads one or more batches from the start of a segment's byte range, where `offset` is expected.
 pub(crate) fn read_batches(reader: &LogReader, segment: &Segment, range: Range<u64>, offset: i64) -> Result<Bytes> {
     let read = |len: u64| {
         let mut bytes = vec![0; len.min(range.end - range.start) as usize];
@@ -44,26 +44,26 @@ pub(crate) fn read_batches(reader: &LogReader, segment: &Segment, range: Range<u
     Ok(bytes.into())
 }
 
-/// Does something with each of the batches that follow each other in `bytes`.
+/// Calls `visit` with the position, header and bytes of each batch.
 pub(crate) fn for_each_batch(
     bytes: &Bytes,
-    mut act: impl FnMut(usize, &BatchHeader, &Bytes) -> Result<()>,
+    mut visit: impl FnMut(usize, &BatchHeader, &Bytes) -> Result<()>,
 ) -> Result<()> {
     let mut at = 0;
     while at < bytes.len() {
         let header = BatchHeader::parse(&bytes[at..]).map_err(unavailable)?;
         let end = (at + header.size()).min(bytes.len());
-        act(at, &header, &bytes.slice(at..end))?;
+        visit(at, &header, &bytes.slice(at..end))?;
         at = end;
     }
     Ok(())
 }
 
-/// The value of a record, and when its row ends.
+/// The value of a record, and its expiry time.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Value<'r> {
     pub(crate) bytes: &'r [u8],
-    pub(crate) ends_ms: Option<i64>,
+    pub(crate) expiry_ms: Option<i64>,
 }
 
 /// Whether a record's header `expires`, if it has one, is a whole number. One below [`model::MIN_EXPIRY_MS`] is accepted and ignored.
@@ -76,22 +76,21 @@ pub fn says_end(headers: &[RecordHeader]) -> bool {
 /// The expiry time in a record's `expires` header.
 pub(crate) fn expiry_of(record: &Record) -> Option<i64> {
     let expires = record.headers.iter().rfind(|header| header.key == EXPIRES);
-    end_of(expires?.value.as_deref())
+    parse_expiry(expires?.value.as_deref())
 }
 
-/// The end that a header `expires` gives.
-pub(crate) fn end_of(header: Option<&[u8]>) -> Option<i64> {
+/// Parses the value of an `expires` header.
+pub(crate) fn parse_expiry(header: Option<&[u8]>) -> Option<i64> {
     model::expiry_of_header(header?)
 }
 
-/// Tells of each record that has a key where it lies, and its value, if it has one. `at` is the number of the batch's file and the
-/// byte at which it begins.
-pub(crate) fn each_key(
+/// Visits the key, location and value of each keyed record. `at` is the batch's file number and byte position.
+pub(crate) fn for_each_key(
     header: &BatchHeader,
     batch: &Bytes,
     at: Option<(u16, u64)>,
     max_decompressed: usize,
-    mut tell: impl FnMut(&[u8], Location, Option<Value<'_>>),
+    mut visit: impl FnMut(&[u8], Location, Option<Value<'_>>),
 ) -> Result<()> {
     if header.attributes.is_control() {
         return Ok(());
@@ -100,13 +99,13 @@ pub(crate) fn each_key(
         for record in Records::new(batch, max_decompressed).map_err(unavailable)? {
             let record = record.map_err(unavailable)?;
             if let Some(key) = &record.key {
-                let place = Location {
+                let location = Location {
                     offset: record.offset,
                     bytes: None,
                 };
-                let ends_ms = expiry_of(&record);
-                let value = record.value.as_deref().map(|bytes| Value { bytes, ends_ms });
-                tell(key, place, value);
+                let expiry_ms = expiry_of(&record);
+                let value = record.value.as_deref().map(|bytes| Value { bytes, expiry_ms });
+                visit(key, location, value);
             }
         }
         return Ok(());
@@ -123,15 +122,15 @@ pub(crate) fn each_key(
                 checksum: checksum(&records[record.start..record.end]) as u32,
             })
         };
-        let place = Location {
+        let location = Location {
             offset: header.base_offset + i64::from(record.offset_delta),
             bytes: at.and_then(in_file),
         };
         let value = record.has_value.then(|| Value {
             bytes: record.value.unwrap_or_default(),
-            ends_ms: end_of(record.header(EXPIRES)),
+            expiry_ms: parse_expiry(record.header(EXPIRES)),
         });
-        tell(key, place, value);
+        visit(key, location, value);
     }
     Ok(())
 }
@@ -141,7 +140,7 @@ pub(crate) fn read_log(reader: &LogReader, from: i64, limit: LogPosition) -> Res
     Ok(read_up_to(reader, from, limit, READ_BYTES)?.map(|(_, bytes)| bytes))
 }
 
-/// The same for `max_bytes`, with the location of the batches.
+/// Like [`read_log`] with a limit of `max_bytes`. Also returns the location of the batches.
 pub(crate) fn read_up_to(
     reader: &LogReader,
     from: i64,
@@ -154,7 +153,7 @@ pub(crate) fn read_up_to(
     Ok(read.map(|(fetched, bytes)| (fetched.slice, bytes)))
 }
 
-/// The same below a last stable offset, with the aborted transactions.
+/// Like [`read_up_to`], below a last stable offset. Also returns the aborted transactions.
 pub(crate) fn read_stable(
     reader: &LogReader,
     from: i64,
@@ -165,7 +164,7 @@ pub(crate) fn read_stable(
         .read_verified(from, limit, max_bytes, true)
         .map_err(unavailable)?;
     if read.is_none() {
-        // Compaction has left nothing up to there, unless corruption begins there.
+        // Either compaction has removed all records up to the limit, or the log is corrupt there.
         reader.check_damage(limit.offset - 1).map_err(unavailable)?;
     }
     Ok(read.map(|(fetched, bytes)| (fetched.slice, bytes, AbortedSet::new(fetched.aborted))))

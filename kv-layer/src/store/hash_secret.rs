@@ -12,21 +12,21 @@ const LOG_TARGET: &str = "tables::secret";
 
 const FILE: &str = "tables.secret";
 
-/// The secret of a node, which is made at the first call. Only one thread may call it at a time.
+/// Loads the node's secret, or creates it on the first call. Must not be called concurrently.
 pub(crate) fn load_secret(node: &Node) -> [u8; SECRET_LEN] {
     let path = node.data_dir().join(FILE);
     let secret = rand::random::<[u8; SECRET_LEN]>();
-    let made = match read_file(&**node.disk(), &path) {
+    let saved = match read_file(&**node.disk(), &path) {
         Ok(bytes) => match bytes.try_into() {
             Ok(secret) => return secret,
-            // It is no secret: half of one that was being written, perhaps.
+            // The length is wrong, perhaps after a torn write.
             Err(_) => replace_file(&**node.disk(), &path, &secret),
         },
         Err(error) if error.kind() == ErrorKind::NotFound => replace_file(&**node.disk(), &path, &secret),
-        // It may be there the next time.
+        // Keep the file: the error may be transient.
         Err(error) => Err(error),
     };
-    if let Err(error) = made {
+    if let Err(error) = saved {
         tracing::debug!(target: LOG_TARGET, %error, "cannot read or save the hash secret; scan cursors will not survive a restart");
     }
     secret

@@ -5,14 +5,14 @@ use std::fmt;
 /// What an index covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum IndexKind {
-    /// The keys, whatever the values are.
+    /// The keys, in any value format.
     Keys,
     /// Fields of the values, which are JSON.
     Fields(model::Index),
 }
 
 impl IndexKind {
-    /// That over the fields of an index, which serves a unique one as well.
+    /// The kind for an index's fields. A unique and a plain index over the same fields share it.
     pub(crate) fn fields(index: &model::Index) -> Self {
         IndexKind::Fields(index.clone().plain())
     }

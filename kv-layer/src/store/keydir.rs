@@ -1,9 +1,9 @@
-//! Where the latest record of each key lies.
+//! The keydir: an in-memory map from each key's hash to the location of its latest record.
 //!
-//! Invariant: a key is told from every other by 86 bits of its hash, which depends on a secret: nobody can find two keys
-//! that take each other's place, and by chance it does not happen.
+//! Invariant: a key is identified by 86 bits of a hash that is seeded with a secret. Clients cannot construct
+//! collisions, and random collisions are negligible.
 //!
-//! A key whose latest record is no row has none. It keeps a slot all the same, that of a stray: so it is known how many there are.
+//! A key whose latest record is not a valid row is *skipped*. It keeps a slot so that it can be counted.
 
 pub(super) mod key_list;
 mod shard;
@@ -19,19 +19,19 @@ use twox_hash::XxHash3_128;
 use super::LiveOffsets;
 use shard::Slots;
 
-/// While one of them grows, only its keys wait. A power of two, for bits of the hash name them.
+/// Resizing a shard blocks only its own keys. A power of two, because hash bits select the shard.
 pub(crate) const SHARDS: usize = 64;
-/// Bytes of the hash's secret.
+/// The length of the hash secret in bytes.
 pub const SECRET_LEN: usize = 192;
-/// A slot counts the record's length in units of so many bytes.
+/// A slot stores a record's length in units of this many bytes.
 const UNIT: usize = 64;
-/// The most units that a slot can count. Of a longer record the rest is read apart.
+/// The maximum length that a slot can store. The rest of a longer record needs a second read.
 const MAX_UNITS: usize = (1 << 14) - 1;
 
-/// The most bytes of memory that a row takes here: those of a slot that is one of few in a shard that has just grown.
+/// The worst-case memory per row, reached just after a shard has grown.
 const ROW_BYTES: usize = 55;
 
-/// What stands for a key.
+/// The hash that identifies a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct KeyHash {
     low: u64,
@@ -39,7 +39,7 @@ pub(crate) struct KeyHash {
     shard: u8,
 }
 
-/// Bytes of a key's hash as indexes have it.
+/// The length of an encoded [`KeyHash`] in index entries.
 pub(crate) const HASH_LEN: usize = 11;
 
 impl KeyHash {
@@ -68,35 +68,33 @@ impl KeyHash {
 /// What a record means for its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RecordKind {
-    /// It has this row, which ends at this time, in milliseconds since 1970, or never.
+    /// A row, with its expiry time in Unix milliseconds, if any.
     Row(Option<i64>),
-    /// It has this row, whose life counts from this time on (`kv.ttl.ms`).
-    Written(i64),
-    /// Its row is deleted.
-    Gone,
-    /// It has none, for the record is no row.
-    Stray(SkipReason),
+    /// A row that expires by `kv.ttl.ms`, with its write time.
+    RowWithTtl(i64),
+    Tombstone,
+    /// A record that is not a valid row. Its key has no row.
+    Skipped(SkipReason),
 }
 
 /// The location of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Location {
-    /// Its offset.
     pub(crate) offset: i64,
-    /// Where its bytes are; `None` where only the log can find it: in a compressed batch, or in a file that was replaced.
+    /// `None` if the record must be looked up by offset: its batch is compressed, or its file was replaced.
     pub(crate) bytes: Option<FileLocation>,
 }
 
 /// The byte range of a record in a segment file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FileLocation {
-    /// The file's number.
+    /// The file's number in [`SegmentFiles`](super::SegmentFiles).
     pub(crate) file: u16,
-    /// The first byte.
+    /// The position of the record's first byte.
     pub(crate) position: u32,
-    /// About how many: at least as many as the record has, unless that is very long.
+    /// An upper bound for the record's length, unless the record is very long.
     pub(crate) len: usize,
-    /// Of the record, computed when its batch was verified.
+    /// The record's checksum, computed when its batch was verified.
     pub(crate) checksum: u32,
 }
 
@@ -107,71 +105,71 @@ impl FileLocation {
     }
 }
 
-/// A place with the rest of the key's hash, in 28 bytes.
+/// A [`Location`] and the key's hash without the shard bits, packed into 28 bytes.
 ///
 /// ```text
 /// 64 low bits of the hash
 /// 16 high bits of the hash │ 48 offset
-/// 16 file │ 32 position │ 14 units of length, 0 where only the log can find it │ 1 it is a stray's │ 1 it is taken
+/// 16 file │ 32 position │ 14 units of length, 0 if the position is unknown │ 1 skipped │ 1 occupied
 /// 32 checksum of the record
 /// ```
 ///
-/// A stray's slot has no length, and its [`SkipReason`] in place of the position.
+/// A skipped key's slot has no length, and its [`SkipReason`] in place of the position.
 #[derive(Debug, Clone, Copy)]
 #[repr(C, packed(4))]
 struct Slot([u64; 3], u32);
 
-/// The bit of a slot that is taken.
-const TAKEN: u64 = 1;
-/// The bit of a slot whose record is no row.
-const STRAY: u64 = 2;
+/// The flag of a slot that is in use.
+const OCCUPIED: u64 = 1;
+/// The flag of a slot whose record is not a valid row.
+const SKIPPED: u64 = 2;
 
 impl Slot {
     const FREE: Slot = Slot([0; 3], 0);
 
-    fn is_taken(&self) -> bool {
-        self.0[2] & TAKEN != 0
+    fn is_occupied(&self) -> bool {
+        self.0[2] & OCCUPIED != 0
     }
 
-    fn is_stray(&self) -> bool {
-        self.0[2] & STRAY != 0
+    fn is_skipped(&self) -> bool {
+        self.0[2] & SKIPPED != 0
     }
 
-    /// That of a record that is no row: nobody has to find it.
-    fn stray(hash: KeyHash, offset: i64, reason: SkipReason) -> Self {
+    /// The slot of a skipped key. It needs no file position, because the record is never read.
+    fn skipped(hash: KeyHash, offset: i64, reason: SkipReason) -> Self {
         let mut slot = Slot::new(hash, Location { offset, bytes: None });
-        slot.0[2] |= STRAY | (reason as u64) << 16;
+        slot.0[2] |= SKIPPED | (reason as u64) << 16;
         slot
     }
 
     /// Why its record is skipped; `None` for a row.
     fn skip_reason(&self) -> Option<SkipReason> {
         let code = (self.0[2] >> 16) as u32 as usize;
-        self.is_stray()
+        self.is_skipped()
             .then(|| SkipReason::ALL.get(code).copied().unwrap_or(SkipReason::Unknown))
     }
 
-    fn new(hash: KeyHash, place: Location) -> Self {
+    fn new(hash: KeyHash, location: Location) -> Self {
         debug_assert!(
-            (0..1 << 48).contains(&place.offset),
+            (0..1 << 48).contains(&location.offset),
             "an offset of 48 bits, not {}",
-            place.offset
+            location.offset
         );
-        let bytes = place.bytes.map_or(0, |bytes| {
+        let bytes = location.bytes.map_or(0, |bytes| {
             let units = bytes.len.div_ceil(UNIT).clamp(1, MAX_UNITS) as u64;
             u64::from(bytes.file) << 48 | u64::from(bytes.position) << 16 | units << 2
         });
         Slot(
             [
                 hash.low,
-                u64::from(hash.high) << 48 | place.offset as u64,
-                bytes | TAKEN,
+                u64::from(hash.high) << 48 | location.offset as u64,
+                bytes | OCCUPIED,
             ],
-            place.bytes.map_or(0, |bytes| bytes.checksum),
+            location.bytes.map_or(0, |bytes| bytes.checksum),
         )
     }
 
-    fn is_of(&self, hash: KeyHash) -> bool {
+    fn has_hash(&self, hash: KeyHash) -> bool {
         self.0[0] == hash.low && self.0[1] >> 48 == u64::from(hash.high)
     }
 
@@ -179,7 +177,7 @@ impl Slot {
         (self.0[1] & ((1 << 48) - 1)) as i64
     }
 
-    fn place(&self) -> Location {
+    fn location(&self) -> Location {
         let units = (self.0[2] >> 2) as usize & MAX_UNITS;
         Location {
             offset: self.offset(),
@@ -201,7 +199,7 @@ impl Slot {
     }
 }
 
-/// The places of all keys of a table.
+/// The location of the latest record of each key in a table.
 pub(crate) struct Keydir {
     shards: Vec<RwLock<Slots>>,
     rows: AtomicUsize,
@@ -209,7 +207,7 @@ pub(crate) struct Keydir {
 }
 
 impl Keydir {
-    /// Without keys. Whoever knows the secret can make keys that are taken for each other.
+    /// An empty keydir. Anyone who knows the secret can construct colliding keys.
     pub(crate) fn new(secret: [u8; SECRET_LEN]) -> Self {
         Keydir {
             shards: (0..SHARDS).map(|_| RwLock::default()).collect(),
@@ -218,12 +216,10 @@ impl Keydir {
         }
     }
 
-    /// What the hashes depend on.
     pub(crate) fn secret(&self) -> &[u8; SECRET_LEN] {
         &self.secret
     }
 
-    /// What stands for `key` here.
     pub(crate) fn hash(&self, key: &[u8]) -> KeyHash {
         let hash = XxHash3_128::oneshot_with_secret(&self.secret[..], key).expect("the secret is long enough");
         KeyHash {
@@ -233,40 +229,40 @@ impl Keydir {
         }
     }
 
-    /// Where the key's latest record lies, if that is a row.
+    /// The location of the key's latest record, if that is a row.
     pub(crate) fn find(&self, hash: KeyHash) -> Option<Location> {
         let shard = self.shard(hash).read();
-        shard.row(hash).map(Slot::place)
+        shard.row(hash).map(Slot::location)
     }
 
     /// Whether the key's row is the record at this offset.
     pub(crate) fn is_latest(&self, hash: KeyHash, offset: i64) -> bool {
-        self.find(hash).is_some_and(|place| place.offset == offset)
+        self.find(hash).is_some_and(|location| location.offset == offset)
     }
 
-    /// As [`Keydir::find`], for several keys. Their shards are held all at once, in one order for all who do so.
+    /// Like [`Keydir::find`] for several keys. Locks all their shards together, always in the same order.
     pub(crate) fn find_many(&self, hashes: &[KeyHash]) -> Vec<Option<Location>> {
         let wanted = hashes.iter().fold(0u64, |shards, hash| shards | 1 << hash.shard);
-        let held: [_; SHARDS] =
+        let guards: [_; SHARDS] =
             std::array::from_fn(|shard| (wanted >> shard & 1 == 1).then(|| self.shards[shard].read()));
-        let shard = |hash: &KeyHash| held[hash.shard()].as_ref();
-        // None of these looks waits for another.
+        let shard = |hash: &KeyHash| guards[hash.shard()].as_ref();
+        // These loads are independent, so their cache misses overlap.
         let touched = hashes
             .iter()
             .flat_map(|hash| shard(hash).map(|shard| shard.touch(*hash)));
         std::hint::black_box(touched.fold(0, std::ops::BitXor::bitxor));
-        let find = |hash: &KeyHash| shard(hash)?.row(*hash).map(Slot::place);
+        let find = |hash: &KeyHash| shard(hash)?.row(*hash).map(Slot::location);
         hashes.iter().map(find).collect()
     }
 
-    /// The key's latest record lies there now.
-    pub(crate) fn put(&self, hash: KeyHash, place: Location) {
-        self.put_slot(hash, Slot::new(hash, place));
+    /// Sets the location of the key's latest record.
+    pub(crate) fn put(&self, hash: KeyHash, location: Location) {
+        self.put_slot(hash, Slot::new(hash, location));
     }
 
-    /// The key's latest record has this offset, and is no row.
-    pub(crate) fn put_stray(&self, hash: KeyHash, offset: i64, reason: SkipReason) {
-        self.put_slot(hash, Slot::stray(hash, offset, reason));
+    /// Records that the key's latest record is not a valid row.
+    pub(crate) fn put_skipped(&self, hash: KeyHash, offset: i64, reason: SkipReason) {
+        self.put_slot(hash, Slot::skipped(hash, offset, reason));
     }
 
     fn put_slot(&self, hash: KeyHash, slot: Slot) {
@@ -276,7 +272,6 @@ impl Keydir {
         }
     }
 
-    /// The key has no row any more.
     pub(crate) fn remove(&self, hash: KeyHash) {
         let mut shard = self.shard(hash).write();
         if shard.remove(hash) {
@@ -284,57 +279,57 @@ impl Keydir {
         }
     }
 
-    /// The memory that it may take, in bytes.
+    /// An upper bound for the memory usage, in bytes.
     pub(crate) fn size(&self) -> usize {
         Self::size_of(self.rows.load(Ordering::Relaxed))
     }
 
-    /// The memory that so many keys take, in bytes.
+    /// The memory needed for this many keys, in bytes.
     pub(crate) fn size_of(keys: usize) -> usize {
         keys.saturating_mul(ROW_BYTES)
     }
 
-    /// The same record lies somewhere else now, if it is still the key's latest.
-    pub(crate) fn moved(&self, hash: KeyHash, place: Location) {
+    /// Updates the file position of a record, if it is still the key's latest.
+    pub(crate) fn relocate(&self, hash: KeyHash, location: Location) {
         let mut shard = self.shard(hash).write();
         if let Some(slot) = shard.find_mut(hash)
-            && slot.offset() == place.offset
-            && !slot.is_stray()
+            && slot.offset() == location.offset
+            && !slot.is_skipped()
         {
-            *slot = Slot::new(hash, place);
+            *slot = Slot::new(hash, location);
         }
     }
 
-    /// The records that are still said to lie in these files are to be found by the log. Answers how many there were.
-    pub(crate) fn leave_files(&self, files: &[u16]) -> usize {
-        let mut left = 0;
+    /// Clears all positions in these files, so that the records are looked up by offset. Returns how many were cleared.
+    pub(crate) fn clear_positions(&self, files: &[u16]) -> usize {
+        let mut count = 0;
         for shard in &self.shards {
             for slot in shard.write().iter_mut() {
-                let place = slot.place();
-                if place.bytes.is_some_and(|bytes| files.contains(&bytes.file)) {
-                    slot.0[2] = TAKEN;
-                    left += 1;
+                let location = slot.location();
+                if location.bytes.is_some_and(|bytes| files.contains(&bytes.file)) {
+                    slot.0[2] = OCCUPIED;
+                    count += 1;
                 }
             }
         }
-        left
+        count
     }
 
     /// How many keys have a row.
     pub(crate) fn len(&self) -> usize {
         let rows = |shard: &RwLock<Slots>| {
             let shard = shard.read();
-            shard.len() - shard.strays()
+            shard.len() - shard.skipped_count()
         };
         self.shards.iter().map(rows).sum()
     }
 
-    /// How many keys have a latest record that is no row.
-    pub(crate) fn strays(&self) -> usize {
-        self.shards.iter().map(|shard| shard.read().strays()).sum()
+    /// The number of keys whose latest record is not a valid row.
+    pub(crate) fn skipped_count(&self) -> usize {
+        self.shards.iter().map(|shard| shard.read().skipped_count()).sum()
     }
 
-    /// The same by reason, without zeros.
+    /// The number of skipped keys by reason, without zeros.
     pub(crate) fn skipped(&self) -> BTreeMap<SkipReason, u64> {
         let mut counts = BTreeMap::new();
         for shard in &self.shards {
@@ -350,9 +345,9 @@ impl Keydir {
         let mut rows = Vec::new();
         for number in shards {
             let shard = self.shards[number].read();
-            rows.extend(shard.rows().map(|slot| (slot.hash(number as u8), slot.place())));
+            rows.extend(shard.rows().map(|slot| (slot.hash(number as u8), slot.location())));
         }
-        rows.sort_unstable_by_key(|(_, place)| place.offset);
+        rows.sort_unstable_by_key(|(_, location)| location.offset);
         rows
     }
 
@@ -365,28 +360,28 @@ impl Keydir {
         offsets.sorted()
     }
 
-    /// The next keys of one shard in the order of their hashes, without `cut` low bits, and where to go on; `None` behind the last
-    /// one. It gives `most` keys, or as many as one of so many parts of the shard has, if that is more.
-    pub(crate) fn in_order(
+    /// Returns a page of one shard's keys in hash order, and the next cursor, if any. A cursor is a hash without its
+    /// `shift` low bits. The page has `limit` keys, or `1 / max_pages` of the shard if that is more.
+    pub(crate) fn page_by_hash(
         &self,
         number: usize,
-        cut: u32,
+        shift: u32,
         from: u64,
-        most: usize,
-        parts: usize,
+        limit: usize,
+        max_pages: usize,
     ) -> (Vec<KeyHash>, Option<u64>) {
         let shard = self.shards[number].read();
-        let most = most.max(shard.len() / parts);
+        let limit = limit.max(shard.len() / max_pages);
         let hashes = shard.rows().map(|slot| slot.hash(number as u8));
-        let mut rest: Vec<_> = hashes.filter(|hash| hash.low >> cut >= from).collect();
+        let mut rest: Vec<_> = hashes.filter(|hash| hash.low >> shift >= from).collect();
         drop(shard);
-        if rest.len() <= most {
+        if rest.len() <= limit {
             return (rest, None);
         }
-        let (_, next, _) = rest.select_nth_unstable_by_key(most, |hash| hash.low);
-        // Keys that are alike in what a cursor has come together.
-        let next = (next.low >> cut) + 1;
-        rest.retain(|hash| hash.low >> cut < next);
+        let (_, next, _) = rest.select_nth_unstable_by_key(limit, |hash| hash.low);
+        // Keys with the same cursor bits must be on the same page.
+        let next = (next.low >> shift) + 1;
+        rest.retain(|hash| hash.low >> shift < next);
         (rest, Some(next))
     }
 
@@ -403,7 +398,7 @@ mod tests {
 
     use super::*;
 
-    fn place(offset: i64) -> Location {
+    fn location(offset: i64) -> Location {
         Location {
             offset,
             bytes: Some(FileLocation {
@@ -434,23 +429,29 @@ mod tests {
     }
 
     #[test]
-    fn a_moved_record_is_found_there_unless_it_is_no_longer_the_latest() {
+    fn relocates_record_only_if_it_is_still_latest() {
         let keydir = Keydir::new([7; SECRET_LEN]);
         let hash = keydir.hash(b"k");
-        keydir.put(hash, place(5));
-        let there = Location { offset: 4, ..place(9) };
-        keydir.moved(hash, there);
-        assert_eq!(keydir.find(hash), Some(place(5)));
-        let there = Location { offset: 5, ..place(9) };
-        keydir.moved(hash, there);
+        keydir.put(hash, location(5));
+        let there = Location {
+            offset: 4,
+            ..location(9)
+        };
+        keydir.relocate(hash, there);
+        assert_eq!(keydir.find(hash), Some(location(5)));
+        let there = Location {
+            offset: 5,
+            ..location(9)
+        };
+        keydir.relocate(hash, there);
         assert_eq!(keydir.find(hash), Some(there));
-        assert_eq!(keydir.leave_files(&[(9 % 7) as u16]), 1);
+        assert_eq!(keydir.clear_positions(&[(9 % 7) as u16]), 1);
         assert_eq!(keydir.find(hash), Some(Location { offset: 5, bytes: None }));
     }
 
     proptest! {
         #[test]
-        fn it_is_a_map(changes in proptest::collection::vec((0u16..200, any::<bool>()), 0..600)) {
+        fn behaves_like_hash_map(changes in proptest::collection::vec((0u16..200, any::<bool>()), 0..600)) {
             let (keydir, mut model) = (Keydir::new([3; SECRET_LEN]), HashMap::new());
             for ((key, is_removed), offset) in changes.into_iter().zip(0..) {
                 let hash = keydir.hash(&key.to_be_bytes());
@@ -458,8 +459,8 @@ mod tests {
                     keydir.remove(hash);
                     model.remove(&key);
                 } else {
-                    keydir.put(hash, place(offset));
-                    model.insert(key, place(offset));
+                    keydir.put(hash, location(offset));
+                    model.insert(key, location(offset));
                 }
             }
             for key in 0..200u16 {
@@ -469,9 +470,9 @@ mod tests {
             let found = keydir.find_many(&all);
             prop_assert!((0..200u16).zip(found).all(|(key, found)| found == model.get(&key).copied()));
             prop_assert_eq!(keydir.len(), model.len());
-            let mut offsets: Vec<_> = model.values().map(|place| place.offset).collect();
+            let mut offsets: Vec<_> = model.values().map(|location| location.offset).collect();
             offsets.sort_unstable();
-            prop_assert!(keydir.shard_rows(0..SHARDS).iter().map(|(_, place)| place.offset).eq(offsets.clone()));
+            prop_assert!(keydir.shard_rows(0..SHARDS).iter().map(|(_, location)| location.offset).eq(offsets.clone()));
             prop_assert_eq!(Vec::from_iter(keydir.live_offsets(300)), offsets);
         }
     }

@@ -1,4 +1,4 @@
-//! How the rows of a table lie in its topic, and which records are rows: what stays as it is while the topic is a table.
+//! A table's formats and partitioning, which decide whether a record is a row. Fixed while the topic is a table.
 
 use std::fmt;
 
@@ -8,46 +8,42 @@ use node::metadata::image::{Image, Overrides, ResourceType};
 
 use super::is_framed;
 
-/// The setting that says what the keys are.
+/// The setting for the key format.
 pub(crate) const KEYS: &str = "kv.key";
-/// The setting that says what the values are.
+/// The setting for the value format.
 pub(crate) const VALUES: &str = "kv.value";
-/// The setting that says how keys are spread over the partitions.
+/// The setting that maps keys to partitions.
 const PARTITIONER: &str = "kv.partitioner";
 
-/// What is known of a table's rows.
+/// The formats and partitioning of a table's rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
-    /// What the keys are.
     pub keys: KeyFormat,
-    /// What the values are.
     pub values: Values,
-    /// Whether the log has them as serializers write them: they are JSON for who asks the table.
+    /// Whether values are stored in the schema registry's wire format. Table clients see them as JSON.
     pub by_schema: bool,
-    /// How the partition of a key is found.
     partitioner: KeyPartitioner,
     pub(crate) partitions: i32,
 }
 
 impl Layout {
-    /// That of a topic.
     pub fn of(image: &Image, topic: &str) -> Self {
         let partitions = image.topic(topic).map_or(1, |topic| topic.partitions.len());
         Layout {
             partitions: partitions as i32,
-            ..Layout::said(image.overrides(ResourceType::Topic, topic))
+            ..Layout::from_settings(image.overrides(ResourceType::Topic, topic))
         }
     }
 
-    /// What settings say of it. What does not read was refused when it was set.
-    pub(crate) fn said(overrides: &Overrides) -> Self {
+    /// Parse errors are ignored, because invalid values were rejected when they were set.
+    pub(crate) fn from_settings(overrides: &Overrides) -> Self {
         let keys = overrides.get(KEYS).and_then(|keys| keys.parse().ok());
         let values = overrides.get(VALUES).and_then(|values| values.parse().ok());
         let partitioner = overrides.get(PARTITIONER).and_then(|name| name.parse().ok());
         Layout {
             keys: keys.unwrap_or_default(),
             values: values.unwrap_or_default(),
-            by_schema: says_schema(overrides),
+            by_schema: uses_schema(overrides),
             partitioner: partitioner.unwrap_or_default(),
             partitions: 1,
         }
@@ -61,12 +57,11 @@ impl Layout {
         }
     }
 
-    /// How the partition of a key is found.
     pub fn key_partitioner(&self) -> KeyPartitioner {
         self.partitioner
     }
 
-    /// The partition that has the row of a key.
+    /// The partition to which a key belongs.
     pub fn partition(&self, key: &[u8]) -> i32 {
         match self.partitions {
             1 => 0,
@@ -74,18 +69,18 @@ impl Layout {
         }
     }
 
-    /// Whether a record with this key says anything of a row, in this partition.
-    pub(crate) fn has_key(&self, partition: i32, key: &[u8]) -> bool {
+    /// Whether this key is valid and belongs to this partition.
+    pub(crate) fn accepts_key(&self, partition: i32, key: &[u8]) -> bool {
         self.partition(key) == partition && self.keys.fits(key)
     }
 
-    /// Whether a record with this key and value is a row in this partition. If not, its key has none there.
+    /// Whether this record is a valid row in this partition. If not, its key has no row there.
     pub(crate) fn is_row(&self, partition: i32, key: &[u8], value: &[u8]) -> bool {
         let is_value = || match self.by_schema {
             true => is_framed(value),
             false => self.values == Values::Bytes || model::json::is_object(value),
         };
-        self.has_key(partition, key) && is_value()
+        self.accepts_key(partition, key) && is_value()
     }
 
     /// Why a table skips a record that has a value, and the specific cause. `None` for a row.
@@ -120,11 +115,11 @@ impl Layout {
 }
 
 /// Whether the values of a topic with these settings have schemas.
-pub(crate) fn says_schema(overrides: &Overrides) -> bool {
+pub(crate) fn uses_schema(overrides: &Overrides) -> bool {
     overrides.get(VALUES).is_some_and(|values| values.trim() == "schema")
 }
 
-/// What is kept beside a log holds for one layout, which it names so.
+/// Key lists and saved indexes use this text to identify the layout for which they are valid.
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Layout {
@@ -139,9 +134,9 @@ impl fmt::Display for Layout {
     }
 }
 
-/// Refuses a change of settings that would leave the rows of a table where nobody looks for them, or make others of them.
+/// Rejects a change of a table's formats or partitioner, which would hide existing rows or change their meaning.
 pub fn check_change(current: &Overrides, new: &Overrides) -> Result<(), Refusal> {
-    let (was, is) = (Layout::said(current), Layout::said(new));
+    let (was, is) = (Layout::from_settings(current), Layout::from_settings(new));
     if !says_table(current) || !says_table(new) || was == is {
         return Ok(());
     }
@@ -164,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn what_says_how_rows_are_stays_as_it_is_while_there_are_any() {
+    fn layout_cannot_change_while_topic_is_a_table() {
         let table = overrides(&[("kv.enable", "true")]);
         let other = overrides(&[("kv.enable", "true"), (PARTITIONER, "crc32")]);
         let none = overrides(&[(PARTITIONER, "crc32")]);

@@ -3,7 +3,7 @@
 /// A set of offsets: a bitmap for the newest, where most rows are, and a list for older ones.
 #[derive(Debug)]
 pub(crate) struct LiveOffsets {
-    /// Below `base`. After [`LiveOffsets::sorted`] in descending order.
+    /// The offsets below `base`, in descending order after [`LiveOffsets::sorted`].
     older: Vec<i64>,
     base: i64,
     bits: Vec<u64>,

@@ -24,34 +24,34 @@ impl Lock {
         Arc::new(Lock(watch::Sender::new(None)))
     }
 
-    /// Waits until the rows are written, or are not to be. An error where that cannot be done for now.
-    pub(crate) async fn over(&self) -> Result<()> {
-        let mut told = self.0.subscribe();
-        let over = told.wait_for(Option::is_some).await;
-        over.ok().and_then(|over| over.clone()).unwrap_or(Ok(()))
+    /// Waits until the transaction has written its rows or aborted. Fails if it is stalled.
+    pub(crate) async fn wait(&self) -> Result<()> {
+        let mut receiver = self.0.subscribe();
+        let state = receiver.wait_for(Option::is_some).await;
+        state.ok().and_then(|state| state.clone()).unwrap_or(Ok(()))
     }
 
-    /// What a producer meets who wants a row that is held.
-    pub(crate) fn keeps_out(&self) -> AppendError {
-        match self.stuck() {
-            // Nobody knows how long that takes.
+    /// The error for a producer that writes a locked row.
+    pub(crate) fn producer_error(&self) -> AppendError {
+        match self.is_stalled() {
+            // A stall can last indefinitely, so the producer should not wait.
             true => AppendError::NotReady,
             false => AppendError::Held,
         }
     }
 
-    /// The rows are written, or are not to be.
-    pub(crate) fn is_over(&self) {
+    /// Wakes the waiters after the transaction has written its rows or aborted.
+    pub(crate) fn release(&self) {
         self.0.send_replace(Some(Ok(())));
     }
 
-    /// Whether rows are held that cannot be written for now.
-    pub(crate) fn stuck(&self) -> bool {
+    /// Whether the transaction holds locks on rows that it currently cannot write.
+    pub(crate) fn is_stalled(&self) -> bool {
         matches!(*self.0.borrow(), Some(Err(_)))
     }
 
-    /// Whoever wants a row that is still held is told this from now on.
-    pub(crate) fn is_stuck(&self, error: &Error) {
+    /// Fails current and future waiters with this error.
+    pub(crate) fn set_stalled(&self, error: &Error) {
         self.0.send_replace(Some(Err(error.clone())));
     }
 }
@@ -59,11 +59,11 @@ impl Lock {
 /// The locked rows of one table.
 #[derive(Debug, Default)]
 pub(crate) struct RowLocks {
-    /// To be seen without the lock.
-    are_there: AtomicBool,
-    of_rows: Mutex<HashMap<KeyHash, LockedRow>>,
-    /// Taken inside the lock of `of_rows`.
-    read: Mutex<ReadLocks>,
+    /// Lets readers skip the mutex if nothing is locked.
+    any_locked: AtomicBool,
+    writes: Mutex<HashMap<KeyHash, LockedRow>>,
+    /// Lock order: `writes`, then `reads`.
+    reads: Mutex<ReadLocks>,
     /// See [`crate::Tables::releases`].
     pub(crate) released: Arc<Notify>,
 }
@@ -72,103 +72,101 @@ pub(crate) struct RowLocks {
 #[derive(Debug, Default)]
 struct ReadLocks {
     rows: HashMap<KeyHash, Arc<Lock>>,
-    /// One that has searched holds all rows, also those that are not there.
+    /// A transaction that has run a query locks the whole partition, including absent keys.
     all: Option<Arc<Lock>>,
 }
 
 /// A locked row, with the value that it is about to get.
 #[derive(Debug)]
 struct LockedRow {
-    hold: Arc<Lock>,
+    lock: Arc<Lock>,
     pub(crate) key: Bytes,
     value: Option<Bytes>,
 }
 
 impl RowLocks {
-    /// Holds rows. Only under the table's gate, and where nobody else does.
-    pub(crate) fn take<'w>(&self, rows: impl Iterator<Item = (KeyHash, &'w Write)>, hold: &Arc<Lock>) {
-        let mut of_rows = self.of_rows.lock();
+    /// Takes write locks. The caller must hold the gate, and the rows must be unlocked.
+    pub(crate) fn lock_writes<'w>(&self, rows: impl Iterator<Item = (KeyHash, &'w Write)>, lock: &Arc<Lock>) {
+        let mut writes = self.writes.lock();
         for (row, write) in rows {
             let held = LockedRow {
-                hold: hold.clone(),
+                lock: lock.clone(),
                 key: write.key.clone(),
                 value: write.value.clone(),
             };
-            let before = of_rows.insert(row, held);
+            let before = writes.insert(row, held);
             assert!(before.is_none(), "two commits hold one row");
         }
-        self.are_there.fetch_or(!of_rows.is_empty(), Ordering::AcqRel);
+        self.any_locked.fetch_or(!writes.is_empty(), Ordering::AcqRel);
     }
 
-    /// The same of rows that were read, and of all after a search. Others can read them still.
-    pub(crate) fn take_read(&self, rows: impl Iterator<Item = KeyHash>, has_searched: bool, hold: &Arc<Lock>) {
-        let _of_rows = self.of_rows.lock();
-        let mut read = self.read.lock();
+    /// Takes read locks on these rows, or on the whole partition if `has_searched`. They do not block readers.
+    pub(crate) fn lock_reads(&self, rows: impl Iterator<Item = KeyHash>, has_searched: bool, lock: &Arc<Lock>) {
+        let _writes = self.writes.lock();
+        let mut read = self.reads.lock();
         assert!(read.all.is_none(), "nothing is agreed to while a search is held");
-        read.rows.extend(rows.map(|row| (row, hold.clone())));
-        read.all = has_searched.then(|| hold.clone());
-        self.are_there.store(true, Ordering::Release);
+        read.rows.extend(rows.map(|row| (row, lock.clone())));
+        read.all = has_searched.then(|| lock.clone());
+        self.any_locked.store(true, Ordering::Release);
     }
 
-    /// Lets go of all rows of one commit.
-    pub(crate) fn release(&self, hold: &Arc<Lock>) {
-        let mut of_rows = self.of_rows.lock();
-        of_rows.retain(|_, held| !Arc::ptr_eq(&held.hold, hold));
-        let mut read = self.read.lock();
-        read.rows.retain(|_, held| !Arc::ptr_eq(held, hold));
-        read.all.take_if(|held| Arc::ptr_eq(held, hold));
-        let are_there = !of_rows.is_empty() || !read.rows.is_empty() || read.all.is_some();
-        self.are_there.store(are_there, Ordering::Release);
+    /// Releases all locks of one transaction.
+    pub(crate) fn release(&self, lock: &Arc<Lock>) {
+        let mut writes = self.writes.lock();
+        writes.retain(|_, held| !Arc::ptr_eq(&held.lock, lock));
+        let mut read = self.reads.lock();
+        read.rows.retain(|_, held| !Arc::ptr_eq(held, lock));
+        read.all.take_if(|held| Arc::ptr_eq(held, lock));
+        let any_locked = !writes.is_empty() || !read.rows.is_empty() || read.all.is_some();
+        self.any_locked.store(any_locked, Ordering::Release);
     }
 
-    /// Whether any row is held.
-    pub(crate) fn are_there(&self) -> bool {
-        self.are_there.load(Ordering::Acquire)
+    pub(crate) fn any_locked(&self) -> bool {
+        self.any_locked.load(Ordering::Acquire)
     }
 
-    /// What holds the first of these rows that is held.
-    pub(crate) fn of_any(&self, mut rows: impl Iterator<Item = KeyHash>) -> Option<Arc<Lock>> {
-        if !self.are_there() {
+    /// The first read or write lock on any of these rows.
+    pub(crate) fn find_lock(&self, mut rows: impl Iterator<Item = KeyHash>) -> Option<Arc<Lock>> {
+        if !self.any_locked() {
             return None;
         }
-        let of_rows = self.of_rows.lock();
-        let read = self.read.lock();
-        let of_row = |row| of_rows.get(&row).map(|held| &held.hold).or_else(|| read.rows.get(&row));
+        let writes = self.writes.lock();
+        let read = self.reads.lock();
+        let of_row = |row| writes.get(&row).map(|held| &held.lock).or_else(|| read.rows.get(&row));
         read.all.as_ref().or_else(|| rows.find_map(of_row)).cloned()
     }
 
-    /// What is about to write a row.
-    pub(crate) fn of_written(&self, row: KeyHash) -> Option<Arc<Lock>> {
-        self.of_rows.lock().get(&row).map(|held| held.hold.clone())
+    pub(crate) fn write_lock_of(&self, row: KeyHash) -> Option<Arc<Lock>> {
+        self.writes.lock().get(&row).map(|held| held.lock.clone())
     }
 
-    /// What holds a row that is about to have such a key and value, and whether that is sure. Where there are more than so many bytes to
-    /// be looked at it is any that is there.
-    pub(crate) fn of_coming(
+    /// Finds the lock of a row whose new value matches, and returns it with `true`. If the locked rows exceed
+    /// `max_bytes`, returns any lock with `false`.
+    pub(crate) fn find_matching(
         &self,
-        most_bytes: usize,
-        is_meant: impl Fn(&Bytes, &[u8]) -> bool,
+        max_bytes: usize,
+        is_match: impl Fn(&Bytes, &[u8]) -> bool,
     ) -> Option<(Arc<Lock>, bool)> {
-        if !self.are_there() {
+        if !self.any_locked() {
             return None;
         }
-        let of_rows = self.of_rows.lock();
+        let writes = self.writes.lock();
         let size = |held: &LockedRow| held.key.len() + held.value.as_ref().map_or(0, Bytes::len);
-        if of_rows.values().map(size).sum::<usize>() > most_bytes {
-            return of_rows.values().next().map(|held| (held.hold.clone(), false));
+        if writes.values().map(size).sum::<usize>() > max_bytes {
+            return writes.values().next().map(|held| (held.lock.clone(), false));
         }
-        let is_meant = |held: &&LockedRow| held.value.as_ref().is_some_and(|value| is_meant(&held.key, value));
-        // The same one whatever the order of the map, so that simulations replay.
-        let first = of_rows.values().filter(is_meant).min_by_key(|held| &held.key);
-        first.map(|held| (held.hold.clone(), true))
+        let is_match = |held: &&LockedRow| held.value.as_ref().is_some_and(|value| is_match(&held.key, value));
+        // Independent of the map's order, so that simulations are deterministic.
+        let first = writes.values().filter(is_match).min_by_key(|held| &held.key);
+        first.map(|held| (held.lock.clone(), true))
     }
 
-    /// In the order of their first keys.
+    /// All distinct write locks, ordered by their lowest key.
     pub(crate) fn all(&self) -> Vec<Arc<Lock>> {
-        let of_rows = self.of_rows.lock();
-        let (mut all, mut seen): (Vec<_>, HashSet<_>) = (of_rows.values().collect(), HashSet::new());
+        let writes = self.writes.lock();
+        let (mut all, mut seen): (Vec<_>, HashSet<_>) = (writes.values().collect(), HashSet::new());
         all.sort_unstable_by_key(|held| &held.key);
-        all.retain(|held| seen.insert(Arc::as_ptr(&held.hold)));
-        all.into_iter().map(|held| held.hold.clone()).collect()
+        all.retain(|held| seen.insert(Arc::as_ptr(&held.lock)));
+        all.into_iter().map(|held| held.lock.clone()).collect()
     }
 }

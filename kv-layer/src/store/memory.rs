@@ -1,7 +1,8 @@
-//! The memory that the keys and indexes of all tables take, and its bound: `weir.tables.memory.bytes`.
+//! The memory budget for the keys and indexes of all tables: `weir.tables.memory.bytes`.
 //!
-//! What is committed comes into its table whatever the bound says, for the log is the truth. So the bound is kept at the gates:
-//! no new key gets in while the memory is full. Rows can still be written anew and deleted.
+//! Committed records are applied regardless of the limit, because the log is the source of truth. The limit is
+//! therefore enforced before appending: new keys are rejected while memory is full. Existing rows can still be updated
+//! and deleted.
 //!
 //! Invariant: a *cache*, which is anything that only speeds up reads, never makes the memory full. Caches use what keys, unique indexes
 //! and views leave free, and are evicted when those grow.
@@ -18,7 +19,7 @@ use super::BatchCache;
 
 /// A cache that was used within this time is not evicted for another of its kind. Otherwise two could keep evicting each other.
 const IN_USE_MS: u64 = 60_000;
-/// What is made of the log may take this part more than the bound.
+/// Loading from the log may exceed the limit by `1 / SLACK`.
 const SLACK: usize = 8;
 
 /// The memory of a node's tables.
@@ -29,11 +30,11 @@ pub struct Memory {
     holders: Mutex<Vec<Weak<dyn CacheHolder>>>,
     /// Not part of [`Memory::used`]: it shrinks when keys and indexes need the memory.
     batches: BatchCache,
-    /// Is told each time that something finds no room.
+    /// Called whenever an operation is rejected because memory is full.
     on_full: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-/// Something that has caches.
+/// An owner of evictable caches.
 pub(crate) trait CacheHolder: Send + Sync {
     fn caches(self: Arc<Self>) -> Vec<Cache>;
 }
@@ -57,7 +58,7 @@ pub(crate) enum CachePriority {
 }
 
 impl Memory {
-    /// With this bound in bytes; without one half of what the machine has, or the process's group of it.
+    /// A budget of `bound` bytes. The default is half of the machine's or cgroup's memory.
     pub fn new(bound: Option<usize>) -> Self {
         Memory {
             bound: bound.unwrap_or_else(|| Budget::Tables.bytes()),
@@ -69,12 +70,12 @@ impl Memory {
         }
     }
 
-    /// The most bytes that it is to take.
+    /// The limit in bytes.
     pub fn bound(&self) -> usize {
         self.bound
     }
 
-    /// Bytes that it takes.
+    /// The bytes in use.
     pub fn used(&self) -> usize {
         self.required().saturating_add(self.cached.load(Ordering::Relaxed))
     }
@@ -118,35 +119,35 @@ impl Memory {
         self.bound.saturating_sub(self.used()) / 2
     }
 
-    /// Has somebody told each time that something finds no room. Only the first one is.
-    pub fn on_full(&self, tell: impl Fn() + Send + Sync + 'static) {
-        let _ = self.on_full.set(Box::new(tell));
+    /// Sets a callback for each operation that is rejected because memory is full. Later calls are ignored.
+    pub fn on_full(&self, callback: impl Fn() + Send + Sync + 'static) {
+        let _ = self.on_full.set(Box::new(callback));
     }
 
-    /// Whether no new key may get in.
+    /// Whether new keys are rejected.
     pub fn is_full(&self) -> bool {
         self.required() >= self.bound
     }
 
-    /// Refuses what is made of the log while the memory is more than full. Up to there it is let in: else a table that had filled
-    /// the memory would not fit any more after a start.
+    /// Fails a load that exceeds the limit plus slack. Without slack, a table that had filled the memory could not be
+    /// loaded after a restart.
     pub(crate) fn check(&self) -> Result<()> {
         self.make_room(0, CachePriority::Required);
         match self.has_room(0) {
             true => Ok(()),
-            false => Err(self.refusal()),
+            false => Err(self.full_error()),
         }
     }
 
-    /// Whether so many bytes more may be made of the log.
+    /// Whether `bytes` more fit within the limit plus slack.
     pub(crate) fn has_room(&self, bytes: usize) -> bool {
         self.required().saturating_add(bytes) <= self.bound.saturating_add(self.bound / SLACK)
     }
 
-    /// Why something new finds no room.
-    pub(crate) fn refusal(&self) -> Error {
-        if let Some(tell) = self.on_full.get() {
-            tell();
+    /// Builds the out-of-memory error, and calls the `on_full` callback.
+    pub(crate) fn full_error(&self) -> Error {
+        if let Some(callback) = self.on_full.get() {
+            callback();
         }
         Error::Full(format!(
             "table keys and indexes have reached their memory limit (weir.tables.memory.bytes={})",
@@ -196,14 +197,13 @@ impl Reservation {
         }
     }
 
-    /// Its bytes, without those of caches that may be about to be evicted.
-    pub(crate) fn taken(&self) -> usize {
+    /// The reserved bytes, excluding caches that may be about to be evicted.
+    pub(crate) fn used(&self) -> usize {
         let excess = self.memory.used().saturating_sub(self.memory.bound);
         self.bytes.load(Ordering::Relaxed) + self.cached.load(Ordering::Relaxed).saturating_sub(excess)
     }
 
-    /// The memory that it is a part of.
-    pub(crate) fn of(&self) -> &Memory {
+    pub(crate) fn budget(&self) -> &Memory {
         &self.memory
     }
 }
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shares_are_given_back() {
+    fn reservations_are_counted_and_released() {
         let memory = Arc::new(Memory::new(Some(100)));
         let (one, other) = (Reservation::new(&memory), Reservation::new(&memory));
         one.set(70);
@@ -234,12 +234,12 @@ mod tests {
         assert_eq!(memory.used(), 110);
         drop(other);
         assert_eq!(memory.used(), 60);
-        let told = Arc::new(AtomicUsize::new(0));
-        let count = told.clone();
+        let calls = Arc::new(AtomicUsize::new(0));
+        let count = calls.clone();
         memory.on_full(move || {
             count.fetch_add(1, Ordering::Relaxed);
         });
-        assert!(memory.refusal().to_string().contains("weir.tables.memory.bytes=100"));
-        assert_eq!(told.load(Ordering::Relaxed), 1);
+        assert!(memory.full_error().to_string().contains("weir.tables.memory.bytes=100"));
+        assert_eq!(calls.load(Ordering::Relaxed), 1);
     }
 }

@@ -32,36 +32,37 @@ pub(crate) use append_cache::AppendCache;
 pub(crate) use batch_cache::{BatchCache, CacheOwner, DecompressedBatch, decompress_records};
 pub use batches::says_end;
 pub(crate) use batches::{
-    READ_BYTES, Value, each_key, end_of, expiry_of, for_each_batch, read_batches, read_log, read_stable, read_up_to,
+    READ_BYTES, Value, expiry_of, for_each_batch, for_each_key, parse_expiry, read_batches, read_log, read_stable,
+    read_up_to,
 };
 pub(crate) use blob::Blob;
 pub(crate) use expiry::{EXPIRED, EXPIRES, Expiries};
 pub(crate) use hash_secret::load_secret;
-pub(crate) use idempotency::ledger::{KEPT_MS, Ledger};
+pub(crate) use idempotency::ledger::{ID_RETENTION_MS, Ledger};
 pub use idempotency::{EarlierAttempt, WriteId};
-pub(crate) use idempotency::{EpochLedger, Ledgers, ONCE};
+pub(crate) use idempotency::{EpochLedger, Ledgers, WRITE_ID_HEADER};
 pub(crate) use index_kind::IndexKind;
 pub use keydir::SECRET_LEN;
-pub(crate) use keydir::key_list::{KeyListEntry, LISTED_LEN};
+pub(crate) use keydir::key_list::{KEY_ENTRY_LEN, KeyListEntry};
 pub(crate) use keydir::{FileLocation, HASH_LEN, KeyHash, Keydir, Location, RecordKind, SHARDS};
-pub(crate) use layout::{KEYS, VALUES, says_schema};
+pub(crate) use layout::{KEYS, VALUES, uses_schema};
 pub use layout::{Layout, check_change};
 pub(crate) use live_offsets::LiveOffsets;
 pub(crate) use locks::{Lock, RowLocks};
 pub use memory::Memory;
 pub(crate) use memory::{Cache, CacheHolder, CachePriority, Reservation};
-pub(crate) use mutation::{Blocked, FRAME_BYTES, MAX_BATCH_BYTES, MAX_TOGETHER, check_total_size};
+pub(crate) use mutation::{Blocked, FRAME_BYTES, MAX_BATCH_BYTES, MAX_TXN_ROWS, check_total_size};
 pub use mutation::{Decided, MAX_BYTES_TOGETHER, MAX_KEY_BYTES, OnlyIf, Outcome, ReadSet, Write};
 pub(crate) use pending::{PendingRecord, PendingRecords, Replaced};
 pub(crate) use predicate_reads::{Predicate, PredicateReads};
 pub use row::Row;
-pub(crate) use row::{copy_row, key_text, name_row, read_row};
+pub(crate) use row::{copy_row, key_text, read_row, with_row_key};
 pub use row_block::RowBlock;
 pub(crate) use row_block::RowRef;
 pub(crate) use schema::{SchemaCodec, is_framed};
 pub use schema::{SchemaError, Schemas, ValueCheck};
 pub(crate) use segment_files::SegmentFiles;
-pub(crate) use settings::{INDEXES, TTL, checks_producers, indexes_of, says_checked};
+pub(crate) use settings::{INDEXES, TTL, checks_producers, indexes_of, needs_producer_checks};
 pub use settings::{check_list_indexes, check_partitions, check_settings};
 pub(crate) use sidecar::{LastBatch, checksum, finish_file};
 pub use unique::UniqueState;
@@ -70,9 +71,9 @@ pub(crate) use unique::intent::{Clearance, Intent, Priority, ValuePosition, Valu
 pub(crate) use unique::{Constraint, Constraints, UniqueKeys, Violation};
 pub use view::{VIEW_CHECKPOINT_KEY, VIEW_SETTING, check_view_change, is_view, view_is_read_only};
 pub use view::{VIEW_OWNER_SETTINGS, redact_view_reason};
-pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, fitting};
+pub(crate) use write_queue::{Batching, CancelGuard, QueuedWrites, WriteQueue, count_fitting};
 
-/// What the disk or the log answers, as the caller of a table sees it.
+/// Converts a disk or log error into the error that clients see.
 pub(crate) fn unavailable(error: impl std::fmt::Display) -> Error {
     Error::Unavailable(error.to_string())
 }

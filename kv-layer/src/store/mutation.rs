@@ -10,66 +10,63 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use super::expiry::EXPIRES;
 use super::{EXPIRED, Lock, PredicateReads, WriteId};
 
-/// The longest key.
 pub const MAX_KEY_BYTES: usize = 16 << 10;
-/// The most rows of a transaction.
-pub(crate) const MAX_TOGETHER: usize = 10_000;
-/// The most bytes of a transaction, which is one batch.
+pub(crate) const MAX_TXN_ROWS: usize = 10_000;
+/// The maximum size of a transaction, which must fit into one batch.
 pub const MAX_BYTES_TOGETHER: usize = 16 << 20;
-/// Bytes of one batch, unless one record has more.
+/// The maximum size of a batch, unless a single record is larger.
 pub(crate) const MAX_BATCH_BYTES: usize = 1 << 20;
-/// What a record has beside key and value, and a batch beside its records, at most.
+/// An upper bound for the overhead of a record, and of a batch.
 pub(crate) const FRAME_BYTES: usize = 128;
 
 /// One write of one row.
 #[derive(Debug, Clone)]
 pub struct Write {
-    /// The key.
     pub key: Bytes,
     /// The value; `None` deletes the row.
     pub value: Option<Bytes>,
-    /// What has to hold of the row, as it is after all writes before this one.
+    /// The precondition, evaluated after all preceding writes.
     pub only_if: OnlyIf,
-    /// When the row ends, in milliseconds since 1970.
+    /// The expiry time in Unix milliseconds.
     pub ends_ms: Option<i64>,
 }
 
-/// What has to hold of a row that is written.
+/// The precondition of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum OnlyIf {
-    /// Nothing.
+    /// No precondition.
     Always,
-    /// There is no such row.
+    /// The row does not exist.
     Absent,
-    /// There is one.
+    /// The row exists.
     Present,
-    /// It is still the one that the record at this offset wrote.
+    /// The row's current version is at this offset.
     At(i64),
-    /// The same, and it has ended: for everybody else there is no such row any more.
+    /// Like `At`, and the row has expired. All other preconditions treat such a row as absent.
     Ended(i64),
 }
 
-/// What became of a write.
+/// The outcome of a write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It is the record at this offset.
+    /// The record was appended at this offset.
     Written(i64),
     /// There was nothing to delete.
     Unneeded,
-    /// The condition does not hold: the row is at this offset, or there is none.
+    /// The precondition failed. Holds the row's current offset, or `None` if it does not exist.
     Refused(Option<i64>),
-    /// Another row has the same in this unique index.
+    /// Another row has the same value in this unique index.
     Taken(#[serde(with = "name")] Arc<str>),
 }
 
 /// What an atomic group of writes depends on, in addition to their own preconditions.
 #[derive(Clone, Default)]
 pub struct ReadSet {
-    /// What has to hold of other rows.
+    /// Preconditions on rows that were read.
     pub reads: Vec<(Bytes, OnlyIf)>,
-    /// Searches that would find nothing new.
+    /// Queries that must not have any new matches.
     pub(crate) searches: Arc<PredicateReads>,
-    /// The id of each write, if they have any: no other try has done one.
+    /// The idempotency id of each write, or empty. No other attempt may have applied any of them.
     pub(crate) ids: Vec<WriteId>,
 }
 
@@ -82,15 +79,14 @@ impl From<Vec<(Bytes, OnlyIf)>> for ReadSet {
     }
 }
 
-/// A write that was decided on, and what that rests on, which is to be waited for.
+/// A write that was accepted or rejected. The outcome is final only after the records that it depends on are committed.
 #[derive(Debug, Clone)]
 pub struct Decided {
-    /// What becomes of it.
     pub outcome: Outcome,
-    pub(crate) rests_on: Option<BatchEnd>,
-    /// Something was appended in the same go: once that is committed no other leader can have written before. Else one may have.
+    pub(crate) depends_on: Option<BatchEnd>,
+    /// Whether a batch was appended too. Its commit proves the leadership, which must otherwise be confirmed.
     pub(crate) is_appended: bool,
-    /// The epoch in which it was decided on, where other nodes may lead.
+    /// The leader epoch of the decision, in a replicated partition.
     pub(crate) write_epoch: i64,
 }
 
@@ -105,25 +101,26 @@ impl Write {
         }
     }
 
-    /// The same write, with the time at which its row ends.
-    pub(crate) fn ending(self, ends_ms: Option<i64>) -> Self {
-        Write { ends_ms, ..self }
+    pub(crate) fn with_expiry(self, expiry_ms: Option<i64>) -> Self {
+        Write {
+            ends_ms: expiry_ms,
+            ..self
+        }
     }
 
-    /// The values of some.
     pub(crate) fn values(writes: &[Write]) -> impl Iterator<Item = Option<&Bytes>> {
         writes.iter().map(|write| write.value.as_ref())
     }
 
     pub(crate) fn headers(&self) -> Vec<(&'static str, Option<Bytes>)> {
         // Readers ignore an earlier expiry, and the row would stay.
-        let ends_ms = self.ends_ms.map(|ends_ms| ends_ms.max(model::MIN_EXPIRY_MS));
-        let ends = ends_ms.map(|ends_ms| (EXPIRES, Some(ends_ms.to_string().into())));
-        let has_ended = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED, None));
-        ends.into_iter().chain(has_ended).collect()
+        let expiry_ms = self.ends_ms.map(|expiry_ms| expiry_ms.max(model::MIN_EXPIRY_MS));
+        let ends = expiry_ms.map(|expiry_ms| (EXPIRES, Some(expiry_ms.to_string().into())));
+        let is_expired = matches!(self.only_if, OnlyIf::Ended(_)).then_some((EXPIRED, None));
+        ends.into_iter().chain(is_expired).collect()
     }
 
-    /// Bytes of its record, at most.
+    /// An upper bound for the size of the record, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len) + FRAME_BYTES
     }
@@ -143,21 +140,21 @@ pub(crate) fn check_total_size(sizes: impl Iterator<Item = usize>) -> Result<()>
 /// Why a write cannot be accepted or rejected yet, or has failed.
 #[derive(Debug, Clone)]
 pub(crate) enum Blocked {
-    /// It is to be tried again when something was committed.
+    /// Retry after more records are committed.
     Retry,
-    /// A commit over several partitions comes first.
+    /// A multi-partition transaction holds a conflicting lock.
     Lock(Arc<Lock>),
-    /// A Kafka transaction is open, and comes first.
+    /// An open Kafka transaction must finish first.
     InTransaction,
-    /// It is to be looked at without the gate first: much has come since its searches, other partitions are to be asked, or another try
-    /// of it is being appended.
+    /// Repeat the checks outside the gate: many records have arrived since the write's queries ran, other partitions
+    /// must be consulted, or another attempt is being appended.
     Revalidate,
-    /// One of its searches would find more by now. That can still be lost.
+    /// One of the transaction's queries has a new match, which may still be uncommitted.
     Conflict(Error),
     Failed(Error),
 }
 
-/// A name that is shared, sent as text.
+/// Serializes an `Arc<str>` as a string.
 pub(crate) mod name {
     use super::{Arc, Deserialize, Deserializer, Serializer};
 

@@ -10,30 +10,28 @@ use bytes::Bytes;
 
 use super::KeyHash;
 
-/// Memory that a record takes here beside its value, about.
+/// The approximate memory of a pending record, excluding its key and value.
 const OVERHEAD: usize = 128;
 
 /// The newest version of a row, which may be uncommitted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PendingRecord {
-    /// The record's offset.
     pub(crate) offset: i64,
-    /// The row's key.
     pub(crate) key: Bytes,
     /// The value; `None` in a tombstone.
     pub(crate) value: Option<Bytes>,
-    /// When the row ends, in milliseconds since 1970.
-    pub(crate) ends_ms: Option<i64>,
+    /// The expiry time in Unix milliseconds.
+    pub(crate) expiry_ms: Option<i64>,
 }
 
 /// The pending records of one table.
 #[derive(Debug, Default)]
 pub(crate) struct PendingRecords {
     newest: HashMap<KeyHash, PendingRecord>,
-    /// All records in the order of the log, each with its bytes.
+    /// The offset, key hash and size of all records, in log order.
     order: VecDeque<(i64, KeyHash, usize)>,
     bytes: usize,
-    /// All below is in the table.
+    /// All records below this offset are applied.
     applied: i64,
 }
 
@@ -45,8 +43,8 @@ pub(crate) struct Replaced {
 }
 
 impl PendingRecords {
-    /// A record is about to be written.
-    pub(crate) fn enter(&mut self, hash: KeyHash, pending: PendingRecord) -> Replaced {
+    /// Adds a record that is about to be appended.
+    pub(crate) fn insert(&mut self, hash: KeyHash, pending: PendingRecord) -> Replaced {
         let bytes = OVERHEAD + pending.key.len() + pending.value.as_ref().map_or(0, Bytes::len);
         self.order.push_back((pending.offset, hash, bytes));
         self.bytes += bytes;
@@ -56,21 +54,21 @@ impl PendingRecords {
         }
     }
 
-    /// The last record that entered was not written after all.
-    pub(crate) fn take_back(&mut self, before: Replaced) {
+    /// Undoes the last insertion after a failed append.
+    pub(crate) fn roll_back(&mut self, before: Replaced) {
         if let Some((_, hash, bytes)) = self.order.pop_back() {
             assert!(hash == before.hash, "records are taken back from the last one on");
             self.bytes -= bytes;
         }
-        // What stood before may have come into the table meanwhile.
+        // The replaced record may have been applied meanwhile.
         match before.pending.filter(|pending| pending.offset >= self.applied) {
             Some(pending) => self.newest.insert(before.hash, pending),
             None => self.newest.remove(&before.hash),
         };
     }
 
-    /// All below `applied` is in the table.
-    pub(crate) fn leave(&mut self, applied: i64) {
+    /// Removes the records below `applied`.
+    pub(crate) fn remove_applied(&mut self, applied: i64) {
         self.applied = applied;
         while let Some(&(offset, hash, bytes)) = self.order.front()
             && offset < applied
@@ -85,21 +83,19 @@ impl PendingRecords {
         }
     }
 
-    /// Nothing is known any more of what is appended.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn clear(&mut self) {
         *self = PendingRecords {
             applied: self.applied,
             ..PendingRecords::default()
         };
     }
 
-    /// The newest form of a row, if it is here.
+    /// The newest pending version of a row.
     pub(crate) fn newest(&self, hash: KeyHash) -> Option<&PendingRecord> {
         self.newest.get(&hash)
     }
 
-    /// The newest form of each row that was written at this offset or behind it; and the end of what is in the table, where others
-    /// stand.
+    /// Returns the applied offset, and the newest pending version of each row that was written at or after `from`.
     pub(crate) fn since(&self, from: i64) -> (i64, Vec<PendingRecord>) {
         let first = self.order.partition_point(|(offset, ..)| *offset < from);
         let newest = self.order.range(first..).filter_map(|(offset, hash, _)| {
@@ -109,7 +105,7 @@ impl PendingRecords {
         (self.applied, newest.collect())
     }
 
-    /// Memory that it takes, about.
+    /// The approximate memory usage.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -130,50 +126,50 @@ mod tests {
             offset,
             key: Bytes::from_static(b"a"),
             value: Some(vec![b'v'; offset as usize].into()),
-            ends_ms: None,
+            expiry_ms: None,
         }
     }
 
     #[test]
-    fn the_newest_is_seen_until_it_is_in_the_table() {
+    fn newest_record_stays_pending_until_applied() {
         let key = Keydir::new([1; SECRET_LEN]).hash(b"a");
         let mut pending = PendingRecords::default();
-        pending.enter(key, record(4));
-        pending.enter(key, record(5));
+        pending.insert(key, record(4));
+        pending.insert(key, record(5));
         assert_eq!(pending.since(0), (0, vec![record(5)]));
-        pending.leave(5);
+        pending.remove_applied(5);
         assert_eq!(pending.newest(key), Some(&record(5)));
         assert_eq!(pending.since(5), (5, vec![record(5)]));
         assert_eq!(pending.since(6), (5, Vec::new()));
-        pending.leave(6);
+        pending.remove_applied(6);
         assert_eq!((pending.newest(key), pending.bytes()), (None, 0));
     }
 
     #[test]
-    fn what_another_leader_may_have_overruled_is_forgotten() {
+    fn clear_drops_records_but_keeps_applied_offset() {
         let key = Keydir::new([1; SECRET_LEN]).hash(b"a");
         let mut pending = PendingRecords::default();
-        pending.leave(4);
-        pending.enter(key, record(4));
-        pending.forget();
+        pending.remove_applied(4);
+        pending.insert(key, record(4));
+        pending.clear();
         assert_eq!((pending.newest(key), pending.bytes()), (None, 0));
         assert_eq!(pending.since(0), (4, Vec::new()));
     }
 
     #[test]
-    fn what_was_not_written_gives_way_to_what_stood_before() {
+    fn rollback_restores_previous_version() {
         let key = Keydir::new([1; SECRET_LEN]).hash(b"a");
         let mut pending = PendingRecords::default();
-        pending.enter(key, record(4));
-        let (first, second) = (pending.enter(key, record(5)), pending.enter(key, record(6)));
-        pending.take_back(second);
+        pending.insert(key, record(4));
+        let (first, second) = (pending.insert(key, record(5)), pending.insert(key, record(6)));
+        pending.roll_back(second);
         assert_eq!(pending.newest(key), Some(&record(5)));
-        pending.take_back(first);
+        pending.roll_back(first);
         assert_eq!(pending.newest(key), Some(&record(4)));
-        // It comes into the table while another one is under way.
-        let under_way = pending.enter(key, record(5));
-        pending.leave(5);
-        pending.take_back(under_way);
+        // The previous version is applied while the next append is in flight.
+        let in_flight = pending.insert(key, record(5));
+        pending.remove_applied(5);
+        pending.roll_back(in_flight);
         assert_eq!((pending.newest(key), pending.bytes()), (None, 0));
     }
 }

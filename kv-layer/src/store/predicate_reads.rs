@@ -10,20 +10,20 @@ use model::{AsStored, KeyFormat, Matcher, Rank, Ranking};
 
 use super::SchemaCodec;
 
-/// So many bytes of rows may be looked at while nobody else writes, and so many at once beside the writing; each search counts.
+/// The maximum bytes of rows to check in one step, with or without the gate. It is divided by the number of queries.
 const MAX_BYTES: usize = 16 << 20;
-/// At least so many may be, however many searches there are.
-const FEW_BYTES: usize = 64 << 10;
+/// The lower limit of that quotient.
+const MIN_BYTES: usize = 64 << 10;
 
 /// The queries of a transaction in one partition.
 #[derive(Default)]
 pub(crate) struct PredicateReads {
     pub(crate) list: Vec<Predicate>,
-    /// None would find anything new among the records below.
-    pub(crate) looked_to: AtomicI64,
-    /// When there was too much to look at for the first time.
-    pub(crate) late: OnceLock<Instant>,
-    pub(crate) by_schema: Option<SchemaCodec>,
+    /// No query has a new match below this offset.
+    pub(crate) checked_to: AtomicI64,
+    /// When validation first fell behind the writers.
+    pub(crate) lagging_since: OnceLock<Instant>,
+    pub(crate) codec: Option<SchemaCodec>,
 }
 
 /// One query in one partition.
@@ -33,12 +33,12 @@ pub(crate) struct Predicate {
     pub(crate) prefix: Vec<u8>,
     pub(crate) skip_invalid: bool,
     pub(crate) ranking: Ranking,
-    /// It has asked only for rows behind the first of these places, and up to the second.
-    pub(crate) behind: Option<Rank>,
+    /// The query covers only the ranks in `(after, until]`.
+    pub(crate) after: Option<Rank>,
     pub(crate) until: Option<Rank>,
-    /// It has seen all records below.
+    /// The query has seen all records below this offset.
     pub(crate) from: i64,
-    /// Records that it has found, though they came later.
+    /// The offsets of the records that the query returned, which may be above `from`.
     pub(crate) found: HashSet<i64>,
 }
 
@@ -47,22 +47,24 @@ impl PredicateReads {
         self.list.is_empty()
     }
 
-    /// Whether one of them would find the row that a record at this offset writes, and has not.
-    pub(crate) fn find(&self, offset: i64, key: &Bytes, value: &[u8]) -> bool {
-        let json = self.by_schema.as_ref().map(|it| it.row_at_once(value));
+    /// Whether this record matches one of the queries but was not in its result.
+    pub(crate) fn is_phantom(&self, offset: i64, key: &Bytes, value: &[u8]) -> bool {
+        let json = self.codec.as_ref().map(|it| it.try_decode(value));
         let value = json.as_ref().map_or(Some(value), |json| json.as_deref());
-        self.list.iter().any(|sought| sought.finds(offset, key, value))
+        self.list
+            .iter()
+            .any(|predicate| predicate.is_phantom(offset, key, value))
     }
 
-    /// The most bytes that are looked at in one go.
-    pub(crate) fn most_bytes(&self) -> usize {
-        (MAX_BYTES / self.list.len().max(1)).max(FEW_BYTES)
+    /// The maximum bytes of rows to check in one step.
+    pub(crate) fn max_bytes(&self) -> usize {
+        (MAX_BYTES / self.list.len().max(1)).max(MIN_BYTES)
     }
 }
 
 impl Predicate {
-    /// No value: its schema is not at hand, so it may be found.
-    fn finds(&self, offset: i64, key: &Bytes, value: Option<&[u8]>) -> bool {
+    /// `value` is `None` if its schema is unavailable, which counts as a match.
+    fn is_phantom(&self, offset: i64, key: &Bytes, value: Option<&[u8]>) -> bool {
         if offset < self.from || self.found.contains(&offset) {
             return false;
         }
@@ -71,15 +73,15 @@ impl Predicate {
             return false;
         }
         let Some(value) = value else { return true };
-        let is_asked_for = |value: &[u8]| {
+        let is_in_range = |value: &[u8]| {
             let rank = self.ranking.rank(&key, value)?;
-            let is_behind = |behind| self.ranking.compare(&rank, behind).is_gt();
+            let is_after = |after| self.ranking.compare(&rank, after).is_gt();
             let is_before = |until| self.ranking.compare(&rank, until).is_le();
-            Ok(self.behind.as_ref().is_none_or(is_behind) && self.until.as_ref().is_none_or(is_before))
+            Ok(self.after.as_ref().is_none_or(is_after) && self.until.as_ref().is_none_or(is_before))
         };
-        let looked = self.matcher.look(&key, value);
-        let looked = looked.and_then(|met| met.map_or(Ok(false), |value| is_asked_for(&value)));
-        // Where it cannot be looked at the search would end with an error, unless it leaves such rows out.
-        looked.unwrap_or(!self.skip_invalid)
+        let matched = self.matcher.look(&key, value);
+        let matched = matched.and_then(|met| met.map_or(Ok(false), |value| is_in_range(&value)));
+        // An invalid row is a conflict because it would fail the query, unless the query skips such rows.
+        matched.unwrap_or(!self.skip_invalid)
     }
 }

@@ -7,26 +7,24 @@ use model::{Error, KvRow, Revision};
 use storage::disk::{DiskFile, read_exact_at};
 use storage::record_batch::LoneRecord;
 
-use super::batches::end_of;
+use super::batches::parse_expiry;
 use super::expiry::EXPIRES;
 use super::{FileLocation, checksum};
 
-/// A row.
+/// A row of one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
-    /// Its key.
     pub key: Bytes,
-    /// Its value.
     pub value: Bytes,
     /// The offset of the record that wrote it.
     pub offset: i64,
-    /// When it ends, in milliseconds since 1970.
+    /// The expiry time in Unix milliseconds.
     pub ends_ms: Option<i64>,
 }
 
 impl Row {
-    /// The row as it is known outside of its partition, which has this number.
-    pub(crate) fn of(self, partition: i32) -> KvRow {
+    /// Converts to a [`KvRow`], whose revision includes the partition.
+    pub(crate) fn into_kv(self, partition: i32) -> KvRow {
         KvRow {
             key: self.key,
             value: self.value,
@@ -39,61 +37,64 @@ impl Row {
     }
 }
 
-/// Records up to here are copied to where the last one was, and their fields out of there: that costs less than memory that the
-/// fields share.
-const SHORT: usize = 4 << 10;
+/// Records up to this size are read into a reused buffer and copied out, which is cheaper than a shared allocation.
+const SMALL_RECORD_BYTES: usize = 4 << 10;
 
-/// The row at a place, if it is that of the key that is meant; `None` if the record has moved or is corrupt: reading its batch
-/// tells which.
+/// Reads a row if its key matches. `None` if the record has moved or is corrupt; reading its batch tells which.
 pub(crate) fn read_row(
     file: &dyn DiskFile,
-    place: FileLocation,
+    location: FileLocation,
     offset: i64,
-    is_meant: impl Fn(&[u8]) -> bool,
+    is_match: impl Fn(&[u8]) -> bool,
 ) -> Option<Row> {
     thread_local! {
         static LAST: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
     }
     let copy_verified =
-        |bytes: &mut Vec<u8>| copy(file, place, bytes).filter(|()| checksum(bytes) as u32 == place.checksum);
-    if place.len <= SHORT {
+        |bytes: &mut Vec<u8>| copy(file, location, bytes).filter(|()| checksum(bytes) as u32 == location.checksum);
+    if location.len <= SMALL_RECORD_BYTES {
         return LAST.with_borrow_mut(|bytes| {
             copy_verified(bytes)?;
-            row(bytes, offset, is_meant, Bytes::copy_from_slice)
+            parse_row(bytes, offset, is_match, Bytes::copy_from_slice)
         });
     }
     let mut bytes = Vec::new();
     copy_verified(&mut bytes)?;
     let bytes = Bytes::from(bytes);
-    row(&bytes, offset, is_meant, |field| bytes.slice_ref(field))
+    parse_row(&bytes, offset, is_match, |field| bytes.slice_ref(field))
 }
 
 /// Copies the row out of a record's bytes; `None` for a tombstone.
 pub(crate) fn copy_row(record: &[u8], offset: i64) -> Option<Row> {
-    row(record, offset, |_| true, Bytes::copy_from_slice)
+    parse_row(record, offset, |_| true, Bytes::copy_from_slice)
 }
 
 #[inline]
-fn row(record: &[u8], offset: i64, is_meant: impl Fn(&[u8]) -> bool, keep: impl Fn(&[u8]) -> Bytes) -> Option<Row> {
+fn parse_row(
+    record: &[u8],
+    offset: i64,
+    is_match: impl Fn(&[u8]) -> bool,
+    keep: impl Fn(&[u8]) -> Bytes,
+) -> Option<Row> {
     let record = LoneRecord::read(record, EXPIRES).ok()?;
-    let key = record.key.filter(|key| is_meant(key))?;
+    let key = record.key.filter(|key| is_match(key))?;
     Some(Row {
         key: keep(key),
         value: keep(record.value?),
         offset,
-        ends_ms: end_of(record.header),
+        ends_ms: parse_expiry(record.header),
     })
 }
 
-/// Copies a record: from memory if it is there, else the caller waits for the disk.
-fn copy(file: &dyn DiskFile, place: FileLocation, bytes: &mut Vec<u8>) -> Option<()> {
-    let position = u64::from(place.position);
+/// Copies a record from the page cache, or else with a blocking read.
+fn copy(file: &dyn DiskFile, location: FileLocation, bytes: &mut Vec<u8>) -> Option<()> {
+    let position = u64::from(location.position);
     let mut front = [0; LoneRecord::MIN_LEN];
     // The length of a long record is not verified yet, so it is not trusted with an allocation.
     let is_possible = |size: usize| {
-        size <= place.len || place.may_be_longer() && file.len().is_ok_and(|len| position + size as u64 <= len)
+        size <= location.len || location.may_be_longer() && file.len().is_ok_and(|len| position + size as u64 <= len)
     };
-    file.prefetch(position, place.len);
+    file.prefetch(position, location.len);
     if file.copy_resident(&mut front, position)
         && let Some(size) = LoneRecord::size(&front)
         && is_possible(size)
@@ -103,8 +104,8 @@ fn copy(file: &dyn DiskFile, place: FileLocation, bytes: &mut Vec<u8>) -> Option
             return Some(());
         }
     }
-    // The file may end before: what is known is only that the record is not longer.
-    bytes.resize(place.len, 0);
+    // The read may be short at the end of the file, because the length is only an upper bound.
+    bytes.resize(location.len, 0);
     let mut read = 0;
     while read < bytes.len() {
         match file.read_at(&mut bytes[read..], position + read as u64) {
@@ -125,13 +126,13 @@ fn copy(file: &dyn DiskFile, place: FileLocation, bytes: &mut Vec<u8>) -> Option
     Some(())
 }
 
-/// A key as messages show it.
+/// Formats a key for a message.
 pub(crate) fn key_text(key: &[u8]) -> String {
     String::from_utf8_lossy(key).into_owned()
 }
 
 /// Adds the row's key to a validation error.
-pub(crate) fn name_row(key: &[u8], mut error: Error) -> Error {
+pub(crate) fn with_row_key(key: &[u8], mut error: Error) -> Error {
     if let Error::Invalid { reason, .. } = &mut error {
         *reason = format!("row '{}': {reason}", key_text(key));
     }

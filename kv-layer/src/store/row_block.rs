@@ -20,7 +20,7 @@ struct RowSpan {
     key: Range<usize>,
     value: Range<usize>,
     offset: i64,
-    ends_ms: Option<i64>,
+    expiry_ms: Option<i64>,
 }
 
 /// A row in a [`RowBlock`].
@@ -29,11 +29,11 @@ pub(crate) struct RowRef<'b> {
     pub(crate) key: &'b [u8],
     pub(crate) value: &'b [u8],
     pub(crate) offset: i64,
-    pub(crate) ends_ms: Option<i64>,
+    pub(crate) expiry_ms: Option<i64>,
 }
 
 impl RowBlock {
-    /// An empty block for rows that lie in `buffer`.
+    /// An empty block for rows that are slices of `buffer`.
     pub(crate) fn within(buffer: &Bytes, capacity: usize) -> Self {
         RowBlock {
             keys: buffer.clone(),
@@ -45,13 +45,13 @@ impl RowBlock {
     /// A block with copies of these rows.
     pub(crate) fn of(rows: &[Row]) -> Self {
         let mut buffer = Vec::new();
-        let spans = rows.iter().map(|row| RowSpan {
+        let txn_values = rows.iter().map(|row| RowSpan {
             key: append(&mut buffer, &row.key),
             value: append(&mut buffer, &row.value),
             offset: row.offset,
-            ends_ms: row.ends_ms,
+            expiry_ms: row.ends_ms,
         });
-        let (rows, buffer) = (spans.collect(), Bytes::from(buffer));
+        let (rows, buffer) = (txn_values.collect(), Bytes::from(buffer));
         RowBlock {
             keys: buffer.clone(),
             values: buffer,
@@ -71,7 +71,7 @@ impl RowBlock {
             key: range(&self.keys, row.key),
             value: range(&self.values, row.value),
             offset: row.offset,
-            ends_ms: row.ends_ms,
+            expiry_ms: row.expiry_ms,
         });
     }
 
@@ -94,7 +94,7 @@ impl RowBlock {
             key: &self.keys[row.key.clone()],
             value: &self.values[row.value.clone()],
             offset: row.offset,
-            ends_ms: row.ends_ms,
+            expiry_ms: row.expiry_ms,
         })
     }
 
@@ -123,7 +123,7 @@ impl RowRef<'_> {
             key: Bytes::copy_from_slice(self.key),
             value: Bytes::copy_from_slice(self.value),
             offset: self.offset,
-            ends_ms: self.ends_ms,
+            ends_ms: self.expiry_ms,
         }
     }
 }

@@ -11,23 +11,23 @@ use std::sync::{Arc, OnceLock};
 use bytes::Bytes;
 use model::{Error, Result};
 
-use super::{Write, key_text, name_row};
+use super::{Write, key_text, with_row_key};
 
-/// A zero and the id of the schema.
+/// The magic byte 0 and the schema id.
 const HEAD_BYTES: usize = 5;
 
-/// Reads and writes values by their schemas: the broker.
+/// Encodes and decodes values by their schemas. Implemented by the broker.
 pub trait Schemas {
-    /// A value as a JSON object, if that takes neither waiting nor more than a moment.
+    /// Decodes a value to a JSON object, if that is quick and needs no waiting.
     fn row_at_once(self: Arc<Self>, value: &[u8]) -> Option<Bytes>;
 
-    /// The same for a thread that may wait: also by a schema that was registered just now, at any node.
+    /// Decodes a value to a JSON object. May block to fetch a schema that was just registered on any node.
     fn row(self: Arc<Self>, value: &[u8]) -> Result<Bytes, SchemaError>;
 
-    /// Waits, for a while, until all schemas are known that are registered by now.
+    /// Waits, with a timeout, until this node knows all schemas that are registered so far.
     fn know_all(self: Arc<Self>);
 
-    /// A JSON object as a value of this topic's latest schema. `before`: the value that it is a change of.
+    /// Encodes a JSON object with the topic's latest schema. For an update, `before` is the previous value.
     fn value(
         self: Arc<Self>,
         topic: Arc<str>,
@@ -39,11 +39,11 @@ pub trait Schemas {
 /// Why a value cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum SchemaError {
-    /// Nobody can say now whether its schema is registered.
+    /// The schema registry is unavailable.
     Away(String),
-    /// Its schema is not registered. It may come.
+    /// The schema is not registered, but may be later.
     NoSchema(String),
-    /// It is no object of its schema.
+    /// The value is not an object that matches its schema.
     Unfit(String),
 }
 
@@ -51,26 +51,26 @@ pub enum SchemaError {
 #[derive(Clone)]
 pub(crate) struct SchemaCodec {
     pub(crate) topic: Arc<str>,
-    pub(crate) known: Arc<OnceLock<Arc<dyn ValueCheck>>>,
+    pub(crate) registry: Arc<OnceLock<Arc<dyn ValueCheck>>>,
 }
 
-/// Whether a value begins as serializers begin it.
+/// Whether a value starts with the header of the schema registry's wire format.
 pub(crate) fn is_framed(value: &[u8]) -> bool {
     value.len() >= HEAD_BYTES && value[0] == 0
 }
 
 impl SchemaCodec {
-    pub(crate) fn row_at_once(&self, value: &[u8]) -> Option<Bytes> {
-        self.known.get()?.clone().row_at_once(value)
+    pub(crate) fn try_decode(&self, value: &[u8]) -> Option<Bytes> {
+        self.registry.get()?.clone().row_at_once(value)
     }
 
-    pub(crate) fn row(&self, value: &[u8]) -> Result<Result<Bytes, SchemaError>> {
+    pub(crate) fn decode(&self, value: &[u8]) -> Result<Result<Bytes, SchemaError>> {
         Ok(self.schemas()?.row(value))
     }
 
-    /// What is told to who asks for a row that is not read.
-    pub(crate) fn error(&self, key: &[u8], unread: SchemaError) -> Error {
-        match unread {
+    /// The client's error for a row that cannot be decoded.
+    pub(crate) fn error(&self, key: &[u8], error: SchemaError) -> Error {
+        match error {
             SchemaError::Away(why) | SchemaError::NoSchema(why) => Error::Unavailable(format!(
                 "cannot decode row '{}' of table {}: {why}",
                 key_text(key),
@@ -83,20 +83,20 @@ impl SchemaCodec {
         }
     }
 
-    pub(crate) fn know_all(&self) {
-        if let Some(schemas) = self.known.get() {
+    pub(crate) fn sync_schemas(&self) {
+        if let Some(schemas) = self.registry.get() {
             schemas.clone().know_all();
         }
     }
 
-    /// What the log is to have for a row.
-    pub(crate) async fn value(&self, key: &[u8], row: Bytes, before: Option<Bytes>) -> Result<Bytes> {
+    /// Encodes a JSON row for the log.
+    pub(crate) async fn encode(&self, key: &[u8], row: Bytes, before: Option<Bytes>) -> Result<Bytes> {
         let written = self.schemas()?.value(self.topic.clone(), row, before).await;
-        written.map_err(|error| name_row(key, error))
+        written.map_err(|error| with_row_key(key, error))
     }
 
     fn schemas(&self) -> Result<Arc<dyn ValueCheck>> {
-        self.known.get().cloned().ok_or_else(|| {
+        self.registry.get().cloned().ok_or_else(|| {
             Error::invalid(format!(
                 "table {} has kv.value=schema, which needs a broker's schema registry: connect to a broker",
                 self.topic
@@ -105,9 +105,9 @@ impl SchemaCodec {
     }
 }
 
-/// Knows the schemas: the broker.
+/// Validates values against their schemas. Implemented by the broker.
 pub trait ValueCheck: Schemas + fmt::Debug + Send + Sync {
-    /// An error where a value is none that this topic takes, or that cannot be told now.
+    /// Fails if a value is invalid for this topic, or cannot be validated now.
     fn check_values<'w>(
         self: Arc<Self>,
         topic: Arc<str>,

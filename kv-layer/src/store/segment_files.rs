@@ -17,7 +17,7 @@ pub(crate) struct SegmentFiles {
 }
 
 impl SegmentFiles {
-    /// The files as of now.
+    /// A snapshot of the list.
     pub(crate) fn load(&self) -> Guard<Arc<List>> {
         self.list.load()
     }
@@ -27,7 +27,7 @@ impl SegmentFiles {
         Arc::ptr_eq(&self.list.load(), list)
     }
 
-    /// The number of a file, which gets one if it has none; `None` where all are taken. Only who applies may call it.
+    /// Returns or assigns a file's number. `None` if all are in use. The caller must hold `Table::applying`.
     pub(crate) fn number_of(&self, file: &Arc<dyn DiskFile>) -> Option<u16> {
         let list = self.list.load();
         if let Some(number) = position(&list, file) {
@@ -42,13 +42,13 @@ impl SegmentFiles {
         Some(number)
     }
 
-    /// The numbers that these files have.
+    /// The numbers assigned to these files.
     pub(crate) fn numbers_of<'a>(&self, files: impl Iterator<Item = &'a Arc<dyn DiskFile>>) -> Vec<u16> {
         let list = self.list.load();
         files.filter_map(|file| position(&list, file)).collect()
     }
 
-    /// Nothing names these numbers any more: others may get them. Only who applies may call it.
+    /// Frees numbers that the keydir no longer refers to. The caller must hold `Table::applying`.
     pub(crate) fn remove(&self, numbers: &[u16]) {
         let mut list = List::clone(&self.list.load());
         for number in numbers {
@@ -58,8 +58,8 @@ impl SegmentFiles {
     }
 }
 
-/// Most often it is the newest.
+/// Searches backwards, because the newest file is the most likely.
 fn position(list: &List, file: &Arc<dyn DiskFile>) -> Option<u16> {
-    let is_it = |listed: &Option<Arc<dyn DiskFile>>| listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, file));
-    list.iter().rposition(is_it).map(|number| number as u16)
+    let is_file = |listed: &Option<Arc<dyn DiskFile>>| listed.as_ref().is_some_and(|listed| Arc::ptr_eq(listed, file));
+    list.iter().rposition(is_file).map(|number| number as u16)
 }

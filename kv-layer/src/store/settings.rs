@@ -10,38 +10,37 @@ use super::{KEYS, Layout};
 
 /// The setting that lists the indexes.
 pub(crate) const INDEXES: &str = "kv.indexes";
-/// The setting that says what becomes of a record that is no row.
+/// The setting for how to handle records that are not valid rows.
 const INVALID: &str = "kv.invalid";
-/// The setting that says whether Kafka's transactions hold their rows.
+/// The setting for whether Kafka transactions lock their rows.
 const ISOLATION: &str = "kv.isolation";
 
-/// The setting.
+/// The setting for the default lifetime of rows.
 pub(crate) const TTL: &str = "kv.ttl.ms";
 
-/// The indexes that a topic is said to have.
+/// The indexes that a topic's settings declare.
 pub(crate) fn indexes_of(image: &Image, topic: &str) -> Vec<Index> {
-    said_indexes(image.overrides(ResourceType::Topic, topic))
+    parse_indexes(image.overrides(ResourceType::Topic, topic))
 }
 
-fn said_indexes(overrides: &Overrides) -> Vec<Index> {
-    // What does not read was refused when it was set.
+fn parse_indexes(overrides: &Overrides) -> Vec<Index> {
+    // Invalid values were rejected when they were set.
     let indexes = overrides.get(INDEXES).and_then(|text| Index::list(text).ok());
     indexes.unwrap_or_default()
 }
 
-/// Whether a topic is a table whose producers are checked: for values that only one row may have, or for rows that a Kafka
-/// transaction holds.
+/// Whether a topic is a table that validates producers' batches, for unique indexes or strict isolation.
 pub(crate) fn checks_producers(image: &Image, topic: &str) -> bool {
-    says_checked(image.overrides(ResourceType::Topic, topic))
+    needs_producer_checks(image.overrides(ResourceType::Topic, topic))
 }
 
-/// Whether a topic with these settings is one.
-pub(crate) fn says_checked(overrides: &Overrides) -> bool {
+/// Like [`checks_producers`], from a topic's settings.
+pub(crate) fn needs_producer_checks(overrides: &Overrides) -> bool {
     let is_strict = overrides.get(ISOLATION).is_some_and(|value| value.trim() == "strict");
-    (is_strict || said_indexes(overrides).iter().any(Index::is_unique)) && says_table(overrides)
+    (is_strict || parse_indexes(overrides).iter().any(Index::is_unique)) && says_table(overrides)
 }
 
-/// Checks what the settings `kv.…` of a topic say, beyond their types.
+/// Validates the `kv.*` settings of a topic, beyond their types.
 pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     if overrides.get(TTL).is_some_and(|ms| ms.trim().parse() == Ok(0_i64)) {
         let message = format!("Invalid value for {TTL}: 0 would delete every row; use -1 to disable expiry");
@@ -58,12 +57,12 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
     let refused = |reason: String| Refusal::new(RefusalKind::Config, format!("Invalid value for {INDEXES}: {reason}"));
     match indexes {
         Err(error) => Err(refused(error.to_string())),
-        Ok(indexes) if !indexes.is_empty() && Layout::said(overrides).values == Values::Bytes => {
+        Ok(indexes) if !indexes.is_empty() && Layout::from_settings(overrides).values == Values::Bytes => {
             Err(refused(format!("a table with {VALUES}=bytes has no fields to index")))
         }
-        Ok(indexes) if Layout::said(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(format!(
-            "a table with {VALUES}=schema supports only plain indexes: list field names only"
-        ))),
+        Ok(indexes) if Layout::from_settings(overrides).by_schema && !indexes.iter().all(is_simple) => Err(refused(
+            format!("a table with {VALUES}=schema supports only plain indexes: list field names only"),
+        )),
         Ok(indexes) => match indexes.iter().find(|index| index.is_unique()) {
             Some(index) if overrides.get(INVALID).is_some_and(|invalid| invalid != "reject") => Err(refused(format!(
                 "{index} needs {INVALID}=reject, because invalid records cannot be checked for uniqueness"
@@ -76,7 +75,7 @@ pub fn check_settings(overrides: &Overrides) -> Result<(), Refusal> {
 /// Refuses an index with `[]` while a node may run an earlier release, which would ignore all indexes of the table, unique ones included.
 pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Refusal> {
     let has_lists = |index: &Index| index.fields().iter().any(FieldPath::has_lists);
-    match said_indexes(overrides).into_iter().find(has_lists) {
+    match parse_indexes(overrides).into_iter().find(has_lists) {
         Some(index) if !knows_kafka_4_4(image) => {
             let message = format!("Invalid value for {INDEXES}: {index} has [], and {NEEDS_LEVEL_2}");
             Err(Refusal::new(RefusalKind::Config, message))
@@ -85,14 +84,14 @@ pub fn check_list_indexes(image: &Image, overrides: &Overrides) -> Result<(), Re
     }
 }
 
-/// Whether an index is nothing but its fields: only such a one can do without a schema for a while.
+/// Whether an index is neither unique nor full-text. Only such an index tolerates a temporarily unknown schema.
 fn is_simple(index: &Index) -> bool {
     *index == Index::over(index.fields().iter().cloned())
 }
 
-/// Refuses what earlier releases would misread of them, with so many partitions.
+/// Rejects a unique index on a table with several partitions, which earlier releases would misinterpret.
 pub fn check_partitions(overrides: &Overrides, partitions: usize) -> Result<(), Refusal> {
-    let unique = said_indexes(overrides).into_iter().find(Index::is_unique);
+    let unique = parse_indexes(overrides).into_iter().find(Index::is_unique);
     match unique.filter(|_| partitions > 1 && says_table(overrides)) {
         None => Ok(()),
         Some(index) => Err(Refusal::new(

@@ -6,8 +6,8 @@ use storage::log::{LogReader, NewFile};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use twox_hash::XxHash3_128;
 
-/// The last batch of a part of a log; all zeroes where there is none. A leader's epoch and an offset name one batch, and with it
-/// all before: a log that still has the batch has all that was written up to it, but for what the cleaner has removed.
+/// The last batch of a log prefix, or all zeroes if there is none. Leader epoch and offset identify a batch and
+/// everything before it: a log that still has the batch has the same prefix, apart from compaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct LastBatch {
     pub(crate) position: u64,
@@ -31,20 +31,20 @@ impl LastBatch {
     /// The last committed batch of a log; `None` where that cannot be read, or the cleaner has removed it, or the log begins
     /// within it.
     pub(crate) fn of(reader: &LogReader) -> Option<Self> {
-        let last = Self::from_on(reader, reader.high_watermark().offset.checked_sub(1)?);
+        let last = Self::at_or_after(reader, reader.high_watermark().offset.checked_sub(1)?);
         last.filter(|last| last.is_in(reader))
     }
 
-    /// Whether the log has it among what is committed. It may lie elsewhere by now.
+    /// Whether the log has this batch among its committed ones, at any file position.
     pub(crate) fn is_in(&self, reader: &LogReader) -> bool {
-        Self::from_on(reader, self.offset).is_some_and(|there| {
+        Self::at_or_after(reader, self.offset).is_some_and(|there| {
             let position = self.position;
             Self { position, ..there } == *self
         })
     }
 
-    /// The first committed batch that ends behind an offset.
-    fn from_on(reader: &LogReader, offset: i64) -> Option<Self> {
+    /// The first committed batch that contains `offset` or a later one.
+    fn at_or_after(reader: &LogReader, offset: i64) -> Option<Self> {
         let limit = reader.high_watermark();
         if !(reader.start_offset()..limit.offset).contains(&offset) {
             return None;

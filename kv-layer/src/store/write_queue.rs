@@ -19,9 +19,9 @@ pub(crate) struct WriteQueue(pub(crate) Mutex<VecDeque<Arc<QueuedWrites>>>);
 /// Whether a writer lets the other tasks of its thread add to its batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Batching {
-    /// It yields once, if the table has other writers and [`QueuedWrites::may_wait`].
+    /// The writer yields once, if the table has other writers and [`QueuedWrites::may_wait`].
     Shared,
-    /// It appends at once, so what it has just read is unlikely to change.
+    /// The writer appends immediately, so the rows that it has just read are unlikely to change.
     Immediate,
 }
 
@@ -34,7 +34,7 @@ impl WriteQueue {
 
     pub(crate) fn next_batch(&self) -> Vec<Arc<QueuedWrites>> {
         let mut queue = self.0.lock();
-        let count = fitting(queue.iter().map(|queued| queued.size())).min(queue.len());
+        let count = count_fitting(queue.iter().map(|queued| queued.size())).min(queue.len());
         queue.drain(..count).collect()
     }
 }
@@ -53,22 +53,22 @@ impl Drop for CancelGuard<'_> {
 /// Writes that are validated in one step: independently, unless they have a read set.
 pub(crate) struct QueuedWrites {
     pub(crate) writes: Vec<Write>,
-    /// The id of each, if they have any.
+    /// The idempotency id of each write, or empty.
     pub(crate) ids: Vec<WriteId>,
     pub(crate) unique: UniqueKeys,
-    /// Where they are done all or not at all: what else has to hold.
-    pub(crate) together: Option<ReadSet>,
-    pub(crate) decided: Mutex<Option<Result<Vec<Decided>, Blocked>>>,
+    /// Set if the writes are atomic.
+    pub(crate) read_set: Option<ReadSet>,
+    pub(crate) result: Mutex<Option<Result<Vec<Decided>, Blocked>>>,
 }
 
 impl QueuedWrites {
-    /// Adds the id of each write, if they have any, and what the other partitions have said of their unique values.
-    pub(crate) fn with(mut self, ids: Vec<WriteId>, cleared: Option<Arc<Clearance>>) -> Self {
-        (self.ids, self.unique.cleared) = (ids, cleared);
+    /// Sets the idempotency ids, and the other partitions' responses about the unique values.
+    pub(crate) fn with(mut self, ids: Vec<WriteId>, clearance: Option<Arc<Clearance>>) -> Self {
+        (self.ids, self.unique.clearance) = (ids, clearance);
         self
     }
 
-    /// Bytes of its records, at most.
+    /// An upper bound for the size of the records, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.writes.iter().map(Write::size).sum()
     }
@@ -76,45 +76,45 @@ impl QueuedWrites {
     /// Whether it gains from a shared batch and loses nothing by waiting for one. A write that depends on the row that it changes does
     /// not wait: of several such writes to a hot row, all but one would be refused.
     pub(crate) fn may_wait(&self) -> bool {
-        let reads = self.together.as_ref().map_or(&[][..], |rests_on| &rests_on.reads);
+        let reads = self.read_set.as_ref().map_or(&[][..], |read_set| &read_set.reads);
         let is_blind =
             |write: &Write| write.only_if == OnlyIf::Always && reads.iter().all(|(key, _)| *key != write.key);
         (1..=MAX_WAITING_WRITES).contains(&self.writes.len())
-            && self.unique.cleared.is_none()
+            && self.unique.clearance.is_none()
             && self.writes.iter().all(is_blind)
     }
 
-    /// Of all rows that it is about.
+    /// All keys that are read or written.
     pub(crate) fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        let reads = self.together.iter().flat_map(|rests_on| &rests_on.reads);
+        let reads = self.read_set.iter().flat_map(|read_set| &read_set.reads);
         let reads = reads.map(|(key, _)| key);
         reads.chain(self.writes.iter().map(|write| &write.key))
     }
 
-    /// Of the rows of which its outcomes tell whether they are there.
-    pub(crate) fn keys_told_of(&self) -> impl Iterator<Item = &Bytes> {
-        let reads = self.together.iter().flat_map(|rests_on| &rests_on.reads);
-        let tells = |write: &&Write| match write.only_if {
+    /// The keys whose existence the outcomes reveal to the client.
+    pub(crate) fn observed_keys(&self) -> impl Iterator<Item = &Bytes> {
+        let reads = self.read_set.iter().flat_map(|read_set| &read_set.reads);
+        let reveals_row = |write: &&Write| match write.only_if {
             OnlyIf::Ended(_) => false,
             OnlyIf::Always => write.value.is_none(),
             OnlyIf::Absent | OnlyIf::Present | OnlyIf::At(_) => true,
         };
         reads
             .map(|(key, _)| key)
-            .chain(self.writes.iter().filter(tells).map(|write| &write.key))
+            .chain(self.writes.iter().filter(reveals_row).map(|write| &write.key))
     }
 
-    pub(crate) fn decide(&self, decided: Result<Vec<Decided>, Blocked>) {
-        *self.decided.lock() = Some(decided);
+    pub(crate) fn set_result(&self, decided: Result<Vec<Decided>, Blocked>) {
+        *self.result.lock() = Some(decided);
     }
 
-    pub(crate) fn take_decided(&self) -> Option<Result<Vec<Decided>, Blocked>> {
-        self.decided.lock().take()
+    pub(crate) fn take_result(&self) -> Option<Result<Vec<Decided>, Blocked>> {
+        self.result.lock().take()
     }
 }
 
-/// How many of the first ones fit into one batch; one at least.
-pub(crate) fn fitting(sizes: impl Iterator<Item = usize>) -> usize {
+/// How many leading items fit into one batch. At least one.
+pub(crate) fn count_fitting(sizes: impl Iterator<Item = usize>) -> usize {
     let mut bytes = 0;
     let fits = sizes.take_while(|size| {
         bytes += size;

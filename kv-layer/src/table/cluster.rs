@@ -12,36 +12,36 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::{Opening, Participant, Table, TxnId, when_open};
-use crate::runtime::{Task, on_own_thread};
+use super::{Opening, Participant, Table, TxnId, await_open};
+use crate::runtime::{Task, spawn_thread};
 
-/// Where decisions stand. A node that was alone has given its `__table_commits` a random id: so this one says that the cluster has such
-/// transactions.
+/// The partition of the cluster's decision log. A single broker gives `__table_commits` a random id, so this fixed id
+/// shows that two-phase commit is in use.
 pub(crate) const DECISIONS: GroupId = GroupId::new(Uuid::from_bytes(*b"weir.tbl.commits"), 0);
 
 /// Why a request to another node got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RpcError {
-    /// The question has surely not arrived.
+    /// The request was certainly not delivered.
     NotAsked,
-    /// It may have.
+    /// The request may have been delivered.
     NotAnswered,
 }
 
-/// What tables need to work with those of other nodes.
+/// The transport and runtime that tables need in a cluster.
 pub trait Network: Send + Sync {
-    /// Has another node's [`Tables::answer`] answer, at most once. It need never end.
+    /// Sends a request to another node's [`Tables::answer`], at most once. The future may never complete.
     fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>>;
 
-    /// Ends after so many milliseconds, on any executor.
+    /// Sleeps for `ms` milliseconds. Works on any executor.
     fn pause(&self, ms: u64) -> Task;
 
-    /// Brings work to its end beside other work. Nothing of it is done within this call.
+    /// Runs a task to completion in the background. It is not polled during this call.
     fn spawn(&self, work: Task);
 
-    /// The same for work that reads a whole log.
+    /// Like [`Network::spawn`], for blocking work such as reading a whole log.
     fn spawn_long(&self, work: Task) -> std::io::Result<()> {
-        on_own_thread("weir-open", work)
+        spawn_thread("weir-open", work)
     }
 }
 
@@ -54,7 +54,7 @@ pub(crate) trait Catalog: Send + Sync {
     fn create_decision_log(self: Arc<Self>) -> Task<Result<bool>>;
 
     /// Fails while transactions from the node's time as a single broker are unfinished.
-    fn end_commits_alone(&self) -> Result<()>;
+    fn stop_local_coordinator(&self) -> Result<()>;
 }
 
 /// A node's state as coordinator and participant of distributed transactions.
@@ -62,7 +62,7 @@ pub(crate) struct Cluster {
     pub(crate) node: Arc<Node>,
     pub(crate) tables: Weak<dyn Catalog>,
     pub(crate) network: Arc<dyn Network>,
-    /// By partition and address: a replica that is opened anew gets another one.
+    /// Keyed by partition id and replica pointer, so a reopened replica gets a new participant.
     pub(crate) participants: Mutex<BTreeMap<(GroupId, usize), Arc<Participant>>>,
     /// The transactions that this node is coordinating.
     pub(crate) active: Mutex<HashMap<TxnId, ActiveTxn>>,
@@ -70,14 +70,14 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Whether leaders fence, and readers ask for holds. Once it is so it stays so.
+    /// Whether two-phase commit is enabled, with its fences and read barrier. It is never disabled again.
     pub(crate) fn is_in_use(&self) -> bool {
         if self.is_in_use.load(Ordering::Acquire) {
             return true;
         }
         let is_in_use = self.node.image().topic_by_id(DECISIONS.topic_id).is_some();
         if is_in_use {
-            // The cleaner is kept off before anybody hears of it.
+            // Stop compaction before any caller sees `true`.
             let participants = self.participants.lock();
             participants
                 .values()
@@ -94,7 +94,7 @@ impl Cluster {
 
     pub(crate) async fn table(&self, partition: &Arc<Partition>) -> Result<Arc<Table>> {
         let tables = self.tables()?;
-        when_open(tables.begin_open(partition)?, partition).await
+        await_open(tables.begin_open(partition)?, partition).await
     }
 
     pub(crate) fn tables(&self) -> Result<Arc<dyn Catalog>> {
@@ -121,9 +121,9 @@ pub(crate) fn not_running() -> Error {
 }
 
 /// Waits until this node has applied all metadata that its replica knows to be committed.
-pub(crate) async fn know_committed(node: &Node, metadata: &Partition) {
+pub(crate) async fn await_metadata(node: &Node, metadata: &Partition) {
     let end = metadata.reader().high_watermark().offset;
-    // Its sender lives as long as the node.
+    // Cannot fail: the sender lives as long as the node.
     let _ = node.applied().wait_for(|applied| *applied >= end).await;
 }
 
@@ -132,20 +132,20 @@ pub(crate) fn leader_of(node: &Node, topic: &Topic, partition: i32) -> Option<i3
     if let Some(here) = node.topics().partition_by_id(topic.id, partition) {
         let alone = (!here.has_company()).then(|| node.meta().node_id);
         let known = || here.known_leader().map(|(leader, _)| leader);
-        let told = || here.led_elsewhere().map(|known| known.node_id);
-        return alone.or_else(known).or_else(told);
+        let announced = || here.led_elsewhere().map(|known| known.node_id);
+        return alone.or_else(known).or_else(announced);
     }
     let topic_id = topic.id;
-    let told = node.peers().leaders().of(GroupId { topic_id, partition });
-    // Until a leader is announced, the preferred one.
+    let announced = node.peers().leaders().of(GroupId { topic_id, partition });
+    // Until a leader is announced, assume the preferred leader.
     let preferred = || topic.partition(partition)?.replicas.first().copied();
-    told.map(|known| known.node_id).or_else(preferred)
+    announced.map(|known| known.node_id).or_else(preferred)
 }
 
 #[derive(Default)]
 pub(crate) struct ActiveTxn {
     /// The partitions that were asked for their votes.
-    pub(crate) asked: Vec<GroupId>,
-    /// One of them that has lost its holds since.
+    pub(crate) voters: Vec<GroupId>,
+    /// A voter that has since lost its locks.
     pub(crate) fenced: Option<GroupId>,
 }

@@ -8,37 +8,37 @@ use super::Table;
 use crate::store::Blocked;
 
 impl Table {
-    /// The end of what is appended, unless all of it is committed.
-    pub(crate) fn unsettled(&self) -> Option<BatchEnd> {
+    /// The end of the log, if it has uncommitted records.
+    pub(crate) fn uncommitted_end(&self) -> Option<BatchEnd> {
         let end = self.partition.end();
         (self.reader.high_watermark().offset < end.offset).then_some(end)
     }
 
-    /// Waits until all that is appended here by now is committed.
+    /// Waits until all records that this node has appended so far are committed.
     pub async fn settle_all(&self) -> Result<()> {
-        let is_own = !self.has_company() || self.partition.leader_epoch().is_some();
-        match self.unsettled().filter(|_| is_own) {
-            Some(end) => self.wait_for(end).await,
+        let is_leader = !self.is_replicated() || self.partition.leader_epoch().is_some();
+        match self.uncommitted_end().filter(|_| is_leader) {
+            Some(end) => self.await_commit(end).await,
             None => Ok(()),
         }
     }
 
-    /// Waits until what ends there is committed.
-    pub(crate) async fn wait_for(&self, end: BatchEnd) -> Result<()> {
+    /// Waits until the log is committed up to `end`.
+    pub(crate) async fn await_commit(&self, end: BatchEnd) -> Result<()> {
         match self.partition.committed(end).await {
             Ok(Committed::Yes) => Ok(()),
-            Ok(Committed::Overruled) => Err(self.overruled()),
+            Ok(Committed::Overruled) => Err(self.leader_changed()),
             Ok(Committed::Unknown) => Err(self.in_doubt()),
             _ => Err(self.out_of_service()),
         }
     }
 
-    /// Waits until it is worth while to try again.
-    pub(crate) async fn wait_out(&self, put: Blocked) -> Result<()> {
-        match put {
-            Blocked::Retry => self.make_room().await,
-            Blocked::Lock(hold) => hold.over().await,
-            Blocked::InTransaction => self.transactions_ended().await,
+    /// Waits until a blocked write can be retried, or returns its error.
+    pub(crate) async fn await_retry(&self, blocked: Blocked) -> Result<()> {
+        match blocked {
+            Blocked::Retry => self.drain_pending().await,
+            Blocked::Lock(lock) => lock.wait().await,
+            Blocked::InTransaction => self.await_kafka_transactions().await,
             Blocked::Revalidate => Ok(()),
             Blocked::Conflict(error) => {
                 self.settle_all().await?;
@@ -48,8 +48,8 @@ impl Table {
         }
     }
 
-    /// Waits until some of what is under way has come into the table.
-    pub(crate) async fn make_room(&self) -> Result<()> {
+    /// Waits until the pending records are committed, and applies them.
+    pub(crate) async fn drain_pending(&self) -> Result<()> {
         if self.partition.writable().await.is_err() {
             return Err(self.cannot_serve());
         }
@@ -57,8 +57,8 @@ impl Table {
         self.apply_to(self.reader.high_watermark().offset)
     }
 
-    /// Waits until all below an offset is synced, even with `write.caching`; an error if it does not lead that long.
-    pub(crate) async fn synced_to(&self, end: i64) -> Result<()> {
+    /// Waits until the log is synced up to `end`, even with `write.caching`. Fails if the leadership is lost.
+    pub(crate) async fn await_sync(&self, end: i64) -> Result<()> {
         while !self.partition.is_synced_to(end) {
             let flushed = self.partition.next_flush();
             if self.partition.leader_epoch().is_none() || !self.serves() {

@@ -12,19 +12,19 @@ use tokio::sync::{Notify, watch};
 use super::Table;
 use crate::store::Layout;
 
-/// So long a table stays closed that finds no room in memory, before its log is read again.
-const CLOSED: Duration = Duration::from_secs(60);
+/// The delay before a table that did not fit into memory is loaded again.
+const RELOAD_BACKOFF: Duration = Duration::from_secs(60);
 
 /// A table that is loading on its own thread, or has finished loading.
 pub(crate) struct TableHandle {
     pub(crate) partition: Arc<Partition>,
-    /// Those of its topic.
+    /// The topic's settings.
     pub(crate) settings: Overrides,
     pub(crate) layout: Layout,
-    /// Those that the topic has. Who changes them tells the table, if it is open, before he lets go of them.
+    /// The topic's indexes. After a change, update the open table before releasing this lock.
     pub(crate) indexes: Arc<Mutex<Vec<Index>>>,
-    pub(crate) begun: Instant,
-    /// Tells who opens it not to wait for one.
+    pub(crate) started: Instant,
+    /// Tells the loading task not to wait for a leader.
     pub(crate) needs_no_leader: Arc<Notify>,
     pub(crate) table: Opening,
 }
@@ -32,34 +32,34 @@ pub(crate) struct TableHandle {
 pub(crate) type Opening = watch::Receiver<Option<Result<Arc<Table>>>>;
 
 impl TableHandle {
-    /// Whether it is of any use: one that failed, or whose partition has gone out of service, is opened anew; one that found no room
-    /// in memory not before there may be some.
-    pub(crate) fn serves(&self) -> bool {
+    /// Whether the handle is still usable. A table that failed or is out of service must be reopened, but one that ran
+    /// out of memory only after [`RELOAD_BACKOFF`].
+    pub(crate) fn is_usable(&self) -> bool {
         match &*self.table.borrow() {
-            Some(Err(Error::Full(_))) => self.begun.elapsed() < CLOSED,
+            Some(Err(Error::Full(_))) => self.started.elapsed() < RELOAD_BACKOFF,
             Some(table) => table.as_ref().is_ok_and(|table| table.serves()),
             None => self.table.has_changed().is_ok(),
         }
     }
 
-    /// Whether it stays. One that does not may still be in somebody's hands, and writes nothing any more.
-    pub(crate) fn stays(&self, stays: bool) -> bool {
-        if !stays && let Some(Ok(table)) = &*self.table.borrow() {
+    /// Returns `keep`. Otherwise the table is retired, so that remaining references cannot write to it.
+    pub(crate) fn keep_or_retire(&self, keep: bool) -> bool {
+        if !keep && let Some(Ok(table)) = &*self.table.borrow() {
             table.retire();
         }
-        stays
+        keep
     }
 }
 
-pub(crate) async fn when_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
+pub(crate) async fn await_open(mut opening: Opening, partition: &Partition) -> Result<Arc<Table>> {
     let table = opening.wait_for(Option::is_some).await;
     let table = table.map_or(None, |table| table.clone());
     let table = table.unwrap_or_else(|| Err(Error::Unavailable(format!("cannot load {partition}"))));
-    table.map_err(|error| explained(error, partition))
+    table.map_err(|error| load_error(error, partition))
 }
 
-/// Why a table cannot be opened, as a client is told.
-pub(crate) fn explained(error: Error, partition: &Partition) -> Error {
+/// Converts a load failure into the error that clients see.
+pub(crate) fn load_error(error: Error, partition: &Partition) -> Error {
     match error {
         Error::Full(reason) => Error::Unavailable(format!(
             "cannot load {partition}: {reason}. Raise the limit, or delete rows or indexes of other tables; Kafka clients can still use the topic"

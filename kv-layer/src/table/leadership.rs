@@ -4,10 +4,11 @@
 //! but uncommitted. That knowledge is valid for one epoch.
 //!
 //! Invariants:
-//! - the state that a write is validated against (pending records, unique values) belongs to the epoch in which it is appended;
-//! - no client sees a result that another leader may have overruled. A read on any replica first waits until the replica has every
-//!   acknowledged write ([`Table::fresh`]). A result that depends on the leader's uncommitted state, a rejection included, is returned
-//!   only after the leadership is confirmed ([`Table::confirm_leadership`]).
+//! - the state that a write is validated against (pending records, unique values) belongs to the epoch in which it is
+//!   appended;
+//! - no client sees a result that another leader may have overwritten. A read on any replica first waits until the
+//!   replica has every acknowledged write ([`Table::read_index`]). A result that depends on the leader's uncommitted
+//!   state, a rejection included, is returned only after the leadership is confirmed ([`Table::confirm_leadership`]).
 
 use std::sync::atomic::Ordering;
 
@@ -15,137 +16,136 @@ use model::{Error, Result};
 use node::Partition;
 
 use super::Table;
-use crate::runtime::{Task, on_own_thread};
+use crate::runtime::{Task, spawn_thread};
 use crate::store::Blocked;
 
-/// In no epoch.
 pub(crate) const NO_EPOCH: i64 = -1;
 
-pub(crate) fn removed(partition: &Partition) -> Error {
+pub(crate) fn replica_removed(partition: &Partition) -> Error {
     Error::Elsewhere(format!("this node no longer has a replica of {partition}: retry"))
 }
 
 impl Table {
-    /// Whether other nodes have replicas, and may lead.
-    pub(crate) fn has_company(&self) -> bool {
+    /// Whether other nodes have replicas and can become the leader.
+    pub(crate) fn is_replicated(&self) -> bool {
         self.partition.has_company()
     }
 
-    /// Whether rows can be written here, with all that is appended being known.
+    /// Whether this node is the leader, and its pending window belongs to the current epoch.
     pub(crate) fn is_ready_leader(&self) -> bool {
-        !self.has_company() || self.partition.established_epoch().map(i64::from) == Some(self.write_epoch())
+        !self.is_replicated() || self.partition.established_epoch().map(i64::from) == Some(self.write_epoch())
     }
 
     pub(crate) fn write_epoch(&self) -> i64 {
         self.write_epoch.load(Ordering::Acquire)
     }
 
-    /// Has the window begin anew where this node has been elected since. Answers the epoch in which rows are written. Only under the gate.
+    /// Resets the pending state after an election, and returns the leader epoch. The caller must hold the gate.
     pub(crate) fn assume_leadership(&self) -> Result<Option<i32>, Blocked> {
-        if !self.has_company() {
+        if !self.is_replicated() {
             return Ok(None);
         }
         let Some(epoch) = self.partition.established_epoch() else {
             return Err(match self.partition.leader_epoch() {
-                // It is elected, and about to be able to.
+                // This node is elected, but cannot append yet.
                 Some(_) => Blocked::Retry,
-                None => Blocked::Failed(self.led_elsewhere()),
+                None => Blocked::Failed(self.not_leader()),
             });
         };
         if self.write_epoch() == i64::from(epoch) {
             return Ok(Some(epoch));
         }
-        // What others have written since has to be in the table before rows are compared with it.
+        // The records of other leaders must be applied before writes are validated.
         let end = self.reader.end_offset();
-        self.pending.lock().forget();
-        self.own.forget();
-        self.uniques.forget();
-        self.leave_unwatched(0);
-        self.watch_from(end);
+        self.pending.lock().clear();
+        self.append_cache.clear();
+        self.uniques.reset();
+        self.set_untracked_below(0);
+        self.track_from(end);
         self.checked_from.store(end, Ordering::Release);
         self.write_epoch.store(i64::from(epoch), Ordering::Release);
         Ok(Some(epoch))
     }
 
-    /// The same for who compares rows with what is there. Only under the gate.
-    pub(crate) fn lead_for_checks(&self) -> Result<Option<i32>, Blocked> {
-        let led = self.assume_leadership()?;
+    /// Like [`Table::assume_leadership`], and blocks until the table has caught up. The caller must hold the gate.
+    pub(crate) fn check_leader_ready(&self) -> Result<Option<i32>, Blocked> {
+        let epoch = self.assume_leadership()?;
         self.check_fenced()?;
-        match self.has_company() && !self.knows_pending() {
+        match self.is_replicated() && !self.tracks_all_pending() {
             true => Err(Blocked::Retry),
-            false => Ok(led),
+            false => Ok(epoch),
         }
     }
 
-    /// Whether it has all rows of transactions that earlier leaders have agreed to.
+    /// Blocks until this leader has the rows of all committed transactions that earlier leaders voted for.
     pub(crate) fn check_fenced(&self) -> Result<(), Blocked> {
         self.participant
             .as_ref()
             .map_or(Ok(()), |participant| participant.check_fenced())
     }
 
-    /// Waits until rows can be written here; an error if another node leads.
+    /// Waits until this node can write. Fails if another node is the leader.
     pub(crate) async fn await_leadership(&self) -> Result<()> {
-        while self.has_company() && !self.knows_pending() || self.check_fenced().is_err() {
-            let taken = {
+        while self.is_replicated() && !self.tracks_all_pending() || self.check_fenced().is_err() {
+            let ready = {
                 let _gate = self.gate.lock();
-                self.lead_for_checks()
+                self.check_leader_ready()
             };
-            if let Err(put) = taken {
-                self.wait_out(put).await?;
+            if let Err(blocked) = ready {
+                self.await_retry(blocked).await?;
             }
         }
         Ok(())
     }
 
-    /// Begins work that may read all rows. In a cluster the network says where, which a simulation may be.
-    pub(crate) fn on_own_thread(&self, name: &str, work: Task) -> std::io::Result<()> {
+    /// Spawns a task that may read all rows. A cluster uses its `Network`, so that simulations control the task.
+    pub(crate) fn spawn_long(&self, name: &str, work: Task) -> std::io::Result<()> {
         match self.participant.as_ref().and_then(|it| it.cluster().ok()) {
             Some(cluster) => cluster.network.spawn_long(work),
-            None => on_own_thread(name, work),
+            None => spawn_thread(name, work),
         }
     }
 
-    /// Waits until all is committed here that anybody may have been told of by now.
-    pub(crate) async fn fresh(&self) -> Result<()> {
+    /// Raft's ReadIndex: waits until this replica has committed every write that was acknowledged so far.
+    pub(crate) async fn read_index(&self) -> Result<()> {
         match self.partition.readable() {
             None => Ok(()),
-            Some(told) => told.await.map_err(|_| self.cannot_serve()),
+            Some(readable) => readable.await.map_err(|_| self.cannot_serve()),
         }
     }
 
     /// The error of a request that has had no effect, because this replica has failed or was removed. After a reassignment the request
     /// is routed again.
     pub(crate) fn cannot_serve(&self) -> Error {
-        match self.has_company() && self.partition.out_of_service().is_none() {
-            true => removed(&self.partition),
+        match self.is_replicated() && self.partition.out_of_service().is_none() {
+            true => replica_removed(&self.partition),
             false => self.out_of_service(),
         }
     }
 
-    /// Waits until it is known that nobody else has led since something was read here in this epoch: then it is what all others were told, too.
+    /// Confirms that this node is still the leader of this epoch, so that its earlier reads are linearizable.
     pub(crate) async fn confirm_leadership(&self, write_epoch: i64) -> Result<()> {
-        if !self.has_company() {
+        if !self.is_replicated() {
             return Ok(());
         }
         let epoch = i32::try_from(write_epoch).unwrap_or(-1);
-        let told = self.partition.confirm_lead_in(epoch).await;
-        told.map_err(|_| self.overruled())
+        let confirmed = self.partition.confirm_lead_in(epoch).await;
+        confirmed.map_err(|_| self.leader_changed())
     }
 
-    pub(crate) fn led_elsewhere(&self) -> Error {
+    pub(crate) fn not_leader(&self) -> Error {
         Error::Elsewhere(format!("another node leads {}: retry", self.partition))
     }
 
-    /// Another leader has written something else in the place of a write.
-    pub(crate) fn overruled(&self) -> Error {
+    /// The error for a write that a new leader has discarded.
+    pub(crate) fn leader_changed(&self) -> Error {
         Error::Elsewhere(format!(
             "the leader of {} changed, and the write was not applied: retry",
             self.partition
         ))
     }
 
-    /// Another leader may have a write, or not.
+    /// The error for a write whose outcome is unknown after a change of leader.
     pub(crate) fn in_doubt(&self) -> Error {
         Error::Unavailable(format!(
             "the leader of {} changed, and the write may have been done: check before you retry",

@@ -9,49 +9,49 @@ use super::Table;
 use crate::store::{Lock, UniqueKeys, Write};
 
 impl Table {
-    /// Holds the rows of a commit, and the unique values that they will have. Only under the gate, and where nobody else holds one.
-    pub(crate) fn hold(&self, writes: &[Write], unique: &UniqueKeys, hold: &Arc<Lock>) {
+    /// Locks a transaction's rows and new unique values, which must be unlocked. The caller must hold the gate.
+    pub(crate) fn lock_rows(&self, writes: &[Write], unique: &UniqueKeys, lock: &Arc<Lock>) {
         let rows = writes.iter().map(|write| (self.keydir.hash(&write.key), write));
-        self.holds.take(rows, hold);
-        self.uniques.hold(unique, hold);
+        self.locks.lock_writes(rows, lock);
+        self.uniques.lock_values(unique, lock);
     }
 
-    /// Lets go of all that one commit holds here.
-    pub(crate) fn release(&self, hold: &Arc<Lock>) {
-        self.uniques.release(hold);
-        self.holds.release(hold);
-        self.holds.released.notify_waiters();
+    /// Releases all locks of one transaction in this table.
+    pub(crate) fn release(&self, lock: &Arc<Lock>) {
+        self.uniques.release(lock);
+        self.locks.release(lock);
+        self.locks.released.notify_waiters();
     }
 
-    /// Waits until no commit is about to write this row: some of its other rows may be seen already.
+    /// Waits until no transaction is about to write this row, because its other rows may be visible already.
     pub async fn released(&self, key: &[u8]) -> Result<()> {
-        if self.has_strict_holds() {
-            // Apart, so that it takes no room in other reads.
-            Box::pin(self.stable_by_now(Some(key))).await?;
+        if self.has_strict_locks() {
+            // Boxed, to keep the futures of ordinary reads small.
+            Box::pin(self.await_stable(Some(key))).await?;
         }
-        if !self.holds.are_there() || is_planted(Bug::HeldRowRead) {
+        if !self.locks.any_locked() || is_planted(Bug::HeldRowRead) {
             return Ok(());
         }
-        match self.holds.of_written(self.keydir.hash(key)) {
-            Some(hold) => hold.over().await,
+        match self.locks.write_lock_of(self.keydir.hash(key)) {
+            Some(lock) => lock.wait().await,
             None => Ok(()),
         }
     }
 
-    /// Whether a commit is about to write this row.
-    pub(crate) fn is_held(&self, key: &[u8]) -> bool {
-        self.holds.are_there() && self.holds.of_written(self.keydir.hash(key)).is_some()
-            || self.has_strict_holds() && self.may_be_unstable(key)
+    /// Whether a transaction is about to write this row.
+    pub(crate) fn is_locked(&self, key: &[u8]) -> bool {
+        self.locks.any_locked() && self.locks.write_lock_of(self.keydir.hash(key)).is_some()
+            || self.has_strict_locks() && self.may_be_unstable(key)
     }
 
-    /// The same for all rows that are held now.
+    /// Like [`Table::released`], for all rows that are currently locked.
     pub async fn all_released(&self) -> Result<()> {
-        if self.has_strict_holds() {
-            self.stable_by_now(None).await?;
+        if self.has_strict_locks() {
+            self.await_stable(None).await?;
         }
-        if self.holds.are_there() {
-            for hold in self.holds.all() {
-                hold.over().await?;
+        if self.locks.any_locked() {
+            for lock in self.locks.all() {
+                lock.wait().await?;
             }
         }
         Ok(())

@@ -7,49 +7,49 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::Table;
 
-/// How much of a file is asked for at once: bits of a position.
-const PIECE_BITS: u32 = 16;
-/// An answer counts until the clock's next step of so many milliseconds.
-const KEPT_MS: u64 = 8_192;
-/// Pieces that are remembered. One takes another's place by chance, and is asked for again.
-const REMEMBERED: usize = 1 << 14;
+/// One cached result covers `1 << REGION_BITS` bytes of a file.
+const REGION_BITS: u32 = 16;
+/// Cached results expire at each multiple of this interval.
+const CACHE_TTL_MS: u64 = 8_192;
+/// The cache is direct-mapped. After a collision the kernel is asked again.
+const CACHE_SLOTS: usize = 1 << 14;
 
-static SEEN: [AtomicU64; REMEMBERED] = [const { AtomicU64::new(0) }; REMEMBERED];
+static RESIDENT: [AtomicU64; CACHE_SLOTS] = [const { AtomicU64::new(0) }; CACHE_SLOTS];
 
 impl Table {
-    /// Whether the row of this key, or that there is none, is known without waiting for the disk.
+    /// Whether this key can be looked up without blocking on the disk.
     pub(crate) fn is_cached(&self, key: &[u8]) -> bool {
         let hash = self.keydir.hash(key);
-        let Some(place) = self.keydir.find(hash) else {
+        let Some(location) = self.keydir.find(hash) else {
             return true;
         };
-        // Its schema may have to be fetched.
+        // The row's schema may have to be fetched.
         if self.layout.by_schema {
             return false;
         }
-        let Some(place) = place.bytes else {
-            return self.cached_batch(place.offset).is_some();
+        let Some(location) = location.bytes else {
+            return self.cached_batch(location.offset).is_some();
         };
-        let piece = place.position >> PIECE_BITS;
-        let time = self.node.clock().monotonic_ms() / KEPT_MS + 1;
+        let region = location.position >> REGION_BITS;
+        let time = self.node.clock().monotonic_ms() / CACHE_TTL_MS + 1;
         let table = std::ptr::from_ref(self).addr() as u64;
-        let name = table ^ u64::from(place.file) << 48 ^ u64::from(piece) << 32;
-        // Spread by Fibonacci's multiplier.
-        let seen = name.wrapping_add(time).wrapping_mul(0x9E37_79B9_7F4A_7C15);
-        let slot = &SEEN[(seen >> (u64::BITS - REMEMBERED.ilog2())) as usize];
-        if slot.load(Ordering::Relaxed) == seen {
+        let id = table ^ u64::from(location.file) << 48 ^ u64::from(region) << 32;
+        // Fibonacci hashing.
+        let tag = id.wrapping_add(time).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+        let slot = &RESIDENT[(tag >> (u64::BITS - CACHE_SLOTS.ilog2())) as usize];
+        if slot.load(Ordering::Relaxed) == tag {
             return true;
         }
         let files = self.files.load();
-        let Some(Some(file)) = files.get(usize::from(place.file)) else {
+        let Some(Some(file)) = files.get(usize::from(location.file)) else {
             return false;
         };
-        let is_there = file
-            .is_resident(u64::from(place.position), place.len.min(1 << PIECE_BITS))
+        let is_resident = file
+            .is_resident(u64::from(location.position), location.len.min(1 << REGION_BITS))
             .unwrap_or(false);
-        if is_there {
-            slot.store(seen, Ordering::Relaxed);
+        if is_resident {
+            slot.store(tag, Ordering::Relaxed);
         }
-        is_there
+        is_resident
     }
 }

@@ -16,7 +16,7 @@ use crate::store::{Blocked, Decided, Lock};
 /// Identifies one attempt of a transaction. Its rows carry it in a header.
 pub(crate) type TxnId = u64;
 
-/// So long producers wait for a fence, in milliseconds; then they are told to try again.
+/// How long producers wait for a fence to complete before they get a retriable error.
 const PRODUCERS_WAIT_MS: u64 = 500;
 
 /// The participant state of one replica.
@@ -26,7 +26,7 @@ pub(crate) struct Participant {
     pub(crate) state: Mutex<State>,
 }
 
-/// A time in which no hold is lost: an epoch of this node, or a part of it where the table is opened anew.
+/// A period in which no lock is lost: one leader epoch of this node, or part of one if the table is reopened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Term {
     pub(crate) epoch: i32,
@@ -38,37 +38,37 @@ pub(crate) struct State {
     term: Option<Term>,
     terms: u64,
     since_ms: u64,
-    /// What all wait for until the term's fence stands.
-    shut: Option<Arc<Lock>>,
-    held: Vec<Arc<PreparedPart>>,
+    /// Blocks all requests until the term's fence is complete.
+    fence: Option<Arc<Lock>>,
+    prepared: Vec<Arc<PreparedPart>>,
 }
 
 /// A part of a transaction that this leader has voted for.
 pub(crate) struct PreparedPart {
-    pub(crate) mark: TxnId,
+    pub(crate) txn_id: TxnId,
     pub(crate) since_ms: u64,
     pub(crate) table: Weak<Table>,
-    pub(crate) hold: Arc<Lock>,
+    pub(crate) lock: Arc<Lock>,
     pub(crate) rows: Option<Bytes>,
-    /// They are appended once, however often that is asked for.
+    /// Ensures that the rows are appended only once, even if the request is retried.
     pub(crate) appended: tokio::sync::Mutex<Option<Decided>>,
 }
 
 impl PreparedPart {
     fn release(&self) {
         if let Some(table) = self.table.upgrade() {
-            table.release(&self.hold);
+            table.release(&self.lock);
         }
-        self.hold.is_over();
+        self.lock.release();
     }
 }
 
 impl State {
     fn end_term(&mut self) {
         self.term = None;
-        self.held.drain(..).for_each(|held| held.release());
-        if let Some(shut) = self.shut.take() {
-            shut.is_over();
+        self.prepared.drain(..).for_each(|prepared| prepared.release());
+        if let Some(fence) = self.fence.take() {
+            fence.release();
         }
     }
 }
@@ -82,7 +82,7 @@ impl Participant {
         self.cluster.upgrade().is_some_and(|cluster| cluster.is_in_use())
     }
 
-    /// The term in which it serves. A fence is begun where one is missing.
+    /// The current term, if its fence is complete. Starts the fence of a new term.
     pub(crate) fn term(self: &Arc<Self>) -> Result<Term, Blocked> {
         let cluster = self.cluster().map_err(Blocked::Failed)?;
         let mut state = self.state.lock();
@@ -93,29 +93,29 @@ impl Participant {
                 let number = state.terms + 1;
                 let term = Term { epoch, number };
                 (state.term, state.terms, state.since_ms) = (Some(term), number, cluster.now_ms());
-                state.shut = Some(Lock::new());
+                state.fence = Some(Lock::new());
                 cluster.network.spawn(cluster.clone().fence(self.clone(), term));
             }
         }
-        match (state.term, &state.shut) {
+        match (state.term, &state.fence) {
             (Some(term), None) => Ok(term),
-            (_, Some(shut)) => Err(Blocked::Lock(shut.clone())),
+            (_, Some(fence)) => Err(Blocked::Lock(fence.clone())),
             (None, None) => Err(Blocked::Failed(cluster.leaderless(self.partition.id))),
         }
     }
 
-    /// The same, after the wait for its fence.
-    pub(crate) async fn serving(self: &Arc<Self>) -> Result<Term> {
+    /// Like [`Participant::term`], but waits for the fence.
+    pub(crate) async fn await_term(self: &Arc<Self>) -> Result<Term> {
         loop {
             match self.term() {
                 Ok(term) => return Ok(term),
-                Err(Blocked::Lock(shut)) => shut.over().await?,
+                Err(Blocked::Lock(fence)) => fence.wait().await?,
                 Err(_) => return Err(self.cluster()?.leaderless(self.partition.id)),
             }
         }
     }
 
-    /// An error if a term is over.
+    /// Fails if the term has ended.
     pub(crate) fn check(&self, term: Term) -> Result<()> {
         match self.state.lock().term == Some(term) && self.partition.leader_epoch() == Some(term.epoch) {
             true => Ok(()),
@@ -123,7 +123,7 @@ impl Participant {
         }
     }
 
-    /// Whether rows may be written, or read as the leader has them.
+    /// Blocks writes and leader reads until the fence is complete.
     pub(crate) fn check_fenced(self: &Arc<Self>) -> Result<(), Blocked> {
         match self.is_in_use() {
             true => self.term().map(drop),
@@ -131,56 +131,63 @@ impl Participant {
         }
     }
 
-    /// The same for a producer.
-    pub(crate) fn let_in(self: &Arc<Self>) -> Result<(), AppendError> {
-        let is_young = |cluster: Arc<Cluster>| cluster.now_ms() < self.state.lock().since_ms + PRODUCERS_WAIT_MS;
-        self.check_fenced().map_err(|put| match put {
-            Blocked::Lock(_) if self.cluster().is_ok_and(is_young) => AppendError::Held,
+    /// Like [`Participant::check_fenced`], with the errors for a Kafka producer.
+    pub(crate) fn admit_producer(self: &Arc<Self>) -> Result<(), AppendError> {
+        let is_recent = |cluster: Arc<Cluster>| cluster.now_ms() < self.state.lock().since_ms + PRODUCERS_WAIT_MS;
+        self.check_fenced().map_err(|blocked| match blocked {
+            Blocked::Lock(_) if self.cluster().is_ok_and(is_recent) => AppendError::Held,
             Blocked::Lock(_) => AppendError::NotReady,
             _ => AppendError::NotLeader,
         })
     }
 
-    /// The fence of a term stands; or it does not for now, which those are told who have waited.
-    pub(crate) fn fenced(&self, term: Term, failure: Option<&Error>) {
+    /// Completes a term's fence, or reports a failed attempt to the current waiters.
+    pub(crate) fn finish_fence(&self, term: Term, failure: Option<&Error>) {
         let mut state = self.state.lock();
         if state.term == Some(term)
-            && let Some(shut) = std::mem::replace(&mut state.shut, failure.map(|_| Lock::new()))
+            && let Some(fence) = std::mem::replace(&mut state.fence, failure.map(|_| Lock::new()))
         {
-            failure.map_or_else(|| shut.is_over(), |error| shut.is_stuck(error));
+            failure.map_or_else(|| fence.release(), |error| fence.set_stalled(error));
         }
     }
 
-    /// Its holds are gone: it serves again after another fence.
+    /// Releases all locks. The partition serves again after a new fence.
     pub(crate) fn end_term(&self) {
         self.state.lock().end_term();
     }
 
-    /// Keeps a share until it is let go of, or the term ends.
-    pub(crate) fn keep(&self, term: Term, held: PreparedPart) {
+    /// Keeps a prepared part until it is released or the term ends.
+    pub(crate) fn add_prepared(&self, term: Term, part: PreparedPart) {
         let mut state = self.state.lock();
         match state.term == Some(term) {
-            true => state.held.push(Arc::new(held)),
-            false => held.release(),
+            true => state.prepared.push(Arc::new(part)),
+            false => part.release(),
         }
     }
 
-    pub(crate) fn held(&self, is_meant: impl Fn(&PreparedPart) -> bool) -> Vec<Arc<PreparedPart>> {
+    pub(crate) fn prepared(&self, is_match: impl Fn(&PreparedPart) -> bool) -> Vec<Arc<PreparedPart>> {
         let state = self.state.lock();
-        state.held.iter().filter(|held| is_meant(held)).cloned().collect()
+        state
+            .prepared
+            .iter()
+            .filter(|prepared| is_match(prepared))
+            .cloned()
+            .collect()
     }
 
-    /// Lets go of a share; whether it was held.
-    pub(crate) fn let_go(&self, mark: TxnId) -> bool {
+    /// Releases a transaction's prepared part. Returns whether there was one.
+    pub(crate) fn release(&self, txn_id: TxnId) -> bool {
         let mut state = self.state.lock();
-        let place = state.held.iter().position(|held| held.mark == mark);
-        place.map(|place| state.held.remove(place).release()).is_some()
+        let position = state.prepared.iter().position(|part| part.txn_id == txn_id);
+        position
+            .map(|position| state.prepared.remove(position).release())
+            .is_some()
     }
 
-    /// Lets the cleaner have all below an offset, unless a fence is looking for rows whose decision may be gone by now.
-    pub(crate) fn let_clean(&self, below: i64) {
+    /// Allows compaction below an offset, unless a fence is running: it may search for a deleted decision's rows.
+    pub(crate) fn allow_compaction(&self, below: i64) {
         let state = self.state.lock();
-        if state.shut.is_none() {
+        if state.fence.is_none() {
             self.partition.keep_uncleaned(Some(below));
         }
     }

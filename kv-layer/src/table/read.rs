@@ -1,4 +1,4 @@
-//! Reading rows: each by its key, whether its record is in memory, on the disk, or moves meanwhile.
+//! Reads by key, which stay correct while compaction moves records.
 
 use std::sync::Arc;
 
@@ -12,67 +12,66 @@ use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Record, Recor
 use super::Table;
 use crate::store::{DecompressedBatch, KeyHash, Row, copy_row, read_row, read_up_to, unavailable};
 
-/// How often a row is looked up again whose record went elsewhere meanwhile.
-const TRIES: usize = 16;
+/// How often a read looks up a row whose record keeps moving.
+const MAX_ATTEMPTS: usize = 16;
 
 impl Table {
-    /// How many rows there are.
+    /// The number of rows.
     pub fn len(&self) -> Result<usize> {
         self.apply_to(self.reader.high_watermark().offset)?;
-        // Those that have ended go soon.
-        let ended = match self.ends.are_there().then(|| self.hidden_until_ms()).flatten() {
-            Some(until_ms) => self.ends.ended(until_ms, usize::MAX).len(),
+        // Exclude expired rows that are not deleted yet.
+        let expired = match self.expiries.is_active().then(|| self.hidden_until_ms()).flatten() {
+            Some(until_ms) => self.expiries.expired(until_ms, usize::MAX).len(),
             None => 0,
         };
-        Ok(self.keydir.len().saturating_sub(ended))
+        Ok(self.keydir.len().saturating_sub(expired))
     }
 
-    /// Whether there are no rows.
     pub fn is_empty(&self) -> Result<bool> {
         self.len().map(|len| len == 0)
     }
 
-    /// The row of this key. It is read on the caller's thread, which may have to wait for the disk.
+    /// Returns the row of this key. May block the caller's thread on a disk read.
     pub fn get(&self, key: &[u8]) -> Result<Option<Row>> {
         let hash = self.keydir.hash(key);
-        self.settle(&[hash])?;
+        self.apply_for_keys(&[hash])?;
         self.latest_of(hash, Some(key))
     }
 
-    /// Whether there is a row of this key.
+    /// Whether this key has a row.
     pub fn has(&self, key: &[u8]) -> Result<bool> {
         let hash = self.keydir.hash(key);
-        self.settle(&[hash])?;
-        while let Some(place) = self.keydir.find(hash) {
-            let ends_ms = self.ends.of(hash, place.offset);
-            // Its end may have gone with it, or been that of another record.
-            if self.keydir.is_latest(hash, place.offset) {
-                return Ok(!self.has_ended(ends_ms));
+        self.apply_for_keys(&[hash])?;
+        while let Some(location) = self.keydir.find(hash) {
+            let expiry_ms = self.expiries.get(hash, location.offset);
+            // Recheck: the expiry time is invalid if the row was deleted or overwritten meanwhile.
+            if self.keydir.is_latest(hash, location.offset) {
+                return Ok(!self.is_expired(expiry_ms));
             }
         }
         Ok(false)
     }
 
-    /// The row of this key as its whole record, which says when it was written. It costs more than [`Table::get`].
+    /// Returns the whole record of this key's row, including its timestamp. Slower than [`Table::get`].
     pub fn record(&self, key: &[u8]) -> Result<Option<Record>> {
         let hash = self.keydir.hash(key);
-        self.settle(&[hash])?;
-        for _ in 0..TRIES {
-            let Some(place) = self.keydir.find(hash) else {
+        self.apply_for_keys(&[hash])?;
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(location) = self.keydir.find(hash) else {
                 return Ok(None);
             };
-            let record = self.record_at(place.offset)?;
+            let record = self.record_at(location.offset)?;
             if let Some(mut record) = record {
-                if self.is_record_over(&record) {
+                if self.is_record_expired(&record) {
                     return Ok(None);
                 }
                 let shown = self.layout.keys.shown(record.key.clone().unwrap_or_default());
                 record.value = record.value.map(|value| self.json_of(&shown, &value)).transpose()?;
                 return Ok(Some(record));
             }
-            self.go_after(hash, place.offset)?;
+            self.resolve_compacted(hash, location.offset)?;
         }
-        Err(self.changes_too_fast())
+        Err(self.moved_too_often())
     }
 
     /// The batch that has this offset or, after compaction, a later one. It is verified.
@@ -145,16 +144,16 @@ impl Table {
         Ok(None)
     }
 
-    /// What the key's row is, or will be once all that is appended is committed.
+    /// Returns the newest version of the key's row, which may be uncommitted.
     pub fn newest(&self, key: &[u8]) -> Result<Option<Row>> {
         let hash = self.keydir.hash(key);
-        if !self.has_all_unwatched() {
+        if !self.has_applied_untracked() {
             self.apply_to(self.reader.committed())?;
         }
-        // Under the gate nothing is in the window that may not be written after all.
+        // While the gate is held, the pending window has no record whose append can still fail.
         let gate = self.gate.lock();
-        if self.has_company() {
-            self.lead_for_checks().map_err(|_| self.led_elsewhere())?;
+        if self.is_replicated() {
+            self.check_leader_ready().map_err(|_| self.not_leader())?;
         }
         let pending = self.pending.lock().newest(hash).cloned();
         drop(gate);
@@ -165,98 +164,97 @@ impl Table {
             key: Bytes::copy_from_slice(key),
             value,
             offset: pending.offset,
-            ends_ms: pending.ends_ms,
+            ends_ms: pending.expiry_ms,
         });
-        self.decoded(row.filter(|row| !self.has_ended(row.ends_ms)))
+        self.decoded(row.filter(|row| !self.is_expired(row.ends_ms)))
     }
 
-    /// Brings the table so far that it has what is committed of these keys.
-    pub(crate) fn settle(&self, hashes: &[KeyHash]) -> Result<()> {
+    /// Applies the log if it has committed but unapplied records for these keys.
+    pub(crate) fn apply_for_keys(&self, hashes: &[KeyHash]) -> Result<()> {
         let end = self.reader.committed();
         let applied = self.applied();
         if applied >= end || is_planted(Bug::TableWithoutWindow) {
             return self.check_intact();
         }
-        let is_there = || {
+        let is_pending = || {
             let pending = self.pending.lock();
             hashes.iter().any(|hash| pending.newest(*hash).is_some())
         };
-        if !self.knows_pending() || !self.has_all_unwatched() || is_there() {
+        if !self.tracks_all_pending() || !self.has_applied_untracked() || is_pending() {
             self.apply_to(end)?;
         }
         Ok(())
     }
 
-    /// The row that the keydir has, unless it has ended.
+    /// The decoded row that the keydir points to, unless it has expired.
     pub(crate) fn latest(&self, hash: KeyHash) -> Result<Option<Row>> {
         self.latest_of(hash, None)
     }
 
-    /// The same for who may know the key: that is told from others at less cost than its hash.
+    /// Like [`Table::latest`]. If `key` is given, it is compared directly, which is cheaper than hashing.
     pub(crate) fn latest_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
-        self.decoded(self.unless_over(hash, self.stored_of(hash, key)?)?)
+        self.decoded(self.unless_expired(hash, self.stored_of(hash, key)?)?)
     }
 
-    /// The row that the keydir has, with its value as it stands in the log.
+    /// The row that the keydir points to, without decoding or an expiry check.
     pub(crate) fn stored(&self, hash: KeyHash) -> Result<Option<Row>> {
         self.stored_of(hash, None)
     }
 
     fn stored_of(&self, hash: KeyHash, key: Option<&[u8]>) -> Result<Option<Row>> {
-        let is_meant = |found: &[u8]| key.map_or_else(|| self.keydir.hash(found) == hash, |key| key == found);
-        for _ in 0..TRIES {
+        let is_match = |found: &[u8]| key.map_or_else(|| self.keydir.hash(found) == hash, |key| key == found);
+        for _ in 0..MAX_ATTEMPTS {
             let files = self.files.load();
-            let Some(place) = self.keydir.find(hash) else {
+            let Some(location) = self.keydir.find(hash) else {
                 return Ok(None);
             };
-            if let Some(bytes) = place.bytes
+            if let Some(bytes) = location.bytes
                 && let Some(Some(file)) = files.get(usize::from(bytes.file))
-                && let Some(row) = read_row(&**file, bytes, place.offset, is_meant)
+                && let Some(row) = read_row(&**file, bytes, location.offset, is_match)
                 && self.files.is_same(&files)
             {
                 return Ok(Some(row));
             }
-            if let Some(row) = self.row_at(place.offset)? {
+            if let Some(row) = self.row_at(location.offset)? {
                 return Ok(Some(row));
             }
-            self.go_after(hash, place.offset)?;
+            self.resolve_compacted(hash, location.offset)?;
         }
-        Err(self.changes_too_fast())
+        Err(self.moved_too_often())
     }
 
-    /// The cleaner has removed a key's record, so there was a later one: that comes into the table. If the later one is gone,
-    /// too, it was a deletion.
-    fn go_after(&self, hash: KeyHash, offset: i64) -> Result<()> {
+    /// Applies the successor of a record that compaction has removed. If that is gone too, it was a tombstone.
+    fn resolve_compacted(&self, hash: KeyHash, offset: i64) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)?;
-        let _nothing_is_applied = self.applying.lock();
+        let _applying = self.applying.lock();
         if self.keydir.is_latest(hash, offset) && self.record_at(offset)?.is_none() {
             self.keydir.remove(hash);
-            self.ends.note(hash, offset, None);
+            self.expiries.set(hash, offset, None);
         }
         Ok(())
     }
 
-    fn changes_too_fast(&self) -> Error {
+    fn moved_too_often(&self) -> Error {
         Error::Unavailable(format!(
             "a row of {} moved too often during the read: retry",
             self.partition
         ))
     }
 
-    /// A row with its key as everybody sees it.
-    pub(crate) fn shown(&self, row: Row) -> Row {
+    /// Converts a row's key from stored form to display form.
+    pub(crate) fn display(&self, row: Row) -> Row {
         Row {
             key: self.layout.keys.shown(row.key),
             ..row
         }
     }
 
-    /// The same of many.
-    pub(crate) fn all_shown<I>(self: &Arc<Self>, rows: I) -> impl Iterator<Item = Result<Row>> + use<I>
+    /// Applies [`Table::display`] to each row.
+    pub(crate) fn display_all<I>(self: &Arc<Self>, rows: I) -> impl Iterator<Item = Result<Row>> + use<I>
     where
         I: Iterator<Item = Result<Row>>,
     {
         let table = self.clone();
-        rows.map(move |row| row.map(|row| table.shown(row)))
+        rows.map(move |row| row.map(|row| table.display(row)))
     }
 }

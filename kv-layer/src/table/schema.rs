@@ -7,15 +7,15 @@ use super::Table;
 use crate::store::{Row, SchemaCodec, Write, is_framed};
 
 impl Table {
-    /// Its schemas, if its values have any.
-    pub(crate) fn by_schema(&self) -> Option<SchemaCodec> {
+    /// The codec, if the table has `kv.value=schema`.
+    pub(crate) fn schema_codec(&self) -> Option<SchemaCodec> {
         self.layout.by_schema.then(|| SchemaCodec {
             topic: self.partition.topic.clone(),
-            known: self.value_check.clone(),
+            registry: self.value_check.clone(),
         })
     }
 
-    /// A row of the log with its value as everybody sees it. It may wait for a schema.
+    /// Decodes a stored row's value to JSON. May block to fetch a schema.
     #[inline]
     pub(crate) fn decoded(&self, row: Option<Row>) -> Result<Option<Row>> {
         match row {
@@ -27,31 +27,31 @@ impl Table {
         }
     }
 
-    /// The same of a value. `key`: as it is shown.
+    /// Decodes a stored value to JSON. `key` is in display form, for error messages.
     pub(crate) fn json_of(&self, key: &[u8], value: &Bytes) -> Result<Bytes> {
-        let Some(by_schema) = self.by_schema() else {
+        let Some(codec) = self.schema_codec() else {
             return Ok(value.clone());
         };
-        by_schema.row(value)?.map_err(|unread| by_schema.error(key, unread))
+        codec.decode(value)?.map_err(|error| codec.error(key, error))
     }
 
-    /// Gives a write the value that the log is to have.
+    /// Encodes a write's value for the log.
     pub(crate) async fn encode(&self, write: &mut Write) -> Result<()> {
-        if let Some(by_schema) = self.by_schema()
+        if let Some(codec) = self.schema_codec()
             && let Some(row) = write.value.clone()
         {
             let key = self.layout.keys.shown(write.key.clone());
-            write.value = Some(Box::pin(by_schema.value(&key, row, None)).await?);
+            write.value = Some(Box::pin(codec.encode(&key, row, None)).await?);
         }
         Ok(())
     }
 
-    /// The same for one that changes a row, which was read as `was`. Where only its end changes its bytes stay as they were written.
-    pub(crate) async fn encode_change(&self, write: &mut Write, was: Option<&[u8]>) -> Result<()> {
-        let (Some(by_schema), Some(row)) = (self.by_schema(), write.value.clone()) else {
+    /// Like [`Table::encode`] for a row that was read as `old`. An unchanged value keeps its stored bytes.
+    pub(crate) async fn encode_change(&self, write: &mut Write, old: Option<&[u8]>) -> Result<()> {
+        let (Some(codec), Some(row)) = (self.schema_codec(), write.value.clone()) else {
             return Ok(());
         };
-        // If this is another state than the one that was read, the write is refused.
+        // If this is not the version that was read, the write's precondition fails later.
         let hash = self.keydir.hash(&write.key);
         let pending = self.pending.lock().newest(hash).map(|pending| pending.value.clone());
         let before = match pending {
@@ -59,20 +59,20 @@ impl Table {
             None => self.stored(hash)?.map(|row| row.value),
         };
         let key = self.layout.keys.shown(write.key.clone());
-        let is_same = |before: &Bytes| was == Some(&row[..]) && self.json_of(&key, before).is_ok_and(|it| it == row);
+        let is_same = |before: &Bytes| old == Some(&row[..]) && self.json_of(&key, before).is_ok_and(|it| it == row);
         let value = match before {
             Some(before) if is_same(&before) => Ok(before),
-            before => Box::pin(by_schema.value(&key, row, before)).await,
+            before => Box::pin(codec.encode(&key, row, before)).await,
         };
         if value.is_err() {
-            // It may rest on what can still be lost.
+            // The error may depend on an uncommitted row.
             Box::pin(self.settle_all()).await?;
         }
         write.value = Some(value?);
         Ok(())
     }
 
-    /// The last look before the log, whichever way the writes have come.
+    /// A final check on every write path that the values are encoded.
     pub(crate) fn check_encoded(&self, writes: &[Write]) -> Result<()> {
         match self.layout.by_schema && Write::values(writes).flatten().any(|value| !is_framed(value)) {
             false => Ok(()),

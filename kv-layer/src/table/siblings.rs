@@ -7,13 +7,13 @@ use model::{Error, Result};
 use parking_lot::{Mutex, RwLock};
 use storage::journal::GroupId;
 
-use super::{Opening, Table, TableHandle, when_open};
+use super::{Opening, Table, TableHandle, await_open};
 use crate::runtime::Worker;
 use crate::store::Clearance;
 
 /// What a table needs to reach the other partitions of its topic.
 pub(crate) struct Siblings {
-    pub(crate) own: Weak<Table>,
+    pub(crate) this: Weak<Table>,
     opened: Weak<RwLock<HashMap<GroupId, TableHandle>>>,
     pub(crate) worker: Arc<Worker>,
     /// Producer batches whose values are being looked up, by checksum and size.
@@ -21,23 +21,27 @@ pub(crate) struct Siblings {
 }
 
 impl Table {
-    /// Tells it where the other tables of its node are.
-    pub(crate) fn meet(self: &Arc<Self>, opened: Weak<RwLock<HashMap<GroupId, TableHandle>>>, worker: Arc<Worker>) {
+    /// Connects the table to the other open tables of its node.
+    pub(crate) fn set_siblings(
+        self: &Arc<Self>,
+        opened: Weak<RwLock<HashMap<GroupId, TableHandle>>>,
+        worker: Arc<Worker>,
+    ) {
         self.siblings.get_or_init(|| Siblings {
-            own: Arc::downgrade(self),
+            this: Arc::downgrade(self),
             opened,
             worker,
             batches: Mutex::default(),
         });
     }
 
-    /// The index of its partition.
+    /// The index of the table's partition.
     pub(crate) fn number(&self) -> i32 {
         self.partition.id.partition
     }
 
-    /// Whether its topic has other partitions.
-    pub(crate) fn is_wide(&self) -> bool {
+    /// Whether the topic has several partitions.
+    pub(crate) fn is_partitioned(&self) -> bool {
         self.layout.partitions > 1
     }
 
@@ -47,7 +51,7 @@ impl Table {
         (0..self.layout.partitions).map(move |partition| GroupId { topic_id, partition })
     }
 
-    /// The table of one of them at this node. Not under the gate.
+    /// The local table of another partition. The caller must not hold the gate.
     pub(crate) async fn sibling(&self, id: GroupId) -> Result<Arc<Table>> {
         let (opening, partition) = self.opening(id).ok_or_else(|| {
             Error::Unavailable(format!(
@@ -55,10 +59,10 @@ impl Table {
                 self.partition.topic, id.partition
             ))
         })?;
-        when_open(opening, &partition).await
+        await_open(opening, &partition).await
     }
 
-    /// Those that are open here by now. Not under the gate.
+    /// The topic's tables that are open on this node. The caller must not hold the gate.
     pub(crate) fn open_siblings(&self) -> Vec<Arc<Table>> {
         let tables = self.partition_ids().filter_map(|id| self.opening(id));
         tables.filter_map(|(table, _)| table.borrow().clone()?.ok()).collect()
@@ -67,12 +71,12 @@ impl Table {
     fn opening(&self, id: GroupId) -> Option<(Opening, Arc<node::Partition>)> {
         let opened = self.siblings.get()?.opened.upgrade()?;
         let opened = opened.read();
-        let known = opened.get(&id)?;
-        Some((known.table.clone(), known.partition.clone()))
+        let handle = opened.get(&id)?;
+        Some((handle.table.clone(), handle.partition.clone()))
     }
 
-    /// Nothing was done, and another try may do better. In a cluster there is one.
-    pub(crate) fn not_yet(&self, reason: String) -> Error {
+    /// The error for a request that had no effect. In a cluster it is retried automatically.
+    pub(crate) fn retry_later(&self, reason: String) -> Error {
         match self.participant {
             Some(_) => Error::Elsewhere(reason),
             None => Error::Unavailable(reason),
@@ -81,7 +85,7 @@ impl Table {
 }
 
 pub(crate) struct WaitingBatch {
-    /// When it has begun, or ended, by the monotonic clock.
+    /// The monotonic time at which the lookup started or, if it has a result, finished.
     pub(crate) since_ms: u64,
-    pub(crate) answer: Option<Result<Option<Arc<Clearance>>>>,
+    pub(crate) result: Option<Result<Option<Arc<Clearance>>>>,
 }

@@ -1,8 +1,8 @@
-//! Commits over several tables beside writers, readers, producers, the cleaner, kills and power cuts.
+//! Simulates multi-table transactions on one node, with writers, readers, producers, compaction, kills and power cuts.
 //!
-//! Whatever happens, it could have happened one after the other ([`history`](super::history)), and no commit is there by half. Some
-//! commits rest on all rows of a table, and add one. The second table has a unique index. In some worlds the last one answers from
-//! memory: there a power cut may take single writes, but no commit.
+//! The [`history`](super::history) must be strictly serializable, and every transaction atomic. Some transactions query
+//! a whole table and insert a row. The second table has a unique index. For some seeds the last table uses
+//! `write.caching`, so a power cut may lose single writes, but no transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -27,9 +27,9 @@ use storage::disk::simulated::CrashOptions;
 use storage::journal::GroupId;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 
-use super::diary::{Diary, KEYS, LAST_KEY};
-use super::history::{Logs, Operation, Place, Seen, check, check_whole};
-use super::life::{CACHED, Ground, TestClock, clean, wait};
+use super::diary::{KEYS, LAST_KEY, Recorder};
+use super::history::{Logs, Observed, Operation, RowId, check, check_atomic};
+use super::life::{CACHED, TestClock, TestHost, compact, wait};
 use crate::store::IndexKind;
 use crate::transaction::{FindTable, InFlight, LocalCoordinator, TxnPart};
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
@@ -38,18 +38,17 @@ const STEPS: usize = 500;
 const TABLES: usize = 3;
 /// The table that has a unique index.
 const UNIQUE: usize = 1;
-/// So many are at work at the same time.
-const AT_ONCE: usize = 6;
-/// Turns within which all who are at work come to an end.
-const TURNS: usize = 20_000;
+const MAX_CLIENTS: usize = 6;
+/// All clients must finish within this many polls.
+const MAX_POLLS: usize = 20_000;
 
-struct TablesOf {
+struct TestTables {
     all: Vec<Arc<Table>>,
-    /// The place of one that cannot be opened for now.
-    shut: AtomicUsize,
+    /// The index of a table that currently fails to open.
+    unavailable: AtomicUsize,
 }
 
-impl FindTable for TablesOf {
+impl FindTable for TestTables {
     fn find_partition(&self, partition: GroupId) -> Option<Arc<Partition>> {
         let table = self.all.iter().find(|table| table.partition.id == partition);
         table.map(|table| table.partition.clone())
@@ -58,7 +57,7 @@ impl FindTable for TablesOf {
     async fn find_table(&self, partition: GroupId) -> Result<Option<Arc<Table>>> {
         let place = self.all.iter().position(|table| table.partition.id == partition);
         match place {
-            Some(place) if place == self.shut.load(Ordering::Relaxed) => {
+            Some(place) if place == self.unavailable.load(Ordering::Relaxed) => {
                 Err(Error::Unavailable("it is shut".to_owned()))
             }
             place => Ok(place.map(|place| self.all[place].clone())),
@@ -66,44 +65,48 @@ impl FindTable for TablesOf {
     }
 }
 
-/// One life of the node.
-struct Life {
-    ground: Ground,
-    tables: TablesOf,
-    commits: Arc<LocalCoordinator>,
-    open: Arc<Mutex<InFlight>>,
+/// A node with its tables, from one start to the next stop or crash.
+struct TestEnv {
+    host: TestHost,
+    tables: TestTables,
+    coordinator: Arc<LocalCoordinator>,
+    in_flight: Arc<Mutex<InFlight>>,
 }
 
-impl Life {
+impl TestEnv {
     fn start(world: &mut World) -> Rc<Self> {
-        let ground = Ground::start(&world.disk, &world.clock);
-        let last = if world.caches { CACHED } else { "c" };
+        let host = TestHost::start(&world.disk, &world.clock);
+        let last = if world.write_caching { CACHED } else { "c" };
         let memory = Arc::new(Memory::new(None));
-        let open = |topic: &str| ground.table(topic, &memory).unwrap();
+        let in_flight = |topic: &str| host.table(topic, &memory).unwrap();
         let unique = Index::over([FieldPath::named("u")]).unique();
-        let indexed = ground.indexed_table("b", &memory, std::slice::from_ref(&unique));
-        let tables = TablesOf {
-            all: vec![open("a"), indexed.unwrap(), open(last)],
-            shut: world.random.random_range(0..3 * TABLES).into(),
+        let indexed = host.indexed_table("b", &memory, std::slice::from_ref(&unique));
+        let tables = TestTables {
+            all: vec![in_flight("a"), indexed.unwrap(), in_flight(last)],
+            unavailable: world.random.random_range(0..3 * TABLES).into(),
         };
-        let (log, open) = (open(TABLE_COMMITS_TOPIC), Arc::new(Mutex::<InFlight>::default()));
-        let commits = wait(&ground.node, LocalCoordinator::start(log, open.clone(), &tables)).unwrap();
-        for table in tables.all.iter().filter(|table| open.lock().owes(table.partition.id)) {
-            table.shut();
+        let (log, in_flight) = (in_flight(TABLE_COMMITS_TOPIC), Arc::new(Mutex::<InFlight>::default()));
+        let coordinator = wait(&host.node, LocalCoordinator::start(log, in_flight.clone(), &tables)).unwrap();
+        for table in tables
+            .all
+            .iter()
+            .filter(|table| in_flight.lock().has_unwritten(table.partition.id))
+        {
+            table.set_closed();
         }
         let table = &tables.all[UNIQUE];
-        table.build_index_here(&IndexKind::fields(&unique), || ()).unwrap();
-        wait(&ground.node, table.maintain_unique());
-        Rc::new(Life {
-            ground,
+        table.build_index_inline(&IndexKind::fields(&unique), || ()).unwrap();
+        wait(&host.node, table.maintain_unique());
+        Rc::new(TestEnv {
+            host,
             tables,
-            commits,
-            open,
+            coordinator,
+            in_flight,
         })
     }
 
-    /// A table, once it lets others in.
-    async fn table(&self, place: Place) -> &Arc<Table> {
+    /// Waits until a row's table is open.
+    async fn table(&self, place: RowId) -> &Arc<Table> {
         let table = &self.tables.all[place.0];
         while !table.is_open() {
             pause().await;
@@ -112,10 +115,10 @@ impl Life {
     }
 
     fn housekeep(&self) {
-        self.ground.node.housekeep();
-        self.tables.shut.store(usize::MAX, Ordering::Relaxed);
-        wait(&self.ground.node, self.commits.finish(&self.tables));
-        self.commits.sweep();
+        self.host.node.housekeep();
+        self.tables.unavailable.store(usize::MAX, Ordering::Relaxed);
+        wait(&self.host.node, self.coordinator.recover(&self.tables));
+        self.coordinator.sweep();
     }
 }
 
@@ -123,67 +126,67 @@ pub(crate) struct World {
     disk: SimulatedDisk,
     clock: Arc<TestClock>,
     random: StdRng,
-    diary: Rc<Diary>,
-    at_work: Vec<Pin<Box<dyn Future<Output = ()>>>>,
+    recorder: Rc<Recorder>,
+    clients: Vec<Pin<Box<dyn Future<Output = ()>>>>,
     logs: Logs,
-    /// Where the batches of the table with a unique index end.
-    ends: BTreeSet<i64>,
-    /// Writes to the last table are answered before they are synced.
-    caches: bool,
-    speaks: bool,
+    /// The end offsets of the batches in the table with a unique index.
+    batch_ends: BTreeSet<i64>,
+    /// Writes to the last table are acknowledged before they are synced.
+    write_caching: bool,
+    verbose: bool,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, speaks: bool) -> Self {
+    pub(crate) fn new(seed: u64, verbose: bool) -> Self {
         World {
             disk: SimulatedDisk::new(seed),
             clock: Arc::default(),
             random: StdRng::seed_from_u64(seed),
-            diary: Rc::default(),
-            at_work: Vec::new(),
+            recorder: Rc::default(),
+            clients: Vec::new(),
             logs: vec![BTreeMap::new(); TABLES],
-            ends: BTreeSet::new(),
-            caches: seed % 4 == 3,
-            speaks,
+            batch_ends: BTreeSet::new(),
+            write_caching: seed % 4 == 3,
+            verbose,
         }
     }
 
-    /// Lives some lives; answers how many commits over several tables there were.
+    /// Runs the simulation, and returns the number of acknowledged multi-table transactions.
     pub(crate) fn run(mut self) -> u64 {
-        let mut life = Life::start(&mut self);
+        let mut env = TestEnv::start(&mut self);
         for _ in 0..STEPS {
             match self.random.random_range(0..100) {
-                0..30 if self.at_work.len() < AT_ONCE => self.begin(&life),
-                0..80 => self.go_on(),
-                80..94 => drop(life.ground.node.go_on()),
-                94 => self.clean(&life),
+                0..30 if self.clients.len() < MAX_CLIENTS => self.start_client(&env),
+                0..80 => self.poll_client(),
+                80..94 => drop(env.host.node.go_on()),
+                94 => self.clean(&env),
                 95 | 96 => {
-                    self.clock.pass(500);
-                    life.housekeep();
+                    self.clock.advance(500);
+                    env.housekeep();
                 }
-                how if self.random.random_bool(0.4) => life = self.end(life, how),
+                how if self.random.random_bool(0.4) => env = self.restart(env, how),
                 _ => {}
             }
-            self.read_logs(&life);
+            self.read_logs(&env);
         }
-        life.housekeep();
+        env.housekeep();
         for turn in 0.. {
-            if self.at_work.is_empty() {
+            if self.clients.is_empty() {
                 break;
             }
-            assert!(turn < TURNS, "somebody waits for ever");
-            self.go_on();
-            life.ground.node.go_on();
+            assert!(turn < MAX_POLLS, "somebody waits for ever");
+            self.poll_client();
+            env.host.node.go_on();
         }
-        self.read_logs(&life);
-        let operations = self.diary.operations.borrow();
-        if self.speaks {
+        self.read_logs(&env);
+        let operations = self.recorder.operations.borrow();
+        if self.verbose {
             operations.iter().for_each(|operation| println!("{operation:?}"));
             println!("{:?}", self.logs);
         }
         self.check_unique();
-        match self.caches {
-            true => check_whole(&operations, &self.logs),
+        match self.write_caching {
+            true => check_atomic(&operations, &self.logs),
             false => check(&operations, &self.logs),
         }
         let is_wide = |operation: &&Operation| {
@@ -194,15 +197,15 @@ impl World {
         operations.iter().filter(is_wide).count() as u64
     }
 
-    fn say(&self, what: impl FnOnce() -> String) {
-        if self.speaks {
-            println!("{}: {}", self.diary.time.get(), what());
+    fn trace(&self, what: impl FnOnce() -> String) {
+        if self.verbose {
+            println!("{}: {}", self.recorder.time.get(), what());
         }
     }
 
-    /// Somebody new is at work.
-    fn begin(&mut self, life: &Rc<Life>) {
-        let mut places: Vec<Place> = (0..TABLES)
+    /// Starts a client with a random operation.
+    fn start_client(&mut self, env: &Rc<TestEnv>) {
+        let mut places: Vec<RowId> = (0..TABLES)
             .flat_map(|table| (0..KEYS).map(move |key| (table, key)))
             .collect();
         let mut chosen = |count: usize| {
@@ -211,58 +214,58 @@ impl World {
             chosen
         };
         let (first, others) = (chosen(1)[0], chosen(3));
-        let (life, diary) = (life.clone(), self.diary.clone());
+        let (env, recorder) = (env.clone(), self.recorder.clone());
         let work: Pin<Box<dyn Future<Output = ()>>> = match self.random.random_range(0..10) {
             0 | 1 => Box::pin(async move {
-                get(&life, &diary, first).await;
+                get(&env, &recorder, first).await;
             }),
-            2 => Box::pin(produce(life, diary, first)),
+            2 => Box::pin(produce(env, recorder, first)),
             3 => {
                 let only_if = match self.random.random_bool(0.5) {
                     true => OnlyIf::Absent,
                     false => OnlyIf::Always,
                 };
-                Box::pin(write(life, diary, first, only_if))
+                Box::pin(write(env, recorder, first, only_if))
             }
             _ => {
                 let writes = others[..self.random.random_range(0..=2)].to_vec();
                 let plan = Plan {
-                    // Rows that are read alone, and rows that are written as well.
+                    // Some rows are only read, and others also written.
                     reads: [&[first][..], &others[1..]].concat(),
                     writes: [writes, vec![first]].concat(),
-                    looks_ahead: self.random.random_bool(0.3),
+                    reads_uncommitted: self.random.random_bool(0.3),
                     searches: self
                         .random
                         .random_bool(0.3)
                         .then(|| self.random.random_range(0..TABLES)),
                 };
-                Box::pin(transact(life, diary, plan))
+                Box::pin(transact(env, recorder, plan))
             }
         };
-        self.at_work.push(work);
+        self.clients.push(work);
     }
 
-    /// Somebody who is at work goes on.
-    fn go_on(&mut self) {
-        if self.at_work.is_empty() {
+    /// Polls a random client.
+    fn poll_client(&mut self) {
+        if self.clients.is_empty() {
             return;
         }
-        let place = self.random.random_range(0..self.at_work.len());
+        let place = self.random.random_range(0..self.clients.len());
         let mut context = Context::from_waker(Waker::noop());
-        if self.at_work[place].as_mut().poll(&mut context).is_ready() {
-            drop(self.at_work.swap_remove(place));
+        if self.clients[place].as_mut().poll(&mut context).is_ready() {
+            drop(self.clients.swap_remove(place));
         }
     }
 
-    fn clean(&mut self, life: &Life) {
-        clean(&life.ground.node);
+    fn clean(&mut self, env: &TestEnv) {
+        compact(&env.host.node);
     }
 
-    /// The node ends, in one way or another, and a new one starts.
-    fn end(&mut self, life: Rc<Life>, how: i32) -> Rc<Life> {
-        self.at_work.clear();
-        let node = life.ground.node.clone();
-        drop(life);
+    /// Stops, kills or powers off the node, and starts it again.
+    fn restart(&mut self, env: Rc<TestEnv>, how: i32) -> Rc<TestEnv> {
+        self.clients.clear();
+        let node = env.host.node.clone();
+        drop(env);
         if how == 97 {
             node.stop();
         }
@@ -272,41 +275,41 @@ impl World {
             98 => self.disk.kill(self.random.random_bool(0.5)),
             _ => self.disk.crash(CrashOptions::default()),
         }
-        let life = Life::start(self);
-        if self.caches {
-            self.forget_lost(&life);
+        let env = TestEnv::start(self);
+        if self.write_caching {
+            self.truncate_lost(&env);
         }
-        self.say(|| format!("up again ({how})"));
-        life
+        self.trace(|| format!("up again ({how})"));
+        env
     }
 
-    /// A power cut may have taken the end of the last table's log, and others have written there since.
-    fn forget_lost(&mut self, life: &Life) {
-        let (table, log) = (&life.tables.all[TABLES - 1], &mut self.logs[TABLES - 1]);
+    /// Drops the records from the model that a power cut has lost, and whose offsets may have been reused.
+    fn truncate_lost(&mut self, env: &TestEnv) {
+        let (table, log) = (&env.tables.all[TABLES - 1], &mut self.logs[TABLES - 1]);
         let there = records(table, 0, &mut BTreeSet::new());
         let is_other = |(offset, record): &(&i64, &(u8, u64))| log.get(offset).is_some_and(|known| known != *record);
         let first_other = there.iter().find(is_other).map(|(offset, _)| *offset);
         log.split_off(&first_other.unwrap_or(table.reader.end_offset()));
     }
 
-    /// Reads what was committed since it was called last.
-    fn read_logs(&mut self, life: &Life) {
-        for (place, (table, log)) in life.tables.all.iter().zip(&mut self.logs).enumerate() {
+    /// Reads the records that were committed since the last call.
+    fn read_logs(&mut self, env: &TestEnv) {
+        for (place, (table, log)) in env.tables.all.iter().zip(&mut self.logs).enumerate() {
             let from = log.last_key_value().map_or(0, |(offset, _)| offset + 1);
             let mut ends = BTreeSet::new();
             log.extend(records(table, from, &mut ends));
             if place == UNIQUE {
-                self.ends.extend(ends);
+                self.batch_ends.extend(ends);
             }
         }
     }
 
-    /// After no batch two rows share a unique value.
+    /// Asserts that no two rows share a unique value at the end of any batch.
     fn check_unique(&self) {
         let mut rows = BTreeMap::new();
         for (offset, (key, value)) in &self.logs[UNIQUE] {
             rows.insert(*key, unique(*value));
-            if self.ends.contains(&(offset + 1)) {
+            if self.batch_ends.contains(&(offset + 1)) {
                 let mut values: Vec<_> = rows.values().flatten().collect();
                 values.sort_unstable();
                 let is_shared = values.windows(2).any(|pair| pair[0] == pair[1]);
@@ -316,7 +319,7 @@ impl World {
     }
 }
 
-/// The committed records of a table from there on: each with its key and its value. And where their batches end.
+/// The key and value of each committed record from offset `from` on. Adds the batches' end offsets to `ends`.
 fn records(table: &Table, mut from: i64, ends: &mut BTreeSet<i64>) -> BTreeMap<i64, (u8, u64)> {
     let (mut records, limit) = (BTreeMap::new(), table.reader.high_watermark());
     while from < limit.offset {
@@ -324,7 +327,7 @@ fn records(table: &Table, mut from: i64, ends: &mut BTreeSet<i64>) -> BTreeMap<i
             break;
         };
         let batch = Bytes::from(slice.read().unwrap());
-        // The cleaner may have taken its last records.
+        // Compaction may have removed the batch's last records.
         from = BatchHeader::parse(&batch).unwrap().next_offset();
         ends.insert(from);
         for record in Records::new(&batch, 1 << 20).unwrap() {
@@ -336,13 +339,13 @@ fn records(table: &Table, mut from: i64, ends: &mut BTreeSet<i64>) -> BTreeMap<i
     records
 }
 
-/// Values as they are stored: long enough for many segments.
+/// Encodes a value, padded so that the log gets many segments.
 fn bytes(value: u64) -> Bytes {
     let unique = unique(value).map_or("null".to_owned(), |unique| unique.to_string());
     format!("{{\"v\":\"{value:050}\",\"u\":{unique}}}").into()
 }
 
-/// What the row of a value keeps from others, if it does.
+/// The unique field of the row with this value, if any.
 fn unique(value: u64) -> Option<u64> {
     value.is_multiple_of(4).then_some(value / 4 % 2)
 }
@@ -351,7 +354,7 @@ fn number(bytes: &[u8]) -> u64 {
     str::from_utf8(&bytes[6..56]).unwrap().parse().unwrap()
 }
 
-/// Lets others go on.
+/// Yields to the other clients.
 async fn pause() {
     let mut is_first = true;
     poll_fn(|_| match std::mem::take(&mut is_first) {
@@ -361,78 +364,78 @@ async fn pause() {
     .await;
 }
 
-/// Reads a row: what it is, and where.
-async fn get(life: &Life, diary: &Diary, place: Place) -> (Option<i64>, u64) {
-    let operation = diary.begin("get", Vec::new());
+/// Reads a row, and returns its offset and value.
+async fn get(env: &TestEnv, recorder: &Recorder, place: RowId) -> (Option<i64>, u64) {
+    let operation = recorder.begin("get", Vec::new());
     let key = [place.1];
-    let table = life.table(place).await;
+    let table = env.table(place).await;
     table.released(&key).await.unwrap();
     pause().await;
     let row = table.get(&key).unwrap();
     let value = row.as_ref().map_or(0, |row| number(&row.value));
-    diary.reads(operation, vec![(place, Seen::Value(value))]);
-    diary.ends(operation);
+    recorder.set_reads(operation, vec![(place, Observed::Value(value))]);
+    recorder.complete(operation);
     (row.map(|row| row.offset), value)
 }
 
-async fn write(life: Rc<Life>, diary: Rc<Diary>, place: Place, only_if: OnlyIf) {
-    let value = diary.value();
-    let operation = diary.begin("write", vec![(place, value)]);
+async fn write(env: Rc<TestEnv>, recorder: Rc<Recorder>, place: RowId, only_if: OnlyIf) {
+    let value = recorder.new_value();
+    let operation = recorder.begin("write", vec![(place, value)]);
     let write = Write {
         key: Bytes::copy_from_slice(&[place.1]),
         value: Some(bytes(value)),
         only_if,
         ends_ms: None,
     };
-    match life.table(place).await.write(write).await.unwrap() {
-        Outcome::Refused(newest) => diary.is_refused(operation, vec![(place, Seen::At(newest))]),
-        Outcome::Taken(_) => diary.is_refused(operation, Vec::new()),
-        _ => diary.ends(operation),
+    match env.table(place).await.write(write).await.unwrap() {
+        Outcome::Refused(newest) => recorder.reject(operation, vec![(place, Observed::At(newest))]),
+        Outcome::Taken(_) => recorder.reject(operation, Vec::new()),
+        _ => recorder.complete(operation),
     }
 }
 
-/// A Kafka producer's record.
-async fn produce(life: Rc<Life>, diary: Rc<Diary>, place: Place) {
-    let value = diary.value();
-    let operation = diary.begin("produce", vec![(place, value)]);
+/// Writes a record as a Kafka producer.
+async fn produce(env: Rc<TestEnv>, recorder: Rc<Recorder>, place: RowId) {
+    let value = recorder.new_value();
+    let operation = recorder.begin("produce", vec![(place, value)]);
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(7, Some(&[place.1]), Some(&bytes(value)), &[]);
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).unwrap();
     let batch = ProducedBatch::new(header, bytes);
-    let table = life.table(place).await;
+    let table = env.table(place).await;
     loop {
-        match life.ground.node.append(&table.partition, &batch) {
+        match env.host.node.append(&table.partition, &batch) {
             Ok(appended) => {
-                table.wait_for(appended.end()).await.unwrap();
-                return diary.ends(operation);
+                table.await_commit(appended.end()).await.unwrap();
+                return recorder.complete(operation);
             }
             Err(AppendError::Held) => pause().await,
-            // Another row has the same.
+            // A unique violation.
             Err(AppendError::Record { rests_on, .. }) => {
                 if let Some(end) = rests_on {
-                    table.wait_for(end).await.unwrap();
+                    table.await_commit(end).await.unwrap();
                 }
-                return diary.is_refused(operation, Vec::new());
+                return recorder.reject(operation, Vec::new());
             }
             Err(error) => panic!("{error}"),
         }
     }
 }
 
-/// What a transaction does.
+/// The operations of a transaction.
 struct Plan {
-    reads: Vec<Place>,
-    writes: Vec<Place>,
-    /// It reads rows in their newest form, which need not be committed.
-    looks_ahead: bool,
-    /// It looks at all rows of this table, and adds one.
+    reads: Vec<RowId>,
+    writes: Vec<RowId>,
+    /// Whether reads return the newest version of a row, which may be uncommitted.
+    reads_uncommitted: bool,
+    /// The table that the transaction scans and inserts a row into.
     searches: Option<usize>,
 }
 
-/// Finds all rows of a table: which ones, where, and what a commit has to say of that.
-async fn search(life: &Life, place: usize) -> (BTreeMap<u8, (i64, u64)>, PredicateRead) {
-    let table = life.table((place, 0)).await;
+/// Scans a table. Returns the offset and value of each row, and the predicate read for the commit.
+async fn search(env: &TestEnv, place: usize) -> (BTreeMap<u8, (i64, u64)>, PredicateRead) {
+    let table = env.table((place, 0)).await;
     let end = table.reader.high_watermark().offset;
     pause().await;
     table.all_released().await.unwrap();
@@ -455,45 +458,45 @@ async fn search(life: &Life, place: usize) -> (BTreeMap<u8, (i64, u64)>, Predica
     (found, searched)
 }
 
-async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
-    let mut writes: Vec<_> = plan.writes.iter().map(|place| (*place, diary.value())).collect();
+async fn transact(env: Rc<TestEnv>, recorder: Rc<Recorder>, plan: Plan) {
+    let mut writes: Vec<_> = plan.writes.iter().map(|place| (*place, recorder.new_value())).collect();
     let (mut seen, mut conditions) = (Vec::new(), BTreeMap::new());
-    let begun = diary.tick();
+    let begun = recorder.tick();
     for place in &plan.reads {
-        let (offset, value) = match plan.looks_ahead {
+        let (offset, value) = match plan.reads_uncommitted {
             true => {
                 pause().await;
-                let row = life.table(*place).await.newest(&[place.1]).unwrap();
+                let row = env.table(*place).await.newest(&[place.1]).unwrap();
                 (
                     row.as_ref().map(|row| row.offset),
                     row.map_or(0, |row| number(&row.value)),
                 )
             }
-            false => get(&life, &diary, *place).await,
+            false => get(&env, &recorder, *place).await,
         };
-        seen.push((*place, Seen::Value(value)));
+        seen.push((*place, Observed::Value(value)));
         conditions.insert(*place, offset.map_or(OnlyIf::Absent, OnlyIf::At));
     }
     let mut searched = None;
     if let Some(table) = plan.searches {
-        let (found, search) = search(&life, table).await;
+        let (found, search) = search(&env, table).await;
         for key in 0..=LAST_KEY {
             let row = found.get(&key);
-            seen.push(((table, key), Seen::Value(row.map_or(0, |(_, value)| *value))));
+            seen.push(((table, key), Observed::Value(row.map_or(0, |(_, value)| *value))));
             if let Some((offset, _)) = row {
                 conditions.entry((table, key)).or_insert(OnlyIf::At(*offset));
             }
         }
         searched = Some((table, search));
-        writes.extend(diary.new_key().map(|key| ((table, key), diary.value())));
+        writes.extend(recorder.new_key().map(|key| ((table, key), recorder.new_value())));
     }
-    let operation = diary.begin("transaction", writes.clone());
-    diary.operations.borrow_mut()[operation].begun = begun;
-    diary.reads(operation, seen);
+    let operation = recorder.begin("transaction", writes.clone());
+    recorder.operations.borrow_mut()[operation].started = begun;
+    recorder.set_reads(operation, seen);
 
     let mut parts: BTreeMap<usize, TxnPart> = BTreeMap::new();
     for (place, value) in &writes {
-        let table = life.table(*place).await;
+        let table = env.table(*place).await;
         let part = parts.entry(place.0).or_insert_with(|| TxnPart::of(table.clone()));
         part.writes.push(Write {
             key: Bytes::copy_from_slice(&[place.1]),
@@ -503,17 +506,17 @@ async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
         });
     }
     for (place, only_if) in conditions {
-        let table = life.table(place).await;
+        let table = env.table(place).await;
         let part = parts.entry(place.0).or_insert_with(|| TxnPart::of(table.clone()));
         part.reads.push((Bytes::copy_from_slice(&[place.1]), only_if));
     }
     if let Some((place, searched)) = searched {
-        let table = life.table((place, 0)).await;
+        let table = env.table((place, 0)).await;
         let part = parts.entry(place).or_insert_with(|| TxnPart::of(table.clone()));
         let added = part.searches.add(&searched, Values::Json, table, 0);
         added.unwrap();
     }
-    let order: Vec<Vec<Place>> = parts
+    let order: Vec<Vec<RowId>> = parts
         .iter()
         .map(|(table, part)| {
             let reads = part.reads.iter().map(|(key, _)| key[0]);
@@ -521,13 +524,13 @@ async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
             keys.map(|key| (*table, key)).collect()
         })
         .collect();
-    let outcomes = match life.commits.commit(parts.into_values().collect()).await {
+    let outcomes = match env.coordinator.commit(parts.into_values().collect()).await {
         Ok(outcomes) => outcomes,
-        // Only the search can have found another row.
+        // Only a phantom row causes this error.
         Err(Error::Conflict { key, current }) => {
             let place = (plan.searches.expect("it has searched"), key.as_bytes()[0]);
             let at = current.map(|revision| revision.offset);
-            return diary.is_refused(operation, vec![(place, Seen::At(at))]);
+            return recorder.reject(operation, vec![(place, Observed::At(at))]);
         }
         Err(error) => panic!("{error}"),
     };
@@ -536,25 +539,25 @@ async fn transact(life: Rc<Life>, diary: Rc<Diary>, plan: Plan) {
         .flatten()
         .any(|outcome| matches!(outcome, Outcome::Taken(_)))
     {
-        return diary.is_refused(operation, Vec::new());
+        return recorder.reject(operation, Vec::new());
     }
     let refusals = order.iter().flatten().zip(outcomes.iter().flatten());
     let refusals: Vec<_> = refusals
         .filter_map(|(place, outcome)| match outcome {
-            Outcome::Refused(newest) => Some((*place, Seen::At(*newest))),
+            Outcome::Refused(newest) => Some((*place, Observed::At(*newest))),
             _ => None,
         })
         .collect();
     match refusals.is_empty() {
-        true => diary.ends(operation),
-        false => diary.is_refused(operation, refusals),
+        true => recorder.complete(operation),
+        false => recorder.reject(operation, refusals),
     }
 }
 
 #[test]
-fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
-    let life = Life::start(&mut World::new(0, false));
-    let (node, tables) = (&life.ground.node, &life.tables.all);
+fn commit_aborts_if_table_is_retired_after_locking() {
+    let env = TestEnv::start(&mut World::new(0, false));
+    let (node, tables) = (&env.host.node, &env.tables.all);
     let row = |key: u8| Write {
         key: Bytes::copy_from_slice(&[key]),
         value: Some(bytes(1)),
@@ -565,9 +568,9 @@ fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
         writes: vec![row(0)],
         ..TxnPart::of(tables[place].clone())
     };
-    // The commit is checked, and waits for this write.
+    // The transaction passes validation, then waits for this write to commit.
     let mut earlier = Box::pin(tables[0].write(row(1)));
-    let mut commit = Box::pin(life.commits.commit(vec![part(0), part(2)]));
+    let mut commit = Box::pin(env.coordinator.commit(vec![part(0), part(2)]));
     let mut context = Context::from_waker(Waker::noop());
     assert!(earlier.as_mut().poll(&mut context).is_pending());
     assert!(commit.as_mut().poll(&mut context).is_pending());
@@ -578,8 +581,8 @@ fn nothing_is_decided_on_rows_that_a_table_held_which_is_gone() {
 
 #[test]
 fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
-    let life = Life::start(&mut World::new(0, false));
-    let (node, tables) = (&life.ground.node, &life.tables.all);
+    let env = TestEnv::start(&mut World::new(0, false));
+    let (node, tables) = (&env.host.node, &env.tables.all);
     let part = |place: usize| TxnPart {
         writes: vec![Write {
             key: Bytes::from_static(&[0]),
@@ -589,25 +592,28 @@ fn a_reopened_partition_stays_pinned_until_the_decision_is_deleted() {
         }],
         ..TxnPart::of(tables[place].clone())
     };
-    assert!(wait(node, life.commits.commit(vec![part(0), part(2)])).is_ok());
-    // All rows are written, but a start would look for them. A partition that was just opened has no pin.
+    assert!(wait(node, env.coordinator.commit(vec![part(0), part(2)])).is_ok());
+    // All rows are written, but recovery would still search for them. A partition that was just opened has no pin.
     let partition = &tables[0].partition;
     partition.keep_uncleaned(None);
-    life.open.lock().pin_reopened(partition);
+    env.in_flight.lock().pin_reopened(partition);
     assert_eq!(
-        (life.open.lock().owes(partition.id), partition.uncleaned_from()),
+        (
+            env.in_flight.lock().has_unwritten(partition.id),
+            partition.uncleaned_from()
+        ),
         (false, 0)
     );
     for _ in 0..3 {
         while node.go_on() {}
-        life.housekeep();
+        env.housekeep();
     }
     assert_eq!(partition.uncleaned_from(), i64::MAX);
 }
 
 impl Table {
-    /// As a start leaves it that could not write rows to it.
-    fn shut(&self) {
+    /// Closes the table, as startup does if recovery cannot write to it.
+    fn set_closed(&self) {
         self.is_open.store(false, std::sync::atomic::Ordering::Release);
     }
 }

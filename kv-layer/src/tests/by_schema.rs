@@ -1,5 +1,5 @@
-//! A table whose schemas are known late, or not at all for a while, over starts with saved indexes: a search by an index has all rows
-//! or ends with an error, and after it no row stands where every search looks.
+//! Simulates schemas that arrive late or are unavailable, across restarts with saved indexes. An index lookup must
+//! return all rows or fail, and leave the catch-all range empty.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -14,8 +14,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use super::life::{Ground, Life, TestClock, wait};
-use super::run_some;
+use super::life::{TestClock, TestEnv, TestHost, wait};
+use super::run_seeds;
 use crate::catalog::definition::TableAdmin;
 use crate::store::IndexKind;
 use crate::table::catch_all_range;
@@ -26,12 +26,12 @@ const STEPS: usize = 80;
 const KEYS: u8 = 12;
 const CITIES: u8 = 3;
 
-/// A value is a zero, an id, and the number of a city.
+/// A fake schema registry. A value is the magic byte, a schema id and a city number.
 #[derive(Debug, Default)]
 struct Registry {
     registered: AtomicU8,
     known: AtomicU8,
-    is_away: AtomicBool,
+    is_down: AtomicBool,
 }
 
 impl Schemas for Registry {
@@ -48,7 +48,7 @@ impl Schemas for Registry {
     }
 
     fn know_all(self: Arc<Self>) {
-        if !self.is_away.load(Relaxed) {
+        if !self.is_down.load(Relaxed) {
             self.known.store(self.registered.load(Relaxed), Relaxed);
         }
     }
@@ -73,73 +73,73 @@ impl ValueCheck for Registry {
     }
 }
 
-fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>, registry: &Arc<Registry>) -> Life {
-    let ground = Ground::start(disk, clock);
-    if ground.node.image().topic(TOPIC).is_none() {
+fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>, registry: &Arc<Registry>) -> TestEnv {
+    let host = TestHost::start(disk, clock);
+    if host.node.image().topic(TOPIC).is_none() {
         let set = |name: &str, value: &str| Definition::Alter(vec![(name.to_owned(), value.to_owned())]);
         let made = Definition::Define(TableSpec::of(Values::Json));
-        let definer = TableAdmin::new(1, Settings::default());
+        let admin = TableAdmin::new(1, Settings::default());
         for change in [
             made,
             set("kv.enable", "false"),
             set("kv.value", "schema"),
             set("kv.enable", "true"),
         ] {
-            wait(&ground.node, definer.change(&ground.node, TOPIC, &change)).unwrap();
+            wait(&host.node, admin.change(&host.node, TOPIC, &change)).unwrap();
         }
     }
-    let table = ground.table(TOPIC, &Arc::new(Memory::new(Some(usize::MAX)))).unwrap();
+    let table = host.table(TOPIC, &Arc::new(Memory::new(Some(usize::MAX)))).unwrap();
     registry.known.store(0, Relaxed);
     table.value_check.set(registry.clone()).unwrap();
-    let node = ground.node;
-    Life { node, table }
+    let node = host.node;
+    TestEnv { node, table }
 }
 
-fn write(life: &Life, key: u8, value: Option<Vec<u8>>) -> Result<()> {
+fn write(env: &TestEnv, key: u8, value: Option<Vec<u8>>) -> Result<()> {
     let write = Write {
         key: vec![key].into(),
         value: value.map(Bytes::from),
         only_if: OnlyIf::Always,
         ends_ms: None,
     };
-    let decided = wait(&life.node, life.table.decide(write))?;
-    wait(&life.node, life.table.settled(decided)).map(drop)
+    let decided = wait(&env.node, env.table.decide(write))?;
+    wait(&env.node, env.table.settled(decided)).map(drop)
 }
 
-/// Answers how many rows were given their places late.
+/// Returns how many rows were reindexed after their schema arrived.
 fn run(seed: u64, _: bool) -> u64 {
     let (disk, clock, registry) = (SimulatedDisk::new(seed), Arc::default(), Arc::<Registry>::default());
     let (mut random, mut rows, mut late) = (StdRng::seed_from_u64(seed), BTreeMap::new(), 0);
     let index = Index::over([FieldPath::named("city")]);
     let over = IndexKind::fields(&index);
-    let mut life = start(&disk, &clock, &registry);
-    assert!(write(&life, 0, Some(br#"{"city":1}"#.to_vec())).is_err());
+    let mut env = start(&disk, &clock, &registry);
+    assert!(write(&env, 0, Some(br#"{"city":1}"#.to_vec())).is_err());
     for _ in 0..STEPS {
         let (key, city) = (random.random_range(0..KEYS), random.random_range(0..CITIES));
         match random.random_range(0..100) {
             0..45 => {
                 let id = registry.registered.load(Relaxed);
-                write(&life, key, Some(vec![0, 0, 0, 0, id, city])).unwrap();
+                write(&env, key, Some(vec![0, 0, 0, 0, id, city])).unwrap();
                 rows.insert(key, city);
             }
             45..50 => {
-                write(&life, key, None).unwrap();
+                write(&env, key, None).unwrap();
                 rows.remove(&key);
             }
             50..65 => _ = registry.registered.fetch_add(1, Relaxed),
-            65..75 => registry.is_away.store(random.random_bool(0.4), Relaxed),
+            65..75 => registry.is_down.store(random.random_bool(0.4), Relaxed),
             75..80 => {
-                while life.table.save_some(true) {}
-                let Life { node, table } = life;
+                while env.table.save_index_step(true) {}
+                let TestEnv { node, table } = env;
                 drop(table);
                 node.stop();
                 drop(node);
-                life = start(&disk, &clock, &registry);
+                env = start(&disk, &clock, &registry);
             }
             _ => {
-                life.table.build_index_here(&over, || ()).unwrap();
+                env.table.build_index_inline(&over, || ()).unwrap();
                 let unplaced = || {
-                    life.table
+                    env.table
                         .look_up(&over, &mut Some(catch_all_range()), false)
                         .unwrap()
                         .len() as u64
@@ -148,10 +148,10 @@ fn run(seed: u64, _: bool) -> u64 {
                 let lookup = index
                     .lookup(&format!("city = {city}").parse::<Condition>().unwrap())
                     .unwrap();
-                let found = wait(&life.node, life.table.search(&index, &lookup));
+                let found = wait(&env.node, env.table.search(&index, &lookup));
                 let found = found.and_then(|found| found.map(|row| Ok(row?.key[0])).collect::<Result<Vec<_>>>());
                 let Ok(mut found) = found else {
-                    assert!(registry.is_away.load(Relaxed), "{found:?}");
+                    assert!(registry.is_down.load(Relaxed), "{found:?}");
                     continue;
                 };
                 found.sort_unstable();
@@ -165,7 +165,7 @@ fn run(seed: u64, _: bool) -> u64 {
 }
 
 #[test]
-fn an_index_lacks_no_row_whose_schema_came_late() {
-    let (runs, late) = run_some(30, run);
+fn index_finds_rows_whose_schema_arrived_late() {
+    let (runs, late) = run_seeds(30, run);
     assert!(runs == 1 || late >= runs, "only {late} rows came before their schemas");
 }

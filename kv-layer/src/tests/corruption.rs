@@ -14,9 +14,9 @@ use storage::disk::SimulatedDisk;
 use storage::log::{HeaderWalk, LOG, Step};
 use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch, verify_crc};
 
-use super::life::{Ground, Life, TOPIC, TestClock, clean, wait};
+use super::life::{TOPIC, TestClock, TestEnv, TestHost, compact, wait};
 use super::past::set_lag;
-use super::run_some;
+use super::run_seeds;
 use crate::store::{IndexKind, for_each_batch, unavailable};
 use crate::{Memory, Row, Watch};
 
@@ -28,7 +28,7 @@ const READS: u64 = 9;
 type Rows = BTreeMap<u8, (i64, Bytes)>;
 
 struct World {
-    life: Life,
+    env: TestEnv,
     disk: SimulatedDisk,
     clock: Arc<TestClock>,
     random: StdRng,
@@ -40,7 +40,7 @@ struct World {
 impl World {
     fn produce(&mut self) {
         let codec = [Codec::None, Codec::None, Codec::Lz4][self.random.random_range(0..3)];
-        let (mut batch, base) = (BatchBuilder::new(codec), self.life.table.reader.end_offset());
+        let (mut batch, base) = (BatchBuilder::new(codec), self.env.table.reader.end_offset());
         for offset in base..base + self.random.random_range(1..5) {
             let key = self.random.random_range(0..KEYS);
             let width = if self.random.random_bool(0.1) { 90 } else { 8 };
@@ -56,14 +56,14 @@ impl World {
         }
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-        self.life.node.append(&self.life.table.partition, &batch).unwrap();
-        while self.life.node.go_on() {}
+        self.env.node.append(&self.env.table.partition, &batch).unwrap();
+        while self.env.node.go_on() {}
     }
 
     /// The segment, position and header of each batch.
     fn batches(&self) -> Vec<(i64, u64, BatchHeader)> {
         let mut batches = Vec::new();
-        for segment in self.life.table.reader.segments().iter() {
+        for segment in self.env.table.reader.segments().iter() {
             let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
             while let Step::Batch { position, header } = walk.step().unwrap() {
                 batches.push((segment.base_offset(), position, header));
@@ -83,7 +83,7 @@ impl World {
             _ => (self.random.random_range(HEADER_LEN - 1..header.size()), 8),
         };
         let (path, bit) = (
-            self.life.table.reader.files().path(segment, LOG),
+            self.env.table.reader.files().path(segment, LOG),
             self.random.random_range(0..bits),
         );
         self.disk.flip_bit(&path, position + byte as u64, bit).unwrap();
@@ -107,10 +107,10 @@ impl World {
     }
 
     fn read(&self, kind: u64) -> Result<()> {
-        let Life { node, table } = &self.life;
+        let TestEnv { node, table } = &self.env;
         match kind {
             0 => self.check_each(|key| Ok(table.get(key)?.map(|row| row.value))),
-            // What a patch or a condition builds on.
+            // The read on which updates and preconditions are based.
             1 => self.check_each(|key| Ok(table.newest(key)?.map(|row| row.value))),
             2 => self.check_each(|key| Ok(table.record(key)?.and_then(|record| record.value))),
             3 => {
@@ -119,11 +119,11 @@ impl World {
             }
             4 => self.check_all(table.scan()?),
             5 => {
-                table.build_index_here(&IndexKind::Keys, || ())?;
+                table.build_index_inline(&IndexKind::Keys, || ())?;
                 self.check_all(wait(node, table.walk(&[], None))?)
             }
             6 => {
-                let then = wait(node, table.then(AsOf::Time(self.clock.wall_ms())))?;
+                let then = wait(node, table.snapshot_at(AsOf::Time(self.clock.wall_ms())))?;
                 self.check_all(wait(node, then.walk(&[], None))?)
             }
             7 => self.watch(),
@@ -134,10 +134,10 @@ impl World {
     }
 
     fn watch(&self) -> Result<()> {
-        let mut watch = Watch::new(std::slice::from_ref(&self.life.table), &From::Current, b"")?;
+        let mut watch = Watch::new(std::slice::from_ref(&self.env.table), &From::Current, b"")?;
         let mut rows = Rows::new();
         while watch.is_behind() {
-            wait(&self.life.node, watch.wait())?;
+            wait(&self.env.node, watch.wait())?;
             watch.read()?;
             while let Some(change) = watch.take() {
                 match change {
@@ -152,7 +152,7 @@ impl World {
 
     /// Fetches as a Kafka consumer, which stops at a wrong CRC.
     fn fetch(&self, from: i64) -> Result<()> {
-        let table = &self.life.table;
+        let table = &self.env.table;
         let fetched = table.partition.fetch(from, table.reader.high_watermark(), 400);
         let bytes = fetched.map_err(unavailable)?.map(|it| it.slice.read().unwrap());
         assert!(bytes.is_some() || !table.serves(), "nothing at offset {from}");
@@ -175,7 +175,7 @@ fn check<T: PartialEq + Debug>(found: T, expected: T) -> Result<()> {
 fn run(seed: u64, _: bool) -> u64 {
     let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
     let mut world = World {
-        life: Life::start(&disk, &clock),
+        env: TestEnv::start(&disk, &clock),
         disk,
         clock,
         random: StdRng::seed_from_u64(seed),
@@ -186,43 +186,40 @@ fn run(seed: u64, _: bool) -> u64 {
         [0.6, 0.3, 0.5, 0.5, 0.2, 0.3].map(|chance| world.random.random_bool(chance));
     (0..20).for_each(|_| world.produce());
     if compacts {
-        clean(&world.life.node);
-        while !lags && world.life.node.go_on() {}
+        compact(&world.env.node);
+        while !lags && world.env.node.go_on() {}
     }
     if seed % READS == 6 {
-        set_lag(&world.life, 60_000);
-        world.clock.pass(10);
+        set_lag(&world.env, 60_000);
+        world.clock.advance(10);
     }
     world.headers = world.batches().into_iter().map(|(.., header)| header).collect();
     if reads_first {
         world.read(seed % READS).unwrap();
     }
-    while lists_first && world.life.table.list_some(true) {}
+    while lists_first && world.env.table.key_list_step(true) {}
     world.flip();
-    while world.life.node.go_on() {}
-    while lists_after && world.life.table.list_some(true) {}
+    while world.env.node.go_on() {}
+    while lists_after && world.env.table.key_list_step(true) {}
     if restarts {
-        world.life.node.stop();
-        drop(world.life);
-        let ground = Ground::start(&world.disk, &world.clock);
-        let is_offline = || !ground.node.out_of_service().is_empty();
+        world.env.node.stop();
+        drop(world.env);
+        let host = TestHost::start(&world.disk, &world.clock);
+        let is_offline = || !host.node.out_of_service().is_empty();
         if is_offline() {
             return 1;
         }
-        let Ok(table) = ground.table(TOPIC, &Arc::new(Memory::new(None))) else {
-            ground.node.retry_refused();
+        let Ok(table) = host.table(TOPIC, &Arc::new(Memory::new(None))) else {
+            host.node.retry_refused();
             assert!(is_offline(), "still in service after a failed load");
             return 1;
         };
-        world.life = Life {
-            node: ground.node,
-            table,
-        };
+        world.env = TestEnv { node: host.node, table };
     }
     let Err(error) = world.read(seed % READS) else { return 0 };
     assert!(matches!(error, Error::Unavailable(_)), "{error}");
-    world.life.node.retry_refused();
-    assert!(!world.life.table.serves(), "still in service after: {error}");
+    world.env.node.retry_refused();
+    assert!(!world.env.table.serves(), "still in service after: {error}");
     // The log now ends at the corruption, which must not make rows look absent.
     for kind in [0, 1, 2, 3, 4, 8] {
         let _ = world.read(kind);
@@ -232,6 +229,6 @@ fn run(seed: u64, _: bool) -> u64 {
 
 #[test]
 fn a_flipped_bit_is_never_returned() {
-    let (runs, detected) = run_some(400, run);
+    let (runs, detected) = run_seeds(400, run);
     assert!(detected >= runs / 3, "hardly any flipped bit was read");
 }

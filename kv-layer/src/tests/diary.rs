@@ -1,25 +1,25 @@
-//! What the clients of a world have done, for [`history`](super::history) to judge.
+//! Records the operations of simulated clients, for the checks in [`history`](super::history).
 
 use std::cell::{Cell, RefCell};
 
-use super::history::{Operation, Place, Seen};
+use super::history::{Observed, Operation, RowId};
 
-/// The rows of each table that are written again and again.
+/// The number of rows per table that are overwritten repeatedly.
 pub(super) const KEYS: u8 = 3;
-/// Rows that are added come behind the others, up to this key.
+/// Inserted rows get the keys after those, up to this one.
 pub(super) const LAST_KEY: u8 = 60;
 
-/// What happened until now.
+/// The operations so far, with a logical clock.
 #[derive(Default)]
-pub(super) struct Diary {
+pub(super) struct Recorder {
     pub(super) time: Cell<u64>,
     values: Cell<u64>,
     pub(super) operations: RefCell<Vec<Operation>>,
     added: Cell<u8>,
 }
 
-impl Diary {
-    /// The key of a row that there is not yet.
+impl Recorder {
+    /// Returns an unused key, if any is left.
     pub(super) fn new_key(&self) -> Option<u8> {
         self.added.set(self.added.get().min(LAST_KEY) + 1);
         Some(KEYS + self.added.get()).filter(|key| *key <= LAST_KEY)
@@ -30,16 +30,16 @@ impl Diary {
         self.time.get()
     }
 
-    pub(super) fn value(&self) -> u64 {
+    pub(super) fn new_value(&self) -> u64 {
         self.values.set(self.values.get() + 1);
         self.values.get()
     }
 
-    /// Somebody begins something that writes this.
-    pub(super) fn begin(&self, what: &'static str, writes: Vec<(Place, u64)>) -> usize {
+    /// Records the start of an operation with these writes, and returns its index.
+    pub(super) fn begin(&self, kind: &'static str, writes: Vec<(RowId, u64)>) -> usize {
         let operation = Operation {
-            what,
-            begun: self.tick(),
+            kind,
+            started: self.tick(),
             ended: None,
             reads: Vec::new(),
             writes,
@@ -48,19 +48,19 @@ impl Diary {
         self.operations.borrow().len() - 1
     }
 
-    pub(super) fn reads(&self, operation: usize, reads: Vec<(Place, Seen)>) {
+    pub(super) fn set_reads(&self, operation: usize, reads: Vec<(RowId, Observed)>) {
         self.operations.borrow_mut()[operation].reads = reads;
     }
 
-    pub(super) fn ends(&self, operation: usize) {
+    pub(super) fn complete(&self, operation: usize) {
         let now = self.tick();
         self.operations.borrow_mut()[operation].ended = Some(now);
     }
 
-    /// It has written nothing, for it has seen this.
-    pub(super) fn is_refused(&self, operation: usize, reads: Vec<(Place, Seen)>) {
+    /// Completes an operation that was rejected because of these reads.
+    pub(super) fn reject(&self, operation: usize, reads: Vec<(RowId, Observed)>) {
         self.operations.borrow_mut()[operation].writes.clear();
-        self.reads(operation, reads);
-        self.ends(operation);
+        self.set_reads(operation, reads);
+        self.complete(operation);
     }
 }

@@ -1,42 +1,42 @@
-//! Whether what happened to several tables could have happened one after the other, in an order that keeps to real time.
+//! Checks that a history of operations on several tables is strictly serializable.
 //!
-//! Each value is written once, and the log says in which order a row had its values. From that follows which operation came before
-//! which; if one came before itself, there is no such order.
+//! Each value is written once, and the log gives the order of a row's versions. That yields a dependency graph of the
+//! operations, which must have no cycle.
 
 use std::collections::{BTreeMap, HashMap};
 
 /// A row: its table and its key.
-pub(crate) type Place = (usize, u8);
+pub(crate) type RowId = (usize, u8);
 
-/// What somebody has seen of a row.
+/// The version of a row that a client has observed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Seen {
-    /// This value; 0 where there was no row.
+pub(crate) enum Observed {
+    /// A value, or 0 for no row.
     Value(u64),
     /// The record at this offset, or no row.
     At(Option<i64>),
 }
 
-/// What somebody did at one moment between two times.
+/// An operation that took effect atomically between its start and end times.
 #[derive(Debug, Clone)]
 pub(crate) struct Operation {
-    /// For who reads of a failure.
+    /// The kind of operation, for failure messages.
     #[expect(dead_code, reason = "it is shown")]
-    pub(crate) what: &'static str,
-    pub(crate) begun: u64,
-    /// `None` where no answer came.
+    pub(crate) kind: &'static str,
+    pub(crate) started: u64,
+    /// `None` if the client got no response.
     pub(crate) ended: Option<u64>,
-    pub(crate) reads: Vec<(Place, Seen)>,
-    pub(crate) writes: Vec<(Place, u64)>,
+    pub(crate) reads: Vec<(RowId, Observed)>,
+    pub(crate) writes: Vec<(RowId, u64)>,
 }
 
 /// The committed records of each table, by their offsets.
 pub(crate) type Logs = Vec<BTreeMap<i64, (u8, u64)>>;
 
-/// Panics where no order is possible.
+/// Panics unless the history is strictly serializable.
 pub(crate) fn check(operations: &[Operation], logs: &Logs) {
     let versions = versions(logs);
-    let is_written = |(place, value): &(Place, u64)| versions.get(place).is_some_and(|values| values.contains(value));
+    let is_written = |(place, value): &(RowId, u64)| versions.get(place).is_some_and(|values| values.contains(value));
     let mut happened = Vec::new();
     for operation in operations {
         let written = operation.writes.iter().filter(|write| is_written(write)).count();
@@ -47,7 +47,7 @@ pub(crate) fn check(operations: &[Operation], logs: &Logs) {
             assert_eq!(written, 0, "a part of it is gone: {operation:?}");
         }
     }
-    let before = order(&happened, &versions, logs);
+    let before = dependency_graph(&happened, &versions, logs);
     if let Some(cycle) = cycle(&before) {
         let cycle: Vec<_> = cycle.iter().map(|place| format!("{:?}", happened[*place])).collect();
         panic!(
@@ -57,11 +57,11 @@ pub(crate) fn check(operations: &[Operation], logs: &Logs) {
     }
 }
 
-/// Panics where a commit of several rows is there by half, or was answered and is gone.
-pub(crate) fn check_whole(operations: &[Operation], logs: &Logs) {
+/// Panics if a multi-row transaction is partially applied, or was acknowledged and lost.
+pub(crate) fn check_atomic(operations: &[Operation], logs: &Logs) {
     let versions = versions(logs);
     for operation in operations.iter().filter(|operation| operation.writes.len() > 1) {
-        let is_written = |(place, value): &&(Place, u64)| versions.get(place).is_some_and(|all| all.contains(value));
+        let is_written = |(place, value): &&(RowId, u64)| versions.get(place).is_some_and(|all| all.contains(value));
         let written = operation.writes.iter().filter(is_written).count();
         let is_gone = written == 0 && operation.ended.is_none();
         assert!(
@@ -71,9 +71,9 @@ pub(crate) fn check_whole(operations: &[Operation], logs: &Logs) {
     }
 }
 
-/// The values that each row had, in their order, from none on.
-fn versions(logs: &Logs) -> BTreeMap<Place, Vec<u64>> {
-    let mut versions: BTreeMap<Place, Vec<u64>> = BTreeMap::new();
+/// The values of each row in log order, starting with 0 for no row.
+fn versions(logs: &Logs) -> BTreeMap<RowId, Vec<u64>> {
+    let mut versions: BTreeMap<RowId, Vec<u64>> = BTreeMap::new();
     for (table, log) in logs.iter().enumerate() {
         for (key, value) in log.values() {
             let values = versions.entry((table, *key)).or_insert_with(|| vec![0]);
@@ -87,10 +87,10 @@ fn versions(logs: &Logs) -> BTreeMap<Place, Vec<u64>> {
     versions
 }
 
-/// For each operation those that came after it.
-fn order(happened: &[&Operation], versions: &BTreeMap<Place, Vec<u64>>, logs: &Logs) -> Vec<Vec<usize>> {
+/// For each operation, the operations that must follow it.
+fn dependency_graph(happened: &[&Operation], versions: &BTreeMap<RowId, Vec<u64>>, logs: &Logs) -> Vec<Vec<usize>> {
     let mut after = vec![Vec::new(); happened.len()];
-    let writers: HashMap<(Place, u64), usize> = happened
+    let writers: HashMap<(RowId, u64), usize> = happened
         .iter()
         .enumerate()
         .flat_map(|(place, operation)| operation.writes.iter().map(move |write| (*write, place)))
@@ -110,9 +110,9 @@ fn order(happened: &[&Operation], versions: &BTreeMap<Place, Vec<u64>>, logs: &L
     for (reader, operation) in happened.iter().enumerate() {
         for (place, seen) in &operation.reads {
             let value = match seen {
-                Seen::Value(value) => *value,
-                Seen::At(None) => 0,
-                Seen::At(Some(offset)) => {
+                Observed::Value(value) => *value,
+                Observed::At(None) => 0,
+                Observed::At(Some(offset)) => {
                     let record = logs[place.0].get(offset);
                     record
                         .unwrap_or_else(|| panic!("{operation:?} rests on what is gone"))
@@ -131,7 +131,7 @@ fn order(happened: &[&Operation], versions: &BTreeMap<Place, Vec<u64>>, logs: &L
     }
     for (one, first) in happened.iter().enumerate() {
         for (other, second) in happened.iter().enumerate() {
-            if first.ended.is_some_and(|ended| ended < second.begun) {
+            if first.ended.is_some_and(|ended| ended < second.started) {
                 after[one].push(other);
             }
         }
@@ -139,30 +139,30 @@ fn order(happened: &[&Operation], versions: &BTreeMap<Place, Vec<u64>>, logs: &L
     after
 }
 
-/// Some that follow each other in a circle, if there are any.
+/// Returns a cycle in the graph, if there is one.
 fn cycle(after: &[Vec<usize>]) -> Option<Vec<usize>> {
-    // Those before which nothing comes are taken away, until nobody is left or each has somebody before it.
+    // Remove nodes without predecessors, until none is left or each has one.
     let mut count = vec![0; after.len()];
     after.iter().flatten().for_each(|other| count[*other] += 1);
-    let mut free: Vec<_> = (0..after.len()).filter(|place| count[*place] == 0).collect();
-    while let Some(place) = free.pop() {
-        for other in &after[place] {
+    let mut free: Vec<_> = (0..after.len()).filter(|node| count[*node] == 0).collect();
+    while let Some(node) = free.pop() {
+        for other in &after[node] {
             count[*other] -= 1;
             if count[*other] == 0 {
                 free.push(*other);
             }
         }
     }
-    let before = |place: usize| (0..after.len()).find(|other| count[*other] > 0 && after[*other].contains(&place));
-    let mut way = vec![(0..after.len()).find(|place| count[*place] > 0)?];
+    let before = |node: usize| (0..after.len()).find(|other| count[*other] > 0 && after[*other].contains(&node));
+    let mut path = vec![(0..after.len()).find(|node| count[*node] > 0)?];
     loop {
-        let place = before(*way.last().expect("it begins with one")).expect("each has somebody before it");
-        if let Some(begin) = way.iter().position(|known| *known == place) {
-            let mut cycle = way.split_off(begin);
+        let node = before(*path.last().expect("it begins with one")).expect("each has somebody before it");
+        if let Some(begin) = path.iter().position(|known| *known == node) {
+            let mut cycle = path.split_off(begin);
             cycle.reverse();
             return Some(cycle);
         }
-        way.push(place);
+        path.push(node);
     }
 }
 
@@ -170,44 +170,47 @@ fn cycle(after: &[Vec<usize>]) -> Option<Vec<usize>> {
 mod tests {
     use super::*;
 
-    fn operation(times: (u64, u64), reads: &[(Place, u64)], writes: &[(Place, u64)]) -> Operation {
+    fn operation(times: (u64, u64), reads: &[(RowId, u64)], writes: &[(RowId, u64)]) -> Operation {
         Operation {
-            what: "it",
-            begun: times.0,
+            kind: "it",
+            started: times.0,
             ended: Some(times.1),
             reads: reads
                 .iter()
-                .map(|(place, value)| (*place, Seen::Value(*value)))
+                .map(|(place, value)| (*place, Observed::Value(*value)))
                 .collect(),
             writes: writes.to_vec(),
         }
     }
 
-    fn is_possible(operations: &[Operation]) -> bool {
+    fn is_serializable(operations: &[Operation]) -> bool {
         let logs = vec![BTreeMap::from([(0, (1, 7))]), BTreeMap::from([(0, (1, 8))])];
         std::panic::catch_unwind(|| check(operations, &logs)).is_ok()
     }
 
     #[test]
-    fn half_a_commit_is_never_seen() {
+    fn detects_reads_of_partial_transaction() {
         let (one, other) = ((0, 1), (1, 1));
         let both = operation((1, 9), &[], &[(one, 7), (other, 8)]);
         let new = operation((2, 3), &[(one, 7)], &[]);
-        assert!(is_possible(&[
+        assert!(is_serializable(&[
             both.clone(),
             new.clone(),
             operation((4, 5), &[(other, 8)], &[])
         ]));
-        assert!(is_possible(&[
+        assert!(is_serializable(&[
             both.clone(),
             new.clone(),
             operation((3, 5), &[(other, 0)], &[])
         ]));
-        assert!(!is_possible(&[
+        assert!(!is_serializable(&[
             both.clone(),
             new,
             operation((4, 5), &[(other, 0)], &[])
         ]));
-        assert!(!is_possible(&[both, operation((2, 3), &[(one, 7), (other, 0)], &[])]));
+        assert!(!is_serializable(&[
+            both,
+            operation((2, 3), &[(one, 7), (other, 0)], &[])
+        ]));
     }
 }

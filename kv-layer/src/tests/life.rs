@@ -1,4 +1,4 @@
-//! A node without threads, from its start to its end.
+//! Test fixtures: a single node without threads, on a simulated disk.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -15,30 +15,29 @@ use storage::disk::SimulatedDisk;
 use crate::catalog::definition::TableAdmin;
 use crate::{Definition, Layout, Memory, SECRET_LEN, Setup, Table, TableSpec, Values, register_alone};
 
-/// The table's topic.
 pub(crate) const TOPIC: &str = "t";
-/// A topic whose writes are answered before they are synced.
+/// A topic whose writes are acknowledged before they are synced.
 pub(crate) const CACHED: &str = "cached";
-/// A table of JSON that takes records that are no rows.
-pub(crate) const TAKES_ANY: &str = "takes-any";
-/// A table in which Kafka's transactions hold their rows.
+/// A JSON table with `kv.invalid=skip`.
+pub(crate) const SKIPS_INVALID: &str = "takes-any";
+/// A table with `kv.isolation=strict`.
 pub(crate) const STRICT: &str = "strict";
-/// So long deletions stay in the log.
-pub(crate) const KEPT_MS: i64 = 1_000;
-/// Turns within which something that waits has to come to its end.
-const TURNS: usize = 1_000;
+/// How long tombstones stay in the log.
+pub(crate) const DELETE_RETENTION_MS: i64 = 1_000;
+/// An awaited future must complete within this many polls.
+const MAX_POLLS: usize = 1_000;
 
-/// Time that passes when the test says so.
+/// A clock that the test advances manually.
 #[derive(Default)]
 pub(crate) struct TestClock(AtomicI64, AtomicI64);
 
 impl TestClock {
-    /// Sets the wall clock so far ahead of the right time.
+    /// Sets the offset of the wall clock from the true time.
     pub(crate) fn set_skew(&self, ms: i64) {
         self.1.store(ms, Ordering::Relaxed);
     }
 
-    pub(crate) fn pass(&self, ms: i64) {
+    pub(crate) fn advance(&self, ms: i64) {
         self.0.fetch_add(ms, Ordering::Relaxed);
     }
 }
@@ -53,7 +52,7 @@ impl Clock for TestClock {
     }
 }
 
-/// Segments of a few batches, cleaned as soon as there is anything to clean.
+/// Segments of a few batches, compacted as early as possible.
 struct SmallSegments(ConfiguredTopics);
 
 impl TopicSettings for SmallSegments {
@@ -63,7 +62,7 @@ impl TopicSettings for SmallSegments {
         log.segment_bytes = 700;
         log.index_interval_bytes = 100;
         log.compaction.min_dirty_ratio = 0.01;
-        log.compaction.delete_retention_ms = KEPT_MS;
+        log.compaction.delete_retention_ms = DELETE_RETENTION_MS;
         if topic == CACHED {
             settings.durability = Durability::Written;
         }
@@ -71,24 +70,33 @@ impl TopicSettings for SmallSegments {
     }
 }
 
-/// A node that runs, with one table.
-pub(crate) struct Life {
+/// A running node with one open table.
+pub(crate) struct TestEnv {
     pub(crate) node: Arc<Node>,
     pub(crate) table: Arc<Table>,
 }
 
-impl Life {
-    pub(crate) fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>) -> Life {
+impl TestEnv {
+    pub(crate) fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>) -> TestEnv {
         Self::start_indexed(disk, clock, TOPIC, &[])
     }
 
-    /// The same of this topic, whose table has these indexes.
-    pub(crate) fn start_indexed(disk: &SimulatedDisk, clock: &Arc<TestClock>, topic: &str, indexes: &[Index]) -> Life {
+    /// Starts with this topic and these indexes.
+    pub(crate) fn start_indexed(
+        disk: &SimulatedDisk,
+        clock: &Arc<TestClock>,
+        topic: &str,
+        indexes: &[Index],
+    ) -> TestEnv {
         Self::open(disk, clock, topic, &Arc::new(Memory::new(None)), indexes).unwrap()
     }
 
-    /// The same where the memory has a bound, into which the table may not fit.
-    pub(crate) fn start_in(disk: &SimulatedDisk, clock: &Arc<TestClock>, memory: &Arc<Memory>) -> Result<Life> {
+    /// Starts with a memory limit. Fails if the table does not fit.
+    pub(crate) fn start_with_memory(
+        disk: &SimulatedDisk,
+        clock: &Arc<TestClock>,
+        memory: &Arc<Memory>,
+    ) -> Result<TestEnv> {
         Self::open(disk, clock, TOPIC, memory, &[])
     }
 
@@ -98,61 +106,58 @@ impl Life {
         topic: &str,
         memory: &Arc<Memory>,
         indexes: &[Index],
-    ) -> Result<Life> {
-        let ground = Ground::start(disk, clock);
-        let table = ground.indexed_table(topic, memory, indexes)?;
-        Ok(Life {
-            node: ground.node,
-            table,
-        })
+    ) -> Result<TestEnv> {
+        let host = TestHost::start(disk, clock);
+        let table = host.indexed_table(topic, memory, indexes)?;
+        Ok(TestEnv { node: host.node, table })
     }
 }
 
-/// A node that runs.
-pub(crate) struct Ground {
+/// A running node without open tables.
+pub(crate) struct TestHost {
     pub(crate) node: Arc<Node>,
-    definer: TableAdmin,
+    admin: TableAdmin,
 }
 
-impl Ground {
-    pub(crate) fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>) -> Ground {
+impl TestHost {
+    pub(crate) fn start(disk: &SimulatedDisk, clock: &Arc<TestClock>) -> TestHost {
         let config = NodeConfig::new(Settings::default()).unwrap();
         let node = open_node(disk, clock, 1, &config);
         register_alone(&node).unwrap();
         while node.go_on() {}
-        let definer = TableAdmin::new(1, config.settings().clone());
-        Ground { node, definer }
+        let admin = TableAdmin::new(1, config.settings().clone());
+        TestHost { node, admin }
     }
 
-    /// Gives a topic another setting.
+    /// Changes a topic setting.
     pub(crate) fn set(&self, topic: &str, name: &str, value: &str) -> Result<bool> {
         let change = Definition::Alter(vec![(name.to_owned(), value.to_owned())]);
-        wait(&self.node, self.definer.change(&self.node, topic, &change))
+        wait(&self.node, self.admin.change(&self.node, topic, &change))
     }
 
-    /// The table of this topic, which is made if it is missing.
+    /// Opens a topic's table, and creates the topic if necessary.
     pub(crate) fn table(&self, topic: &str, memory: &Arc<Memory>) -> Result<Arc<Table>> {
         self.indexed_table(topic, memory, &[])
     }
 
-    /// The same with these indexes.
+    /// Like [`TestHost::table`], with these indexes.
     pub(crate) fn indexed_table(&self, topic: &str, memory: &Arc<Memory>, indexes: &[Index]) -> Result<Arc<Table>> {
         let node = &self.node;
-        let takes_any = topic == TAKES_ANY;
+        let takes_any = topic == SKIPS_INVALID;
         let values = if takes_any { Values::Json } else { Values::Bytes };
         wait(
             node,
-            self.definer
+            self.admin
                 .change(node, topic, &Definition::Define(TableSpec::of(values))),
         )
         .unwrap();
         if takes_any {
             let skip = Definition::Alter(vec![("kv.invalid".to_owned(), "skip".to_owned())]);
-            wait(node, self.definer.change(node, topic, &skip)).unwrap();
+            wait(node, self.admin.change(node, topic, &skip)).unwrap();
         }
         if topic == STRICT {
             let strict = Definition::Alter(vec![("kv.isolation".to_owned(), "strict".to_owned())]);
-            wait(node, self.definer.change(node, topic, &strict)).unwrap();
+            wait(node, self.admin.change(node, topic, &strict)).unwrap();
         }
         let partition = node.topics().partition(topic, 0).unwrap();
         wait(node, partition.writable()).unwrap();
@@ -169,7 +174,7 @@ impl Ground {
     }
 }
 
-/// Opens a node on what a disk has.
+/// Opens a node on a simulated disk.
 pub(crate) fn open_node(disk: &SimulatedDisk, clock: &Arc<TestClock>, node_id: i32, config: &NodeConfig) -> Arc<Node> {
     let open = OpenNode {
         disk: Arc::new(disk.clone()),
@@ -194,8 +199,8 @@ pub(crate) const CLEANER: CleanerSettings = CleanerSettings {
     secret: (1, 2),
 };
 
-/// Has the cleaner do all that it can.
-pub(crate) fn clean(node: &Node) {
+/// Runs compaction until there is nothing left to compact.
+pub(crate) fn compact(node: &Node) {
     let cleaner = node.cleaner();
     while let Some(mut round) = cleaner.begin(&CLEANER) {
         while let Some(more) = cleaner.step(round, 500).0 {
@@ -204,16 +209,16 @@ pub(crate) fn clean(node: &Node) {
     }
 }
 
-/// Polls a future while the node goes on.
+/// Polls a future to completion while stepping the node.
 pub(crate) fn wait<T>(node: &Node, future: impl Future<Output = T>) -> T {
     wait_while(node, future, || ())
 }
 
-/// The same while something else happens in between.
+/// Like [`wait`], and calls `between` after each poll.
 pub(crate) fn wait_while<T>(node: &Node, future: impl Future<Output = T>, mut between: impl FnMut()) -> T {
     let mut future = pin!(future);
     let mut context = Context::from_waker(Waker::noop());
-    for _ in 0..TURNS {
+    for _ in 0..MAX_POLLS {
         if let Poll::Ready(value) = future.as_mut().poll(&mut context) {
             return value;
         }

@@ -1,7 +1,6 @@
-//! A table on the simulated disk: writers, producers, the cleaner, kills and power cuts, in an order that follows from a seed.
+//! Deterministic simulations of tables, with writers, producers, compaction, kills and power cuts.
 //!
-//! Whatever has happened, the table is what the log says: the latest record of each key. And no answer that somebody got is
-//! taken back, not even by a power cut.
+//! A table must equal the latest record of each key in its log, and not even a power cut may invalidate a response.
 //!
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one, with its events printed.
 
@@ -31,26 +30,26 @@ use storage::planted::{Bug, plant};
 
 use world::World;
 
-/// Runs of the test, small for CI.
+/// The default number of seeds, small enough for CI.
 const SEEDS: u64 = 60;
-/// Seeds within which a planted mistake has to be found.
+/// A planted bug must be detected within this many seeds.
 const SEEDS_TO_CATCH: u64 = 2_000;
 
-fn number(name: &str) -> Option<u64> {
+fn env_number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Runs a world with each seed; answers how many there were, and what they have answered together.
+/// Runs a simulation for each seed. Returns the number of seeds and the sum of their results.
 fn run_all(run: fn(u64, bool) -> u64) -> (u64, u64) {
-    run_some(SEEDS, run)
+    run_seeds(SEEDS, run)
 }
 
-/// The same with so many seeds, unless others are asked for.
-fn run_some(seeds: u64, run: fn(u64, bool) -> u64) -> (u64, u64) {
-    let one = number("WEIR_SEED");
+/// Like [`run_all`], with another default number of seeds.
+fn run_seeds(seeds: u64, run: fn(u64, bool) -> u64) -> (u64, u64) {
+    let one = env_number("WEIR_SEED");
     let seeds = match one {
         Some(seed) => seed..seed + 1,
-        None => 0..number("WEIR_SEEDS").unwrap_or(seeds),
+        None => 0..env_number("WEIR_SEEDS").unwrap_or(seeds),
     };
     let (runs, mut answers) = (seeds.end - seeds.start, 0);
     for seed in seeds {
@@ -66,8 +65,8 @@ fn run_some(seeds: u64, run: fn(u64, bool) -> u64) -> (u64, u64) {
     (runs, answers)
 }
 
-/// Each mistake has to be found by some seed.
-fn find_all(bugs: &[Bug], run: fn(u64, bool) -> u64) {
+/// Asserts that some seed detects each bug.
+fn assert_bugs_detected(bugs: &[Bug], run: fn(u64, bool) -> u64) {
     for bug in bugs {
         plant(Some(*bug));
         let caught = (0..SEEDS_TO_CATCH).find(|seed| catch_unwind(|| run(*seed, false)).is_err());
@@ -78,13 +77,13 @@ fn find_all(bugs: &[Bug], run: fn(u64, bool) -> u64) {
 }
 
 #[test]
-fn a_table_is_what_its_log_says_and_no_answer_is_taken_back() {
-    let (runs, answers) = run_all(|seed, speaks| World::new(seed, speaks).run());
+fn table_matches_log_and_responses_survive_crashes() {
+    let (runs, answers) = run_all(|seed, verbose| World::new(seed, verbose).run());
     assert!(answers > 50 * runs, "hardly anything was answered");
 }
 
 #[test]
-fn planted_mistakes_are_found() {
+fn detects_planted_table_bugs() {
     let bugs = [
         Bug::TableWithoutWindow,
         Bug::RefusalAnsweredEarly,
@@ -98,17 +97,17 @@ fn planted_mistakes_are_found() {
         Bug::SavedIndexOfAnotherLog,
         Bug::RowsSinceSavedLost,
     ];
-    find_all(&bugs, |seed, speaks| World::new(seed, speaks).run());
+    assert_bugs_detected(&bugs, |seed, verbose| World::new(seed, verbose).run());
 }
 
 #[test]
-fn commits_over_several_tables_happen_one_after_the_other() {
-    let (runs, answers) = run_all(|seed, speaks| across::World::new(seed, speaks).run());
+fn multi_table_transactions_are_serializable() {
+    let (runs, answers) = run_all(|seed, verbose| across::World::new(seed, verbose).run());
     assert!(answers > 5 * runs, "hardly any commit was answered");
 }
 
 #[test]
-fn mistakes_in_commits_over_several_tables_are_found() {
+fn detects_planted_multi_table_transaction_bugs() {
     let bugs = [
         Bug::HeldRowRead,
         Bug::HeldRowWritten,
@@ -118,27 +117,27 @@ fn mistakes_in_commits_over_several_tables_are_found() {
         Bug::DecidedOnUncommitted,
         Bug::DecisionCarriedOutTwice,
     ];
-    find_all(&bugs, |seed, speaks| across::World::new(seed, speaks).run());
+    assert_bugs_detected(&bugs, |seed, verbose| across::World::new(seed, verbose).run());
 }
 
 #[test]
-fn a_table_is_what_read_committed_shows() {
-    let (runs, answers) = run_some(18, |seed, speaks| kafka::World::new(seed, speaks).run());
+fn table_matches_read_committed_view() {
+    let (runs, answers) = run_seeds(18, |seed, verbose| kafka::World::new(seed, verbose).run());
     assert!(answers > 20 * runs, "hardly anything was answered");
 }
 
-/// With this seed a power cut takes markers that were only cached, behind segments that the cleaner has wanted.
+/// With this seed, a power cut loses unsynced markers that follow segments which were due for compaction.
 #[test]
-fn the_cleaner_goes_by_no_marker_that_can_be_lost() {
+fn compaction_ignores_unsynced_transaction_markers() {
     kafka::World::new(227, false).run();
 }
 
 #[test]
-fn mistakes_beside_transactions_of_kafka_are_found() {
+fn detects_planted_kafka_transaction_bugs() {
     let bugs = [
         Bug::AbortedRowApplied,
         Bug::AbortedRowListed,
         Bug::WriteBehindOpenTransaction,
     ];
-    find_all(&bugs, |seed, speaks| kafka::World::new(seed, speaks).run());
+    assert_bugs_detected(&bugs, |seed, verbose| kafka::World::new(seed, verbose).run());
 }

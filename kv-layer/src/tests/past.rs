@@ -1,4 +1,4 @@
-//! The past of a table, while the cleaner works, is broken off, and gets other lags: a moment is told as it was, or refused.
+//! Point-in-time reads while compaction runs, is aborted and has its lag changed. Each read must be exact or rejected.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use super::life::{Life, TOPIC, TestClock, wait};
+use super::life::{TOPIC, TestClock, TestEnv, wait};
 use crate::planted::{PLANTED, PlantedBug};
 use crate::{OnlyIf, Outcome, Tables, Write};
 
@@ -26,8 +26,7 @@ const CLEANER: CleanerSettings = CleanerSettings {
     secret: (1, 2),
 };
 
-/// A record that was written.
-struct Written {
+struct WrittenRecord {
     at_ms: i64,
     offset: i64,
     write: Write,
@@ -36,28 +35,28 @@ struct Written {
 type Rows = BTreeMap<Bytes, Bytes>;
 
 struct World {
-    life: Life,
+    env: TestEnv,
     clock: Arc<TestClock>,
     random: StdRng,
-    written: Vec<Written>,
+    written: Vec<WrittenRecord>,
     round: Option<CleanRound>,
-    /// The lag, and since when it holds.
+    /// The compaction lag, and when it was set.
     lag_ms: (i64, i64),
-    speaks: bool,
+    verbose: bool,
 }
 
 fn key(number: u8) -> Bytes {
     format!("key {number:02}").into()
 }
 
-pub(super) fn set_lag(life: &Life, lag_ms: i64) {
-    let tables = Tables::new(life.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
+pub(super) fn set_lag(env: &TestEnv, lag_ms: i64) {
+    let tables = Tables::new(env.node.clone(), &NodeConfig::new(Settings::default()).unwrap());
     let change = crate::Definition::Alter(vec![("min.compaction.lag.ms".to_owned(), lag_ms.to_string())]);
-    wait(&life.node, tables.change(TOPIC, &change)).unwrap();
-    while life.node.go_on() {}
+    wait(&env.node, tables.change(TOPIC, &change)).unwrap();
+    while env.node.go_on() {}
 }
 
-fn put(life: &Life, keys: impl IntoIterator<Item = u8>) {
+fn put(env: &TestEnv, keys: impl IntoIterator<Item = u8>) {
     for number in keys {
         let write = Write {
             key: key(number),
@@ -65,7 +64,7 @@ fn put(life: &Life, keys: impl IntoIterator<Item = u8>) {
             only_if: OnlyIf::Always,
             ends_ms: None,
         };
-        wait(&life.node, life.table.write(write)).unwrap();
+        wait(&env.node, env.table.write(write)).unwrap();
     }
 }
 
@@ -78,19 +77,19 @@ impl World {
             only_if: OnlyIf::Always,
             ends_ms: random.random_bool(0.1).then(|| at_ms + random.random_range(1..500)),
         };
-        if let Outcome::Written(offset) = wait(&self.life.node, self.life.table.write(write.clone())).unwrap() {
-            self.written.push(Written { at_ms, offset, write });
+        if let Outcome::Written(offset) = wait(&self.env.node, self.env.table.write(write.clone())).unwrap() {
+            self.written.push(WrittenRecord { at_ms, offset, write });
         }
     }
 
     fn set_lag(&mut self) {
         let lag_ms = LAGS_MS[self.random.random_range(0..LAGS_MS.len())];
-        set_lag(&self.life, lag_ms);
+        set_lag(&self.env, lag_ms);
         self.lag_ms = (lag_ms, self.clock.wall_ms());
     }
 
     fn clean(&mut self) {
-        let cleaner = self.life.node.cleaner();
+        let cleaner = self.env.node.cleaner();
         self.round = self.round.take().or_else(|| cleaner.begin(&CLEANER));
         for _ in 0..self.random.random_range(1..20) {
             self.round = self.round.take().and_then(|round| cleaner.step(round, 500).0);
@@ -100,7 +99,7 @@ impl World {
         }
     }
 
-    /// The rows of so many records, at a time.
+    /// The expected rows after the first `records` records, at this time.
     fn rows(&self, records: usize, at_ms: i64) -> Rows {
         let writes = self.written[..records].iter().map(|written| &written.write);
         let latest: BTreeMap<_, _> = writes.map(|write| (write.key.clone(), write)).collect();
@@ -112,14 +111,14 @@ impl World {
             .collect()
     }
 
-    /// What the table says of a moment: key by key, in a walk, and as a number.
-    async fn told(&self, as_of: AsOf) -> Result<Rows> {
-        let (then, mut rows) = (self.life.table.then(as_of).await?, Rows::new());
+    /// Reads a point in time by key, and checks that a walk and a count agree.
+    async fn read_as_of(&self, as_of: AsOf) -> Result<Rows> {
+        let (snapshot, mut rows) = (self.env.table.snapshot_at(as_of).await?, Rows::new());
         for key in (0..KEYS).map(key) {
-            rows.extend(then.get(&key).await?.map(|row| (key, row.value)));
+            rows.extend(snapshot.get(&key).await?.map(|row| (key, row.value)));
         }
-        assert_eq!(then.len().await?, rows.len() as u64);
-        let walked = then
+        assert_eq!(snapshot.len().await?, rows.len() as u64);
+        let walked = snapshot
             .walk(b"key", None)
             .await?
             .map(|row| row.map(|row| (row.key, row.value)));
@@ -127,20 +126,20 @@ impl World {
         Ok(rows)
     }
 
-    /// Whether it was answered.
-    fn ask(&mut self) -> bool {
+    /// Checks a read of a random point in time. Returns whether it succeeded.
+    fn check_read(&mut self) -> bool {
         let back = self.random.random_range(0..self.written.len().min(80));
         let records = self.written.len() - back;
-        let &Written { at_ms, offset, .. } = &self.written[records - 1];
+        let &WrittenRecord { at_ms, offset, .. } = &self.written[records - 1];
         let (as_of, records) = match self.random.random_bool(0.5) {
             true => (AsOf::Revision(Revision { partition: 0, offset }), records),
             false => (AsOf::Time(at_ms), self.written.partition_point(|it| it.at_ms <= at_ms)),
         };
-        let told = wait(&self.life.node, self.told(as_of));
-        if self.speaks {
-            println!("as of {as_of}, with the lag {:?}: {told:?}", self.lag_ms);
+        let result = wait(&self.env.node, self.read_as_of(as_of));
+        if self.verbose {
+            println!("as of {as_of}, with the lag {:?}: {result:?}", self.lag_ms);
         }
-        match &told {
+        match &result {
             Ok(rows) => assert_eq!(*rows, self.rows(records, at_ms), "as of {as_of}"),
             Err(error) => {
                 let (lag_ms, since_ms) = self.lag_ms;
@@ -148,57 +147,61 @@ impl World {
                 assert!(at_ms <= since_ms.max(self.clock.wall_ms() - lag_ms), "{error}");
             }
         }
-        told.is_ok()
+        result.is_ok()
     }
 }
 
-fn run(seed: u64, speaks: bool) -> u64 {
+fn run(seed: u64, verbose: bool) -> u64 {
     let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
     let mut world = World {
-        life: Life::start(&disk, &clock),
+        env: TestEnv::start(&disk, &clock),
         lag_ms: (0, clock.wall_ms()),
         clock,
         random: StdRng::seed_from_u64(seed),
         written: Vec::new(),
         round: None,
-        speaks,
+        verbose,
     };
     let mut answers = 0;
     for _ in 0..STEPS {
         match world.random.random_range(0..100) {
             0..55 => world.write(),
-            55..70 => world.clock.pass(world.random.random_range(1..200)),
+            55..70 => world.clock.advance(world.random.random_range(1..200)),
             70..78 => world.clean(),
             78..83 => world.set_lag(),
             _ if world.written.is_empty() => {}
-            _ => answers += u64::from(world.ask()),
+            _ => answers += u64::from(world.check_read()),
         }
     }
     answers
 }
 
 #[test]
-fn a_moment_is_told_as_it_was_or_refused() {
-    let (runs, answers) = super::run_some(16, run);
+fn point_in_time_read_is_exact_or_rejected() {
+    let (runs, answers) = super::run_seeds(16, run);
     assert!(answers > 5 * runs, "hardly anything was answered");
 }
 
 #[test]
-fn a_round_that_was_broken_off_has_looked_further_than_it_has_replaced() {
+fn rejects_point_in_time_affected_by_aborted_compaction() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    put(&life, 0..60);
+    let env = TestEnv::start(&disk, &clock);
+    put(&env, 0..60);
     let moment = AsOf::Time(clock.wall_ms());
-    clock.pass(10);
-    put(&life, 0..30);
-    let cleaner = life.node.cleaner();
+    clock.advance(10);
+    put(&env, 0..30);
+    let cleaner = env.node.cleaner();
     let mut round = cleaner.begin(&CLEANER).unwrap();
-    while life.table.reader.first_uncleaned() == 0 {
+    while env.table.reader.first_uncleaned() == 0 {
         round = cleaner.step(round, 500).0.unwrap();
     }
     cleaner.abandon(round);
-    set_lag(&life, 20_000);
-    let first_row = || wait(&life.node, async { life.table.then(moment).await?.get(&key(0)).await });
+    set_lag(&env, 20_000);
+    let first_row = || {
+        wait(&env.node, async {
+            env.table.snapshot_at(moment).await?.get(&key(0)).await
+        })
+    };
     assert!(first_row().unwrap_err().to_string().contains("was shorter"));
     PLANTED.set(Some(PlantedBug::EarlierLagsForgotten));
     let planted = first_row();
@@ -207,60 +210,60 @@ fn a_round_that_was_broken_off_has_looked_further_than_it_has_replaced() {
 }
 
 #[test]
-fn earlier_lags_count_after_the_metadata_log_is_trimmed() {
+fn earlier_compaction_lags_survive_metadata_log_trimming() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    put(&life, 0..60);
+    let env = TestEnv::start(&disk, &clock);
+    put(&env, 0..60);
     let compacted = AsOf::Time(clock.wall_ms());
-    clock.pass(10);
-    put(&life, 0..30);
-    let cleaner = life.node.cleaner();
+    clock.advance(10);
+    put(&env, 0..30);
+    let cleaner = env.node.cleaner();
     let mut round = cleaner.begin(&CLEANER).unwrap();
-    while life.table.reader.first_uncleaned() == 0 {
+    while env.table.reader.first_uncleaned() == 0 {
         round = cleaner.step(round, 500).0.unwrap();
     }
     cleaner.abandon(round);
-    set_lag(&life, 9_000_000);
-    clock.pass(10);
-    put(&life, [0]);
-    let (kept, kept_offset) = (AsOf::Time(clock.wall_ms()), life.table.reader.end_offset() - 1);
-    clock.pass(10);
-    put(&life, [0]);
+    set_lag(&env, 9_000_000);
+    clock.advance(10);
+    put(&env, [0]);
+    let (kept, kept_offset) = (AsOf::Time(clock.wall_ms()), env.table.reader.end_offset() - 1);
+    clock.advance(10);
+    put(&env, [0]);
 
     let mut settings = SnapshotSettings::default();
     (settings.max_bytes_between, settings.retention_bytes) = (1, Some(0));
-    life.node.set_snapshot_settings(settings);
-    let lags_end = life.node.image().offset() + 1;
+    env.node.set_snapshot_settings(settings);
+    let lags_end = env.node.image().offset() + 1;
     for _ in 0..10 {
-        clock.pass(1_000);
-        life.node.housekeep();
-        while life.node.go_on() {}
+        clock.advance(1_000);
+        env.node.housekeep();
+        while env.node.go_on() {}
     }
-    assert!(life.node.metadata_partition().reader().segments()[0].base_offset() >= lags_end);
-    let check = |life: &Life| {
-        let first_row = |at| wait(&life.node, async { life.table.then(at).await?.get(&key(0)).await });
+    assert!(env.node.metadata_partition().reader().segments()[0].base_offset() >= lags_end);
+    let check = |env: &TestEnv| {
+        let first_row = |at| wait(&env.node, async { env.table.snapshot_at(at).await?.get(&key(0)).await });
         assert!(first_row(compacted).unwrap_err().to_string().contains("was shorter"));
         assert_eq!(first_row(kept).unwrap().unwrap().offset, kept_offset);
     };
-    check(&life);
-    drop(life);
+    check(&env);
+    drop(env);
     disk.kill(false);
-    check(&Life::start(&disk, &clock));
+    check(&TestEnv::start(&disk, &clock));
 }
 
 #[test]
-fn the_past_takes_memory_only_while_somebody_asks() {
+fn history_is_built_on_demand_and_evicted_when_idle() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    set_lag(&life, 9_000_000);
-    put(&life, [0, 1, 1]);
-    let then = wait(&life.node, life.table.then("0:1".parse().unwrap())).unwrap();
-    let used = || life.table.memory().used();
-    let offset = |number| wait(&life.node, then.get(&key(number))).unwrap().unwrap().offset;
+    let env = TestEnv::start(&disk, &clock);
+    set_lag(&env, 9_000_000);
+    put(&env, [0, 1, 1]);
+    let then = wait(&env.node, env.table.snapshot_at("0:1".parse().unwrap())).unwrap();
+    let used = || env.table.memory().used();
+    let offset = |number| wait(&env.node, then.get(&key(number))).unwrap().unwrap().offset;
     let before = used();
     assert_eq!((offset(0), used()), (0, before), "a row that is still there needs none");
     assert!(offset(1) == 1 && used() > before);
-    clock.pass(301_000);
-    life.table.evict_history();
+    clock.advance(301_000);
+    env.table.evict_history();
     assert_eq!(used(), before);
 }

@@ -13,13 +13,13 @@ use storage::compression::Codec;
 use storage::disk::{SimulatedDisk, read_exact_at, write_all_at};
 use storage::record_batch::{BatchBuilder, BatchHeader, HEADER_LEN, ProducedBatch};
 
-use super::life::{CLEANER, KEPT_MS, Life, TestClock, clean};
-use super::run_some;
+use super::life::{CLEANER, DELETE_RETENTION_MS, TestClock, TestEnv, compact};
+use super::run_seeds;
 use crate::planted::{INTERLEAVED, PLANTED, PlantedBug};
 use crate::{Memory, Row};
 
 struct World {
-    life: Life,
+    env: TestEnv,
     clock: Arc<TestClock>,
     random: StdRng,
     keys: u8,
@@ -34,7 +34,7 @@ impl World {
     fn new(seed: u64, memory: Memory) -> Self {
         let (clock, mut random) = (Arc::new(TestClock::default()), StdRng::seed_from_u64(seed));
         World {
-            life: Life::start_in(&SimulatedDisk::new(seed), &clock, &Arc::new(memory)).unwrap(),
+            env: TestEnv::start_with_memory(&SimulatedDisk::new(seed), &clock, &Arc::new(memory)).unwrap(),
             clock,
             keys: [2, 12, 60][random.random_range(0..3)],
             random,
@@ -54,8 +54,8 @@ impl World {
         }
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-        self.life.node.append(&self.life.table.partition, &batch).unwrap();
-        while self.life.node.go_on() {}
+        self.env.node.append(&self.env.table.partition, &batch).unwrap();
+        while self.env.node.go_on() {}
     }
 
     /// Writes some batches, and may compact them.
@@ -69,7 +69,7 @@ impl World {
             self.produce(codec, records);
         }
         match self.random.random_range(0..3) {
-            0 => clean(&self.life.node),
+            0 => compact(&self.env.node),
             1 => self.clean_first_segment(),
             _ => {}
         }
@@ -77,13 +77,13 @@ impl World {
 
     /// Runs the cleaner until it has replaced the first segment, but not yet the later ones.
     fn clean_first_segment(&mut self) {
-        let node = self.life.node.clone();
+        let node = self.env.node.clone();
         let mut round = node.cleaner().begin(&CLEANER);
         self.cleaning = Box::new(move || {
             round = round.take().and_then(|round| node.cleaner().step(round, 100).0);
             round.is_some()
         });
-        let reader = &self.life.table.reader;
+        let reader = &self.env.table.reader;
         let first = reader.segments()[0].clone();
         while Arc::ptr_eq(&first, &reader.segments()[0]) && (self.cleaning)() {}
     }
@@ -104,7 +104,7 @@ impl World {
 
     fn check_gets(&self) {
         for (key, versions) in &self.versions {
-            let found = self.life.table.get(&[*key]).unwrap().map(|row| row.value.to_vec());
+            let found = self.env.table.get(&[*key]).unwrap().map(|row| row.value.to_vec());
             assert_eq!(Some(&found), versions.last(), "key {key}");
         }
     }
@@ -113,7 +113,7 @@ impl World {
 /// Returns the number of rows that were scanned.
 fn run(seed: u64, _: bool) -> u64 {
     let world = Rc::new(RefCell::new(World::new(seed, Memory::new(None))));
-    let (table, mut scanned) = (world.borrow().life.table.clone(), 0);
+    let (table, mut scanned) = (world.borrow().env.table.clone(), 0);
     // With a writer waiting, the table applies records only on demand, and so falls behind the log.
     table.writers.fetch_add(seed as usize % 2, Ordering::AcqRel);
     for _ in 0..12 {
@@ -134,7 +134,7 @@ fn run(seed: u64, _: bool) -> u64 {
         let world = world.borrow();
         world.check_scan(&rows, &first);
         world.check_gets();
-        world.clock.pass(KEPT_MS / 3);
+        world.clock.advance(DELETE_RETENTION_MS / 3);
         scanned += rows.len() as u64;
     }
     scanned
@@ -142,7 +142,7 @@ fn run(seed: u64, _: bool) -> u64 {
 
 #[test]
 fn a_scan_returns_each_key_once_while_the_log_is_compacted() {
-    let (runs, rows) = run_some(12, run);
+    let (runs, rows) = run_seeds(12, run);
     assert!(rows > 50 * runs, "hardly any row was scanned");
 }
 
@@ -168,7 +168,7 @@ fn a_scan_fails_instead_of_omitting_or_changing_corrupt_rows() {
         for first in [0, 3, 6] {
             world.produce(Codec::None, (first..first + 3).map(|key| (key, true)));
         }
-        let table = &world.life.table;
+        let table = &world.env.table;
         assert_eq!(table.scan().unwrap().map(Result::unwrap).count(), 9);
         let (file, mut byte) = (table.reader.segments()[0].file().clone(), [0]);
         read_exact_at(&*file, &mut byte, position).unwrap();
@@ -184,7 +184,7 @@ fn decompressed_batches_are_cached_within_the_memory_limit() {
     for first in (0..200).step_by(10) {
         world.produce(Codec::Lz4, (first..first + 10).map(|key| (key, true)));
     }
-    let table = world.life.table.clone();
+    let table = world.env.table.clone();
     let (memory, cache) = (table.memory(), table.memory().batches());
     assert!(table.get(&[0]).unwrap().is_some());
     assert!(table.is_cached(&[9]) && !table.is_cached(&[10]));

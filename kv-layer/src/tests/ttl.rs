@@ -1,4 +1,4 @@
-//! `kv.ttl.ms` beside producers, the cleaner, lists of keys and power cuts: a row is there exactly until its time.
+//! Simulates `kv.ttl.ms` with producers, compaction, key lists and power cuts. Rows must expire exactly on time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,25 +12,25 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::life::{Ground, TOPIC, TestClock, clean, wait};
+use super::life::{TOPIC, TestClock, TestHost, compact, wait};
 use crate::query::key_scan::page;
 use crate::store::TTL;
 use crate::{Memory, OnlyIf, Outcome, Table, Write};
 
 const STEPS: usize = 120;
-/// The last one is that of a part of a Redis collection.
+/// The last key is an element of a Redis collection.
 const KEYS: [&[u8]; 6] = [b"a", b"b", b"c", b"d", b"e", b"\0c:weir:1"];
 
 struct World {
     clock: Arc<TestClock>,
     random: StdRng,
     ttl_ms: Option<i64>,
-    /// Of each row that is not deleted: its record's timestamp, and its own end.
+    /// The record timestamp and explicit expiry time of each row that is not deleted.
     rows: BTreeMap<&'static [u8], (i64, Option<i64>)>,
 }
 
 impl World {
-    fn is_there(&self, key: &[u8]) -> bool {
+    fn is_visible(&self, key: &[u8]) -> bool {
         self.rows.get(key).is_some_and(|(written_ms, own)| {
             let by_ttl = self.ttl_ms.filter(|_| *written_ms >= 0 && key[0] != 0);
             let end = own.or(by_ttl.map(|ttl_ms| written_ms + ttl_ms));
@@ -44,7 +44,7 @@ impl World {
         (key, self.random.random_bool(0.2).then_some(end))
     }
 
-    fn insert(&mut self, ground: &Ground, table: &Arc<Table>) {
+    fn insert(&mut self, host: &TestHost, table: &Arc<Table>) {
         let (key, ends_ms) = self.row();
         let write = Write {
             key: Bytes::from_static(key),
@@ -52,14 +52,14 @@ impl World {
             only_if: OnlyIf::Absent,
             ends_ms,
         };
-        let outcome = wait(&ground.node, table.write(write)).unwrap();
-        assert_eq!(matches!(outcome, Outcome::Refused(_)), self.is_there(key));
-        if !self.is_there(key) {
+        let outcome = wait(&host.node, table.write(write)).unwrap();
+        assert_eq!(matches!(outcome, Outcome::Refused(_)), self.is_visible(key));
+        if !self.is_visible(key) {
             self.rows.insert(key, (self.clock.wall_ms(), ends_ms));
         }
     }
 
-    fn produce(&mut self, ground: &Ground, table: &Table) {
+    fn produce(&mut self, host: &TestHost, table: &Table) {
         let mut batch = BatchBuilder::new([Codec::None, Codec::Lz4][self.random.random_range(0..2)]);
         let has_times = self.random.random_bool(0.9);
         for _ in 0..self.random.random_range(1..4) {
@@ -68,7 +68,7 @@ impl World {
                 true => self.clock.wall_ms() + self.random.random_range(-500..100),
                 false => -1,
             };
-            // An application's own header, in seconds, is no expiry.
+            // An application's own `expires` header, in seconds, must be ignored.
             let foreign = (written_ms % 3 == 0).then_some(1_900_000_000);
             let text = ends_ms.or(foreign).map(|end| end.to_string());
             let headers: Vec<_> = text.iter().map(|text| ("expires", Some(text.as_bytes()))).collect();
@@ -77,11 +77,11 @@ impl World {
         }
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
-        ground.node.append(&table.partition, &batch).unwrap();
+        host.node.append(&table.partition, &batch).unwrap();
     }
 
     fn check(&self, table: &Arc<Table>) {
-        let there = KEYS.map(|key| self.is_there(key));
+        let there = KEYS.map(|key| self.is_visible(key));
         assert_eq!(KEYS.map(|key| table.get(key).unwrap().is_some()), there);
         assert_eq!(KEYS.map(|key| table.has(key).unwrap()), there);
         assert_eq!(KEYS.map(|key| table.record(key).unwrap().is_some()), there);
@@ -94,8 +94,8 @@ impl World {
     }
 }
 
-/// Answers how many rows were deleted for their time.
-fn run(seed: u64, speaks: bool) -> u64 {
+/// Returns the number of expired rows that were deleted.
+fn run(seed: u64, verbose: bool) -> u64 {
     let (disk, memory) = (SimulatedDisk::new(seed), Arc::new(Memory::new(None)));
     let mut world = World {
         clock: Arc::default(),
@@ -103,11 +103,11 @@ fn run(seed: u64, speaks: bool) -> u64 {
         ttl_ms: None,
         rows: BTreeMap::new(),
     };
-    let mut ground = Ground::start(&disk, &world.clock);
-    let (mut table, mut ended) = (ground.table(TOPIC, &memory).unwrap(), 0);
+    let mut host = TestHost::start(&disk, &world.clock);
+    let (mut table, mut ended) = (host.table(TOPIC, &memory).unwrap(), 0);
     for _ in 0..STEPS {
         let step = world.random.random_range(0..100);
-        if speaks {
+        if verbose {
             println!(
                 "{step} at {}: {:?} {:?}",
                 world.clock.wall_ms(),
@@ -116,49 +116,49 @@ fn run(seed: u64, speaks: bool) -> u64 {
             );
         }
         match step {
-            0..20 => world.insert(&ground, &table),
-            20..45 => world.produce(&ground, &table),
-            45..65 => world.clock.pass(world.random.random_range(0..400)),
+            0..20 => world.insert(&host, &table),
+            20..45 => world.produce(&host, &table),
+            45..65 => world.clock.advance(world.random.random_range(0..400)),
             65..73 => {
                 let ttl_ms = [-1, 300, 900][world.random.random_range(0..3)];
-                ground.set(TOPIC, TTL, &ttl_ms.to_string()).unwrap();
+                host.set(TOPIC, TTL, &ttl_ms.to_string()).unwrap();
                 world.ttl_ms = (ttl_ms > 0).then_some(ttl_ms);
-                while table.time_some() {}
+                while table.ttl_step() {}
             }
             73..80 => {
-                let over = world.rows.keys().copied().filter(|key| !world.is_there(key));
+                let over = world.rows.keys().copied().filter(|key| !world.is_visible(key));
                 let (over, mut deleted): (Vec<_>, _) = (over.collect(), table.end_rows());
                 deleted.sort();
                 assert_eq!(deleted, over);
                 world.rows.retain(|key, _| !over.contains(key));
                 ended += over.len() as u64;
             }
-            80..90 => while table.list_some(false) {},
-            90..94 => clean(&ground.node),
+            80..90 => while table.key_list_step(false) {},
+            90..94 => compact(&host.node),
             _ => {
-                drop((table, ground));
+                drop((table, host));
                 disk.crash(CrashOptions::default());
-                ground = Ground::start(&disk, &world.clock);
-                table = ground.table(TOPIC, &memory).unwrap();
+                host = TestHost::start(&disk, &world.clock);
+                table = host.table(TOPIC, &memory).unwrap();
             }
         }
-        wait(&ground.node, table.settle_all()).unwrap();
+        wait(&host.node, table.settle_all()).unwrap();
         world.check(&table);
     }
     ended
 }
 
 #[test]
-fn a_row_is_there_until_its_time_whoever_wrote_it() {
-    let (runs, ended) = super::run_some(30, run);
+fn rows_expire_on_time_for_table_writes_and_producers() {
+    let (runs, ended) = super::run_seeds(30, run);
     assert!(ended > runs, "hardly any row has ended");
 }
 
 #[test]
-fn no_time_at_all_is_refused() {
-    let ground = Ground::start(&SimulatedDisk::new(0), &Arc::default());
-    ground.table(TOPIC, &Arc::new(Memory::new(None))).unwrap();
-    let refused = ground.set(TOPIC, TTL, "0").unwrap_err().to_string();
+fn rejects_zero_or_invalid_ttl() {
+    let host = TestHost::start(&SimulatedDisk::new(0), &Arc::default());
+    host.table(TOPIC, &Arc::new(Memory::new(None))).unwrap();
+    let refused = host.set(TOPIC, TTL, "0").unwrap_err().to_string();
     assert!(refused.contains("-1"), "{refused}");
-    assert!(ground.set(TOPIC, TTL, "-2").is_err() && ground.set(TOPIC, TTL, "1h").is_err());
+    assert!(host.set(TOPIC, TTL, "-2").is_err() && host.set(TOPIC, TTL, "1h").is_err());
 }

@@ -1,4 +1,4 @@
-//! Turns of several clients on a simulated disk, which take and give money and are cut off from power: none is made or lost.
+//! Simulates bank transfers as concurrent command batches, with power cuts. The total balance must stay constant.
 //!
 //! `WEIR_SEEDS=10000` runs more seeds, `WEIR_SEED=7` one.
 
@@ -14,27 +14,27 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 use storage::planted::{Bug, plant};
 
-use super::life::{Life, TestClock, wait};
-use super::{SEEDS, SEEDS_TO_CATCH, number};
+use super::life::{TestClock, TestEnv, wait};
+use super::{SEEDS, SEEDS_TO_CATCH, env_number};
 use crate::query::key_scan::page;
 use crate::{CommandBatch, Settling, Tables, Topic, Values};
 
 const STEPS: usize = 150;
 const ACCOUNTS: u8 = 5;
 const MONEY: i64 = 100;
-/// Turns that are under way at once.
+/// The maximum number of concurrent command batches.
 const CLIENTS: usize = 3;
 
 struct Bank {
     disk: SimulatedDisk,
     clock: Arc<TestClock>,
     random: StdRng,
-    /// Turns that have read and written, and are not decided on.
+    /// Batches that have executed but are not validated yet.
     open: Vec<CommandBatch>,
-    /// Decided ones, each with the number of the transfer.
-    settling: Vec<(i64, Settling)>,
-    /// The latest transfer whose client was told of it.
-    told: i64,
+    /// Accepted batches that wait for their commit, each with its transfer number.
+    committing: Vec<(i64, Settling)>,
+    /// The latest acknowledged transfer.
+    acked: i64,
     transfers: i64,
 }
 
@@ -42,18 +42,18 @@ fn account(number: u8) -> Bytes {
     Bytes::from(format!("account {number}"))
 }
 
-fn topic(life: &Life) -> Topic {
+fn topic(env: &TestEnv) -> Topic {
     let config = NodeConfig::new(Settings::default()).unwrap();
     Topic::new(
-        Arc::new(Tables::new(life.node.clone(), &config)),
+        Arc::new(Tables::new(env.node.clone(), &config)),
         "t",
         Values::Bytes,
         Vec::new(),
     )
 }
 
-fn begin(life: &Life, sees_all: bool) -> CommandBatch {
-    topic(life).turn_over(Some(crate::catalog::LocalPartitions::of(&life.table)), sees_all, true)
+fn begin(env: &TestEnv, uncommitted: bool) -> CommandBatch {
+    topic(env).new_batch(Some(crate::catalog::LocalPartitions::of(&env.table)), uncommitted, true)
 }
 
 fn amount(row: Option<crate::Row>) -> i64 {
@@ -67,114 +67,119 @@ impl Bank {
             clock: Arc::default(),
             random: StdRng::seed_from_u64(seed),
             open: Vec::new(),
-            settling: Vec::new(),
-            told: 0,
+            committing: Vec::new(),
+            acked: 0,
             transfers: 0,
         }
     }
 
-    /// Answers how many transfers there were.
+    /// Returns the number of the last acknowledged transfer.
     fn run(mut self) -> i64 {
-        let mut life = Life::start(&self.disk, &self.clock);
-        let mut first = begin(&life, false);
+        let mut env = TestEnv::start(&self.disk, &self.clock);
+        let mut first = begin(&env, false);
         first.write(&account(0), Some(MONEY.to_string().into()), None).unwrap();
-        let decided = wait(&life.node, first.decide()).unwrap().unwrap();
-        wait(&life.node, decided.done()).unwrap();
+        let decided = wait(&env.node, first.decide()).unwrap().unwrap();
+        wait(&env.node, decided.done()).unwrap();
         for _ in 0..STEPS {
             match self.random.random_range(0..100) {
                 0..45 if self.open.len() < CLIENTS => {
-                    let turn = self.transfer(&life);
-                    self.open.push(turn);
+                    let batch = self.transfer(&env);
+                    self.open.push(batch);
                 }
-                0..75 => self.decide_one(&life),
-                75..85 => self.settle_one(&life),
-                85..90 => drop(life.node.go_on()),
-                90..97 => self.check(&life),
+                0..75 => self.submit_one(&env),
+                75..85 => self.acknowledge_one(&env),
+                85..90 => drop(env.node.go_on()),
+                90..97 => self.check(&env),
                 _ => {
-                    // Power goes: nobody will be told what came of the others.
+                    // A power cut: the batches in flight get no response.
                     self.open.clear();
-                    self.settling.clear();
-                    drop(life);
+                    self.committing.clear();
+                    drop(env);
                     self.disk.crash(CrashOptions::default());
-                    life = Life::start(&self.disk, &self.clock);
-                    self.check(&life);
+                    env = TestEnv::start(&self.disk, &self.clock);
+                    self.check(&env);
                 }
             }
         }
-        while !self.settling.is_empty() {
-            self.settle_one(&life);
+        while !self.committing.is_empty() {
+            self.acknowledge_one(&env);
         }
-        self.check(&life);
-        self.told
+        self.check(&env);
+        self.acked
     }
 
-    /// Moves some money, counts that, and leaves again what it has written at last.
-    fn transfer(&mut self, life: &Life) -> CommandBatch {
-        let mut turn = begin(life, false);
+    /// Transfers a random amount and counts the transfer. Also rolls back a write to a savepoint.
+    fn transfer(&mut self, env: &TestEnv) -> CommandBatch {
+        let mut batch = begin(env, false);
         let [from, to] = [(); 2].map(|()| account(self.random.random_range(0..ACCOUNTS)));
-        let has = amount(turn.get_to_write(&from).unwrap());
+        let has = amount(batch.get_to_write(&from).unwrap());
         let moved = self.random.random_range(0..=has);
-        turn.write(&from, Some((has - moved).to_string().into()), None).unwrap();
-        let has = amount(turn.get_to_write(&to).unwrap());
-        turn.write(&to, Some((has + moved).to_string().into()), None).unwrap();
-        let mark = turn.mark();
-        turn.write(&to, None, None).unwrap();
-        assert_eq!(turn.get(&to), Ok(None));
-        turn.unwrite(mark);
-        assert_eq!(amount(turn.get(&to).unwrap()), has + moved);
-        let transfers = amount(turn.get_to_write(&Bytes::from_static(b"transfers")).unwrap());
-        turn.write(
-            &Bytes::from_static(b"transfers"),
-            Some((transfers + 1).to_string().into()),
-            None,
-        )
-        .unwrap();
-        turn
+        batch
+            .write(&from, Some((has - moved).to_string().into()), None)
+            .unwrap();
+        let has = amount(batch.get_to_write(&to).unwrap());
+        batch.write(&to, Some((has + moved).to_string().into()), None).unwrap();
+        let mark = batch.mark();
+        batch.write(&to, None, None).unwrap();
+        assert_eq!(batch.get(&to), Ok(None));
+        batch.unwrite(mark);
+        assert_eq!(amount(batch.get(&to).unwrap()), has + moved);
+        let transfers = amount(batch.get_to_write(&Bytes::from_static(b"transfers")).unwrap());
+        batch
+            .write(
+                &Bytes::from_static(b"transfers"),
+                Some((transfers + 1).to_string().into()),
+                None,
+            )
+            .unwrap();
+        batch
     }
 
-    fn decide_one(&mut self, life: &Life) {
+    fn submit_one(&mut self, env: &TestEnv) {
         if self.open.is_empty() {
             return;
         }
-        let turn = self.open.remove(self.random.random_range(0..self.open.len()));
-        if let Some(settling) = wait(&life.node, turn.decide()).unwrap() {
-            self.transfers = amount(life.table.newest(b"transfers").unwrap());
-            self.settling.push((self.transfers, settling));
+        let batch = self.open.remove(self.random.random_range(0..self.open.len()));
+        if let Some(settling) = wait(&env.node, batch.decide()).unwrap() {
+            self.transfers = amount(env.table.newest(b"transfers").unwrap());
+            self.committing.push((self.transfers, settling));
         }
     }
 
-    fn settle_one(&mut self, life: &Life) {
-        if self.settling.is_empty() {
+    fn acknowledge_one(&mut self, env: &TestEnv) {
+        if self.committing.is_empty() {
             return;
         }
-        let (transfer, settling) = self.settling.remove(self.random.random_range(0..self.settling.len()));
-        wait(&life.node, settling.done()).unwrap();
-        self.told = self.told.max(transfer);
+        let (transfer, settling) = self
+            .committing
+            .remove(self.random.random_range(0..self.committing.len()));
+        wait(&env.node, settling.done()).unwrap();
+        self.acked = self.acked.max(transfer);
     }
 
-    fn check(&mut self, life: &Life) {
-        for sees_all in [false, true] {
-            let mut turn = begin(life, sees_all);
+    fn check(&mut self, env: &TestEnv) {
+        for uncommitted in [false, true] {
+            let mut batch = begin(env, uncommitted);
             let mut sum = 0;
             for number in 0..ACCOUNTS {
-                sum += amount(turn.get(&account(number)).unwrap());
+                sum += amount(batch.get(&account(number)).unwrap());
             }
-            assert_eq!(sum, MONEY, "all money, seen with what is under way: {sees_all}");
-            let transfers = amount(turn.get(&Bytes::from_static(b"transfers")).unwrap());
+            assert_eq!(sum, MONEY, "all money, seen with what is under way: {uncommitted}");
+            let transfers = amount(batch.get(&Bytes::from_static(b"transfers")).unwrap());
             assert!(
-                transfers >= self.told,
+                transfers >= self.acked,
                 "transfer {} was told of, and there are {transfers}",
-                self.told
+                self.acked
             );
         }
     }
 }
 
 #[test]
-fn what_a_turn_has_read_holds_when_it_writes() {
-    let seeds = match number("WEIR_SEED") {
+fn concurrent_command_batches_preserve_total_balance() {
+    let seeds = match env_number("WEIR_SEED") {
         Some(seed) => seed..seed + 1,
-        None => 0..number("WEIR_SEEDS").unwrap_or(SEEDS),
+        None => 0..env_number("WEIR_SEEDS").unwrap_or(SEEDS),
     };
     let (runs, mut transfers) = ((seeds.end - seeds.start) as i64, 0);
     for seed in seeds {
@@ -188,7 +193,7 @@ fn what_a_turn_has_read_holds_when_it_writes() {
 }
 
 #[test]
-fn a_turn_that_rests_on_nothing_is_found() {
+fn detects_planted_bug_that_skips_read_validation() {
     plant(Some(Bug::TurnRestsOnNothing));
     let caught = (0..SEEDS_TO_CATCH).find(|seed| catch_unwind(|| Bank::new(*seed).run()).is_err());
     plant(None);
@@ -198,25 +203,26 @@ fn a_turn_that_rests_on_nothing_is_found() {
     );
 }
 
-/// Whatever is written beside it, and whether the node starts anew: a key that stays is seen exactly once.
+/// A key that exists throughout is returned exactly once, despite concurrent writes and restarts.
 #[test]
-fn pages_give_each_key_that_stays_once() {
+fn key_scan_returns_each_stable_key_once() {
     for seed in 0..10 {
         let (disk, clock, mut random) = (SimulatedDisk::new(seed), Arc::default(), StdRng::seed_from_u64(seed));
-        let mut life = Life::start(&disk, &clock);
-        let write = |life: &Life, key: &str, value: Option<&'static str>| {
-            let mut turn = begin(life, false);
-            turn.write(&Bytes::copy_from_slice(key.as_bytes()), value.map(Bytes::from), None)
+        let mut env = TestEnv::start(&disk, &clock);
+        let write = |env: &TestEnv, key: &str, value: Option<&'static str>| {
+            let mut batch = begin(env, false);
+            batch
+                .write(&Bytes::copy_from_slice(key.as_bytes()), value.map(Bytes::from), None)
                 .unwrap();
-            let decided = wait(&life.node, turn.decide()).unwrap().unwrap();
-            wait(&life.node, decided.done()).unwrap();
+            let decided = wait(&env.node, batch.decide()).unwrap().unwrap();
+            wait(&env.node, decided.done()).unwrap();
         };
         for number in 0..300 {
-            write(&life, &format!("stays {number}"), Some("v"));
+            write(&env, &format!("stays {number}"), Some("v"));
         }
         let (mut seen, mut cursor) = (BTreeMap::<Bytes, usize>::new(), 0);
         loop {
-            let found = page(std::slice::from_ref(&life.table), cursor, random.random_range(1..40)).unwrap();
+            let found = page(std::slice::from_ref(&env.table), cursor, random.random_range(1..40)).unwrap();
             found
                 .keys
                 .into_iter()
@@ -225,13 +231,13 @@ fn pages_give_each_key_that_stays_once() {
             if cursor == 0 {
                 break;
             }
-            write(&life, &format!("stays {}", random.random_range(0..300)), Some("again"));
+            write(&env, &format!("stays {}", random.random_range(0..300)), Some("again"));
             let other = format!("comes and goes {}", random.random_range(0..9));
-            write(&life, &other, random.random_bool(0.5).then_some("v"));
+            write(&env, &other, random.random_bool(0.5).then_some("v"));
             if random.random_bool(0.1) {
-                life.node.stop();
-                drop(life);
-                life = Life::start(&disk, &clock);
+                env.node.stop();
+                drop(env);
+                env = TestEnv::start(&disk, &clock);
             }
         }
         let stays = seen.iter().filter(|(key, _)| key.starts_with(b"stays"));

@@ -1,4 +1,4 @@
-//! Watchers, while time goes by.
+//! Watches and their cursors, across compaction and power cuts.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use node::{CleanRound, CleanerSettings};
 use storage::disk::SimulatedDisk;
 use storage::disk::simulated::CrashOptions;
 
-use super::life::{CACHED, KEPT_MS, Life, TestClock, wait};
+use super::life::{CACHED, DELETE_RETENTION_MS, TestClock, TestEnv, wait};
 use crate::{OnlyIf, Watch, Write};
 
 const SETTINGS: CleanerSettings = CleanerSettings {
@@ -19,112 +19,112 @@ const SETTINGS: CleanerSettings = CleanerSettings {
     secret: (1, 2),
 };
 
-fn finish(life: &Life, mut round: CleanRound) {
-    while let Some(more) = life.node.cleaner().step(round, 1 << 20).0 {
+fn finish(env: &TestEnv, mut round: CleanRound) {
+    while let Some(more) = env.node.cleaner().step(round, 1 << 20).0 {
         round = more;
     }
 }
 
-fn write(life: &Life, key: &'static str, value: Option<&'static str>) {
+fn write(env: &TestEnv, key: &'static str, value: Option<&'static str>) {
     let write = Write {
         key: Bytes::from_static(key.as_bytes()),
         value: value.map(|value| Bytes::from_static(value.as_bytes())),
         only_if: OnlyIf::Always,
         ends_ms: None,
     };
-    wait(&life.node, life.table.write(write)).unwrap();
+    wait(&env.node, env.table.write(write)).unwrap();
 }
 
-fn watch(life: &Life, from: &From) -> Watch {
-    Watch::new(std::slice::from_ref(&life.table), from, b"").unwrap()
+fn watch(env: &TestEnv, from: &From) -> Watch {
+    Watch::new(std::slice::from_ref(&env.table), from, b"").unwrap()
 }
 
-/// All that the watcher is told by now, in short.
-fn told(life: &Life, watch: &mut Watch) -> Vec<String> {
-    let mut told = Vec::new();
+/// Takes all available changes, as short strings.
+fn changes(env: &TestEnv, watch: &mut Watch) -> Vec<String> {
+    let mut changes = Vec::new();
     while watch.is_behind() {
-        wait(&life.node, watch.wait()).unwrap();
+        wait(&env.node, watch.wait()).unwrap();
         watch.read().unwrap();
         while let Some(change) = watch.take() {
-            told.push(match change {
+            changes.push(match change {
                 Change::Put(row) => String::from_utf8_lossy(&row.key).into_owned(),
                 Change::Delete { key, .. } => format!("no {}", String::from_utf8_lossy(&key)),
                 Change::Restart => "restart".to_owned(),
             });
         }
     }
-    told
+    changes
 }
 
 #[test]
-fn who_has_seen_all_hears_what_comes_however_late_that_is() {
+fn caught_up_watcher_resumes_after_tombstone_retention() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    write(&life, "a", Some("1"));
-    let mut watcher = watch(&life, &From::Now);
-    clock.pass(3 * KEPT_MS);
+    let env = TestEnv::start(&disk, &clock);
+    write(&env, "a", Some("1"));
+    let mut watcher = watch(&env, &From::Now);
+    clock.advance(3 * DELETE_RETENTION_MS);
     let quiet = watcher.place();
-    write(&life, "b", Some("1"));
-    assert_eq!(told(&life, &mut watcher), ["b"]);
-    // As a browser that has heard nothing but that somebody is there.
-    assert_eq!(told(&life, &mut watch(&life, &From::Place(quiet))), ["b"]);
-    // Ids of changes are as young as these.
-    clock.pass(3 * KEPT_MS);
-    write(&life, "a", None);
-    assert_eq!(told(&life, &mut watcher), ["no a"]);
-    let place = watcher.place();
-    write(&life, "c", Some("1"));
-    assert_eq!(told(&life, &mut watch(&life, &From::Place(place))), ["c"]);
+    write(&env, "b", Some("1"));
+    assert_eq!(changes(&env, &mut watcher), ["b"]);
+    // Like a browser that has received only heartbeats.
+    assert_eq!(changes(&env, &mut watch(&env, &From::Place(quiet))), ["b"]);
+    // The cursor after a change is as recent as that change.
+    clock.advance(3 * DELETE_RETENTION_MS);
+    write(&env, "a", None);
+    assert_eq!(changes(&env, &mut watcher), ["no a"]);
+    let cursor = watcher.place();
+    write(&env, "c", Some("1"));
+    assert_eq!(changes(&env, &mut watch(&env, &From::Place(cursor))), ["c"]);
 }
 
 #[test]
-fn who_may_have_missed_a_deletion_begins_anew_once() {
+fn watcher_restarts_once_if_tombstone_may_be_compacted() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    write(&life, "a", Some("1"));
-    write(&life, "b", Some("1"));
-    let mut watcher = watch(&life, &From::Current);
-    assert_eq!(told(&life, &mut watcher), ["a", "b"]);
-    write(&life, "a", None);
+    let env = TestEnv::start(&disk, &clock);
+    write(&env, "a", Some("1"));
+    write(&env, "b", Some("1"));
+    let mut watcher = watch(&env, &From::Current);
+    assert_eq!(changes(&env, &mut watcher), ["a", "b"]);
+    write(&env, "a", None);
     for _ in 0..3 {
-        // A segment is cleaned when there is another one behind it.
-        (0..20).for_each(|_| write(&life, "c", Some("1")));
-        while let Some(round) = life.node.cleaner().begin(&SETTINGS) {
-            finish(&life, round);
+        // Only sealed segments are compacted, so roll the log.
+        (0..20).for_each(|_| write(&env, "c", Some("1")));
+        while let Some(round) = env.node.cleaner().begin(&SETTINGS) {
+            finish(&env, round);
         }
-        clock.pass(2 * KEPT_MS);
+        clock.advance(2 * DELETE_RETENTION_MS);
     }
-    let told = told(&life, &mut watcher);
+    let received = changes(&env, &mut watcher);
     assert_eq!(
-        (&*told[0], told.iter().filter(|it| *it == "restart").count()),
+        (&*received[0], received.iter().filter(|it| *it == "restart").count()),
         ("restart", 1)
     );
     assert!(
-        told.contains(&"b".to_owned()) && !told.iter().any(|it| it.ends_with('a')),
-        "{told:?}"
+        received.contains(&"b".to_owned()) && !received.iter().any(|it| it.ends_with('a')),
+        "{received:?}"
     );
 }
 
 #[test]
-fn a_deletion_that_a_long_round_of_the_cleaner_has_found_is_not_missed() {
+fn watcher_does_not_miss_tombstone_during_slow_compaction() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    write(&life, "a", Some("1"));
-    let mut watcher = watch(&life, &From::Current);
-    assert_eq!(told(&life, &mut watcher), ["a"]);
-    write(&life, "a", None);
-    (0..20).for_each(|_| write(&life, "c", Some("1")));
-    let round = life.node.cleaner().begin(&SETTINGS).unwrap();
-    clock.pass(KEPT_MS / 2);
-    let place = watcher.place();
-    finish(&life, round);
-    (0..20).for_each(|_| write(&life, "c", Some("1")));
-    clock.pass(KEPT_MS * 3 / 4);
-    while let Some(round) = life.node.cleaner().begin(&SETTINGS) {
-        finish(&life, round);
+    let env = TestEnv::start(&disk, &clock);
+    write(&env, "a", Some("1"));
+    let mut watcher = watch(&env, &From::Current);
+    assert_eq!(changes(&env, &mut watcher), ["a"]);
+    write(&env, "a", None);
+    (0..20).for_each(|_| write(&env, "c", Some("1")));
+    let round = env.node.cleaner().begin(&SETTINGS).unwrap();
+    clock.advance(DELETE_RETENTION_MS / 2);
+    let cursor = watcher.place();
+    finish(&env, round);
+    (0..20).for_each(|_| write(&env, "c", Some("1")));
+    clock.advance(DELETE_RETENTION_MS * 3 / 4);
+    while let Some(round) = env.node.cleaner().begin(&SETTINGS) {
+        finish(&env, round);
     }
-    let told = told(&life, &mut watch(&life, &From::Place(place)));
-    assert!(["no a", "restart"].contains(&&*told[0]), "{told:?}");
+    let received = changes(&env, &mut watch(&env, &From::Place(cursor)));
+    assert!(["no a", "restart"].contains(&&*received[0]), "{received:?}");
 }
 
 #[test]
@@ -132,22 +132,22 @@ fn a_watcher_restarts_if_and_only_if_it_saw_records_that_are_lost() {
     let mut losses = 0;
     for seed in 0..20 {
         let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
-        let mut life = Life::start_indexed(&disk, &clock, CACHED, &[]);
-        let mut places = vec![watch(&life, &From::Now).place()];
+        let mut env = TestEnv::start_indexed(&disk, &clock, CACHED, &[]);
+        let mut cursors = vec![watch(&env, &From::Now).place()];
         for key in ["a", "b", "c"] {
-            write(&life, key, Some("1"));
-            places.push(watch(&life, &From::Now).place());
+            write(&env, key, Some("1"));
+            cursors.push(watch(&env, &From::Now).place());
         }
-        drop(life);
+        drop(env);
         disk.crash(CrashOptions::default());
-        life = Life::start_indexed(&disk, &clock, CACHED, &[]);
-        let end = life.table.reader.end_offset();
-        (0..4).for_each(|_| write(&life, "new", Some("1")));
-        for place in places {
-            let is_lost = place.offsets[0] > end;
+        env = TestEnv::start_indexed(&disk, &clock, CACHED, &[]);
+        let end = env.table.reader.end_offset();
+        (0..4).for_each(|_| write(&env, "new", Some("1")));
+        for cursor in cursors {
+            let is_lost = cursor.offsets[0] > end;
             losses += usize::from(is_lost);
-            let told = told(&life, &mut watch(&life, &From::Place(place)));
-            assert_eq!(told[0] == "restart", is_lost, "seed {seed}: {told:?}");
+            let received = changes(&env, &mut watch(&env, &From::Place(cursor)));
+            assert_eq!(received[0] == "restart", is_lost, "seed {seed}: {received:?}");
         }
     }
     assert!(losses > 0, "no power cut lost a record");
@@ -155,12 +155,12 @@ fn a_watcher_restarts_if_and_only_if_it_saw_records_that_are_lost() {
 
 #[test]
 fn a_cursor_of_an_earlier_release_resumes() {
-    let life = Life::start(&SimulatedDisk::new(1), &Arc::default());
-    write(&life, "a", Some("1"));
-    let place = WatchPlace {
-        topic: life.table.partition.id.topic_id.as_u128() as u16,
-        ..watch(&life, &From::Now).place()
+    let env = TestEnv::start(&SimulatedDisk::new(1), &Arc::default());
+    write(&env, "a", Some("1"));
+    let cursor = WatchPlace {
+        topic: env.table.partition.id.topic_id.as_u128() as u16,
+        ..watch(&env, &From::Now).place()
     };
-    write(&life, "b", Some("1"));
-    assert_eq!(told(&life, &mut watch(&life, &From::Place(place))), ["b"]);
+    write(&env, "b", Some("1"));
+    assert_eq!(changes(&env, &mut watch(&env, &From::Place(cursor))), ["b"]);
 }

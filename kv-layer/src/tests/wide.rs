@@ -1,4 +1,4 @@
-//! A unique index over several partitions of one node, whose writes are answered before they are synced.
+//! A unique index over several partitions of one node, with writes that are acknowledged before they are synced.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,10 +14,10 @@ use node::metadata::record::{ConfigRecord, Record, TopicRecord};
 use storage::disk::SimulatedDisk;
 use uuid::Uuid;
 
-use super::life::{CACHED, Ground, TestClock};
+use super::life::{CACHED, TestClock, TestHost};
 use crate::{Tables, Topic};
 
-/// Polls a future while the node goes on, and the threads that open its tables.
+/// Polls a future to completion, while stepping the node and yielding to the threads that open tables.
 fn finish<T>(node: &Node, future: impl Future<Output = T>) -> T {
     let mut future = pin!(future);
     loop {
@@ -54,9 +54,9 @@ fn make_table(node: &Node) {
 }
 
 #[test]
-fn a_value_is_given_again_only_when_no_power_cut_can_give_it_back() {
+fn unique_value_is_reused_only_after_its_deletion_is_synced() {
     let (disk, clock) = (SimulatedDisk::new(0), Arc::<TestClock>::default());
-    let node = Ground::start(&disk, &clock).node;
+    let node = TestHost::start(&disk, &clock).node;
     make_table(&node);
     let tables = Tables::new(node.clone(), &NodeConfig::new(Settings::default()).unwrap());
     let users = Topic::new(Arc::new(tables), CACHED, Values::Json, Vec::new());

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use model::{Result, Values};
 
-use super::{OfPartition, Rows, Topic};
+use super::{PartitionRows, Rows, Topic};
 use crate::store::RowBlock;
 use crate::table::Scan;
 
@@ -17,7 +17,7 @@ pub struct Blocks {
 }
 
 impl Topic {
-    /// All rows, in no particular order: a key that stays is seen exactly once.
+    /// All rows, in unspecified order. A key that exists throughout is returned exactly once.
     pub async fn scan(&self) -> Result<Rows> {
         self.scan_for(usize::MAX).await
     }
@@ -25,13 +25,13 @@ impl Topic {
     /// Like [`Topic::scan`], for a caller that will read at most `rows` of them.
     pub async fn scan_for(&self, rows: usize) -> Result<Rows> {
         if let Some(as_of) = self.past() {
-            return Box::pin(self.past_walk(as_of, b"", None)).await;
+            return Box::pin(self.walk_as_of(as_of, b"", None)).await;
         }
-        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for table in self.tables_released().await?.iter() {
+        let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
+        for table in self.readable_tables().await?.iter() {
             let scan = table.scan()?;
             let scan = if is_sample(rows) { scan.for_sample() } else { scan };
-            partitions.push((table.number(), Box::new(table.all_shown(scan))));
+            partitions.push((table.number(), Box::new(table.display_all(scan))));
         }
         Ok(Rows::new(partitions, false))
     }
@@ -42,7 +42,7 @@ impl Topic {
             return Ok(None);
         }
         let mut scans = VecDeque::new();
-        for table in self.tables_released().await?.iter() {
+        for table in self.readable_tables().await?.iter() {
             if table.layout.values == Values::Bytes || table.layout.by_schema {
                 return Ok(None);
             }

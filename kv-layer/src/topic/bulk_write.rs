@@ -9,77 +9,77 @@ use super::{Topic, write};
 use crate::catalog::Needed;
 use crate::store::{Outcome, Write};
 
-/// What became of a write: its revision, or none where there was nothing to delete.
-pub(crate) type Written = Result<Option<Revision>>;
+/// The result of a write: its revision, or `None` if there was nothing to delete.
+pub(crate) type WriteResult = Result<Option<Revision>>;
 
 impl Topic {
-    /// Writes many rows in their order, each for itself: they share their way to the disk. Answers what became of each.
-    pub async fn write_each(&self, rows: Vec<RowWrite>) -> Result<Vec<Written>> {
+    /// Writes rows in order, and returns the result of each. The writes are independent, but share batches and syncs.
+    pub async fn write_each(&self, rows: Vec<RowWrite>) -> Result<Vec<WriteResult>> {
         let keys: Vec<_> = rows.iter().map(|row| row.key.clone()).collect();
         if self.local(Needed::Keys(&keys)).await?.is_none() && rows.iter().all(|row| row.value.is_none()) {
-            // No topic is made where there is nothing to delete.
+            // Deletions alone do not create the topic.
             let none = rows.iter().map(|row| row.only_if.check(&row.key, None).map(|()| None));
             return Ok(none.collect());
         }
-        let tables = self.local_to_write(Needed::Keys(&keys)).await?;
+        let tables = self.local_or_create(Needed::Keys(&keys)).await?;
         if tables.layout.partitions == 1 {
             tables.get(0)?;
         }
-        let mut answers = vec![Ok(None); rows.len()];
-        // Those of each partition, each with its place among all.
-        let mut asked = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
-        for (place, row) in rows.iter().enumerate() {
-            let located = tables.stored(&row.key);
+        let mut results = vec![Ok(None); rows.len()];
+        // The writes of each partition, with their positions in `rows`.
+        let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for (index, row) in rows.iter().enumerate() {
+            let located = tables.stored_key(&row.key);
             let located = located.and_then(|key| Ok((tables.of_key(&key)?, Bytes::copy_from_slice(&key))));
             let ((partition, table), key) = match located {
                 Ok(located) => located,
                 Err(error) => {
-                    answers[place] = Err(error);
+                    results[index] = Err(error);
                     continue;
                 }
             };
-            let Some(only_if) = write::asked(row.only_if, partition) else {
+            let Some(only_if) = write::to_only_if(row.only_if, partition) else {
                 let current = self.get(&row.key).await?.map(|row| row.revision);
-                answers[place] = Err(row.only_if.refusal(&row.key, current));
+                results[index] = Err(row.only_if.refusal(&row.key, current));
                 continue;
             };
-            let mut write = Write::new(key, row.value.clone(), only_if).ending(row.end.ms(table.write_time_ms()));
-            let mut fits = self.check(&row.key, row.value.as_deref());
-            if fits.is_ok() {
-                fits = table.encode(&mut write).await;
+            let mut write = Write::new(key, row.value.clone(), only_if).with_expiry(row.end.ms(table.write_time_ms()));
+            let mut valid = self.validate(&row.key, row.value.as_deref());
+            if valid.is_ok() {
+                valid = table.encode(&mut write).await;
             }
-            match fits.and_then(|()| table.check_size(&write)) {
+            match valid.and_then(|()| table.check_size(&write)) {
                 Ok(()) => {
-                    let (places, writes) = asked.entry(partition).or_default();
-                    places.push(place);
+                    let (indexes, writes) = by_partition.entry(partition).or_default();
+                    indexes.push(index);
                     writes.push(write);
                 }
-                Err(error) => answers[place] = Err(error),
+                Err(error) => results[index] = Err(error),
             }
         }
-        let mut decided = Vec::with_capacity(asked.len());
-        for (partition, (places, writes)) in asked {
-            let (table, ids) = (tables.get(partition)?, self.ids_at(&places));
-            decided.push((partition, table, places, table.decide_each_with_ids(writes, &ids).await));
+        let mut decided = Vec::with_capacity(by_partition.len());
+        for (partition, (indexes, writes)) in by_partition {
+            let (table, ids) = (tables.get(partition)?, self.ids_at(&indexes));
+            decided.push((partition, table, indexes, table.submit_each(writes, &ids).await));
         }
-        for (partition, table, places, (decided, done)) in decided {
+        for (partition, table, indexes, (decided, done)) in decided {
             if let Err(error) = done {
-                let rest = places[decided.len()..].iter();
-                rest.for_each(|place| answers[*place] = Err(error.clone()));
+                let rest = indexes[decided.len()..].iter();
+                rest.for_each(|index| results[*index] = Err(error.clone()));
             }
-            // The last one's wait is that of all.
-            for (place, decided) in places.into_iter().zip(decided).rev() {
+            // In reverse, because waiting for the last write covers all earlier ones.
+            for (place, decided) in indexes.into_iter().zip(decided).rev() {
                 let revision = |offset| Revision { partition, offset };
                 let row = &rows[place];
-                answers[place] = match table.settled(decided).await {
+                results[place] = match table.settled(decided).await {
                     Ok(Outcome::Written(offset)) => Ok(Some(revision(offset))),
                     Ok(Outcome::Unneeded) => Ok(None),
-                    Ok(Outcome::Taken(index)) => Err(write::taken(&row.key, &index)),
+                    Ok(Outcome::Taken(index)) => Err(write::unique_violation(&row.key, &index)),
                     Ok(Outcome::Refused(newest)) => Err(row.only_if.refusal(&row.key, newest.map(revision))),
                     Err(error) => Err(error),
                 };
             }
         }
-        Ok(answers)
+        Ok(results)
     }
 }

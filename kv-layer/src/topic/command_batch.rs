@@ -14,18 +14,18 @@ use futures_util::future::try_join_all;
 use model::{End, Error, Result, Values, time};
 use storage::planted::{Bug, is_planted};
 
-use super::write::taken;
+use super::write::unique_violation;
 use super::{Snapshot, Topic};
 
 use crate::catalog::{LocalPartitions, Needed, Tables, has_leader, partitions_of};
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
-use crate::store::{Batching, Blob, Decided, MAX_BYTES_TOGETHER, MAX_TOGETHER, OnlyIf, Outcome, Row, Write};
+use crate::store::{Batching, Blob, Decided, MAX_BYTES_TOGETHER, MAX_TXN_ROWS, OnlyIf, Outcome, Row, Write};
 use crate::table::{PinnedRow, Table};
 use crate::transaction::TxnPart;
 
-/// With fewer writes a row is looked for among them one by one.
-const FEW: usize = 8;
-/// The most rows that a batch writes to one partition. [`MAX_BYTES_TOGETHER`] is usually reached first.
+/// Up to this many writes, a key is found among them by linear search.
+const MAX_LINEAR_SEARCH: usize = 8;
+/// The maximum number of rows that a batch writes to one partition. [`MAX_BYTES_TOGETHER`] is usually reached first.
 const MAX_WRITES: usize = 128 << 10;
 /// Redis commands read several rows for each that they write.
 const READS_PER_WRITE: usize = 5;
@@ -33,15 +33,15 @@ const READS_PER_WRITE: usize = 5;
 /// Why a command cannot be added to a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BatchPause {
-    /// What was asked cannot be done, whoever asks again.
+    /// The command failed, and another batch would not help.
     Refused(Error),
     /// The topic does not exist, and is needed for a write.
     NoTopic,
-    /// The row lies in another partition than those before: it is for the next turn, or for a [wide](Turn::wide) one.
+    /// The row is in another partition than the earlier ones. Use the next batch, or a [wide](CommandBatch::wide) one.
     Elsewhere,
-    /// There is too much in the turn: this is for the next one.
+    /// The batch is full. Use the next one.
     Full,
-    /// The disk would have to be waited for, or a transaction that is about to write the row: read it once where that can be done.
+    /// The read would block on the disk or on a row lock. Read the row once on a thread that may block, then retry.
     Cold,
 }
 
@@ -53,47 +53,46 @@ impl From<Error> for BatchPause {
 
 /// Reads and writes that are validated and appended together.
 pub struct CommandBatch {
-    /// Checks the values, where they are JSON.
+    /// Validates the values, if they are JSON.
     json: Option<Topic>,
-    /// `None` where the topic does not exist.
+    /// `None` if the topic does not exist.
     tables: Option<Arc<LocalPartitions>>,
-    /// The partitions that were prepared for it, sorted, with the outcome. `None` if no partition needs that.
+    /// The partitions whose leadership or read barrier was awaited, sorted, with the result. `None` on a single node.
     prepared: Option<Vec<(i32, Result<()>)>>,
-    /// It has used a partition that is unavailable, and must not write the rest.
+    /// Set after a command has used an unavailable partition. The batch must then write nothing.
     unavailable: Option<Error>,
     /// See [`CommandBatch::now_ms`].
     now_ms: OnceLock<i64>,
-    /// Those of its node.
-    of_node: Arc<Tables>,
-    /// The partition that its rows lie in.
+    catalog: Arc<Tables>,
+    /// The partition of the batch's rows.
     partition: Option<i32>,
-    is_wide: bool,
+    multi_partition: bool,
     batching: Batching,
-    /// The rows that it sees, where they lie in several partitions of a cluster.
-    moment: Option<Snapshot>,
+    /// The rows that the batch sees, if they span several partitions of a cluster.
+    snapshot: Option<Snapshot>,
     /// See [`CommandBatch::pin`]: the partition, and the versions by stored key.
     pinned: Option<(i32, HashMap<Bytes, Option<PinnedRow>>)>,
-    /// Only a leader knows which rows can be read, for transactions may hold some.
+    /// Reads must run on the leader, because only it knows the row locks of transactions.
     needs_leader: bool,
-    /// Whether reads see what is not committed yet.
-    sees_all: bool,
-    /// Somebody is told of a row that nothing rests on.
-    has_told: bool,
+    /// Whether reads see uncommitted rows.
+    uncommitted: bool,
+    /// Whether a row was returned without being added to the read set.
+    has_unvalidated: bool,
     may_wait: bool,
-    /// What has to hold of rows, as they were before the turn.
-    rests_on: Vec<(Bytes, OnlyIf)>,
+    /// The versions that the rows must still have when the batch is appended.
+    read_set: Vec<(Bytes, OnlyIf)>,
     writes: Vec<Write>,
     bytes: usize,
-    /// The last write of each key, of the first writes: so many.
+    /// The position of each key's last write, among the first `indexed` writes.
     latest: HashMap<Bytes, usize>,
-    looked_at: usize,
+    indexed: usize,
 }
 
 /// A savepoint in a command batch.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchMark {
     partition: Option<i32>,
-    rests_on: usize,
+    read_set: usize,
     writes: usize,
     bytes: usize,
 }
@@ -103,44 +102,44 @@ pub struct BatchMark {
 pub struct LedPartitions(Vec<(Arc<Table>, i64)>);
 
 impl LedPartitions {
-    /// The same with others.
+    /// Adds the partitions of `other`.
     pub fn add(&mut self, other: LedPartitions) {
         self.0.extend(other.0);
     }
 
-    /// Waits until it is known that no other node has led one since. An error: what was read may be older than what others were told.
+    /// Confirms that this node still leads all the partitions. After an error, the earlier reads may be stale.
     pub async fn still(self) -> Result<()> {
-        // All share one round of each partition.
+        // Concurrent confirmations share one round per partition.
         try_join_all(self.0.iter().map(|(table, epoch)| table.confirm_leadership(*epoch)))
             .await
             .map(drop)
     }
 }
 
-/// A turn that was decided on, and may not be settled.
+/// A command batch that was accepted, but may not be committed yet.
 pub struct Settling(Option<(Arc<Table>, Decided)>);
 
 impl Topic {
-    /// Begins a turn. `sees_all`: its reads see what is not committed yet, which is to be settled before anybody is told.
-    /// `may_wait`: the caller's thread can wait for the disk; else that ends with [`BatchPause::Cold`].
-    pub async fn turn(&self, sees_all: bool, may_wait: bool) -> Result<CommandBatch> {
+    /// Starts a command batch. With `uncommitted`, its reads see uncommitted rows, and the caller must wait for their
+    /// commit before it responds. Without `may_wait`, a read that would block returns [`BatchPause::Cold`].
+    pub async fn turn(&self, uncommitted: bool, may_wait: bool) -> Result<CommandBatch> {
         let tables = self.local(self.needed()).await?;
         let needs_leader = self.tables.have_spread();
         let mut prepared = self.tables.is_clustered().then(Vec::new);
         if let (Some(tables), Some(prepared)) = (&tables, &mut prepared) {
             for (partition, table) in self.in_scope(tables) {
-                let is_shared = needs_leader || table.has_company();
+                let is_shared = needs_leader || table.is_replicated();
                 let ready = match table.partition.leader_epoch() {
                     Some(_) if is_shared => table.await_leadership().await,
-                    // It can be read, once it has all that others were told of.
-                    None if is_shared && !needs_leader => table.fresh().await,
+                    // A follower can serve reads once it has every acknowledged write.
+                    None if is_shared && !needs_leader => table.read_index().await,
                     _ => Ok(()),
                 };
                 prepared.push((partition, ready));
             }
         }
-        if let Some(tables) = tables.as_ref().filter(|_| sees_all) {
-            let mut unsettled = self.unsettled.lock();
+        if let Some(tables) = tables.as_ref().filter(|_| uncommitted) {
+            let mut unsettled = self.dirty_reads.lock();
             if unsettled.last().is_none_or(|last| !Arc::ptr_eq(last, tables)) {
                 unsettled.push(tables.clone());
             }
@@ -148,11 +147,11 @@ impl Topic {
         Ok(CommandBatch {
             needs_leader,
             prepared,
-            ..self.turn_over(tables, sees_all, may_wait)
+            ..self.new_batch(tables, uncommitted, may_wait)
         })
     }
 
-    /// The open tables that a turn may use: those of [its keys](Topic::for_keys), or else all that have a leader.
+    /// The open tables that a batch may use: those of [its keys](Topic::for_keys), or else all that have a leader.
     fn in_scope<'t>(&self, tables: &'t LocalPartitions) -> Vec<(i32, &'t Arc<Table>)> {
         let of_keys = self.scope.as_deref().map(|keys| partitions_of(&tables.layout, keys));
         let used = tables.open().filter(|(partition, table)| match &of_keys {
@@ -162,28 +161,29 @@ impl Topic {
         used.collect()
     }
 
-    /// Begins a turn whose rows [lie apart](Tables::lie_apart). It sees those of a [moment](Topic::moment); others are [`BatchPause::Cold`].
-    pub async fn turn_apart(&self, moment: Snapshot) -> Result<CommandBatch> {
-        let turn = self
-            .turn_over(self.local(Needed::Keys(&[])).await?, false, false)
+    /// Starts a batch that [spans partitions](Tables::lie_apart) of a cluster. It reads from a
+    /// [snapshot](Topic::moment); other keys return [`BatchPause::Cold`].
+    pub async fn turn_apart(&self, snapshot: Snapshot) -> Result<CommandBatch> {
+        let batch = self
+            .new_batch(self.local(Needed::Keys(&[])).await?, false, false)
             .wide();
         Ok(CommandBatch {
-            moment: Some(moment),
-            ..turn
+            snapshot: Some(snapshot),
+            ..batch
         })
     }
 
-    /// Whether other nodes may write to it.
+    /// Whether the topic is replicated, so that other nodes may write to it.
     pub fn has_company(&self) -> bool {
-        let found = self.found.lock().clone();
-        found.is_some_and(|local| local.open().any(|(_, table)| table.has_company()))
+        let found = self.cached.lock().clone();
+        found.is_some_and(|local| local.open().any(|(_, table)| table.is_replicated()))
     }
 
-    /// The same with tables that are known.
-    pub(crate) fn turn_over(
+    /// Starts a command batch on tables that are already open.
+    pub(crate) fn new_batch(
         &self,
         tables: Option<Arc<LocalPartitions>>,
-        sees_all: bool,
+        uncommitted: bool,
         may_wait: bool,
     ) -> CommandBatch {
         CommandBatch {
@@ -192,30 +192,30 @@ impl Topic {
             tables,
             prepared: None,
             unavailable: None,
-            of_node: self.tables.clone(),
+            catalog: self.tables.clone(),
             partition: None,
-            is_wide: false,
+            multi_partition: false,
             batching: Batching::Immediate,
-            moment: None,
+            snapshot: None,
             pinned: None,
             needs_leader: false,
-            sees_all,
-            has_told: false,
+            uncommitted,
+            has_unvalidated: false,
             may_wait,
-            rests_on: Vec::new(),
+            read_set: Vec::new(),
             writes: Vec::new(),
             bytes: 0,
             latest: HashMap::new(),
-            looked_at: 0,
+            indexed: 0,
         }
     }
 
-    /// What this node leads before a turn begins: it is asked later whether what the turn has read counts.
+    /// The partitions that this node leads before a batch, to validate its reads with [`LedPartitions::still`].
     pub async fn led_now(&self) -> Result<LedPartitions> {
         let tables = self.local(self.needed()).await?;
         let tables = tables.iter().flat_map(|tables| self.in_scope(tables));
         let led = tables
-            .filter(|(_, table)| table.has_company())
+            .filter(|(_, table)| table.is_replicated())
             .filter_map(|(_, table)| {
                 let epoch = table.partition.leader_epoch()?;
                 Some((table.clone(), i64::from(epoch)))
@@ -223,21 +223,21 @@ impl Topic {
         Ok(LedPartitions(led.collect()))
     }
 
-    /// Makes the topic if it does not exist.
+    /// Creates the topic if it does not exist.
     pub async fn make(&self) -> Result<()> {
-        self.local_to_write(self.needed()).await.map(drop)
+        self.local_or_create(self.needed()).await.map(drop)
     }
 
-    /// Waits until all is committed that is appended by now.
+    /// Waits until all records appended so far are committed.
     pub async fn settle_all(&self) -> Result<()> {
         if self.is_distributed {
-            // It reads nothing but what is committed.
+            // A distributed transaction reads only committed rows.
             return Ok(());
         }
-        // The tables that were read, even if they have failed since: then this has to fail, too.
-        let mut read = std::mem::take(&mut *self.unsettled.lock());
+        // Use the tables that were read: if one has failed since, this call must fail too.
+        let mut read = std::mem::take(&mut *self.dirty_reads.lock());
         if read.is_empty() {
-            read.extend(self.found.lock().clone());
+            read.extend(self.cached.lock().clone());
         }
         let tables = read.iter().flat_map(|local| local.open());
         let settling: Vec<_> = tables.map(|(_, table)| table.settle_all()).collect();
@@ -246,14 +246,14 @@ impl Topic {
 }
 
 impl CommandBatch {
-    /// The same with rows in any partitions. That is slower.
+    /// Allows rows in several partitions, which is slower.
     pub fn wide(mut self) -> Self {
-        self.is_wide = true;
+        self.multi_partition = true;
         self
     }
 
-    /// Lets [`CommandBatch::decide`] yield once, so that the turn shares a batch with other tasks of its thread. Do not use it for a retry:
-    /// the rows that the turn has read are more likely to change meanwhile.
+    /// Lets [`CommandBatch::decide`] yield once, to share a record batch with other tasks of its thread. Do not use it
+    /// for a retry: the rows that were read are more likely to change meanwhile.
     pub fn share_batch(&mut self) {
         self.batching = Batching::Shared;
     }
@@ -262,8 +262,8 @@ impl CommandBatch {
     /// Pins nothing if the keys are in several partitions or one is invalid, or if the batch has a snapshot already.
     pub fn pin(&mut self, keys: &[Bytes]) -> Result<(), BatchPause> {
         self.unpin();
-        let keys = keys.iter().map(|key| self.stored(key)).collect::<Result<Vec<_>>>();
-        let (Ok(keys), Some(tables), None) = (keys, &self.tables, &self.moment) else {
+        let keys = keys.iter().map(|key| self.stored_key(key)).collect::<Result<Vec<_>>>();
+        let (Ok(keys), Some(tables), None) = (keys, &self.tables, &self.snapshot) else {
             return Ok(());
         };
         let mut partitions = keys.iter().map(|key| tables.layout.partition(key));
@@ -273,18 +273,18 @@ impl CommandBatch {
         if partitions.any(|other| other != partition) {
             return Ok(());
         }
-        // The batch's own writes have no place in the log yet, so the read belongs in the next batch.
-        if keys.iter().any(|key| self.own(key).is_some()) {
+        // The batch's own writes have no offsets yet, so the read belongs in the next batch.
+        if keys.iter().any(|key| self.own_write(key).is_some()) {
             return Err(BatchPause::Full);
         }
-        self.place(&keys[0])?;
+        self.partition_of(&keys[0])?;
         let table = self.table(partition)?;
         keys.iter().try_for_each(|key| self.check_cached(table, key))?;
-        let rows = table.pin_rows(&keys, self.sees_all)?;
-        if !self.needs_leader && self.of_node.have_spread() {
-            return Err(table.led_elsewhere().into());
+        let rows = table.pin_rows(&keys, self.uncommitted)?;
+        if !self.needs_leader && self.catalog.have_spread() {
+            return Err(table.not_leader().into());
         }
-        self.has_told = true;
+        self.has_unvalidated = true;
         self.pinned = Some((partition, keys.into_iter().zip(rows).collect()));
         Ok(())
     }
@@ -299,13 +299,13 @@ impl CommandBatch {
         self.pinned = None;
     }
 
-    /// The row of a key, for who is only told of it.
+    /// Reads a row without adding it to the read set.
     pub fn get(&mut self, key: &Bytes) -> Result<Option<Row>, BatchPause> {
-        if self.moment.is_some() {
+        if self.snapshot.is_some() {
             return self.get_to_write(key);
         }
-        let key = &self.stored(key)?;
-        if let Some(own) = self.own(key) {
+        let key = &self.stored_key(key)?;
+        if let Some(own) = self.own_write(key) {
             return Ok(own);
         }
         if let Some((partition, rows)) = &self.pinned
@@ -316,71 +316,71 @@ impl CommandBatch {
             // If compaction has removed that version, the command runs again.
             return row.map(Some).ok_or(BatchPause::Cold);
         }
-        // It can lie in any partition: nothing rests on it.
-        let Some(partition) = self.place(key)? else {
+        // The row may be in any partition, because no write depends on it.
+        let Some(partition) = self.partition_of(key)? else {
             return Ok(None);
         };
         let table = self.table(partition)?;
         self.check_cached(table, key)?;
-        let row = match self.sees_all {
+        let row = match self.uncommitted {
             true => table.newest(key)?,
             false => table.get(key)?,
         };
         // The cluster's first transaction over several partitions has begun meanwhile.
-        if !self.needs_leader && self.of_node.have_spread() {
-            return Err(table.led_elsewhere().into());
+        if !self.needs_leader && self.catalog.have_spread() {
+            return Err(table.not_leader().into());
         }
-        self.has_told = true;
+        self.has_unvalidated = true;
         Ok(row)
     }
 
-    /// Whether somebody is told of rows that its writes do not rest on.
+    /// Whether a row was returned without being added to the read set.
     pub fn has_told(&self) -> bool {
-        self.has_told
+        self.has_unvalidated
     }
 
-    /// The row of a key, which the turn's writes rest on.
+    /// Reads a row and adds it to the read set, which is validated when the writes are appended.
     pub fn get_to_write(&mut self, key: &Bytes) -> Result<Option<Row>, BatchPause> {
-        let key = &self.stored(key)?;
-        if let Some(own) = self.own(key) {
+        let key = &self.stored_key(key)?;
+        if let Some(own) = self.own_write(key) {
             return Ok(own);
         }
-        let Some(partition) = self.place(key)? else {
+        let Some(partition) = self.partition_of(key)? else {
             return Ok(None);
         };
-        self.stay_in(partition)?;
-        if self.moment.is_none() {
+        self.bind_partition(partition)?;
+        if self.snapshot.is_none() {
             self.check_cached(self.table(partition)?, key)?;
         }
-        if self.rests_on.len() >= READS_PER_WRITE * self.max_writes() {
+        if self.read_set.len() >= READS_PER_WRITE * self.max_writes() {
             return Err(BatchPause::Full);
         }
-        let row = match &self.moment {
-            Some(moment) => moment.0.get(key).ok_or(BatchPause::Cold)?.clone(),
+        let row = match &self.snapshot {
+            Some(snapshot) => snapshot.0.get(key).ok_or(BatchPause::Cold)?.clone(),
             None => self.table(partition)?.newest(key)?,
         };
         let only_if = row.as_ref().map_or(OnlyIf::Absent, |row| OnlyIf::At(row.offset));
-        self.rests_on.push((key.clone(), only_if));
+        self.read_set.push((key.clone(), only_if));
         Ok(row)
     }
 
-    /// Writes a row, or deletes it where there is no value. `ends_ms`: when it ends, in milliseconds since 1970.
-    pub fn write(&mut self, key: &Bytes, value: Option<Bytes>, ends_ms: Option<i64>) -> Result<(), BatchPause> {
-        let key = &self.stored(key)?;
-        let Some(partition) = self.place(key)? else {
+    /// Writes a row, or deletes it if `value` is `None`. `expiry_ms` is a Unix time.
+    pub fn write(&mut self, key: &Bytes, value: Option<Bytes>, expiry_ms: Option<i64>) -> Result<(), BatchPause> {
+        let key = &self.stored_key(key)?;
+        let Some(partition) = self.partition_of(key)? else {
             return match value {
                 Some(_) => Err(BatchPause::NoTopic),
                 None => Ok(()),
             };
         };
-        self.stay_in(partition)?;
-        let write = Write::new(key.clone(), value, OnlyIf::Always).ending(ends_ms);
-        // Without a replica here, the leader checks it.
+        self.bind_partition(partition)?;
+        let write = Write::new(key.clone(), value, OnlyIf::Always).with_expiry(expiry_ms);
+        // Without a local replica, the leader checks the size.
         if let Ok(table) = self.table(partition) {
             table.check_size(&write)?;
         }
         if let Some(json) = &self.json {
-            json.check(key, write.value.as_deref())?;
+            json.validate(key, write.value.as_deref())?;
         }
         let bytes = self.bytes + write.size();
         if self.writes.len() >= self.max_writes() || bytes > MAX_BYTES_TOGETHER {
@@ -392,37 +392,36 @@ impl CommandBatch {
     }
 
     fn max_writes(&self) -> usize {
-        if self.is_wide { MAX_TOGETHER } else { MAX_WRITES }
+        if self.multi_partition { MAX_TXN_ROWS } else { MAX_WRITES }
     }
 
-    /// The bytes that stand for a key in the topic.
-    fn stored(&self, key: &Bytes) -> Result<Bytes> {
-        let stored = self.tables.as_ref().map(|tables| tables.stored(key));
+    fn stored_key(&self, key: &Bytes) -> Result<Bytes> {
+        let stored = self.tables.as_ref().map(|tables| tables.stored_key(key));
         Ok(match stored.transpose()? {
             Some(Cow::Owned(other)) => other.into(),
             _ => key.clone(),
         })
     }
 
-    /// The time by which rows end, in milliseconds since 1970. It is read once per turn, so nothing that the turn writes expires
-    /// within it. If a row that it rests on expires, the turn is taken again.
+    /// The Unix time for expiry. It is read once per batch, so the batch's own writes do not expire during it. If a row
+    /// of the read set expires, the batch runs again.
     pub fn now_ms(&self) -> i64 {
         let tables = self.tables.as_ref().and_then(|tables| tables.open().next());
         let read = || {
             tables.map_or_else(
-                || self.of_node.node.clock().wall_ms(),
+                || self.catalog.node.clock().wall_ms(),
                 |(_, table)| table.write_time_ms(),
             )
         };
         *self.now_ms.get_or_init(read)
     }
 
-    /// Whether the values are bytes that nobody looks into.
+    /// Whether the values are opaque bytes.
     pub fn is_of_bytes(&self) -> bool {
         self.json.is_none()
     }
 
-    /// Whether rows of any keys lie together: there is one partition at most, and it takes any bytes for a key.
+    /// Whether arbitrary keys can share a batch: the table has at most one partition, and accepts any bytes as a key.
     pub fn is_in_one_piece(&self) -> bool {
         match self.tables.as_deref() {
             None => true,
@@ -430,86 +429,83 @@ impl CommandBatch {
         }
     }
 
-    /// Bytes that it writes, about.
+    /// The approximate size of the writes.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Where it is now.
+    /// Creates a savepoint.
     pub fn mark(&self) -> BatchMark {
         BatchMark {
             partition: self.partition,
-            rests_on: self.rests_on.len(),
+            read_set: self.read_set.len(),
             writes: self.writes.len(),
             bytes: self.bytes,
         }
     }
 
-    /// Forgets what came behind a mark.
+    /// Discards the reads and writes after a savepoint.
     pub fn back_to(&mut self, mark: BatchMark) {
         self.partition = mark.partition;
-        self.rests_on.truncate(mark.rests_on);
+        self.read_set.truncate(mark.read_set);
         self.bytes = mark.bytes;
-        if self.looked_at > mark.writes {
-            (self.looked_at, self.latest) = (0, HashMap::new());
+        if self.indexed > mark.writes {
+            (self.indexed, self.latest) = (0, HashMap::new());
         }
         self.writes.truncate(mark.writes);
     }
 
-    /// Forgets what was written behind a mark. What was read stays, for somebody is told what came of it.
+    /// Discards the writes after a savepoint. The reads are still validated, because the response depends on them.
     pub fn unwrite(&mut self, mark: BatchMark) {
         self.back_to(BatchMark {
             partition: self.partition,
-            rests_on: self.rests_on.len(),
+            read_set: self.read_set.len(),
             ..mark
         });
     }
 
-    /// Whether there is nothing to decide on.
+    /// Whether there is nothing to validate or append.
     pub fn is_empty(&self) -> bool {
-        self.writes.is_empty() && self.rests_on.is_empty()
+        self.writes.is_empty() && self.read_set.is_empty()
     }
 
-    /// Appends what it has written, if all still holds that this rests on. `None`: something does not, and the turn is to be
-    /// taken again.
+    /// Validates the read set and appends the writes. `None` means a conflict: the batch must run again.
     pub async fn decide(mut self) -> Result<Option<Settling>> {
         if let Some(error) = self.unavailable {
             return Err(error);
         }
         if let Some(tables) = self.tables.as_ref().filter(|tables| tables.layout.by_schema)
-            && let Some(by_schema) = self.of_node.by_schema(&tables.name)
+            && let Some(by_schema) = self.catalog.schema_codec(&tables.name)
         {
             for write in &mut self.writes {
                 let Some(row) = write.value.clone() else { continue };
                 let key = tables.layout.keys.shown(write.key.clone());
-                write.value = Some(Box::pin(by_schema.value(&key, row, None)).await?);
+                write.value = Some(Box::pin(by_schema.encode(&key, row, None)).await?);
                 if let Ok((_, table)) = tables.of_key(&write.key) {
                     table.check_size(write)?;
                 }
             }
         }
-        if self.is_wide {
-            return Box::pin(self.decide_all()).await;
+        if self.multi_partition {
+            return Box::pin(self.commit_multi_partition()).await;
         }
         let table = self.table(self.partition.unwrap_or_default())?.clone();
-        let rests_on = match is_planted(Bug::TurnRestsOnNothing) {
+        let read_set = match is_planted(Bug::TurnRestsOnNothing) {
             true => Vec::new(),
-            false => self.rests_on,
+            false => self.read_set,
         };
-        let reads = rests_on.len();
-        // Only a unique index refuses a row by its value, and then the row is named.
+        let reads = read_set.len();
+        // The keys are needed only to report the violation of a unique index.
         let keys: Vec<_> = match table.has_unique() {
             true => self.writes.iter().map(|write| write.key.clone()).collect(),
             false => Vec::new(),
         };
-        let mut decided = table
-            .decide_in_turn(rests_on.into(), self.writes, self.batching)
-            .await?;
+        let mut decided = table.submit_atomic(read_set.into(), self.writes, self.batching).await?;
         if decided.iter().any(|one| matches!(one.outcome, Outcome::Refused(_))) {
             return Ok(None);
         }
         let taken = decided.iter().enumerate().find_map(|(place, one)| match &one.outcome {
-            Outcome::Taken(index) => Some(taken(&keys[place - reads], index)),
+            Outcome::Taken(index) => Some(unique_violation(&keys[place - reads], index)),
             _ => None,
         });
         let decided = decided.pop().expect("it has read or written a row");
@@ -520,21 +516,21 @@ impl CommandBatch {
         Ok(Some(Settling(Some((table, decided)))))
     }
 
-    /// The same over several partitions. Then it is settled, too.
-    async fn decide_all(self) -> Result<Option<Settling>> {
-        if self.moment.is_some() && self.writes.is_empty() {
-            // It has happened at that moment.
+    /// Like [`CommandBatch::decide`] for several partitions. Also waits for the commit.
+    async fn commit_multi_partition(self) -> Result<Option<Settling>> {
+        if self.snapshot.is_some() && self.writes.is_empty() {
+            // A read-only batch is serialized at its snapshot.
             return Ok(Some(Settling(None)));
         }
         let Some(tables) = self.tables else {
             return Ok(Some(Settling(None)));
         };
-        let mut parts = BTreeMap::<i32, Touched>::new();
-        for (key, only_if) in self.rests_on {
+        let mut parts = BTreeMap::<i32, PartitionOps>::new();
+        for (key, only_if) in self.read_set {
             let part = parts.entry(tables.layout.partition(&key)).or_default();
             part.reads.push((key, only_if));
         }
-        // What is written last of a row is what becomes of it.
+        // Only the last write of each key is kept.
         let mut written = HashSet::new();
         for write in self.writes.into_iter().rev() {
             if written.insert(write.key.clone()) {
@@ -550,45 +546,45 @@ impl CommandBatch {
                 .collect()
         });
         let keys: Vec<Vec<_>> = keys.collect();
-        let outcomes = match self.moment {
-            Some(_) => Box::pin(commit_apart(&self.of_node, &tables, parts)).await?,
+        let outcomes = match self.snapshot {
+            Some(_) => Box::pin(commit_distributed(&self.catalog, &tables, parts)).await?,
             None => {
-                let part = |(partition, Touched { reads, writes })| {
+                let part = |(partition, PartitionOps { reads, writes })| {
                     let mut part = TxnPart::of(tables.get(partition)?.clone());
                     (part.reads, part.writes) = (reads, writes);
                     Ok(part)
                 };
                 let parts = parts.into_iter().map(part).collect::<Result<Vec<_>>>()?;
-                let commits = self.of_node.commits_to_begin().await?;
+                let commits = self.catalog.local_coordinator().await?;
                 let work = async move { commits.commit(parts).await };
-                self.of_node.worker.run(work).await?
+                self.catalog.worker.run(work).await?
             }
         };
         for (key, outcome) in keys.iter().flatten().zip(outcomes.iter().flatten()) {
             match outcome {
                 Outcome::Refused(_) => return Ok(None),
-                Outcome::Taken(index) => return Err(taken(key, index)),
+                Outcome::Taken(index) => return Err(unique_violation(key, index)),
                 Outcome::Written(_) | Outcome::Unneeded => {}
             }
         }
         Ok(Some(Settling(None)))
     }
 
-    /// The row as this turn has written it; `None` where it has not.
-    fn own(&mut self, key: &Bytes) -> Option<Option<Row>> {
-        let place = match self.writes.len() {
-            ..=FEW => self.writes.iter().rposition(|write| write.key == key)?,
+    /// The row as this batch has written it. The outer `None` means that it has not written the key.
+    fn own_write(&mut self, key: &Bytes) -> Option<Option<Row>> {
+        let index = match self.writes.len() {
+            ..=MAX_LINEAR_SEARCH => self.writes.iter().rposition(|write| write.key == key)?,
             len => {
-                for place in self.looked_at..len {
-                    self.latest.insert(self.writes[place].key.clone(), place);
+                for index in self.indexed..len {
+                    self.latest.insert(self.writes[index].key.clone(), index);
                 }
-                self.looked_at = len;
+                self.indexed = len;
                 *self.latest.get(key)?
             }
         };
-        let write = &self.writes[place];
-        let has_ended = write.ends_ms.is_some_and(|ends_ms| ends_ms <= self.now_ms());
-        Some(write.value.clone().filter(|_| !has_ended).map(|value| Row {
+        let write = &self.writes[index];
+        let is_expired = write.ends_ms.is_some_and(|expiry_ms| expiry_ms <= self.now_ms());
+        Some(write.value.clone().filter(|_| !is_expired).map(|value| Row {
             key: key.clone(),
             value,
             offset: i64::MAX,
@@ -596,36 +592,36 @@ impl CommandBatch {
         }))
     }
 
-    /// Whether the row can be read now.
+    /// Fails if the row cannot be read now.
     fn check_cached(&self, table: &Table, key: &[u8]) -> Result<(), BatchPause> {
-        // One whose time has come is deleted by that reading.
-        let is_slow = || !table.is_cached(key) || !table.ends_by_clock() && table.is_overdue(Some(key)) != Ok(false);
-        if table.is_held(key) || !self.may_wait && is_slow() {
+        // Reading an expired row of a replicated table waits for its deletion.
+        let is_slow = || !table.is_cached(key) || !table.expires_by_clock() && table.is_overdue(Some(key)) != Ok(false);
+        if table.is_locked(key) || !self.may_wait && is_slow() {
             return Err(BatchPause::Cold);
         }
         match self.needs_leader && table.check_fenced().is_err() {
-            true => Err(table.led_elsewhere().into()),
+            true => Err(table.not_leader().into()),
             false => Ok(()),
         }
     }
 
-    /// The partition of a stored key, if the turn can use it; `None` if the topic does not exist.
-    fn place(&mut self, key: &[u8]) -> Result<Option<i32>> {
+    /// The partition of a stored key, if the batch can use it. `None` if the topic does not exist.
+    fn partition_of(&mut self, key: &[u8]) -> Result<Option<i32>> {
         let Some(tables) = &self.tables else { return Ok(None) };
         let partition = tables.layout.partition(key);
-        if self.moment.is_some() {
-            // It needs no replica here.
+        if self.snapshot.is_some() {
+            // A snapshot needs no local replica.
             return Ok(Some(partition));
         }
         let ready = tables.get(partition).and_then(|table| match &self.prepared {
             None => Ok(()),
             Some(prepared) => match prepared.binary_search_by_key(&partition, |(it, _)| *it) {
-                Ok(place) => prepared[place].1.clone(),
-                Err(_) => Err(table.led_elsewhere()),
+                Ok(index) => prepared[index].1.clone(),
+                Err(_) => Err(table.not_leader()),
             },
         });
         match &ready {
-            // That ends the turn before this command, which is routed again.
+            // `Elsewhere` ends the batch before this command, which is then routed again.
             Ok(()) | Err(Error::Elsewhere(_)) => {}
             Err(error) => self.unavailable = Some(error.clone()),
         }
@@ -637,10 +633,10 @@ impl CommandBatch {
         tables.expect("a turn with a partition has a topic").get(partition)
     }
 
-    /// What is decided on together lies in one partition.
-    fn stay_in(&mut self, partition: i32) -> Result<(), BatchPause> {
+    /// Fails if a single-partition batch has already used another partition.
+    fn bind_partition(&mut self, partition: i32) -> Result<(), BatchPause> {
         match self.partition.replace(partition) {
-            Some(before) if before != partition && !self.is_wide => {
+            Some(before) if before != partition && !self.multi_partition => {
                 self.partition = Some(before);
                 Err(BatchPause::Elsewhere)
             }
@@ -649,39 +645,39 @@ impl CommandBatch {
     }
 }
 
-/// What a turn has read and written in one partition.
+/// A batch's reads and writes in one partition.
 #[derive(Default)]
-struct Touched {
+struct PartitionOps {
     reads: Vec<(Bytes, OnlyIf)>,
     writes: Vec<Write>,
 }
 
-/// Has the leaders of the parts do all of them, or nothing.
-async fn commit_apart(
+/// Commits the parts atomically with two-phase commit.
+async fn commit_distributed(
     tables: &Tables,
     topic: &LocalPartitions,
-    parts: BTreeMap<i32, Touched>,
+    parts: BTreeMap<i32, PartitionOps>,
 ) -> Result<Vec<Vec<Outcome>>> {
     let mut transaction = Transaction::default();
     for (partition, part) in parts {
-        let mut share = PartRequest::of(topic.id(partition));
-        share
+        let mut request = PartRequest::of(topic.id(partition));
+        request
             .reads
             .extend(part.reads.into_iter().map(|(key, only_if)| (Blob(key), only_if)));
-        share.writes.extend(part.writes.into_iter().map(|write| WriteRequest {
+        request.writes.extend(part.writes.into_iter().map(|write| WriteRequest {
             key: Blob(write.key),
             value: write.value.map(Blob),
             only_if: write.only_if,
-            end: write.ends_ms.map_or(End::Never, |ends_ms| End::At(time(ends_ms))),
+            end: write.ends_ms.map_or(End::Never, |expiry_ms| End::At(time(expiry_ms))),
         }));
-        transaction.shares.push(share);
+        transaction.shares.push(request);
     }
     let done = tables.cluster()?.commit(transaction).await?;
     Ok(done.into_iter().map(|done| done.outcomes).collect())
 }
 
 impl Settling {
-    /// Waits until nothing can be lost that the turn has written, or has seen of its rows.
+    /// Waits until the batch's writes, and the rows that it has read, are committed.
     pub async fn done(self) -> Result<()> {
         match self.0 {
             Some((table, decided)) => table.settled(decided).await.map(drop),

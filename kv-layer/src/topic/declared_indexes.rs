@@ -10,25 +10,25 @@ use super::Topic;
 pub struct DeclaredIndexes(Mutex<Option<Uuid>>);
 
 impl DeclaredIndexes {
-    /// To this one, if to any.
+    /// `topic` is the id of the topic that already got the indexes, if any.
     pub fn new(topic: Option<Uuid>) -> Self {
         DeclaredIndexes(Mutex::new(topic))
     }
 
-    /// The topic.
+    /// The id of the topic that got the indexes, if any.
     pub fn id(&self) -> Option<Uuid> {
         *self.0.lock()
     }
 
-    pub(super) fn note(&self, topic: Option<Uuid>) {
+    pub(super) fn set(&self, topic: Option<Uuid>) {
         *self.0.lock() = topic;
     }
 }
 
 impl Topic {
-    /// Whether it has had its indexes from here: then it may lack one on purpose.
-    pub(super) fn is_given(&self) -> bool {
+    /// Whether this program has already created its indexes. A missing one may then have been dropped on purpose.
+    pub(super) fn has_declared_indexes(&self) -> bool {
         let id = self.tables.id_of(&self.name);
-        id.is_some() && self.given.id() == id
+        id.is_some() && self.declared.id() == id
     }
 }

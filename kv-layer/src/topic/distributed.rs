@@ -8,10 +8,10 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::Topic;
-use super::transaction::{OfParts, RowRequest, asked_of, expected};
+use super::transaction::{PartOutcomes, RowRequest, local_condition, unchanged};
 use crate::catalog::Tables;
 use crate::rpc::{PartRequest, Transaction, WriteRequest};
-use crate::store::{Blob, FRAME_BYTES, Layout, MAX_TOGETHER, OnlyIf, Row, check_total_size};
+use crate::store::{Blob, FRAME_BYTES, Layout, MAX_TXN_ROWS, OnlyIf, Row, check_total_size};
 
 /// Rows as they were at one instant, by stored key.
 #[derive(Debug, Default)]
@@ -30,39 +30,39 @@ impl Placement {
     }
 
     /// The partition of a key, and the key as it is stored.
-    fn of(&self, key: &[u8]) -> Result<(GroupId, Blob)> {
+    fn locate(&self, key: &[u8]) -> Result<(GroupId, Blob)> {
         let key = self.layout.keys.stored(key)?;
         Ok((self.partition(self.layout.partition(&key)), Blob::of(&key)))
     }
 }
 
 impl Topic {
-    /// The same for a transaction whose rows [lie apart](Tables::lie_apart). It serves for [`Topic::exists`], [`Topic::values`],
-    /// [`Topic::newest`] and [`commit_all`](super::commit_all).
+    /// A handle for a transaction that [spans partitions](Tables::lie_apart) of a cluster. It supports
+    /// [`Topic::exists`], [`Topic::values`], [`Topic::newest`] and [`commit_all`](super::commit_all).
     pub fn apart(mut self) -> Self {
         self.is_distributed = true;
         self
     }
 
-    /// The rows of these keys at one moment, in a cluster: each is held until all are read.
+    /// Reads a consistent snapshot of these keys in a cluster. Each row is locked until all are read.
     pub async fn moment(&self, keys: &[Bytes]) -> Result<Snapshot> {
-        if keys.len() > MAX_TOGETHER {
-            let reason = format!("a multi-partition read is limited to {MAX_TOGETHER} rows");
+        if keys.len() > MAX_TXN_ROWS {
+            let reason = format!("a multi-partition read is limited to {MAX_TXN_ROWS} rows");
             return Err(Error::invalid(reason));
         }
-        let Some(placed) = self.placed().await? else {
+        let Some(placement) = self.placement().await? else {
             return Ok(Snapshot::default());
         };
-        let mut shares = BTreeMap::new();
-        // What is no key is refused where it is asked for.
-        for (id, key) in keys.iter().filter_map(|key| placed.of(key).ok()) {
-            let share = share_of(&mut shares, id);
-            share.tells = true;
-            share.reads.push((key, OnlyIf::Always));
+        let mut parts = BTreeMap::new();
+        // An invalid key is rejected later, when a command uses it.
+        for (id, key) in keys.iter().filter_map(|key| placement.locate(key).ok()) {
+            let part = part_mut(&mut parts, id);
+            part.tells = true;
+            part.reads.push((key, OnlyIf::Always));
         }
-        let keys: Vec<_> = shares.values().flat_map(|share| share.reads.clone()).collect();
+        let keys: Vec<_> = parts.values().flat_map(|part| part.reads.clone()).collect();
         let transaction = Transaction {
-            shares: shares.into_values().collect(),
+            shares: parts.into_values().collect(),
             missing: Vec::new(),
         };
         let done = self.tables.cluster()?.commit(transaction).await?;
@@ -71,8 +71,8 @@ impl Topic {
         Ok(Snapshot(rows.collect()))
     }
 
-    /// `None` where the topic does not exist.
-    pub(super) async fn placed(&self) -> Result<Option<Placement>> {
+    /// `None` if the topic does not exist.
+    pub(super) async fn placement(&self) -> Result<Option<Placement>> {
         if self.tables.id_of(&self.name).is_none() {
             self.tables.know_newest().await?;
         }
@@ -80,94 +80,94 @@ impl Topic {
         Ok(layout.map(|(topic_id, layout)| Placement { topic_id, layout }))
     }
 
-    /// The row of a key, as its leader has it.
+    /// Reads a row from the leader of its partition.
     pub(super) async fn get_distributed(&self, key: &[u8]) -> Result<Option<KvRow>> {
-        let Some(placed) = self.placed().await? else {
+        let Some(placement) = self.placement().await? else {
             return Ok(None);
         };
-        let (id, stored) = placed.of(key)?;
+        let (id, stored) = placement.locate(key)?;
         let found = self.tables.cluster()?.get(id, &stored).await?;
-        Ok(found.map(|found| found.with_key(Bytes::copy_from_slice(key)).of(id.partition)))
+        Ok(found.map(|found| found.with_key(Bytes::copy_from_slice(key)).into_kv(id.partition)))
     }
 
-    /// What a commit has in each partition of this topic, which has the place `topic` among those of its transaction.
-    fn shares_of(
+    /// Splits a commit by partition. `topic` is the position of this topic in the transaction.
+    fn split_remote(
         &self,
-        placed: &Placement,
+        placement: &Placement,
         commit: Commit,
-        asked: &mut Vec<RowRequest>,
+        requests: &mut Vec<RowRequest>,
         topic: usize,
     ) -> Result<BTreeMap<GroupId, PartRequest>> {
-        let mut shares = BTreeMap::new();
+        let mut parts = BTreeMap::new();
         for searched in &commit.searches {
-            for partition in 0..placed.layout.partitions {
-                share_of(&mut shares, placed.partition(partition)).add_search(searched);
+            for partition in 0..placement.layout.partitions {
+                part_mut(&mut parts, placement.partition(partition)).add_search(searched);
             }
         }
-        let mut note = |key: Bytes, only_if, is_read| -> Result<_> {
-            let (id, stored) = placed.of(&key)?;
+        let mut register = |key: Bytes, only_if, is_read| -> Result<_> {
+            let (id, stored) = placement.locate(&key)?;
             let partition = id.partition;
-            asked.push(RowRequest {
+            requests.push(RowRequest {
                 topic,
                 partition,
                 is_read,
                 key,
                 only_if,
             });
-            Ok((id, stored, asked_of(only_if, partition)))
+            Ok((id, stored, local_condition(only_if, partition)))
         };
         for (key, revision) in commit.reads {
-            let (id, key, only_if) = note(key, expected(&revision), true)?;
-            share_of(&mut shares, id).reads.push((key, only_if));
+            let (id, key, only_if) = register(key, unchanged(&revision), true)?;
+            part_mut(&mut parts, id).reads.push((key, only_if));
         }
-        for (place, write) in commit.writes.into_iter().enumerate() {
-            self.check_planned(&write)?;
-            let (id, key, only_if) = note(write.key, write.only_if, false)?;
+        for (index, write) in commit.writes.into_iter().enumerate() {
+            self.validate_write(&write)?;
+            let (id, key, only_if) = register(write.key, write.only_if, false)?;
             let (value, end) = (write.value.map(Blob), write.end);
-            share_of(&mut shares, id).ids.extend(self.ids().get(place));
-            share_of(&mut shares, id).writes.push(WriteRequest {
+            part_mut(&mut parts, id).ids.extend(self.ids().get(index));
+            part_mut(&mut parts, id).writes.push(WriteRequest {
                 key,
                 value,
                 only_if,
                 end,
             });
         }
-        Ok(shares)
+        Ok(parts)
     }
 }
 
-/// Has the leaders do all of it, or nothing. `absent`: for each topic, whether it was seen not to exist, and all was checked against that.
+/// Runs a two-phase commit. `absent` marks the topics that did not exist when their preconditions were checked.
 pub(super) async fn commit(
     tables: &Tables,
     commits: Vec<(Topic, Commit)>,
     absent: &[bool],
-) -> Result<(Vec<RowRequest>, OfParts)> {
+) -> Result<(Vec<RowRequest>, PartOutcomes)> {
     let writes = commits.iter().flat_map(|(_, commit)| &commit.writes);
     let sizes = writes.map(|write| write.key.len() + write.value.as_ref().map_or(0, Bytes::len) + FRAME_BYTES);
     check_total_size(sizes)?;
-    let (mut asked, mut places, mut transaction) = (Vec::new(), Vec::new(), Transaction::default());
-    for (place, (topic, commit)) in commits.into_iter().enumerate() {
+    let (mut requests, mut part_ids, mut transaction) = (Vec::new(), Vec::new(), Transaction::default());
+    for (index, (topic, commit)) in commits.into_iter().enumerate() {
         if commit.writes.iter().any(|write| write.value.is_some()) {
-            tables.define(&topic.name, &topic.wanted).await?;
-        } else if absent[place] {
+            tables.define(&topic.name, &topic.spec).await?;
+        } else if absent[index] {
             transaction.missing.push(topic.name().to_owned());
             continue;
         }
         let gone = || Error::Unavailable(format!("table {} was just deleted", topic.name));
-        let placed = topic.placed().await?.ok_or_else(gone)?;
-        for (id, share) in topic.shares_of(&placed, commit, &mut asked, place)? {
-            places.push((place, id.partition));
-            transaction.shares.push(share);
+        let placement = topic.placement().await?.ok_or_else(gone)?;
+        for (id, part) in topic.split_remote(&placement, commit, &mut requests, index)? {
+            part_ids.push((index, id.partition));
+            transaction.shares.push(part);
         }
     }
-    if places.is_empty() {
-        return Ok((asked, Vec::new()));
+    if part_ids.is_empty() {
+        return Ok((requests, Vec::new()));
     }
     let done = tables.cluster()?.commit(transaction).await?;
     let outcomes = done.into_iter().map(|done| done.outcomes);
-    Ok((asked, places.into_iter().zip(outcomes).collect()))
+    Ok((requests, part_ids.into_iter().zip(outcomes).collect()))
 }
 
-fn share_of(shares: &mut BTreeMap<GroupId, PartRequest>, id: GroupId) -> &mut PartRequest {
-    shares.entry(id).or_insert_with(|| PartRequest::of(id))
+fn part_mut(parts: &mut BTreeMap<GroupId, PartRequest>, id: GroupId) -> &mut PartRequest {
+    parts.entry(id).or_insert_with(|| PartRequest::of(id))
 }

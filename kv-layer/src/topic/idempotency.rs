@@ -11,34 +11,34 @@ use crate::catalog::Needed;
 use crate::store::{EarlierAttempt, WriteId};
 
 impl Topic {
-    /// The same for one try of some writes, each with its id, in the order in which they are asked for together. If another try has done
-    /// one of them, it and those that go with it are refused ([`WriteId::overtaken`]).
+    /// Sets the idempotency ids for one attempt, in the order of its writes. If another attempt has applied one of the
+    /// writes, that write and those submitted with it fail with [`WriteId::overtaken`].
     pub fn with_ids(mut self, ids: Vec<WriteId>) -> Self {
         self.ids = (ids.into(), 0);
         self
     }
 
-    /// The same for the writes behind so many.
+    /// A handle that skips the ids of the first `writes` writes.
     pub fn behind(&self, writes: usize) -> Self {
         let mut topic = self.clone();
         topic.ids.1 += writes;
         topic
     }
 
-    /// The ids of its writes; none where they have none.
+    /// The idempotency ids of the writes, or empty.
     pub fn ids(&self) -> &[WriteId] {
         self.ids.0.get(self.ids.1..).unwrap_or_default()
     }
 
-    /// Those of the writes at these places.
-    pub(super) fn ids_at(&self, places: &[usize]) -> Vec<WriteId> {
-        places
+    /// The ids of the writes at these positions.
+    pub(super) fn ids_at(&self, indexes: &[usize]) -> Vec<WriteId> {
+        indexes
             .iter()
-            .filter_map(|place| self.ids().get(*place).copied())
+            .filter_map(|index| self.ids().get(*index).copied())
             .collect()
     }
 
-    /// What other tries have made of its writes, which are of these keys; each with its row's partition.
+    /// The partition and outcome of any earlier attempt of each write. `keys` are in the order of the ids.
     pub async fn earlier(&self, keys: &[Bytes]) -> Result<Vec<Option<(i32, EarlierAttempt)>>> {
         let mut found = vec![None; keys.len()];
         if keys.is_empty() || !self.exists().await? {
@@ -47,21 +47,21 @@ impl Topic {
         let Some((topic_id, layout)) = self.tables.layout_of(&self.name)? else {
             return Ok(found);
         };
-        let mut asked: BTreeMap<i32, (Vec<usize>, Vec<_>)> = BTreeMap::new();
-        for (place, (key, once)) in keys.iter().zip(self.ids()).enumerate() {
-            // What is no key was not written.
+        let mut by_partition: BTreeMap<i32, (Vec<usize>, Vec<_>)> = BTreeMap::new();
+        for (index, (key, write_id)) in keys.iter().zip(self.ids()).enumerate() {
+            // An invalid key cannot have been written.
             if let Ok(key) = layout.keys.stored(key) {
-                let (places, writes) = asked.entry(layout.partition(&key)).or_default();
-                places.push(place);
-                writes.push((Bytes::copy_from_slice(&key), *once));
+                let (indexes, writes) = by_partition.entry(layout.partition(&key)).or_default();
+                indexes.push(index);
+                writes.push((Bytes::copy_from_slice(&key), *write_id));
             }
         }
-        for (partition, (places, writes)) in asked {
+        for (partition, (indexes, writes)) in by_partition {
             let id = GroupId { topic_id, partition };
-            let told = match self.is_distributed {
-                true => self.tables.cluster()?.earlier(id, writes).await?,
+            let attempts = match self.is_distributed {
+                true => self.tables.cluster()?.earlier_attempts(id, writes).await?,
                 false => match self.local(Needed::Keys(keys)).await? {
-                    Some(local) if local.layout == layout => local.get(partition)?.earlier(&writes).await?,
+                    Some(local) if local.layout == layout => local.get(partition)?.earlier_attempts(&writes).await?,
                     Some(_) => {
                         return Err(Error::Unavailable(format!(
                             "table {} was just redefined: retry",
@@ -71,8 +71,8 @@ impl Topic {
                     None => continue,
                 },
             };
-            for (place, earlier) in places.into_iter().zip(told) {
-                found[place] = earlier.map(|earlier| (partition, earlier));
+            for (index, earlier) in indexes.into_iter().zip(attempts) {
+                found[index] = earlier.map(|earlier| (partition, earlier));
             }
         }
         Ok(found)

@@ -1,4 +1,4 @@
-//! The rows of a topic, in whichever partition they lie: what embedded programs and the doors of a broker ask for.
+//! A table across all its partitions: the API for embedded programs and for the broker's gateways.
 
 mod blocks;
 mod bulk_write;
@@ -35,7 +35,7 @@ pub use blocks::Blocks;
 pub use command_batch::{BatchMark, BatchPause, CommandBatch, LedPartitions, Settling};
 pub use declared_indexes::DeclaredIndexes;
 pub use distributed::Snapshot;
-pub(crate) use rows::OfPartition;
+pub(crate) use rows::PartitionRows;
 pub use rows::Rows;
 pub use stats::Stats;
 pub use transaction::{check_together, commit_all};
@@ -44,15 +44,15 @@ pub use watch::{GatheredPlace, Watch};
 /// The tables of all partitions of a topic, or of its [subset](Topic::for_partitions).
 pub(crate) type Partitions = Arc<[Arc<Table>]>;
 
-/// A topic that is a table. Cheap to make and to clone; the topic itself is made at the first write.
+/// A handle to a topic that is a table. Cheap to create and clone. The first write creates the topic.
 #[derive(Clone, Debug)]
 pub struct Topic {
     tables: Arc<Tables>,
     name: Arc<str>,
-    /// What it is where it is made here. It gets the indexes if it lacks them.
-    wanted: Arc<TableSpec>,
-    given: Arc<DeclaredIndexes>,
-    /// Whoever writes here has rows of JSON alone.
+    /// The definition with which the topic is created. An existing topic gets the missing indexes.
+    spec: Arc<TableSpec>,
+    declared: Arc<DeclaredIndexes>,
+    /// The caller writes only JSON rows.
     only_json: bool,
     /// See [`Topic::as_of_now`].
     is_fresh: bool,
@@ -66,24 +66,24 @@ pub struct Topic {
     subset: Option<Arc<subset::Subset>>,
     /// The partitions that [`Topic::as_of_now`] has covered, if it had a scope.
     fresh_partitions: Option<Arc<[i32]>>,
-    found: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
-    /// The tables in which turns have seen uncommitted rows since the last [`Topic::settle_all`].
-    unsettled: Arc<Mutex<Vec<Arc<LocalPartitions>>>>,
-    /// See [`Topic::with_ids`]; and how many of them are behind it.
+    cached: Arc<Mutex<Option<Arc<LocalPartitions>>>>,
+    /// The tables in which command batches have read uncommitted rows since the last [`Topic::settle_all`].
+    dirty_reads: Arc<Mutex<Vec<Arc<LocalPartitions>>>>,
+    /// The ids from [`Topic::with_ids`], and how many of them to skip.
     ids: (Arc<[WriteId]>, usize),
 }
 
 impl Topic {
-    /// The topic of this name. `values`: what is in it, where it is made here. It gets `indexes` when it is first used.
+    /// Creates a handle. `values` applies if it creates the topic. `indexes` are added on first use.
     pub fn new(tables: Arc<Tables>, name: &str, values: Values, indexes: Vec<Index>) -> Self {
         Topic {
             tables,
             name: name.into(),
-            wanted: Arc::new(TableSpec {
+            spec: Arc::new(TableSpec {
                 indexes,
                 ..TableSpec::of(values)
             }),
-            given: Arc::default(),
+            declared: Arc::default(),
             only_json: false,
             is_fresh: false,
             is_distributed: false,
@@ -91,82 +91,80 @@ impl Topic {
             scope: None,
             subset: None,
             fresh_partitions: None,
-            found: Arc::default(),
-            unsettled: Arc::default(),
+            cached: Arc::default(),
+            dirty_reads: Arc::default(),
             ids: (Arc::default(), 0),
         }
     }
 
-    /// The same with other keys, where it is made here.
+    /// Sets the key format, which applies if this handle creates the topic.
     pub fn with_keys(mut self, keys: KeyFormat) -> Self {
-        Arc::make_mut(&mut self.wanted).keys = keys;
+        Arc::make_mut(&mut self.spec).keys = keys;
         self
     }
 
-    /// The same for who shares with others whether the topic has had its indexes.
+    /// Shares with other handles the record of whether the indexes were already created.
     pub fn with_given(mut self, given: Arc<DeclaredIndexes>) -> Self {
-        self.given = given;
+        self.declared = given;
         self
     }
 
-    /// The same for who writes JSON alone: a table of bytes is refused.
+    /// Makes writes fail if the table has `kv.value=bytes`. For callers that write only JSON.
     pub fn for_json(mut self) -> Self {
         self.only_json = true;
         self
     }
 
-    /// The same topic for a request that uses only these keys. [`Topic::exists`], [`Topic::as_of_now`] and [turns](Topic::turn) then
-    /// depend on their partitions alone.
+    /// Limits the handle to these keys. [`Topic::exists`], [`Topic::as_of_now`] and [command batches](Topic::turn) then
+    /// depend only on their partitions.
     pub fn for_keys(mut self, keys: impl IntoIterator<Item = Bytes>) -> Self {
         self.scope = Some(keys.into_iter().collect());
         self
     }
 
-    /// Its name.
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Whether the topic exists.
     pub async fn exists(&self) -> Result<bool> {
         if self.is_distributed {
-            return Ok(self.placed().await?.is_some());
+            return Ok(self.placement().await?.is_some());
         }
         Ok(self.local(self.needed()).await?.is_some())
     }
 
-    /// The most bytes that a row of it may have.
+    /// The maximum size of a row, in bytes.
     pub fn most_bytes(&self) -> usize {
         self.tables.most_bytes(&self.name)
     }
 
-    /// What its values are.
+    /// The value format.
     pub fn values(&self) -> Values {
         if self.is_distributed
             && let Ok(Some((_, layout))) = self.tables.layout_of(&self.name)
         {
             return layout.values;
         }
-        let found = self.found.lock();
-        found.as_ref().map_or(self.wanted.values, |local| local.layout.values)
+        let found = self.cached.lock();
+        found.as_ref().map_or(self.spec.values, |local| local.layout.values)
     }
 
     /// The row of a key.
     pub async fn get(&self, key: &[u8]) -> Result<Option<KvRow>> {
         if let Some(as_of) = self.past() {
-            return Box::pin(self.past_get(as_of, key)).await;
+            return Box::pin(self.get_as_of(as_of, key)).await;
         }
         yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = tables.stored(key)?;
+        let key = tables.stored_key(key)?;
         let (partition, table) = tables.of_key(&key)?;
-        self.readable(table, &key).await?;
-        Ok(table.get(&key)?.map(|row| table.shown(row).of(partition)))
+        self.await_readable(table, &key).await?;
+        Ok(table.get(&key)?.map(|row| table.display(row).into_kv(partition)))
     }
 
-    /// The row of a key as it will be when all is committed that is under way: for who changes it at that revision.
+    /// Returns the newest version of a row, which may be uncommitted, for a compare-and-set on its revision.
     pub async fn newest(&self, key: &[u8]) -> Result<Option<KvRow>> {
         if self.is_distributed {
             return Box::pin(self.get_distributed(key)).await;
@@ -174,36 +172,36 @@ impl Topic {
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = tables.stored(key)?;
+        let key = tables.stored_key(key)?;
         let (partition, table) = tables.of_key(&key)?;
-        // What another leader has answered before is in it.
-        self.fresh(table, &key).await?;
+        // Include the writes that an earlier leader has acknowledged.
+        self.read_barrier(table, &key).await?;
         table.await_leadership().await?;
-        Ok(table.newest(&key)?.map(|row| table.shown(row).of(partition)))
+        Ok(table.newest(&key)?.map(|row| table.display(row).into_kv(partition)))
     }
 
-    /// Whether there is a row of this key.
+    /// Whether this key has a row.
     pub async fn has(&self, key: &[u8]) -> Result<bool> {
         if let Some(as_of) = self.past() {
-            return Ok(Box::pin(self.past_get(as_of, key)).await?.is_some());
+            return Ok(Box::pin(self.get_as_of(as_of, key)).await?.is_some());
         }
         yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(false);
         };
-        let key = tables.stored(key)?;
+        let key = tables.stored_key(key)?;
         let (_, table) = tables.of_key(&key)?;
-        self.readable(table, &key).await?;
+        self.await_readable(table, &key).await?;
         table.has(&key)
     }
 
-    /// The rows of several keys, in their order.
+    /// The rows of several keys, in the order of `keys`.
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: impl IntoIterator<Item = K>) -> Result<Vec<Option<KvRow>>> {
         yield_now().await;
         let keys: Vec<K> = keys.into_iter().collect();
         if let Some(as_of) = self.past() {
             let keys = keys.iter().map(|key| key.as_ref().to_vec()).collect();
-            return Box::pin(self.past_get_many(as_of, keys)).await;
+            return Box::pin(self.get_many_as_of(as_of, keys)).await;
         }
         let tables = match self.cached(Needed::All) {
             Some(tables) => Some(tables),
@@ -215,44 +213,44 @@ impl Topic {
         let Some(tables) = tables else {
             return Ok(keys.iter().map(|_| None).collect());
         };
-        let keys = keys.iter().map(|key| tables.stored(key.as_ref()));
+        let keys = keys.iter().map(|key| tables.stored_key(key.as_ref()));
         let keys = keys.collect::<Result<Vec<_>>>()?;
         if tables.layout.partitions == 1 && !keys.is_empty() {
             let table = tables.get(0)?;
-            self.all_readable(std::slice::from_ref(table)).await?;
+            self.await_all_readable(std::slice::from_ref(table)).await?;
             let rows = table.get_many(&keys)?.into_iter();
-            return Ok(rows.map(|row| row.map(|row| table.shown(row).of(0))).collect());
+            return Ok(rows.map(|row| row.map(|row| table.display(row).into_kv(0))).collect());
         }
-        let mut of_partitions = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
-        for (place, key) in keys.iter().enumerate() {
-            let (places, keys) = of_partitions.entry(tables.layout.partition(key)).or_default();
-            places.push(place);
+        let mut by_partition = BTreeMap::<_, (Vec<_>, Vec<_>)>::new();
+        for (index, key) in keys.iter().enumerate() {
+            let (indexes, keys) = by_partition.entry(tables.layout.partition(key)).or_default();
+            indexes.push(index);
             keys.push(key.as_ref());
         }
-        let touched = of_partitions.keys().map(|partition| tables.get(*partition).cloned());
+        let touched = by_partition.keys().map(|partition| tables.get(*partition).cloned());
         let touched = touched.collect::<Result<Vec<_>>>()?;
-        self.all_readable(&touched).await?;
+        self.await_all_readable(&touched).await?;
         let mut rows: Vec<_> = keys.iter().map(|_| None).collect();
-        for (table, (partition, (places, keys))) in touched.iter().zip(of_partitions) {
-            for (place, row) in places.into_iter().zip(table.get_many(&keys)?) {
-                rows[place] = row.map(|row| table.shown(row).of(partition));
+        for (table, (partition, (indexes, keys))) in touched.iter().zip(by_partition) {
+            for (index, row) in indexes.into_iter().zip(table.get_many(&keys)?) {
+                rows[index] = row.map(|row| table.display(row).into_kv(partition));
             }
         }
         Ok(rows)
     }
 
-    /// The row of a key with the time of its writing. It costs more than [`Topic::get`].
+    /// Returns a row with its write time. Slower than [`Topic::get`].
     pub async fn entry(&self, key: &[u8]) -> Result<Option<Entry>> {
         if let Some(as_of) = self.past() {
-            return Box::pin(self.past_entry(as_of, key)).await;
+            return Box::pin(self.entry_as_of(as_of, key)).await;
         }
         yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let stored = tables.stored(key)?;
+        let stored = tables.stored_key(key)?;
         let (partition, table) = tables.of_key(&stored)?;
-        self.readable(table, &stored).await?;
+        self.await_readable(table, &stored).await?;
         Ok(table.record(&stored)?.map(|record| Entry {
             key: Bytes::copy_from_slice(key),
             value: record.value.as_deref().map(Bytes::copy_from_slice).unwrap_or_default(),
@@ -265,41 +263,40 @@ impl Topic {
         }))
     }
 
-    /// How many rows there are.
+    /// The number of rows.
     pub async fn len(&self) -> Result<u64> {
         if let Some(as_of) = self.past() {
-            return Box::pin(self.past_len(as_of)).await;
+            return Box::pin(self.len_as_of(as_of)).await;
         }
-        let tables = self.tables_released().await?;
+        let tables = self.readable_tables().await?;
         tables.iter().map(|table| Ok(table.len()? as u64)).sum()
     }
 
-    /// Whether there are no rows.
     pub async fn is_empty(&self) -> Result<bool> {
         self.len().await.map(|len| len == 0)
     }
 
-    /// The rows whose keys begin with `prefix`, in the order of their keys, from the one behind `behind` on.
-    pub async fn walk(&self, prefix: &[u8], behind: Option<&[u8]>) -> Result<Rows> {
+    /// The rows whose keys start with `prefix` and sort after `after`, in key order.
+    pub async fn walk(&self, prefix: &[u8], after: Option<&[u8]>) -> Result<Rows> {
         if let Some(as_of) = self.past() {
-            return Box::pin(self.past_walk(as_of, prefix, behind)).await;
+            return Box::pin(self.walk_as_of(as_of, prefix, after)).await;
         }
-        let (mut partitions, mut keys): (Vec<(i32, OfPartition)>, _) = (Vec::new(), KeyFormat::default());
-        for table in self.tables_released().await?.iter() {
+        let (mut partitions, mut keys): (Vec<(i32, PartitionRows)>, _) = (Vec::new(), KeyFormat::default());
+        for table in self.readable_tables().await?.iter() {
             keys.clone_from(&table.layout.keys);
             partitions.push((
                 table.number(),
-                Box::new(table.all_shown(table.walk(prefix, behind).await?)),
+                Box::new(table.display_all(table.walk(prefix, after).await?)),
             ));
         }
         Ok(Rows::new(partitions, true).sorted_as(keys))
     }
 
-    /// Watches the rows whose keys begin with `prefix`. A topic that does not exist is made.
+    /// Watches the rows whose keys start with `prefix`. Creates the topic if necessary.
     pub async fn watch(&self, from: &From, prefix: &[u8]) -> Result<Watch> {
-        let tables = self.local_to_write(Needed::All).await?.all()?;
-        // He may have heard from another node what this one does not know yet.
-        self.all_fresh(&tables).await?;
+        let tables = self.local_or_create(Needed::All).await?.all()?;
+        // The client's cursor may come from a node that is ahead of this one.
+        self.read_barriers(&tables).await?;
         Watch::new(&tables, from, prefix)
     }
 
@@ -308,53 +305,52 @@ impl Topic {
         let Some(tables) = self.tables().await? else {
             return Ok(None);
         };
-        self.all_fresh(&tables).await?;
+        self.read_barriers(&tables).await?;
         Watch::open(&tables, from, prefix, self.subset.is_some()).map(Some)
     }
 
-    /// The rows that an index names.
+    /// The candidate rows of an index lookup.
     pub(crate) async fn search(&self, index: &Index, lookup: &Lookup) -> Result<Rows> {
-        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
-        for table in self.tables_released().await?.iter() {
+        let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
+        for table in self.readable_tables().await?.iter() {
             partitions.push((
                 table.number(),
-                Box::new(table.all_shown(table.search(index, lookup).await?)),
+                Box::new(table.display_all(table.search(index, lookup).await?)),
             ));
         }
         Ok(Rows::new(partitions, false))
     }
 
-    /// For each partition the place of the first record that may come from now on.
-    pub(crate) async fn ends(&self) -> Result<Vec<Revision>> {
+    /// The last stable offset of each partition.
+    pub(crate) async fn stable_offsets(&self) -> Result<Vec<Revision>> {
         let tables = self.tables().await?.unwrap_or_default();
-        let ends = tables.iter().map(|table| Revision {
+        let offsets = tables.iter().map(|table| Revision {
             partition: table.number(),
             offset: table.stable().offset,
         });
-        Ok(ends.collect())
+        Ok(offsets.collect())
     }
 
-    /// What its keys are.
     pub async fn key_format(&self) -> Result<KeyFormat> {
         let local = self.local(Needed::Keys(&[])).await?;
-        Ok(local.map_or_else(|| self.wanted.keys.clone(), |local| local.layout.keys.clone()))
+        Ok(local.map_or_else(|| self.spec.keys.clone(), |local| local.layout.keys.clone()))
     }
 
-    /// Gives the topic other settings, whether it is a table or not.
+    /// Changes the settings of the topic, which need not be a table.
     pub async fn alter(&self, settings: &[(&str, &str)]) -> Result<()> {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let change = Definition::Alter(settings.iter().map(owned).collect());
         self.tables.change(&self.name, &change).await.map(drop)
     }
 
-    /// Takes an index away; whether it had it.
+    /// Drops an index, and returns whether it existed.
     pub async fn drop_index(&self, index: &Index) -> Result<bool> {
         self.local(Needed::Keys(&[])).await?;
         let change = Definition::DropIndex(index.clone());
         self.tables.change(&self.name, &change).await
     }
 
-    /// Its indexes. The past has none.
+    /// The table's indexes. Point-in-time reads use none.
     pub fn indexes(&self) -> Vec<Index> {
         if self.past().is_some() {
             return Vec::new();
@@ -364,23 +360,23 @@ impl Topic {
 
     /// Whether an index is being built, and searches wait for it.
     pub fn is_building(&self) -> bool {
-        self.known()
+        self.cached_tables()
             .is_some_and(|tables| tables.iter().any(|table| table.is_building()))
     }
 
-    /// How its unique indexes stand, each with its fields. None where the table is not open.
+    /// The name and state of each unique index. Empty if the table is not open.
     pub fn unique_states(&self) -> Vec<(Arc<str>, UniqueState)> {
         if self.indexes().iter().any(Index::is_unique) {
-            // What has kept one from its force may be gone.
+            // The cause of a failed build may have been fixed.
             self.tables.maintain_unique();
         }
-        let tables = self.known().unwrap_or_default();
-        // The first partition speaks for all.
+        let tables = self.cached_tables().unwrap_or_default();
+        // Partition 0 reports the state of the whole table.
         tables.first().map(|table| table.unique_states()).unwrap_or_default()
     }
 
-    /// The index that serves a condition best, and where in it the rows lie.
-    pub(crate) fn lookup(&self, condition: &Condition, in_key: &[FieldPath]) -> Option<(Index, Lookup)> {
+    /// The best index for a condition, and the ranges to read.
+    pub(crate) fn best_index(&self, condition: &Condition, in_key: &[FieldPath]) -> Option<(Index, Lookup)> {
         let has_all = |index: &Index| !index.fields().iter().any(|field| in_key.contains(field));
         let lookups = self.indexes().into_iter().filter(has_all).filter_map(|index| {
             let lookup = index.lookup(condition)?;
@@ -389,10 +385,10 @@ impl Topic {
         lookups.max_by_key(|(index, lookup)| (index.names_one(condition), lookup.known, lookup.fields))
     }
 
-    /// The tables of all partitions; `None` where the topic does not exist.
+    /// The tables of all partitions, or `None` if the topic does not exist.
     pub(crate) async fn tables(&self) -> Result<Option<Partitions>> {
-        let local = self.local(self.whole()).await?;
-        local.map(|local| local.select(self.set())).transpose()
+        let local = self.local(self.query_scope()).await?;
+        local.map(|local| local.select(self.subset())).transpose()
     }
 
     /// The partitions on this node, after the needed ones have opened or failed; `None` if the topic does not exist.
@@ -400,58 +396,58 @@ impl Topic {
         if let Some(found) = self.cached(needed) {
             return Ok(Some(found));
         }
-        // Boxed, so that it takes no room in the future of each read.
+        // Boxed, to keep the futures of ordinary reads small.
         let Some(local) = Box::pin(self.find_local(needed)).await? else {
             return Ok(None);
         };
-        if !self.wanted.indexes.is_empty() && !self.is_given() {
-            self.given.note(self.tables.define(&self.name, &self.wanted).await?);
+        if !self.spec.indexes.is_empty() && !self.has_declared_indexes() {
+            self.declared.set(self.tables.define(&self.name, &self.spec).await?);
         }
-        Ok(Some(self.remember(local)))
+        Ok(Some(self.cache(local)))
     }
 
-    /// What an operation needs that is given no keys.
+    /// The partitions needed by an operation that is given no keys.
     fn needed(&self) -> Needed<'_> {
-        let unscoped = self.set().map_or(Needed::Available, |_| self.whole());
+        let unscoped = self.subset().map_or(Needed::Available, |_| self.query_scope());
         self.scope.as_deref().map_or(unscoped, Needed::Keys)
     }
 
-    /// What a query needs.
-    fn whole(&self) -> Needed<'_> {
-        self.set()
+    /// The partitions needed by a query.
+    fn query_scope(&self) -> Needed<'_> {
+        self.subset()
             .map_or(Needed::All, |set| Needed::Partitions(set.partitions()))
     }
 
-    fn set(&self) -> Option<&PartitionSet> {
+    fn subset(&self) -> Option<&PartitionSet> {
         self.subset.as_ref().map(|subset| &subset.set)
     }
 
-    /// The same as [`Topic::tables`] for who reads many rows: no commit is about to write any that it had begun with before.
-    pub(crate) async fn tables_released(&self) -> Result<Partitions> {
-        self.check_present()?;
+    /// Like [`Topic::tables`], after the read barrier and after all current write locks are released.
+    pub(crate) async fn readable_tables(&self) -> Result<Partitions> {
+        self.reject_as_of()?;
         let tables = self.tables().await?.unwrap_or_default();
-        self.all_readable(&tables).await?;
+        self.await_all_readable(&tables).await?;
         Ok(tables)
     }
 
-    async fn all_readable(&self, tables: &[Arc<Table>]) -> Result<()> {
+    async fn await_all_readable(&self, tables: &[Arc<Table>]) -> Result<()> {
         if self.reading == model::Reading::Follower {
             return Ok(());
         }
-        self.all_fresh(tables).await?;
+        self.read_barriers(tables).await?;
         for table in tables {
             table.all_released().await?;
         }
         Ok(())
     }
 
-    /// The same topic for who reads several times: what he is told is of now or later. In a cluster each reading else asks anew how much
-    /// there is.
+    /// Passes the read barrier once for several reads, which then see at least the current state. Otherwise each read
+    /// in a cluster needs its own barrier.
     pub async fn as_of_now(mut self) -> Result<Self> {
         if self.scope.is_none() && !self.is_fresh {
-            self.tables.wait_for_leaders(&self.name, self.set()).await?;
+            self.tables.wait_for_leaders(&self.name, self.subset()).await?;
         }
-        let needed = self.scope.as_deref().map_or(self.whole(), Needed::Keys);
+        let needed = self.scope.as_deref().map_or(self.query_scope(), Needed::Keys);
         let Some(local) = self.local(needed).await? else {
             return Ok(self);
         };
@@ -461,12 +457,12 @@ impl Topic {
                 .iter()
                 .map(|it| local.get(*it).cloned())
                 .collect::<Result<_>>()?,
-            None => local.select(self.set())?,
+            None => local.select(self.subset())?,
         };
-        if tables.iter().any(|table| table.has_company()) {
+        if tables.iter().any(|table| table.is_replicated()) {
             match self.past() {
-                Some(_) => self.all_fresh(&tables).await?,
-                None => self.all_readable(&tables).await?,
+                Some(_) => self.read_barriers(&tables).await?,
+                None => self.await_all_readable(&tables).await?,
             }
             self.is_fresh |= partitions.is_none();
             self.fresh_partitions = partitions.map(Into::into);
@@ -474,61 +470,63 @@ impl Topic {
         Ok(self)
     }
 
-    /// Waits until a table has all that anybody can have been told of.
-    async fn fresh(&self, table: &Table, key: &[u8]) -> Result<()> {
+    /// Waits until the table has every acknowledged write, unless [`Topic::as_of_now`] has covered it.
+    async fn read_barrier(&self, table: &Table, key: &[u8]) -> Result<()> {
         let is_covered = |partitions: &[i32]| partitions.binary_search(&table.partition.id.partition).is_ok();
         match self.is_fresh || self.fresh_partitions.as_deref().is_some_and(is_covered) {
             true => Ok(()),
-            false => table.current(Some(key)).await,
+            false => table.read_barrier(Some(key)).await,
         }
     }
 
-    /// The same of all tables of the topic, at the same time.
-    pub(crate) async fn all_fresh(&self, tables: &[Arc<Table>]) -> Result<()> {
+    /// Like [`Topic::read_barrier`] for several tables, concurrently.
+    pub(crate) async fn read_barriers(&self, tables: &[Arc<Table>]) -> Result<()> {
         let shared = tables
             .iter()
-            .filter(|table| !self.is_fresh && (table.has_company() || table.participant.is_some()));
-        try_join_all(shared.map(|table| table.current(None))).await.map(drop)
+            .filter(|table| !self.is_fresh && (table.is_replicated() || table.participant.is_some()));
+        try_join_all(shared.map(|table| table.read_barrier(None)))
+            .await
+            .map(drop)
     }
 
-    async fn readable(&self, table: &Table, key: &[u8]) -> Result<()> {
-        self.check_present()?;
+    async fn await_readable(&self, table: &Table, key: &[u8]) -> Result<()> {
+        self.reject_as_of()?;
         if self.reading == model::Reading::Follower {
             return Ok(());
         }
-        self.fresh(table, key).await?;
+        self.read_barrier(table, key).await?;
         table.released(key).await
     }
 
     /// As [`Topic::local`], but creates the topic if it does not exist.
-    async fn local_to_write(&self, needed: Needed<'_>) -> Result<Arc<LocalPartitions>> {
+    async fn local_or_create(&self, needed: Needed<'_>) -> Result<Arc<LocalPartitions>> {
         if let Some(found) = self.cached(needed) {
             return Ok(found);
         }
-        let made = TableSpec {
-            is_given: self.is_given(),
-            ..TableSpec::clone(&self.wanted)
+        let spec = TableSpec {
+            is_given: self.has_declared_indexes(),
+            ..TableSpec::clone(&self.spec)
         };
-        self.given.note(self.tables.define(&self.name, &made).await?);
+        self.declared.set(self.tables.define(&self.name, &spec).await?);
         let tables = Box::pin(self.tables.find_local(&self.name, needed)).await?;
         let gone = || Error::Unavailable(format!("table {} was just deleted", self.name));
         let tables = tables.ok_or_else(gone)?;
-        Ok(self.remember(tables))
+        Ok(self.cache(tables))
     }
 
     /// The tables of all partitions, if they are open.
-    fn known(&self) -> Option<Partitions> {
-        self.cached(self.whole())?.select(self.set()).ok()
+    fn cached_tables(&self) -> Option<Partitions> {
+        self.cached(self.query_scope())?.select(self.subset()).ok()
     }
 
     fn cached(&self, needed: Needed<'_>) -> Option<Arc<LocalPartitions>> {
-        let found = self.found.lock().clone();
+        let found = self.cached.lock().clone();
         found.filter(|local| local.serves(needed))
     }
 
-    fn remember(&self, local: LocalPartitions) -> Arc<LocalPartitions> {
+    fn cache(&self, local: LocalPartitions) -> Arc<LocalPartitions> {
         let local = Arc::new(local);
-        *self.found.lock() = Some(local.clone());
+        *self.cached.lock() = Some(local.clone());
         local
     }
 }

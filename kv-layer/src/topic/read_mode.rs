@@ -3,21 +3,21 @@
 use bytes::Bytes;
 use model::{AsOf, Entry, KvRow, Reading, Result, time};
 
-use super::{OfPartition, Partitions, Rows, Topic};
+use super::{PartitionRows, Partitions, Rows, Topic};
 use crate::catalog::{LocalPartitions, Needed};
 use crate::runtime::yield_sometimes;
 use crate::table::TableAsOf;
 
 impl Topic {
-    /// The same topic for who only reads, and means this state of it.
+    /// Sets the read mode of a handle that only reads.
     pub fn reading(mut self, reading: Reading) -> Self {
         self.reading = reading;
-        // Nobody is asked how much there is.
+        // Follower reads skip the read barrier.
         self.is_fresh |= reading == Reading::Follower;
         self
     }
 
-    /// The moment that is read, if it is one of the past.
+    /// The point in time to read, if any.
     pub fn past(&self) -> Option<AsOf> {
         match self.reading {
             Reading::AsOf(as_of) => Some(as_of),
@@ -25,7 +25,7 @@ impl Topic {
         }
     }
 
-    /// Looks for its tables.
+    /// Opens the local partitions. A follower read does not wait for their leaders.
     pub(super) async fn find_local(&self, needed: Needed<'_>) -> Result<Option<LocalPartitions>> {
         if self.reading == Reading::Follower && !self.tables.open_leaderless(&self.name)? {
             return Ok(None);
@@ -33,53 +33,53 @@ impl Topic {
         self.tables.find_local(&self.name, needed).await
     }
 
-    /// Refuses who means the past, and is about to read the rows of now.
-    pub(super) fn check_present(&self) -> Result<()> {
+    /// Rejects `as_of` for an operation that reads only current rows.
+    pub(super) fn reject_as_of(&self) -> Result<()> {
         match self.past() {
             Some(_) => Err(AsOf::refusal("this operation does not support as_of".to_owned())),
             None => Ok(()),
         }
     }
 
-    /// The tables, once they have all that anybody can have been told of.
+    /// Returns the tables after they have every acknowledged write.
     pub(crate) async fn caught_up(&self) -> Result<Partitions> {
         let tables = self.tables().await?.unwrap_or_default();
-        self.all_fresh(&tables).await?;
+        self.read_barriers(&tables).await?;
         Ok(tables)
     }
 
-    /// The row that a key had, and its table then.
-    async fn found(&self, as_of: AsOf, key: &[u8]) -> Result<Option<(KvRow, TableAsOf)>> {
+    /// A key's row at a point in time, with the snapshot that it was read from.
+    async fn lookup_as_of(&self, as_of: AsOf, key: &[u8]) -> Result<Option<(KvRow, TableAsOf)>> {
         yield_sometimes().await;
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = Bytes::copy_from_slice(&tables.stored(key)?);
+        let key = Bytes::copy_from_slice(&tables.stored_key(key)?);
         let (partition, table) = tables.of_key(&key)?;
-        self.fresh(table, &key).await?;
-        let then = table.then(as_of).await?;
-        let row = then.get(&key).await?;
-        Ok(row.map(|row| (table.shown(row).of(partition), then)))
+        self.read_barrier(table, &key).await?;
+        let snapshot = table.snapshot_at(as_of).await?;
+        let row = snapshot.get(&key).await?;
+        Ok(row.map(|row| (table.display(row).into_kv(partition), snapshot)))
     }
 
-    pub(super) async fn past_get(&self, as_of: AsOf, key: &[u8]) -> Result<Option<KvRow>> {
-        Ok(self.found(as_of, key).await?.map(|(row, _)| row))
+    pub(super) async fn get_as_of(&self, as_of: AsOf, key: &[u8]) -> Result<Option<KvRow>> {
+        Ok(self.lookup_as_of(as_of, key).await?.map(|(row, _)| row))
     }
 
-    pub(super) async fn past_get_many(&self, as_of: AsOf, keys: Vec<Vec<u8>>) -> Result<Vec<Option<KvRow>>> {
+    pub(super) async fn get_many_as_of(&self, as_of: AsOf, keys: Vec<Vec<u8>>) -> Result<Vec<Option<KvRow>>> {
         let mut rows = Vec::with_capacity(keys.len());
         for key in keys {
-            rows.push(self.past_get(as_of, &key).await?);
+            rows.push(self.get_as_of(as_of, &key).await?);
         }
         Ok(rows)
     }
 
-    pub(super) async fn past_entry(&self, as_of: AsOf, key: &[u8]) -> Result<Option<Entry>> {
-        let Some((row, then)) = self.found(as_of, key).await? else {
+    pub(super) async fn entry_as_of(&self, as_of: AsOf, key: &[u8]) -> Result<Option<Entry>> {
+        let Some((row, snapshot)) = self.lookup_as_of(as_of, key).await? else {
             return Ok(None);
         };
         Ok(Some(Entry {
-            written: time(then.written_ms(row.revision.offset)?),
+            written: time(snapshot.written_ms(row.revision.offset)?),
             key: row.key,
             value: row.value,
             revision: row.revision,
@@ -87,18 +87,18 @@ impl Topic {
         }))
     }
 
-    pub(super) async fn past_len(&self, as_of: AsOf) -> Result<u64> {
+    pub(super) async fn len_as_of(&self, as_of: AsOf) -> Result<u64> {
         let mut rows = 0;
         for table in self.caught_up().await?.iter() {
-            rows += table.then(as_of).await?.len().await?;
+            rows += table.snapshot_at(as_of).await?.len().await?;
         }
         Ok(rows)
     }
 
-    pub(super) async fn past_walk(&self, as_of: AsOf, prefix: &[u8], behind: Option<&[u8]>) -> Result<Rows> {
-        let mut partitions: Vec<(i32, OfPartition)> = Vec::new();
+    pub(super) async fn walk_as_of(&self, as_of: AsOf, prefix: &[u8], after: Option<&[u8]>) -> Result<Rows> {
+        let mut partitions: Vec<(i32, PartitionRows)> = Vec::new();
         for table in self.caught_up().await?.iter() {
-            let rows = table.then(as_of).await?.walk(prefix, behind).await?;
+            let rows = table.snapshot_at(as_of).await?.walk(prefix, after).await?;
             partitions.push((table.number(), Box::new(rows) as _));
         }
         let keys = self.key_format().await?;

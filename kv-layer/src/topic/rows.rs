@@ -1,4 +1,4 @@
-//! Rows as the users of a topic see them: each with its revision, whichever partition it lies in.
+//! Combines the rows of several partitions into one iterator, and adds their revisions.
 
 use std::iter::Peekable;
 
@@ -6,20 +6,19 @@ use model::{KeyFormat, KvRow, Result, encode};
 
 use crate::store::Row;
 
-/// The rows of one partition.
-pub(crate) type OfPartition = Box<dyn Iterator<Item = Result<Row>> + Send>;
+pub(crate) type PartitionRows = Box<dyn Iterator<Item = Result<Row>> + Send>;
 
-/// Rows of a topic, read while others write.
+/// The rows of a topic, read concurrently with writes.
 pub struct Rows {
-    partitions: Vec<(i32, Peekable<OfPartition>)>,
-    /// Each partition gives its rows in the order of their keys, and so do all together.
+    partitions: Vec<(i32, Peekable<PartitionRows>)>,
+    /// Each partition returns its rows in key order, and they are merged.
     in_order: bool,
     keys: KeyFormat,
 }
 
 impl Rows {
-    pub(crate) fn new(partitions: impl IntoIterator<Item = (i32, OfPartition)>, in_order: bool) -> Self {
-        // The last one is read first, and goes when it is done.
+    pub(crate) fn new(partitions: impl IntoIterator<Item = (i32, PartitionRows)>, in_order: bool) -> Self {
+        // Reversed, because partitions are read and popped from the end.
         let partitions = partitions.into_iter();
         let mut partitions: Vec<_> = partitions.map(|(number, rows)| (number, rows.peekable())).collect();
         partitions.reverse();
@@ -41,19 +40,19 @@ impl Rows {
             };
             (
                 found.revision.partition,
-                Box::new(std::iter::once(Ok(row))) as OfPartition,
+                Box::new(std::iter::once(Ok(row))) as PartitionRows,
             )
         });
         Rows::new(partitions, false)
     }
 
-    /// The same for keys whose order is that of their types.
+    /// Merges in the order of this key format's types.
     pub(super) fn sorted_as(mut self, keys: KeyFormat) -> Self {
         self.keys = keys;
         self
     }
 
-    /// The place of the partition that has the next row.
+    /// The index of the partition that has the next row.
     fn next_partition(&mut self) -> Option<usize> {
         if !self.in_order || self.partitions.len() < 2 {
             while self.partitions.last_mut()?.1.peek().is_none() {
@@ -64,21 +63,21 @@ impl Rows {
         self.partitions.retain_mut(|(_, rows)| rows.peek().is_some());
         let mut heads = self.partitions.iter_mut().enumerate();
         let (mut least, head) = heads.next()?;
-        // One that cannot be read is told at once.
+        // An error sorts first, so it is returned immediately.
         let keys = &self.keys;
         let key = |head: Option<&Result<Row>>| {
             let row = head?.as_ref().ok()?;
             Some(keys.place(&row.key).into_owned())
         };
         let mut least_key = key(head.1.peek());
-        for (place, (_, rows)) in heads {
+        for (index, (_, rows)) in heads {
             let other = key(rows.peek());
             let is_less = match (&other, &least_key) {
                 (Some(one), Some(least)) => encode::compare_keys(one, least).is_lt(),
                 (other, least) => other < least,
             };
             if is_less {
-                (least, least_key) = (place, other);
+                (least, least_key) = (index, other);
             }
         }
         Some(least)
@@ -89,10 +88,10 @@ impl Iterator for Rows {
     type Item = Result<KvRow>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let place = self.next_partition()?;
-        let (partition, rows) = &mut self.partitions[place];
+        let index = self.next_partition()?;
+        let (partition, rows) = &mut self.partitions[index];
         let partition = *partition;
-        rows.next().map(|row| row.map(|row| row.of(partition)))
+        rows.next().map(|row| row.map(|row| row.into_kv(partition)))
     }
 }
 
@@ -102,7 +101,7 @@ mod tests {
 
     use super::*;
 
-    fn rows(keys: &'static [&str]) -> OfPartition {
+    fn rows(keys: &'static [&str]) -> PartitionRows {
         let row = |key: &&'static str| {
             Ok(Row {
                 key: Bytes::from_static(key.as_bytes()),
@@ -121,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_come_one_after_the_other_or_merged() {
+    fn partitions_are_concatenated_or_merged() {
         let keys = |rows: Vec<(i32, Bytes)>| rows.iter().map(|(of, key)| (*of, key[0] as char)).collect::<Vec<_>>();
         assert_eq!(
             keys(read(false)),

@@ -1,4 +1,4 @@
-//! What is known of a whole table: its size, how far its indexes are built, and records that are no rows.
+//! Table statistics: size, progress of index builds, and skipped records.
 
 use std::collections::BTreeMap;
 
@@ -6,35 +6,34 @@ use model::{Result, SkipReason};
 
 use super::Topic;
 
-/// What a table takes, and what is still done for it.
+/// The statistics of a table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Rows.
     pub rows: u64,
-    /// Keys that have none, for their latest record is no row.
+    /// The number of keys whose latest record is not a valid row.
     pub invalid: u64,
-    /// Bytes of its log, overwritten rows among them.
+    /// The size of the log, including overwritten rows.
     pub bytes: u64,
     /// Bytes of memory for its keys and indexes.
     pub memory: u64,
-    /// Indexes that do not have all rows yet, with the part that they have in percent.
+    /// The indexes that are being built, with their progress in percent.
     pub building: BTreeMap<String, u8>,
 }
 
 impl Topic {
-    /// What is known without reading its rows.
+    /// Returns the statistics, without reading rows.
     pub async fn stats(&self) -> Result<Stats> {
         let rows = self.len().await?;
         let tables = self.tables().await?.unwrap_or_default();
         let mut stats = Stats {
             rows,
-            building: self.building(),
+            building: self.build_progress(),
             ..Stats::default()
         };
         for table in tables.iter() {
-            stats.invalid += table.keydir.strays() as u64;
+            stats.invalid += table.keydir.skipped_count() as u64;
             stats.bytes += table.reader.size();
-            stats.memory += table.memory.taken() as u64;
+            stats.memory += table.memory.used() as u64;
         }
         Ok(stats)
     }
@@ -49,18 +48,18 @@ impl Topic {
         Ok(counts)
     }
 
-    /// The indexes that do not have all rows yet, with the part that they have in percent. None where the table is not open.
-    pub(crate) fn building(&self) -> BTreeMap<String, u8> {
-        let tables = self.known().unwrap_or_default();
-        let mut building = BTreeMap::new();
+    /// The indexes that are being built, with their progress in percent. Empty if the table is not open.
+    pub(crate) fn build_progress(&self) -> BTreeMap<String, u8> {
+        let tables = self.cached_tables().unwrap_or_default();
+        let mut progress = BTreeMap::new();
         for (index, percent) in tables
             .iter()
-            .flat_map(|table| [table.building(), table.texts_building()].concat())
+            .flat_map(|table| [table.build_progress(), table.text_progress()].concat())
         {
-            let least = building.entry(index).or_insert(percent);
-            // It can be used when the last partition is ready.
+            let least = progress.entry(index).or_insert(percent);
+            // The index is usable only when the slowest partition is ready.
             *least = percent.min(*least);
         }
-        building
+        progress
     }
 }

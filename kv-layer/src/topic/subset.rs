@@ -21,16 +21,16 @@ impl Topic {
         self
     }
 
-    /// Whether this key is not excluded by [`Topic::for_partitions`]. An invalid key is not, so that reading it fails.
+    /// Whether this key is within [`Topic::for_partitions`]. `true` for an invalid key, so that reading it fails.
     pub fn covers(&self, key: &[u8]) -> Result<bool> {
-        let Some(set) = self.set() else { return Ok(true) };
+        let Some(set) = self.subset() else { return Ok(true) };
         Ok(self.tables.layout_of(&self.name)?.is_none_or(|(_, layout)| {
             let stored = layout.keys.stored(key).ok();
             stored.is_none_or(|key| set.contains(layout.partition(&key)))
         }))
     }
 
-    /// The rows of the whole table, as far as they are known.
+    /// The number of rows in the whole table if it is known, or else in the subset.
     pub(crate) async fn table_rows(&self) -> Result<u64> {
         match self.subset.as_ref().and_then(|subset| subset.table_rows) {
             Some(rows) => Ok(rows),

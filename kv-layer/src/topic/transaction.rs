@@ -8,25 +8,25 @@ use model::{Commit, Error, Precondition, Result, Revision};
 use super::schema::encoded;
 use super::{Topic, distributed, write};
 use crate::catalog::Needed;
-use crate::store::{MAX_TOGETHER, OnlyIf, Outcome, Write, key_text};
+use crate::store::{MAX_TXN_ROWS, OnlyIf, Outcome, Write, key_text};
 use crate::transaction::TxnPart;
 
-/// The most searches of a transaction.
+/// The maximum number of queries in a transaction.
 const MAX_SEARCHES: usize = 1_000;
 
 impl Topic {
-    /// Does all of it, or nothing where something does not hold. Answers the new revisions in the order of the writes; none where
-    /// there was nothing to delete.
+    /// Applies all writes atomically, or none if a precondition fails. Returns the new revision of each write, or
+    /// `None` if there was nothing to delete.
     pub async fn commit(&self, commit: Commit) -> Result<Vec<Option<Revision>>> {
         let mut revisions = commit_all(vec![(self.clone(), commit)], ()).await?;
         Ok(revisions.pop().expect("one for each topic"))
     }
 
-    /// What a commit has here; nothing where the topic does not exist, and need not be made.
-    async fn part_of(
+    /// Splits a commit by partition. Empty if the topic does not exist and need not be created.
+    async fn split_local(
         &self,
         commit: Commit,
-        asked: &mut Vec<RowRequest>,
+        requested: &mut Vec<RowRequest>,
         topic: usize,
     ) -> Result<BTreeMap<i32, TxnPart>> {
         let is_written = commit.writes.iter().any(|write| write.value.is_some());
@@ -36,22 +36,22 @@ impl Topic {
             false => Needed::All,
         };
         let tables = match is_written {
-            true => Some(self.local_to_write(needed).await?),
+            true => Some(self.local_or_create(needed).await?),
             false => self.local(needed).await?,
         };
         let mut parts = BTreeMap::new();
         let reads = commit
             .reads
             .into_iter()
-            .map(|(key, revision)| (key, expected(&revision)));
+            .map(|(key, revision)| (key, unchanged(&revision)));
         let Some(tables) = tables else {
-            // That there are no rows was looked at before: it holds.
+            // The preconditions were already checked against the missing table.
             return Ok(parts);
         };
-        let mut part_of = |key: &Bytes, only_if: Precondition, is_read: bool| -> Result<_> {
-            let at = Bytes::copy_from_slice(&tables.stored(key)?);
+        let mut register = |key: &Bytes, only_if: Precondition, is_read: bool| -> Result<_> {
+            let at = Bytes::copy_from_slice(&tables.stored_key(key)?);
             let (partition, table) = tables.of_key(&at)?;
-            asked.push(RowRequest {
+            requested.push(RowRequest {
                 topic,
                 partition,
                 is_read,
@@ -68,20 +68,21 @@ impl Topic {
             }
         }
         for (key, only_if) in reads {
-            let (partition, table, key) = part_of(&key, only_if, true)?;
+            let (partition, table, key) = register(&key, only_if, true)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
-            part.reads.push((key, asked_of(only_if, partition)));
+            part.reads.push((key, local_condition(only_if, partition)));
         }
-        for (place, write) in commit.writes.into_iter().enumerate() {
-            self.check_planned(&write)?;
-            let (partition, table, key) = part_of(&write.key, write.only_if, false)?;
+        for (index, write) in commit.writes.into_iter().enumerate() {
+            self.validate_write(&write)?;
+            let (partition, table, key) = register(&write.key, write.only_if, false)?;
             let part = parts.entry(partition).or_insert_with(|| TxnPart::of(table));
-            part.ids.extend(self.ids().get(place));
-            let (only_if, ends_ms) = (
-                asked_of(write.only_if, partition),
+            part.ids.extend(self.ids().get(index));
+            let (only_if, expiry_ms) = (
+                local_condition(write.only_if, partition),
                 write.end.ms(part.table.write_time_ms()),
             );
-            part.writes.push(Write::new(key, write.value, only_if).ending(ends_ms));
+            part.writes
+                .push(Write::new(key, write.value, only_if).with_expiry(expiry_ms));
         }
         Ok(parts)
     }
@@ -96,12 +97,11 @@ pub(super) struct RowRequest {
     pub(super) only_if: Precondition,
 }
 
-/// The outcomes of each part, with the place of its topic and its partition.
-pub(super) type OfParts = Vec<((usize, i32), Vec<Outcome>)>;
+/// The outcomes of each part, by topic position and partition.
+pub(super) type PartOutcomes = Vec<((usize, i32), Vec<Outcome>)>;
 
-/// Does all that is said of several topics, each named once, or nothing where something does not hold. Answers the new revisions of
-/// each in the order of its writes; none where there was nothing to delete. `keep` is what the tables need as long as they write: that
-/// may go on when nobody waits any more.
+/// Like [`Topic::commit`] for several distinct topics, with the revisions per topic. `keep` holds resources that the
+/// tables need until the commit finishes, which may be after the caller was cancelled.
 pub async fn commit_all(
     commits: Vec<(Topic, Commit)>,
     keep: impl Send + 'static,
@@ -127,8 +127,8 @@ pub async fn commit_all(
         let is_absent = !topic.exists().await?;
         absent.push(is_absent);
         if is_absent {
-            // No topic is made for what is refused.
-            let reads = commit.reads.iter().map(|(key, revision)| (key, expected(revision)));
+            // Check first, so that a rejected commit creates no topic.
+            let reads = commit.reads.iter().map(|(key, revision)| (key, unchanged(revision)));
             let writes = commit.writes.iter().map(|write| (&write.key, write.only_if));
             reads
                 .chain(writes)
@@ -140,26 +140,26 @@ pub async fn commit_all(
         return Ok(revisions);
     };
     if commits.iter().any(|(topic, _)| topic.is_distributed) {
-        let (asked, of_parts) = Box::pin(distributed::commit(&tables, commits, &absent)).await?;
-        return told(asked, of_parts, revisions);
+        let (requested, by_part) = Box::pin(distributed::commit(&tables, commits, &absent)).await?;
+        return collect_revisions(requested, by_part, revisions);
     }
-    let (mut asked, mut places, mut parts) = (Vec::new(), Vec::new(), Vec::new());
-    for (place, (topic, commit)) in commits.into_iter().enumerate() {
-        for (partition, part) in topic.part_of(commit, &mut asked, place).await? {
-            places.push((place, partition));
+    let (mut requested, mut part_ids, mut parts) = (Vec::new(), Vec::new(), Vec::new());
+    for (index, (topic, commit)) in commits.into_iter().enumerate() {
+        for (partition, part) in topic.split_local(commit, &mut requested, index).await? {
+            part_ids.push((index, partition));
             parts.push(part);
         }
     }
     for part in &parts {
-        // Here it costs the time of who asks, and not that of others.
-        part.table.look_ahead(&part.searches).await?;
-        part.table.recall(&part.ids).await?;
+        // Do this on the caller's task, so that it does not delay the shared worker.
+        part.table.precheck_phantoms(&part.searches).await?;
+        part.table.load_ledger(&part.ids).await?;
     }
     let outcomes = match parts.len() {
         0 => return Ok(revisions),
-        1 => vec![parts.pop().expect("there is one").commit_alone().await?],
+        1 => vec![parts.pop().expect("there is one").commit_single().await?],
         _ => {
-            let commits = tables.commits_to_begin().await?;
+            let commits = tables.local_coordinator().await?;
             let work = async move {
                 let done = commits.commit(parts).await;
                 drop(keep);
@@ -168,7 +168,7 @@ pub async fn commit_all(
             tables.worker.run(work).await?
         }
     };
-    told(asked, places.into_iter().zip(outcomes).collect(), revisions)
+    collect_revisions(requested, part_ids.into_iter().zip(outcomes).collect(), revisions)
 }
 
 /// The keys that a commit reads or writes.
@@ -177,58 +177,58 @@ fn keys_of(commit: &Commit) -> impl Iterator<Item = &Bytes> {
     reads.chain(commit.writes.iter().map(|write| &write.key))
 }
 
-/// Fills in the revisions of what was written, or says why nothing was.
-fn told(
-    mut asked: Vec<RowRequest>,
-    of_parts: OfParts,
+/// Fills in the revisions of the writes, or returns the reason for the rejection.
+fn collect_revisions(
+    mut requested: Vec<RowRequest>,
+    by_part: PartOutcomes,
     mut revisions: Vec<Vec<Option<Revision>>>,
 ) -> Result<Vec<Vec<Option<Revision>>>> {
-    let of_parts = of_parts
+    let by_part = by_part
         .into_iter()
-        .map(|(place, outcomes)| (place, outcomes.into_iter()));
-    let mut of_parts: BTreeMap<_, _> = of_parts.collect();
-    // In each part the reads come first, and both as they were asked for.
-    asked.sort_by_key(|asked| !asked.is_read);
-    // Who has read what is changed may run again: that counts more than a value that another row has.
-    let (mut refusal, mut is_taken, mut written) = (None, None, vec![0; revisions.len()]);
-    for asked in asked {
-        let outcomes = of_parts.get_mut(&(asked.topic, asked.partition));
+        .map(|(index, outcomes)| (index, outcomes.into_iter()));
+    let mut by_part: BTreeMap<_, _> = by_part.collect();
+    // A part's outcomes list the reads and then the writes, each in request order.
+    requested.sort_by_key(|requested| !requested.is_read);
+    // A conflict takes precedence over a unique violation, because the client can retry it.
+    let (mut refusal, mut violation, mut written) = (None, None, vec![0; revisions.len()]);
+    for requested in requested {
+        let outcomes = by_part.get_mut(&(requested.topic, requested.partition));
         let outcome = outcomes.and_then(Iterator::next).expect("one for each row");
         let revision = |offset| Revision {
-            partition: asked.partition,
+            partition: requested.partition,
             offset,
         };
         if let Outcome::Taken(index) = &outcome {
-            is_taken.get_or_insert_with(|| write::taken(&asked.key, index));
+            violation.get_or_insert_with(|| write::unique_violation(&requested.key, index));
         }
         if let Outcome::Refused(newest) = outcome {
-            refusal.get_or_insert_with(|| asked.only_if.refusal(&asked.key, newest.map(revision)));
+            refusal.get_or_insert_with(|| requested.only_if.refusal(&requested.key, newest.map(revision)));
         }
-        if !asked.is_read {
-            let place = &mut written[asked.topic];
+        if !requested.is_read {
+            let index = &mut written[requested.topic];
             if let Outcome::Written(offset) = outcome {
-                revisions[asked.topic][*place] = Some(revision(offset));
+                revisions[requested.topic][*index] = Some(revision(offset));
             }
-            *place += 1;
+            *index += 1;
         }
     }
-    match refusal.or(is_taken) {
+    match refusal.or(violation) {
         Some(refusal) => Err(refusal),
         None => Ok(revisions),
     }
 }
 
-/// As the table of this partition asks it. A revision of another partition is none of any row here.
-pub(super) fn asked_of(only_if: Precondition, partition: i32) -> OnlyIf {
-    write::asked(only_if, partition).unwrap_or(OnlyIf::At(-1))
+/// Converts a precondition for this partition. A revision of another partition never matches.
+pub(super) fn local_condition(only_if: Precondition, partition: i32) -> OnlyIf {
+    write::to_only_if(only_if, partition).unwrap_or(OnlyIf::At(-1))
 }
 
-/// What has to hold of a row that was read.
-pub(super) fn expected(revision: &Option<Revision>) -> Precondition {
+/// The precondition that a row is unchanged since it was read.
+pub(super) fn unchanged(revision: &Option<Revision>) -> Precondition {
     revision.map_or(Precondition::Absent, Precondition::At)
 }
 
-/// Refuses rows that cannot be in one transaction: one that is named twice, and too many. Each comes with its table.
+/// Rejects a transaction that names a row twice or has too many rows. Each key is given with its table.
 pub fn check_together<'k, T: Eq + std::hash::Hash>(keys: impl Iterator<Item = (T, &'k Bytes)>) -> Result<()> {
     let (mut distinct, mut count) = (HashSet::new(), 0);
     for (table, key) in keys {
@@ -239,9 +239,9 @@ pub fn check_together<'k, T: Eq + std::hash::Hash>(keys: impl Iterator<Item = (T
                 key_text(key)
             )));
         }
-        if count > MAX_TOGETHER {
+        if count > MAX_TXN_ROWS {
             return Err(Error::invalid(format!(
-                "a transaction is limited to {MAX_TOGETHER} rows"
+                "a transaction is limited to {MAX_TXN_ROWS} rows"
             )));
         }
     }

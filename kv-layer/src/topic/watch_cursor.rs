@@ -5,25 +5,25 @@ use node::Partition;
 use storage::leader_epochs::FIRST_RECOVERY_EPOCH;
 
 use super::Topic;
-use super::watch::cursor::{is_in, place_at};
+use super::watch::cursor::{cursor_at, matches_logs};
 
 impl Topic {
-    /// The place of who has read each partition up to an offset, at no known time; one that has none from its beginning.
+    /// Builds a cursor from each partition's next offset. A partition without an offset starts at its beginning.
     pub async fn place_at(&self, offset_of: impl Fn(i32) -> Option<i64>) -> Result<WatchPlace> {
-        place_at(&self.caught_up().await?, offset_of, self.set().is_some())
+        cursor_at(&self.caught_up().await?, offset_of, self.subset().is_some())
     }
 
-    /// How many partitions it has, as far as this node knows.
+    /// The number of partitions, as far as this node knows.
     pub fn partitions(&self) -> Result<i32> {
         let known = self.tables.layout_of(&self.name)?;
         Ok(known.map_or(0, |(_, layout)| layout.partitions))
     }
 
-    /// Refuses a place that is none of this table.
+    /// Rejects a cursor that is not from this table.
     pub fn check_place(&self, place: &WatchPlace) -> Result<()> {
         let is_own = self.tables.layout_of(&self.name)?.is_some_and(|(id, layout)| {
             place.offsets.len() == layout.partitions as usize
-                && (id.as_bytes().ends_with(&place.topic.to_be_bytes()) || self.may_have(place))
+                && (id.as_bytes().ends_with(&place.topic.to_be_bytes()) || self.may_match(place))
         });
         match is_own {
             true => Ok(()),
@@ -34,10 +34,10 @@ impl Topic {
         }
     }
 
-    /// Whether the local logs have this place, or cannot tell. A wrong one that is let through only makes its watcher restart.
-    fn may_have(&self, place: &WatchPlace) -> bool {
+    /// Whether the local logs match this cursor, or cannot tell. A wrong cursor only makes its watcher restart.
+    fn may_match(&self, cursor: &WatchPlace) -> bool {
         let topics = self.tables.node.topics();
-        let local = (0..place.offsets.len() as i32).map(|index| topics.partition(&self.name, index));
+        let local = (0..cursor.offsets.len() as i32).map(|index| topics.partition(&self.name, index));
         let Some(local) = local.collect::<Option<Vec<_>>>() else {
             return true;
         };
@@ -48,6 +48,7 @@ impl Topic {
             may_lag || (1..=reader.start_offset()).contains(&next)
         };
         let partitions = local.iter().map(|partition| &**partition);
-        is_in(place, partitions.clone()) || partitions.zip(&place.offsets).any(|(it, next)| cannot_tell(it, *next))
+        matches_logs(cursor, partitions.clone())
+            || partitions.zip(&cursor.offsets).any(|(it, next)| cannot_tell(it, *next))
     }
 }

@@ -6,11 +6,10 @@ use model::{End, Error, KvRow, Picker, Precondition, Result, Revision, RowWrite,
 use super::Topic;
 use crate::catalog::Needed;
 use crate::runtime::yield_now;
-use crate::store::{OnlyIf, Outcome, Row, Write, key_text, name_row};
+use crate::store::{OnlyIf, Outcome, Row, Write, key_text, with_row_key};
 
-/// What has to hold of a row, as the table of this partition asks it; `None` where a revision is of another one, and so of no row
-/// here.
-pub(super) fn asked(only_if: Precondition, partition: i32) -> Option<OnlyIf> {
+/// Converts a precondition for this partition. `None` if it names a revision of another partition, which cannot match.
+pub(super) fn to_only_if(only_if: Precondition, partition: i32) -> Option<OnlyIf> {
     Some(match only_if {
         Precondition::None => OnlyIf::Always,
         Precondition::Absent => OnlyIf::Absent,
@@ -20,8 +19,7 @@ pub(super) fn asked(only_if: Precondition, partition: i32) -> Option<OnlyIf> {
     })
 }
 
-/// Another row has the same in a unique index.
-pub(super) fn taken(key: &[u8], index: &str) -> Error {
+pub(super) fn unique_violation(key: &[u8], index: &str) -> Error {
     Error::Exists {
         key: key_text(key),
         index: Some(index.to_owned()),
@@ -29,18 +27,18 @@ pub(super) fn taken(key: &[u8], index: &str) -> Error {
 }
 
 impl Topic {
-    /// Writes a row that does not end, and answers what state of it that is.
+    /// Writes a row without an expiry time, and returns its new revision.
     pub async fn put(&self, key: &[u8], value: Bytes, only_if: Precondition) -> Result<Revision> {
         self.put_until(key, value, only_if, End::Never).await
     }
 
-    /// The same for a row that may end.
+    /// Like [`Topic::put`], with an expiry time.
     pub async fn put_until(&self, key: &[u8], value: Bytes, only_if: Precondition, end: End) -> Result<Revision> {
         let written = self.write(key, Some(value), only_if, end).await?;
         Ok(written.expect("a row with a value is written or refused"))
     }
 
-    /// Deletes a row; whether there was one.
+    /// Deletes a row, and returns whether it existed.
     pub async fn delete(&self, key: &[u8], only_if: Precondition) -> Result<bool> {
         if self.local(Needed::Key(key)).await?.is_none() {
             return match only_if {
@@ -58,32 +56,33 @@ impl Topic {
         only_if: Precondition,
         end: End,
     ) -> Result<Option<Revision>> {
-        let tables = self.local_to_write(Needed::Key(key)).await?;
-        self.check(key, value.as_deref())?;
-        let at = tables.stored(key)?;
-        let (partition, table) = tables.of_key(&at)?;
-        let Some(asked) = asked(only_if, partition) else {
+        let tables = self.local_or_create(Needed::Key(key)).await?;
+        self.validate(key, value.as_deref())?;
+        let stored = tables.stored_key(key)?;
+        let (partition, table) = tables.of_key(&stored)?;
+        let Some(condition) = to_only_if(only_if, partition) else {
             let current = self.entry(key).await?.map(|entry| entry.revision);
             return Err(only_if.refusal(key, current));
         };
-        let mut write = Write::new(Bytes::copy_from_slice(&at), value, asked).ending(end.ms(table.write_time_ms()));
+        let mut write =
+            Write::new(Bytes::copy_from_slice(&stored), value, condition).with_expiry(end.ms(table.write_time_ms()));
         table.encode(&mut write).await?;
         let revision = |offset| Revision { partition, offset };
-        let decided = table.decide_with_id(write, self.ids()).await?;
+        let decided = table.submit_with_id(write, self.ids()).await?;
         match table.settled(decided).await? {
             Outcome::Written(offset) => Ok(Some(revision(offset))),
             Outcome::Unneeded => Ok(None),
-            Outcome::Taken(index) => Err(taken(key, &index)),
+            Outcome::Taken(index) => Err(unique_violation(key, &index)),
             Outcome::Refused(newest) => {
-                // Who tries again at once lets others have their turn.
+                // Yield, so that a caller's retry loop does not starve other tasks.
                 yield_now().await;
                 Err(only_if.refusal(key, newest.map(revision)))
             }
         }
     }
 
-    /// Refuses what is no row of the table: there the values are JSON objects, unless they are bytes.
-    pub(super) fn check(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
+    /// Rejects a value that is not a JSON object, unless the table stores bytes.
+    pub(super) fn validate(&self, key: &[u8], value: Option<&[u8]>) -> Result<()> {
         let Some(value) = value else { return Ok(()) };
         if self.values() == Values::Bytes {
             return match self.only_json {
@@ -95,11 +94,11 @@ impl Topic {
             };
         }
         let picked = Picker::new([]).pick(value);
-        picked.map(drop).map_err(|error| name_row(key, error))
+        picked.map(drop).map_err(|error| with_row_key(key, error))
     }
 
-    /// Makes of a row what `change` says, which gets the row and gives the new value. It runs again if somebody else has
-    /// written the row meanwhile. `None` leaves the row as it is. It ends when it did before.
+    /// Atomic read-modify-write. `change` gets the row and returns the new value, or `None` to write nothing. It runs
+    /// again after a concurrent write. The expiry time is kept.
     pub async fn change(
         &self,
         key: &[u8],
@@ -112,42 +111,42 @@ impl Topic {
         self.change_with_end(key, change).await
     }
 
-    /// The same with a change that also says when the row ends.
+    /// Like [`Topic::change`], but `change` also returns the expiry time.
     pub async fn change_with_end(
         &self,
         key: &[u8],
         mut change: impl FnMut(Option<&KvRow>) -> Result<Option<(Bytes, End)>>,
     ) -> Result<Option<KvRow>> {
-        let tables = self.local_to_write(Needed::Key(key)).await?;
-        let at = Bytes::copy_from_slice(&tables.stored(key)?);
-        let (partition, table) = tables.of_key(&at)?;
+        let tables = self.local_or_create(Needed::Key(key)).await?;
+        let stored = Bytes::copy_from_slice(&tables.stored_key(key)?);
+        let (partition, table) = tables.of_key(&stored)?;
         loop {
             table.await_leadership().await?;
             let write_epoch = table.write_epoch();
-            table.released(&at).await?;
-            if !table.ends_by_clock() && table.is_overdue(Some(&at))? {
-                table.end_row(&at);
+            table.released(&stored).await?;
+            if !table.expires_by_clock() && table.is_overdue(Some(&stored))? {
+                table.expire_row(&stored);
             }
-            // Also what is not committed yet: so many changes of one row share a sync.
-            let newest = table.newest(&at)?.map(|row| table.shown(row).of(partition));
+            // Read uncommitted versions too, so that many updates of one row can share a sync.
+            let newest = table.newest(&stored)?.map(|row| table.display(row).into_kv(partition));
             let changed = change(newest.as_ref()).and_then(|changed| {
-                self.check(key, changed.as_ref().map(|(value, _)| &value[..]))?;
+                self.validate(key, changed.as_ref().map(|(value, _)| &value[..]))?;
                 Ok(changed)
             });
             let Ok(Some((value, end))) = changed else {
-                // The result may rest on what can still be lost.
+                // The result may depend on an uncommitted row.
                 table.settle_all().await?;
                 table.confirm_leadership(write_epoch).await?;
                 return changed.map(|_| None);
             };
-            let ends_ms = end.ms(table.write_time_ms());
+            let expiry_ms = end.ms(table.write_time_ms());
             let read_at = newest.as_ref().map(|row| row.revision.offset);
             let only_if = read_at.map_or(OnlyIf::Absent, OnlyIf::At);
-            let mut write = Write::new(at.clone(), Some(value.clone()), only_if).ending(ends_ms);
+            let mut write = Write::new(stored.clone(), Some(value.clone()), only_if).with_expiry(expiry_ms);
             table
                 .encode_change(&mut write, newest.as_ref().map(|row| &*row.value))
                 .await?;
-            let decided = table.decide_with_id(write, self.ids()).await?;
+            let decided = table.submit_with_id(write, self.ids()).await?;
             if matches!(decided.outcome, Outcome::Refused(_)) {
                 continue;
             }
@@ -158,23 +157,23 @@ impl Topic {
                         key,
                         value,
                         offset,
-                        ends_ms,
+                        ends_ms: expiry_ms,
                     };
-                    return Ok(Some(row.of(partition)));
+                    return Ok(Some(row.into_kv(partition)));
                 }
-                Outcome::Taken(index) => return Err(taken(key, &index)),
+                Outcome::Taken(index) => return Err(unique_violation(key, &index)),
                 Outcome::Unneeded | Outcome::Refused(_) => {}
             }
         }
     }
 
-    /// Changes a row that there is: [`Error::NotFound`] where there is none.
+    /// Updates an existing row, or fails with [`Error::NotFound`].
     pub async fn update(&self, key: &[u8], mut change: impl FnMut(&KvRow) -> Result<Bytes>) -> Result<KvRow> {
         let changed = self.change(key, |row| row.map(&mut change).transpose()).await?;
         changed.ok_or_else(|| Error::NotFound { key: key_text(key) })
     }
 
-    /// Writes a row that is still at this revision. It ends when it did before.
+    /// Overwrites a row if it is still at this revision. The expiry time is kept.
     pub async fn replace(&self, key: &[u8], value: Bytes, revision: Revision) -> Result<Revision> {
         let replace = |row: Option<&KvRow>| {
             Precondition::At(revision).check(key, row.map(|row| row.revision))?;
@@ -184,13 +183,13 @@ impl Topic {
         Ok(replaced.expect("a row with a value is written or refused").revision)
     }
 
-    /// Lets a row end, or never end; whether there is one.
+    /// Sets or clears a row's expiry time. Returns whether the row exists.
     pub async fn set_end(&self, key: &[u8], end: End) -> Result<bool> {
         let change = |row: Option<&KvRow>| Ok(row.map(|row| (row.value.clone(), end)));
         Ok(self.change_with_end(key, change).await?.is_some())
     }
 
-    /// Adds to a counter, and answers what it has become. One that does not exist is 0; its value is a number as text.
+    /// Adds to a counter, which is stored as decimal text, and returns the new value. A missing counter starts at 0.
     pub async fn increment(&self, key: &[u8], by: i64) -> Result<i64> {
         let mut sum = 0;
         let add = |row: Option<&KvRow>| {
@@ -201,7 +200,7 @@ impl Topic {
         Ok(sum)
     }
 
-    /// Writes many rows, each for itself: they share their way to the disk. After an error some may have been written.
+    /// Writes rows independently, in shared batches. After an error, some may have been written.
     pub async fn put_many(&self, rows: impl IntoIterator<Item = (Bytes, Bytes)>) -> Result<Vec<Revision>> {
         let write = |(key, value)| RowWrite {
             key,

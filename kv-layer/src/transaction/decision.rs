@@ -1,40 +1,38 @@
-//! What is written down of a commit over several partitions before any of its rows is: all that a start needs to carry it out.
+//! The commit record of a multi-partition transaction. It is logged before any row, and has all that recovery needs.
 //!
 //! ```text
-//! 1 │ mark (8) │ then for each partition: topic id (16) │ index (4) │ from (8) │ length (4) │ the batch of its rows
+//! 1 │ transaction id (8) │ for each partition: topic id (16) │ index (4) │ from (8) │ length (4) │ the batch of its rows
 //! ```
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-/// The layout.
+/// The format version.
 const VERSION: u8 = 1;
-/// Of a partition, beside the batch.
+/// The encoded size of a part, excluding its batch.
 const PART_LEN: usize = 16 + 4 + 8 + 4;
 
-/// A commit that has happened, though its rows may not be in their partitions yet.
+/// A committed transaction, whose rows may not be in their partitions yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Decision {
-    /// Its rows have it in a header: nobody can guess it.
+    /// The random transaction id, which the rows carry in a header.
     pub mark: u64,
-    /// What it writes.
     pub parts: Vec<DecisionPart>,
 }
 
 /// The rows that a decision writes to one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DecisionPart {
-    /// Which one.
     pub partition: GroupId,
-    /// They lie at or above this offset, if they are written.
+    /// A lower bound for the offset of the rows.
     pub from: i64,
-    /// A batch of them.
+    /// The rows as a record batch.
     pub rows: Bytes,
 }
 
 impl Decision {
-    /// As it stands in the log.
+    /// Encodes the decision as a record value.
     pub fn encode(&self) -> Bytes {
         let len = self.parts.iter().map(|part| PART_LEN + part.rows.len()).sum::<usize>();
         let mut bytes = BytesMut::with_capacity(9 + len);
@@ -50,12 +48,12 @@ impl Decision {
         bytes.freeze()
     }
 
-    /// `None` where a newer version has written it.
+    /// `None` if the bytes are truncated or from a newer version.
     pub fn decode(mut bytes: Bytes) -> Option<Self> {
         if bytes.remaining() < 9 || bytes.get_u8() != VERSION {
             return None;
         }
-        let mark = bytes.get_u64();
+        let txn_id = bytes.get_u64();
         let mut parts = Vec::new();
         while bytes.has_remaining() {
             if bytes.remaining() < PART_LEN {
@@ -72,7 +70,7 @@ impl Decision {
                 rows: bytes.split_to(len),
             });
         }
-        Some(Decision { mark, parts })
+        Some(Decision { mark: txn_id, parts })
     }
 }
 
@@ -81,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_what_it_has_written() {
+    fn decision_round_trips_and_rejects_invalid_bytes() {
         let part = |partition, rows: &'static [u8]| DecisionPart {
             partition: GroupId::new(Uuid::from_u128(7 << 100), partition),
             from: 1 << 40,

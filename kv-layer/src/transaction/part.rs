@@ -15,23 +15,23 @@ use crate::store::{
 };
 use crate::table::Table;
 
-/// The header that the rows of a decision have, with its mark.
+/// The header in which the rows of a multi-partition transaction carry its id.
 pub const COMMIT_HEADER: &str = "commit";
 
 /// The reads and writes of a transaction in one partition.
 pub(crate) struct TxnPart {
     pub(crate) table: Arc<Table>,
-    /// What has to hold of rows that are not written.
+    /// Preconditions on rows that are only read.
     pub(crate) reads: Vec<(Bytes, OnlyIf)>,
-    /// Searches that would find nothing new.
+    /// Queries that must not have any new matches.
     pub(crate) searches: PredicateReads,
     pub(crate) writes: Vec<Write>,
-    /// The id of each write, if they have any.
+    /// The idempotency id of each write, or empty.
     pub(crate) ids: Vec<WriteId>,
 }
 
 impl TxnPart {
-    /// Nothing of this table yet.
+    /// An empty part for this table.
     pub(crate) fn of(table: Arc<Table>) -> Self {
         TxnPart {
             table,
@@ -46,13 +46,13 @@ impl TxnPart {
 /// The result of validating one part.
 pub(crate) struct PartResult {
     pub(crate) outcomes: Vec<Outcome>,
-    /// What that rests on, where it can still be lost.
-    pub(super) rests_on: Option<BatchEnd>,
-    /// Whoever writes from now on writes at or above this offset.
+    /// The end of the uncommitted records on which the outcomes depend, if any.
+    pub(super) depends_on: Option<BatchEnd>,
+    /// The log end offset at validation, which is a lower bound for later writes.
     pub(crate) from: i64,
 }
 
-/// Gives the written rows their offsets, from that of the first on; answers their end.
+/// Assigns consecutive offsets to the written rows, starting at `first`. Returns the next offset.
 pub(crate) fn assign_offsets(outcomes: &mut [Outcome], first: Outcome) -> i64 {
     let Outcome::Written(mut next) = first else {
         unreachable!("a batch of rows is written")
@@ -67,67 +67,67 @@ pub(crate) fn assign_offsets(outcomes: &mut [Outcome], first: Outcome) -> i64 {
 }
 
 impl TxnPart {
-    /// Whether something does not hold, and what is known then. Only under the gate.
-    pub(crate) fn check(&self, unique: &UniqueKeys) -> Result<(bool, PartResult), Blocked> {
+    /// Validates the part, and returns whether it is rejected, with the outcomes. The caller must hold the gate.
+    pub(crate) fn validate(&self, unique: &UniqueKeys) -> Result<(bool, PartResult), Blocked> {
         let (table, reads, writes) = (&self.table, &self.reads, &self.writes);
-        table.check_not_linked(writes)?;
+        table.check_writable(writes)?;
         table.check_write_ids(&self.ids, writes)?;
         table.check_no_transaction()?;
         let keys = reads.iter().map(|(key, _)| key);
         let keys = keys.chain(writes.iter().map(|write| &write.key));
-        let hold = table.holds.of_any(keys.clone().map(|key| table.keydir.hash(key)));
-        if let Some(hold) = hold.or_else(|| table.holds_value(unique)) {
-            return Err(Blocked::Lock(hold));
+        let lock = table.locks.find_lock(keys.clone().map(|key| table.keydir.hash(key)));
+        if let Some(lock) = lock.or_else(|| table.find_value_lock(unique)) {
+            return Err(Blocked::Lock(lock));
         }
-        if table.is_crowded().is_some() {
+        if table.excess_backlog().is_some() {
             return Err(Blocked::Retry);
         }
-        // What deletes may use the reserve of the disk.
+        // Deletions may use the reserved disk space.
         if writes.iter().any(|write| write.value.is_some()) {
             let room = table.node.check_room(&table.partition);
             room.map_err(|full| Blocked::Failed(Error::Full(full.to_string())))?;
             table
-                .refuse_new_of(writes)
+                .reject_inserts(writes)
                 .map_or(Ok(()), |full| Err(Blocked::Failed(full)))?;
         }
-        table.look_at_last(&self.searches)?;
-        // One time for all: no row may end between them.
-        let ends_now = table.now_ms();
-        let ended = table.deletions_before(keys, ends_now);
-        if !ended.is_empty() {
-            table.delete_ended(ended)?;
+        table.check_phantoms(&self.searches)?;
+        // Read the time once, so that no row expires between the checks.
+        let now_ms = table.now_ms();
+        let expired = table.expiry_tombstones(keys, now_ms);
+        if !expired.is_empty() {
+            table.delete_expired(expired)?;
         }
-        let refused = match table.refuse(reads, writes, ends_now) {
+        let refused = match table.check_preconditions(reads, writes, now_ms) {
             Some(refused) => Some(refused),
             None => {
                 let rows = writes.iter().map(|write| table.keydir.hash(&write.key));
-                match table.claim(unique, rows.enumerate(), ends_now) {
-                    Ok(ended) if ended.is_empty() => None,
-                    Ok(ended) => table.delete_ended(ended).map(|()| None)?,
-                    Err(taken) => Some(taken.outcomes(reads.len(), writes.len())),
+                match table.check_unique(unique, rows.enumerate(), now_ms) {
+                    Ok(expired) if expired.is_empty() => None,
+                    Ok(expired) => table.delete_expired(expired).map(|()| None)?,
+                    Err(violation) => Some(violation.outcomes(reads.len(), writes.len())),
                 }
             }
         };
         let is_refused = refused.is_some();
-        let grounds = PartResult {
-            outcomes: refused.unwrap_or_else(|| table.outcomes(reads.len(), writes, ends_now)),
-            rests_on: table.unsettled(),
+        let result = PartResult {
+            outcomes: refused.unwrap_or_else(|| table.outcomes(reads.len(), writes, now_ms)),
+            depends_on: table.uncommitted_end(),
             from: table.reader.end_offset(),
         };
-        Ok((is_refused, grounds))
+        Ok((is_refused, result))
     }
 }
 
-/// The rows that are to be written to one partition, as a batch; `None` where there are none.
-pub(crate) fn build_batch(part: &TxnPart, outcomes: &[Outcome], mark: u64) -> Result<Option<Bytes>> {
-    let mark = Bytes::from(format!("{mark:016x}"));
+/// Builds the batch for one partition. `None` if there is nothing to write.
+pub(crate) fn build_batch(part: &TxnPart, outcomes: &[Outcome], txn_id: u64) -> Result<Option<Bytes>> {
+    let txn_id = Bytes::from(format!("{txn_id:016x}"));
     let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), part.table.node.clock().wall_ms());
-    for (place, (write, outcome)) in part.writes.iter().zip(&outcomes[part.reads.len()..]).enumerate() {
+    for (index, (write, outcome)) in part.writes.iter().zip(&outcomes[part.reads.len()..]).enumerate() {
         if matches!(outcome, Outcome::Written(_)) {
             let mut headers = write.headers();
-            headers.extend(part.ids.get(place).map(WriteId::header));
-            headers.push((COMMIT_HEADER, Some(mark.clone())));
-            headers.extend(part.ids.get(place).and_then(WriteId::keep_header));
+            headers.extend(part.ids.get(index).map(WriteId::header));
+            headers.push((COMMIT_HEADER, Some(txn_id.clone())));
+            headers.extend(part.ids.get(index).and_then(WriteId::keep_header));
             let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
             batch.push(now_ms, Some(&write.key), write.value.as_deref(), &headers);
         }
@@ -140,13 +140,13 @@ pub(crate) fn build_batch(part: &TxnPart, outcomes: &[Outcome], mark: u64) -> Re
 }
 
 impl TxnPart {
-    /// A commit of this part alone.
-    pub(crate) async fn commit_alone(self) -> Result<Vec<Outcome>> {
+    /// Commits a transaction that has only this part.
+    pub(crate) async fn commit_single(self) -> Result<Vec<Outcome>> {
         let (table, reads, searches, ids) = (self.table, self.reads, Arc::new(self.searches), self.ids);
         let read_set = ReadSet { reads, searches, ids };
         let decided = table.decide_together(read_set, self.writes).await?;
         let mut outcomes = Vec::with_capacity(decided.len());
-        // The last one's wait is that of all.
+        // In reverse, because waiting for the last write covers all earlier ones.
         for decided in decided.into_iter().rev() {
             outcomes.push(table.settled(decided).await?);
         }
@@ -155,9 +155,9 @@ impl TxnPart {
     }
 }
 
-/// The marks of all rows of commits that lie there, each with the offset of its first row.
+/// Finds the ids of the transactions with rows in `from..end`, each with the offset of its first row.
 pub(crate) fn find_txn_ids(table: &Table, mut from: i64, end: i64) -> Result<HashMap<u64, i64>> {
-    let (mut marks, limit) = (HashMap::new(), table.reader.high_watermark());
+    let (mut txn_ids, limit) = (HashMap::new(), table.reader.high_watermark());
     while from < end {
         let Some(bytes) = read_log(&table.reader, from, limit)? else {
             break;
@@ -166,14 +166,14 @@ pub(crate) fn find_txn_ids(table: &Table, mut from: i64, end: i64) -> Result<Has
             from = header.next_offset();
             for record in Records::new(batch, table.max_decompressed).map_err(unavailable)? {
                 let record = record.map_err(unavailable)?;
-                let mark = record.headers.iter().find(|header| header.key == COMMIT_HEADER);
-                let mark = mark.and_then(|mark| str::from_utf8(mark.value.as_deref()?).ok());
-                if let Some(mark) = mark.and_then(|mark| u64::from_str_radix(mark, 16).ok()) {
-                    marks.entry(mark).or_insert(header.base_offset);
+                let txn_id = record.headers.iter().find(|header| header.key == COMMIT_HEADER);
+                let txn_id = txn_id.and_then(|txn_id| str::from_utf8(txn_id.value.as_deref()?).ok());
+                if let Some(txn_id) = txn_id.and_then(|txn_id| u64::from_str_radix(txn_id, 16).ok()) {
+                    txn_ids.entry(txn_id).or_insert(header.base_offset);
                 }
             }
             Ok(())
         })?;
     }
-    Ok(marks)
+    Ok(txn_ids)
 }

@@ -20,19 +20,19 @@ use crate::table::Table;
 /// The unique values of a transaction, for each table of several partitions.
 #[derive(Default)]
 pub(crate) struct TxnValues {
-    of_topics: BTreeMap<Uuid, TopicValues>,
-    twice: Option<ValueConflict>,
+    by_topic: BTreeMap<Uuid, TopicValues>,
+    duplicate: Option<ValueConflict>,
 }
 
 #[derive(Default)]
 struct TopicValues {
-    sought: ValueQuery,
-    /// For each of those values the row that is to have it.
-    rows: Vec<Vec<Row>>,
+    query: ValueQuery,
+    /// The write that sets each value of `query`.
+    rows: Vec<Vec<WriteIndex>>,
 }
 
-/// The place of a part, and that of a write in it.
-type Row = (usize, usize);
+/// The position of a part, and of a write within it.
+type WriteIndex = (usize, usize);
 
 /// A write of a transaction that would violate a unique index.
 #[derive(Clone)]
@@ -43,13 +43,13 @@ pub(crate) struct ValueConflict {
 }
 
 impl ValueConflict {
-    fn new((part, write): Row, index: &str) -> Self {
+    fn new((part, write): WriteIndex, index: &str) -> Self {
         let index = index.into();
         ValueConflict { part, write, index }
     }
 
-    /// Notes it in the outcomes of its part, which has so many reads. That the row has changed counts more.
-    pub(crate) fn tell(&self, outcomes: &mut [Outcome], reads: usize) {
+    /// Records the violation in its part's outcomes, after `reads` reads. A failed precondition takes precedence.
+    pub(crate) fn record(&self, outcomes: &mut [Outcome], reads: usize) {
         let outcome = &mut outcomes[reads + self.write];
         if !matches!(outcome, Outcome::Refused(_)) {
             *outcome = Outcome::Taken(self.index.clone());
@@ -58,7 +58,7 @@ impl ValueConflict {
 }
 
 impl TxnValues {
-    /// Those of parts, each with its partition and the values that it writes. Also the other partitions that have to be checked.
+    /// Collects the unique values that the parts write. Also returns the other partitions that must check them.
     pub(crate) fn of<'v, V: Iterator<Item = Option<&'v [u8]>>>(
         image: &Image,
         parts: impl Iterator<Item = (GroupId, V)>,
@@ -71,56 +71,58 @@ impl TxnValues {
             written.entry(id.topic_id).or_default().extend(rows);
             named.insert(id);
         }
-        let (mut spans, mut missing) = (TxnValues::default(), Vec::new());
+        let (mut txn_values, mut missing) = (TxnValues::default(), Vec::new());
         for (topic_id, rows) in written {
             let Some(topic) = image.topic_by_id(topic_id).filter(|it| it.partitions.len() > 1) else {
                 continue;
             };
             for index in indexes_of(image, &topic.name).into_iter().filter(Index::is_unique) {
-                spans.add(topic_id, &index.plain(), &rows);
+                txn_values.add(topic_id, &index.plain(), &rows);
             }
-            if spans.of_topics.contains_key(&topic_id) {
+            if txn_values.by_topic.contains_key(&topic_id) {
                 let all = (0..topic.partitions.len() as i32).map(|partition| GroupId { topic_id, partition });
                 missing.extend(all.filter(|id| !named.contains(id)));
             }
         }
-        (spans, missing)
+        (txn_values, missing)
     }
 
-    /// The same on a node by itself: a part is added for each of those partitions, and all can answer.
-    pub(crate) async fn widen(parts: &mut Vec<TxnPart>) -> Result<Self> {
-        let is_meant = |part: &&TxnPart| part.table.is_wide() && part.table.has_unique();
-        let Some(any) = parts.iter().find(is_meant).map(|part| part.table.clone()) else {
+    /// Like [`TxnValues::of`] on a single node. Adds a part for each other partition, and waits for its indexes.
+    pub(crate) async fn add_unique_checks(parts: &mut Vec<TxnPart>) -> Result<Self> {
+        let is_match = |part: &&TxnPart| part.table.is_partitioned() && part.table.has_unique();
+        let Some(any) = parts.iter().find(is_match).map(|part| part.table.clone()) else {
             return Ok(TxnValues::default());
         };
-        let (spans, missing) = TxnValues::of(&any.node.image(), parts.iter().map(written));
+        let (txn_values, missing) = TxnValues::of(&any.node.image(), parts.iter().map(written));
         for id in missing {
             parts.push(TxnPart::of(any.sibling(id).await?));
         }
         for part in &*parts {
-            part.table.built_for(spans.sought(part.table.partition.id)).await;
+            part.table
+                .await_indexes(txn_values.query(part.table.partition.id))
+                .await;
         }
-        Ok(spans)
+        Ok(txn_values)
     }
 
-    /// What a partition has to check.
-    pub(crate) fn sought(&self, id: GroupId) -> &ValueQuery {
+    /// The values that a partition must check.
+    pub(crate) fn query(&self, id: GroupId) -> &ValueQuery {
         static NOTHING: ValueQuery = ValueQuery(Vec::new());
-        self.of_topics.get(&id.topic_id).map_or(&NOTHING, |span| &span.sought)
+        self.by_topic.get(&id.topic_id).map_or(&NOTHING, |topic| &topic.query)
     }
 
-    /// A row that has the same as another one of the transaction.
-    pub(crate) fn twice(&self) -> Option<ValueConflict> {
-        self.twice.clone()
+    /// A write that has the same value as another write of the transaction.
+    pub(crate) fn duplicate(&self) -> Option<ValueConflict> {
+        self.duplicate.clone()
     }
 
-    /// A row that was to have one of the values that a partition has found taken.
-    pub(crate) fn refusal(&self, id: GroupId, taken: &[ValuePosition]) -> Option<ValueConflict> {
-        let (span, &(index, place)) = (self.of_topics.get(&id.topic_id)?, taken.first()?);
-        Some(ValueConflict::new(span.rows[index][place], &span.sought.0[index].0))
+    /// The write that sets the first of the values which a partition has reported as taken.
+    pub(crate) fn conflict(&self, id: GroupId, taken: &[ValuePosition]) -> Option<ValueConflict> {
+        let (topic, &(index, position)) = (self.by_topic.get(&id.topic_id)?, taken.first()?);
+        Some(ValueConflict::new(topic.rows[index][position], &topic.query.0[index].0))
     }
 
-    fn add(&mut self, topic_id: Uuid, index: &Index, written: &[(Row, &[u8])]) {
+    fn add(&mut self, topic_id: Uuid, index: &Index, written: &[(WriteIndex, &[u8])]) {
         let (name, picker) = (index.to_string(), index.picker());
         let (mut values, mut rows, mut known) = (Vec::new(), Vec::new(), HashMap::new());
         for (row, json) in written {
@@ -133,14 +135,14 @@ impl TxnValues {
                         rows.push(*row);
                     }
                     Entry::Occupied(first) if first.get() == row => {}
-                    Entry::Occupied(_) => _ = self.twice.get_or_insert_with(|| ValueConflict::new(*row, &name)),
+                    Entry::Occupied(_) => _ = self.duplicate.get_or_insert_with(|| ValueConflict::new(*row, &name)),
                 }
             }
         }
         if !values.is_empty() {
-            let span = self.of_topics.entry(topic_id).or_default();
-            span.sought.0.push((name, values));
-            span.rows.push(rows);
+            let topic = self.by_topic.entry(topic_id).or_default();
+            topic.query.0.push((name, values));
+            topic.rows.push(rows);
         }
     }
 }
@@ -151,47 +153,47 @@ fn written(part: &TxnPart) -> (GroupId, impl Iterator<Item = Option<&[u8]>>) {
 }
 
 impl Table {
-    /// Those of a transaction's values that rows have here which it does not write. Only under the gate.
-    pub(crate) fn check_span(
+    /// The transaction's values that are taken here by rows which it does not write. The caller must hold the gate.
+    pub(crate) fn check_txn_values(
         &self,
-        sought: &ValueQuery,
+        query: &ValueQuery,
         own: &UniqueKeys,
         writes: &[Write],
     ) -> Result<Vec<ValuePosition>, Blocked> {
-        if !self.is_wide() {
+        if !self.is_partitioned() {
             return Ok(Vec::new());
         }
-        for (place, rule) in own.rules.iter().enumerate() {
+        for (position, constraint) in own.constraints.iter().enumerate() {
             let has_values = own
                 .rows
                 .iter()
-                .any(|row| row.get(place).is_some_and(|it| !it.is_empty()));
-            // Who has put the transaction together did not know of the index yet.
-            if has_values && sought.0.iter().all(|(name, _)| **name != *rule.name) {
-                return Err(self.being_built(&rule.name));
+                .any(|row| row.get(position).is_some_and(|it| !it.is_empty()));
+            // The transaction was built before the index was known.
+            if has_values && query.0.iter().all(|(name, _)| **name != *constraint.name) {
+                return Err(self.still_building(&constraint.name));
             }
         }
-        if sought.0.is_empty() {
+        if query.0.is_empty() {
             return Ok(Vec::new());
         }
-        let rules = self.rules_of(sought)?;
-        if let Some(intent) = self.wanted(&rules, sought)? {
-            return Err(Blocked::Lock(intent.hold.clone()));
+        let constraints = self.constraints_of(query)?;
+        if let Some(intent) = self.first_intent(&constraints, query)? {
+            return Err(Blocked::Lock(intent.lock.clone()));
         }
-        let leaving = writes.iter().map(|write| self.keydir.hash(&write.key));
-        self.taken(&rules, sought, &leaving.collect())
+        let overwritten = writes.iter().map(|write| self.keydir.hash(&write.key));
+        self.taken_values(&constraints, query, &overwritten.collect())
     }
 
-    /// Holds them, until [`Table::release`]. Only under the gate, and where nobody else does.
-    pub(crate) fn hold_span(&self, sought: &ValueQuery, hold: &Arc<Lock>) {
-        for (name, values) in sought
+    /// Locks the values until [`Table::release`]. The caller must hold the gate, and none may be locked already.
+    pub(crate) fn lock_txn_values(&self, query: &ValueQuery, lock: &Arc<Lock>) {
+        for (name, values) in query
             .0
             .iter()
-            .filter(|_| !PlantedBug::ValueHeldInOnePlace.is_planted())
+            .filter(|_| !PlantedBug::ValueLockedInOnePartition.is_planted())
         {
-            if let Some(rule) = self.rule_named(name) {
-                let mut claims = rule.claims.lock();
-                values.iter().for_each(|value| claims.hold(value, hold));
+            if let Some(constraint) = self.constraint(name) {
+                let mut claims = constraint.claims.lock();
+                values.iter().for_each(|value| claims.lock_value(value, lock));
             }
         }
     }

@@ -10,7 +10,7 @@ use storage::log::LogError;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::precondition::unwritten;
+use super::precondition::no_op_outcome;
 use crate::store::view_is_read_only;
 use crate::store::{
     Blocked, Decided, KeyHash, Outcome, PendingRecord, QueuedWrites, ReadSet, Replaced, UniqueKeys, Violation, Write,
@@ -19,13 +19,13 @@ use crate::store::{
 use crate::table::{NO_EPOCH, Table};
 
 impl QueuedWrites {
-    pub(super) fn new(table: &Table, writes: Vec<Write>, together: Option<ReadSet>) -> Self {
+    pub(super) fn new(table: &Table, writes: Vec<Write>, read_set: Option<ReadSet>) -> Self {
         QueuedWrites {
             unique: table.uniques.encode(Write::values(&writes)),
             writes,
             ids: Vec::new(),
-            together,
-            decided: Mutex::new(None),
+            read_set,
+            result: Mutex::new(None),
         }
     }
 }
@@ -33,24 +33,25 @@ impl QueuedWrites {
 /// The batch that is being built.
 struct OpenBatch<'t> {
     table: &'t Table,
-    /// The offset of the first.
+    /// The offset of the first record.
     base: i64,
     now_ms: i64,
     batch: BatchBuilder,
-    /// What they have replaced in the window.
-    entered: Vec<Replaced>,
-    /// Those with an id, and their offsets.
-    once: Vec<(WriteId, Write, i64)>,
+    /// The pending records that this batch has replaced, for a rollback.
+    replaced: Vec<Replaced>,
+    /// The writes that have an idempotency id, with their offsets.
+    idempotent: Vec<(WriteId, Write, i64)>,
 }
 
 impl OpenBatch<'_> {
-    /// Adds a write, and answers its offset.
-    fn put(&mut self, hash: KeyHash, write: &Write, once: Option<&WriteId>) -> i64 {
+    /// Adds a write, and returns its offset.
+    fn push(&mut self, hash: KeyHash, write: &Write, write_id: Option<&WriteId>) -> i64 {
         let offset = self.base + self.batch.len() as i64;
         let mut headers = write.headers();
-        headers.extend(once.map(WriteId::header));
-        headers.extend(once.and_then(WriteId::keep_header));
-        self.once.extend(once.map(|once| (*once, write.clone(), offset)));
+        headers.extend(write_id.map(WriteId::header));
+        headers.extend(write_id.and_then(WriteId::keep_header));
+        self.idempotent
+            .extend(write_id.map(|write_id| (*write_id, write.clone(), offset)));
         let headers: Vec<_> = headers.iter().map(|(name, value)| (*name, value.as_deref())).collect();
         let value = write.value.as_deref();
         self.batch.push(self.now_ms, Some(&write.key), value, &headers);
@@ -58,149 +59,153 @@ impl OpenBatch<'_> {
             offset,
             key: write.key.clone(),
             value: write.value.clone(),
-            ends_ms: write.ends_ms,
+            expiry_ms: write.ends_ms,
         };
-        self.entered.push(self.table.pending.lock().enter(hash, pending));
+        self.replaced.push(self.table.pending.lock().insert(hash, pending));
         offset
     }
 
-    /// The deletions that have to come before another write.
-    fn put_all(&mut self, rows: &[Write]) {
+    /// Adds the tombstones that must precede another write.
+    fn push_all(&mut self, rows: &[Write]) {
         for row in rows {
-            self.put(self.table.keydir.hash(&row.key), row, None);
+            self.push(self.table.keydir.hash(&row.key), row, None);
         }
     }
 
-    /// Whether another try of these writes may be among them, which no ledger has yet.
-    fn has_try_of(&self, queued: &QueuedWrites) -> bool {
-        let is_there = |first: &WriteId| self.once.iter().any(|(once, ..)| once.has_id_of(first));
-        queued.ids.first().is_some_and(is_there)
+    /// Whether this batch may contain another attempt of these writes, which the ledger does not have yet.
+    fn has_attempt_of(&self, queued: &QueuedWrites) -> bool {
+        let is_in_batch = |first: &WriteId| self.idempotent.iter().any(|(write_id, ..)| write_id.has_same_id(first));
+        queued.ids.first().is_some_and(is_in_batch)
     }
 }
 
 impl Table {
-    /// Checks writes in their order, and appends those that may be. Only under the gate.
-    pub(super) fn decide_all(&self, queued: &[Arc<QueuedWrites>]) {
-        let prepared = self.lead_for_checks().and_then(|led| {
+    /// Validates the writes in order, and appends the accepted ones. The caller must hold the gate.
+    pub(super) fn validate_and_append(&self, queued: &[Arc<QueuedWrites>]) {
+        let prepared = self.check_leader_ready().and_then(|epoch| {
             if queued.iter().any(|queued| !queued.writes.is_empty()) {
-                self.skip_reused_offsets(led).map_err(|error| self.put(error))?;
+                self.skip_reused_offsets(epoch)
+                    .map_err(|error| self.to_blocked(error))?;
             }
-            Ok(led)
+            Ok(epoch)
         });
-        let led = match prepared {
-            Ok(led) if self.is_crowded().is_none() => led,
+        let epoch = match prepared {
+            Ok(epoch) if self.excess_backlog().is_none() => epoch,
             taken => {
-                let put = taken.err().unwrap_or(Blocked::Retry);
-                queued.iter().for_each(|queued| queued.decide(Err(put.clone())));
+                let blocked = taken.err().unwrap_or(Blocked::Retry);
+                queued.iter().for_each(|queued| queued.set_result(Err(blocked.clone())));
                 return;
             }
         };
-        let room = self.node.check_room(&self.partition);
-        let room = room.map_err(|full| Error::Full(full.to_string()));
-        // One time for all: no row may end between the question whether writes may be done together and the doing.
-        let ends_now = self.now_ms();
-        let mut entering = OpenBatch {
+        let space = self.node.check_room(&self.partition);
+        let space = space.map_err(|full| Error::Full(full.to_string()));
+        // Read the time once, so that no row expires between the validation and the append of atomic writes.
+        let now_ms = self.now_ms();
+        let mut open = OpenBatch {
             table: self,
             base: self.reader.end_offset(),
             now_ms: self.node.clock().wall_ms(),
             batch: BatchBuilder::new(Codec::None),
-            entered: Vec::new(),
-            once: Vec::new(),
+            replaced: Vec::new(),
+            idempotent: Vec::new(),
         };
         let mut outcomes = Vec::with_capacity(queued.len());
         for queued in queued {
-            let unique = self.uniques.current(&queued.unique, Write::values(&queued.writes));
-            match self.can_decide(queued, &unique, &room, ends_now) {
-                Ok(()) if entering.has_try_of(queued) => queued.decide(Err(Blocked::Revalidate)),
-                Ok(()) => outcomes.push((queued, Ok(self.enter(queued, &unique, ends_now, &mut entering)))),
+            let unique = self.uniques.refresh(&queued.unique, Write::values(&queued.writes));
+            match self.check_admission(queued, &unique, &space, now_ms) {
+                Ok(()) if open.has_attempt_of(queued) => queued.set_result(Err(Blocked::Revalidate)),
+                Ok(()) => outcomes.push((queued, Ok(self.add_writes(queued, &unique, now_ms, &mut open)))),
                 Err(changed @ Blocked::Conflict(_)) => outcomes.push((queued, Err(changed))),
-                Err(put) => queued.decide(Err(put)),
+                Err(blocked) => queued.set_result(Err(blocked)),
             }
         }
-        let (base, batch, entered, once) = (entering.base, entering.batch, entering.entered, entering.once);
+        let (base, batch, replaced, id) = (open.base, open.batch, open.replaced, open.idempotent);
         let is_appended = !batch.is_empty();
-        let appended = self.append_batch(&batch, base, led);
+        let appended = self.append_batch(&batch, base, epoch);
         if appended.is_err() {
             let mut pending = self.pending.lock();
-            entered.into_iter().rev().for_each(|before| pending.take_back(before));
-            self.uniques.take_back(base);
+            replaced.into_iter().rev().for_each(|before| pending.roll_back(before));
+            self.uniques.roll_back(base);
         }
-        for (once, write, offset) in once.iter().filter(|_| appended.is_ok()) {
-            self.note_write_id(once, &write.key, write.value.as_deref(), *offset);
+        for (id, write, offset) in id.iter().filter(|_| appended.is_ok()) {
+            self.record_write_id(id, &write.key, write.value.as_deref(), *offset);
         }
         for (queued, outcomes) in outcomes {
             let decided = |outcome| Decided {
-                rests_on: match appended {
+                depends_on: match appended {
                     Ok(end) if matches!(outcome, Outcome::Written(_)) || !is_planted(Bug::RefusalAnsweredEarly) => end,
                     _ => None,
                 },
                 outcome,
                 is_appended,
-                write_epoch: led.map_or(NO_EPOCH, i64::from),
+                write_epoch: epoch.map_or(NO_EPOCH, i64::from),
             };
-            queued.decide(match &appended {
+            queued.set_result(match &appended {
                 Ok(_) => outcomes.map(|outcomes| outcomes.into_iter().map(decided).collect()),
-                // Those that were refused may rest on what was not written.
-                Err(put) => Err(put.clone()),
+                // Rejections fail too, because they may depend on records that were not written.
+                Err(blocked) => Err(blocked.clone()),
             });
         }
     }
 
-    /// Whether nothing has to come first.
-    fn can_decide(
+    /// Fails if the writes must wait or cannot be admitted.
+    fn check_admission(
         &self,
         queued: &QueuedWrites,
         unique: &UniqueKeys,
-        room: &Result<()>,
-        ends_now: i64,
+        space: &Result<()>,
+        now_ms: i64,
     ) -> Result<(), Blocked> {
-        self.check_not_linked(&queued.writes)?;
+        self.check_writable(&queued.writes)?;
         self.check_write_ids(&queued.ids, &queued.writes)?;
-        self.check_transactions(queued, ends_now)?;
-        // A node that has won the lead again looks for what its unique indexes have before it goes by them.
+        self.check_transactions(queued, now_ms)?;
+        // A re-elected leader must verify its unique indexes before it relies on them.
         let writes_rows = || queued.writes.iter().any(|write| write.value.is_some());
-        if self.partition.has_company() && writes_rows() && self.uniques.not_checked().is_some() {
+        if self.partition.has_company() && writes_rows() && self.uniques.why_blocked().is_some() {
             return Err(Blocked::Retry);
         }
-        let hold = self.holds.of_any(queued.keys().map(|key| self.keydir.hash(key)));
-        if let Some(hold) = hold.or_else(|| self.holds_value(unique)) {
-            return Err(Blocked::Lock(hold));
+        let lock = self.locks.find_lock(queued.keys().map(|key| self.keydir.hash(key)));
+        if let Some(lock) = lock.or_else(|| self.find_value_lock(unique)) {
+            return Err(Blocked::Lock(lock));
         }
-        if !self.is_cleared(unique, queued.writes.iter().map(|write| Some(&write.key))) {
+        if !self.has_clearance(unique, queued.writes.iter().map(|write| Some(&write.key))) {
             return Err(Blocked::Revalidate);
         }
-        // What deletes may use the reserve of the disk.
-        if let Err(full) = room
+        // Deletions may use the reserved disk space.
+        if let Err(full) = space
             && queued.writes.iter().any(|write| write.value.is_some())
         {
             return Err(Blocked::Failed(full.clone()));
         }
-        if let Some(full) = self.refuse_new_of(&queued.writes) {
+        if let Some(full) = self.reject_inserts(&queued.writes) {
             return Err(Blocked::Failed(full));
         }
-        match &queued.together {
-            Some(rests_on) => self.look_at_last(&rests_on.searches),
+        match &queued.read_set {
+            Some(read_set) => self.check_phantoms(&read_set.searches),
             None => Ok(()),
         }
     }
 
-    /// A copy that a link keeps is only read.
-    pub(crate) fn check_not_linked(&self, writes: &[Write]) -> Result<(), Blocked> {
+    /// Rejects writes to a view, or to a topic that a cluster link mirrors.
+    pub(crate) fn check_writable(&self, writes: &[Write]) -> Result<(), Blocked> {
         match writes {
             [] => Ok(()),
             _ if self.is_view => Err(Blocked::Failed(Error::invalid(view_is_read_only(
                 &self.partition.topic,
             )))),
-            _ => self.partition.check_not_linked().map_err(|linked| self.put(linked)),
+            _ => self
+                .partition
+                .check_not_linked()
+                .map_err(|linked| self.to_blocked(linked)),
         }
     }
 
-    /// Who only reads needs no more than what is stable, unless Kafka's transactions hold their rows.
-    fn check_transactions(&self, queued: &QueuedWrites, ends_now: i64) -> Result<(), Blocked> {
+    /// Blocks during a Kafka transaction. A read-only request needs only stable records, unless isolation is strict.
+    fn check_transactions(&self, queued: &QueuedWrites, now_ms: i64) -> Result<(), Blocked> {
         let only_reads = || {
             queued.writes.is_empty()
                 && !self.partition.settings().is_strict
-                && self.deletions_before(queued.keys_told_of(), ends_now).is_empty()
+                && self.expiry_tombstones(queued.observed_keys(), now_ms).is_empty()
         };
         match self.check_no_transaction() {
             Err(Blocked::InTransaction) if only_reads() => match self.applied() < self.stable().offset {
@@ -211,43 +216,43 @@ impl Table {
         }
     }
 
-    /// Has those of its writes entered that may be, and answers what becomes of each.
-    fn enter(
+    /// Adds the writes that pass validation to the batch, and returns all outcomes.
+    fn add_writes(
         &self,
         queued: &QueuedWrites,
         unique: &UniqueKeys,
-        ends_now: i64,
-        entering: &mut OpenBatch<'_>,
+        now_ms: i64,
+        open: &mut OpenBatch<'_>,
     ) -> Vec<Outcome> {
-        entering.put_all(&self.deletions_before(queued.keys_told_of(), ends_now));
+        open.push_all(&self.expiry_tombstones(queued.observed_keys(), now_ms));
         let mut decided = Vec::new();
-        if let Some(ReadSet { reads, .. }) = &queued.together {
-            if let Some(refused) = self.refuse(reads, &queued.writes, ends_now) {
+        if let Some(ReadSet { reads, .. }) = &queued.read_set {
+            if let Some(refused) = self.check_preconditions(reads, &queued.writes, now_ms) {
                 return refused;
             }
             decided.resize(reads.len(), Outcome::Unneeded);
             let rows = queued.writes.iter().map(|write| self.keydir.hash(&write.key));
-            match self.claim(unique, rows.enumerate(), ends_now) {
-                Ok(ended) => entering.put_all(&ended),
-                Err(taken) => return taken.outcomes(reads.len(), queued.writes.len()),
+            match self.check_unique(unique, rows.enumerate(), now_ms) {
+                Ok(expired) => open.push_all(&expired),
+                Err(violation) => return violation.outcomes(reads.len(), queued.writes.len()),
             }
         }
         for (row, write) in queued.writes.iter().enumerate() {
             let hash = self.keydir.hash(&write.key);
-            let newest = self.newest_for(hash, write.only_if, ends_now);
-            if let Some(outcome) = unwritten(write.only_if, newest, write.value.is_none()) {
+            let newest = self.newest_for(hash, write.only_if, now_ms);
+            if let Some(outcome) = no_op_outcome(write.only_if, newest, write.value.is_none()) {
                 decided.push(outcome);
                 continue;
             }
-            let claimed = match queued.together {
+            let claimed = match queued.read_set {
                 Some(_) => Ok(Vec::new()),
-                None => self.claim(unique, std::iter::once((row, hash)), ends_now),
+                None => self.check_unique(unique, std::iter::once((row, hash)), now_ms),
             };
             decided.push(match claimed {
-                Ok(ended) => {
-                    entering.put_all(&ended);
-                    let offset = entering.put(hash, write, queued.ids.get(row));
-                    self.uniques.enter(unique, row, hash, &write.key, offset);
+                Ok(expired) => {
+                    open.push_all(&expired);
+                    let offset = open.push(hash, write, queued.ids.get(row));
+                    self.uniques.claim(unique, row, hash, &write.key, offset);
                     Outcome::Written(offset)
                 }
                 Err(Violation { index, .. }) => Outcome::Taken(index),
@@ -256,17 +261,17 @@ impl Table {
         decided
     }
 
-    /// Appends the batch; answers the end of all that was appended and is not committed yet.
-    fn append_batch(&self, batch: &BatchBuilder, base: i64, led: Option<i32>) -> Result<Option<BatchEnd>, Blocked> {
+    /// Appends the batch. Returns the end of the uncommitted records, if any.
+    fn append_batch(&self, batch: &BatchBuilder, base: i64, epoch: Option<i32>) -> Result<Option<BatchEnd>, Blocked> {
         if batch.is_empty() {
-            return Ok(self.unsettled());
+            return Ok(self.uncommitted_end());
         }
         let bytes = batch
             .try_build()
             .map_err(|error| Blocked::Failed(Error::invalid(error.to_string())))?;
         let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
         let batch = ProducedBatch::new(header, bytes);
-        let appended = self.node.append_past_gate(&self.partition, &batch, led);
+        let appended = self.node.append_past_gate(&self.partition, &batch, epoch);
         if let Ok(Append::Written(written)) = &appended {
             assert!(
                 written.start.offset == base,
@@ -274,19 +279,19 @@ impl Table {
                 self.partition,
                 written.start.offset
             );
-            self.own.note(*written, batch.bytes);
+            self.append_cache.push(*written, batch.bytes);
         }
         let appended = appended.map(|append| Some(append.end()));
-        appended.map_err(|error| self.put(error))
+        appended.map_err(|error| self.to_blocked(error))
     }
 
-    pub(super) fn put(&self, error: AppendError) -> Blocked {
+    pub(super) fn to_blocked(&self, error: AppendError) -> Blocked {
         match error {
             AppendError::Backlog { .. } | AppendError::NotReady | AppendError::Held => Blocked::Retry,
             AppendError::Log(error @ LogError::Full { .. }) => Blocked::Failed(Error::Full(error.to_string())),
             linked @ AppendError::Linked(_) => Blocked::Failed(Error::invalid(linked.to_string())),
             AppendError::Full(reason) => Blocked::Failed(Error::Full(reason)),
-            AppendError::NotLeader if self.has_company() => Blocked::Failed(self.led_elsewhere()),
+            AppendError::NotLeader if self.is_replicated() => Blocked::Failed(self.not_leader()),
             AppendError::NotLeader | AppendError::Replica(_) => Blocked::Failed(self.out_of_service()),
             error => Blocked::Failed(Error::Unavailable(error.to_string())),
         }

@@ -11,35 +11,34 @@ use bytes::Bytes;
 use crate::store::{Blocked, MAX_BATCH_BYTES, OnlyIf, Outcome, QueuedWrites, Write};
 use crate::table::Table;
 
-/// So many rows that have ended are deleted at once.
-const ENDED_AT_ONCE: usize = 1_000;
-/// So many are looked at for that.
-const MAX_ENDED: usize = 10_000;
+/// The maximum number of expired rows that are deleted in one batch.
+const MAX_DELETIONS: usize = 1_000;
+/// The maximum number of expired rows that are examined for one batch.
+const MAX_CANDIDATES: usize = 10_000;
 
 impl Table {
     /// The time from which a new TTL counts. [`Table::now_ms`] is only for deciding what has expired.
     pub(crate) fn write_time_ms(&self) -> i64 {
-        self.ends.write_time_ms(&**self.node.clock())
+        self.expiries.write_time_ms(&**self.node.clock())
     }
 
-    /// Deletes some rows that have ended, and answers their keys in the order of the log. It waits for nothing: what cannot be done
-    /// now is for the next time.
+    /// Deletes a batch of expired rows, and returns their keys in log order. Blocked rows are left for the next call.
     pub fn end_rows(&self) -> Vec<Bytes> {
-        if !self.ends.are_there() || !self.is_ready_leader() {
+        if !self.expiries.is_active() || !self.is_ready_leader() {
             return Vec::new();
         }
         let (mut writes, mut bytes) = (Vec::new(), 0);
-        for (hash, offset) in self.ends.ended(self.now_ms(), MAX_ENDED) {
-            if self.holds.of_any(std::iter::once(hash)).is_some() {
+        for (hash, offset) in self.expiries.expired(self.now_ms(), MAX_CANDIDATES) {
+            if self.locks.find_lock(std::iter::once(hash)).is_some() {
                 continue;
             }
-            // One that cannot be read keeps no other from going.
+            // An unreadable row must not block the deletion of others.
             let Some(row) = self.stored(hash).ok().flatten().filter(|row| row.offset == offset) else {
                 continue;
             };
             writes.push(deletion(row.key, offset));
             bytes += writes.last().map_or(0, Write::size);
-            if writes.len() == ENDED_AT_ONCE || bytes > MAX_BATCH_BYTES / 2 {
+            if writes.len() == MAX_DELETIONS || bytes > MAX_BATCH_BYTES / 2 {
                 break;
             }
         }
@@ -48,35 +47,36 @@ impl Table {
             return keys;
         }
         let decided = self.submit(writes, None).unwrap_or_default();
-        let ended = keys.into_iter().zip(decided);
-        let ended = ended.filter(|(_, decided)| matches!(decided.outcome, Outcome::Written(_)));
-        ended.map(|(key, _)| key).collect()
+        let expired = keys.into_iter().zip(decided);
+        let expired = expired.filter(|(_, decided)| matches!(decided.outcome, Outcome::Written(_)));
+        expired.map(|(key, _)| key).collect()
     }
 
-    /// The same of one row.
-    pub(crate) fn end_row(&self, key: &[u8]) {
-        if let Some(place) = self.keydir.find(self.keydir.hash(key)) {
-            _ = self.submit(vec![deletion(Bytes::copy_from_slice(key), place.offset)], None);
+    /// Deletes one row if it has expired.
+    pub(crate) fn expire_row(&self, key: &[u8]) {
+        if let Some(location) = self.keydir.find(self.keydir.hash(key)) {
+            _ = self.submit(vec![deletion(Bytes::copy_from_slice(key), location.offset)], None);
         }
     }
 
-    /// The deletions that have to be in the log before anybody is told of these rows. Only under the gate.
-    pub(crate) fn deletions_before<'k>(&self, keys: impl Iterator<Item = &'k Bytes>, ends_now: i64) -> Vec<Write> {
-        if self.ends_by_clock() {
+    /// The tombstones of the expired rows among `keys`, which must be logged before a response reveals their absence.
+    /// The caller must hold the gate.
+    pub(crate) fn expiry_tombstones<'k>(&self, keys: impl Iterator<Item = &'k Bytes>, now_ms: i64) -> Vec<Write> {
+        if self.expires_by_clock() {
             return Vec::new();
         }
-        let ended = keys.filter_map(|key| {
-            let (offset, ends_ms) = self.newest_record(self.keydir.hash(key))?;
-            (ends_ms? <= ends_now).then(|| (offset, deletion(key.clone(), offset)))
+        let expired = keys.filter_map(|key| {
+            let (offset, expiry_ms) = self.newest_record(self.keydir.hash(key))?;
+            (expiry_ms? <= now_ms).then(|| (offset, deletion(key.clone(), offset)))
         });
-        ended.collect::<BTreeMap<_, _>>().into_values().collect()
+        expired.collect::<BTreeMap<_, _>>().into_values().collect()
     }
 
-    /// Deletes rows that have ended, before something that needs that is appended. Only under the gate.
-    pub(crate) fn delete_ended(&self, rows: Vec<Write>) -> Result<(), Blocked> {
+    /// Appends the tombstones of expired rows, ahead of a write that depends on them. The caller must hold the gate.
+    pub(crate) fn delete_expired(&self, rows: Vec<Write>) -> Result<(), Blocked> {
         let queued = Arc::new(QueuedWrites::new(self, rows, None));
-        self.decide_all(std::slice::from_ref(&queued));
-        queued.take_decided().map_or(Ok(()), |decided| decided.map(drop))
+        self.validate_and_append(std::slice::from_ref(&queued));
+        queued.take_result().map_or(Ok(()), |decided| decided.map(drop))
     }
 }
 

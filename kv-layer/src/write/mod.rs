@@ -29,7 +29,7 @@ use storage::record_batch::{BatchHeader, ProducedBatch};
 
 use crate::store::{
     Batching, Blocked, Decided, MAX_KEY_BYTES, Outcome, QueuedWrites, ReadSet, Write, WriteId, check_total_size,
-    fitting, unavailable,
+    count_fitting, unavailable,
 };
 use crate::table::Table;
 
@@ -37,63 +37,62 @@ pub use offset_gap::skip_reused_offsets;
 pub(crate) use partition_gate::{LoadingGate, PartitionGate};
 
 impl Table {
-    /// Writes a row, and answers once that is committed.
+    /// Writes a row, and returns after the commit.
     pub async fn write(self: &Arc<Self>, write: Write) -> Result<Outcome> {
         let decided = self.decide(write).await?;
         self.settled(decided).await
     }
 
-    /// Decides on a write and appends it. What comes of it counts only after [`Table::settled`].
+    /// Validates and appends a write. The outcome is final only after [`Table::settled`].
     pub async fn decide(self: &Arc<Self>, write: Write) -> Result<Decided> {
         let mut decided = self.decide_many(vec![write]).await?;
         Ok(decided.pop().expect("one for each write"))
     }
 
-    /// The same for one that has the first of these ids, if there are any.
-    pub(crate) async fn decide_with_id(self: &Arc<Self>, write: Write, ids: &[WriteId]) -> Result<Decided> {
+    /// Like [`Table::decide`], with the first of these idempotency ids, if any.
+    pub(crate) async fn submit_with_id(self: &Arc<Self>, write: Write, ids: &[WriteId]) -> Result<Decided> {
         self.check_size(&write)?;
-        let (mut decided, done) = self.decide_each_with_ids(vec![write], ids).await;
+        let (mut decided, done) = self.submit_each(vec![write], ids).await;
         done.map(|()| decided.pop().expect("one for each write"))
     }
 
-    /// The same for many writes, each for itself and in their order: they share batches. After an error some of them may be
-    /// written.
+    /// Like [`Table::decide`] for independent writes, batched in order. After an error, some may have been written.
     pub async fn decide_many(self: &Arc<Self>, writes: Vec<Write>) -> Result<Vec<Decided>> {
         writes.iter().try_for_each(|write| self.check_size(write))?;
-        let (decided, done) = self.decide_each_with_ids(writes, &[]).await;
+        let (decided, done) = self.submit_each(writes, &[]).await;
         done.map(|()| decided)
     }
 
-    /// The same for writes whose size was checked, each with its id if they have any. Returns those that were decided on, from the
-    /// first on, and why not all were.
-    pub(crate) async fn decide_each_with_ids(
+    /// Like [`Table::decide_many`], with optional ids and without the size check. Returns the leading writes that have
+    /// an outcome, and the error that stopped the rest.
+    pub(crate) async fn submit_each(
         self: &Arc<Self>,
         mut writes: Vec<Write>,
         ids: &[WriteId],
     ) -> (Vec<Decided>, Result<()>) {
         let mut decided = Vec::with_capacity(writes.len());
-        if let Err(error) = self.recall(ids).await {
+        if let Err(error) = self.load_ledger(ids).await {
             return (decided, Err(error));
         }
-        if let Err(error) = self.can_check(&writes).await {
+        if let Err(error) = self.precheck(&writes).await {
             return (decided, Err(error));
         }
         while !writes.is_empty() {
-            let rest = writes.split_off(fitting(writes.iter().map(Write::size)));
+            let rest = writes.split_off(count_fitting(writes.iter().map(Write::size)));
             loop {
                 let ids = ids.iter().skip(decided.len()).take(writes.len()).copied().collect();
-                let submitted = match self.clear(&writes).await {
-                    Ok(cleared) => {
-                        let queued = QueuedWrites::new(self, writes.clone(), None).with(ids, cleared);
+                let submitted = match self.get_clearance(&writes).await {
+                    Ok(clearance) => {
+                        let queued = QueuedWrites::new(self, writes.clone(), None).with(ids, clearance);
                         self.submit_batched(queued, Batching::Shared).await
                     }
                     Err(error) => Err(Blocked::Failed(error)),
                 };
                 match submitted {
                     Ok(more) => break decided.extend(more),
-                    Err(put) => {
-                        let waited = match self.wait_out(put).await {
-                            Ok(()) => self.can_check(&writes).await,
+                    Err(blocked) => {
+                        let waited = match self.await_retry(blocked).await {
+                            Ok(()) => self.precheck(&writes).await,
                             late => late,
                         };
                         if let Err(error) = waited {
@@ -107,96 +106,95 @@ impl Table {
         (decided, Ok(()))
     }
 
-    /// Does several writes, or none if a condition of one does not hold, or something else that they rest on, which is of other
-    /// rows. Each key can be named once. Answers the outcomes of what was read first, then those of the writes.
+    /// Appends the writes atomically, or none if a precondition or the read set fails. Each key may appear once.
+    /// Returns the outcomes of the reads, then of the writes.
     pub async fn decide_together(
         self: &Arc<Self>,
-        rests_on: impl Into<ReadSet>,
+        read_set: impl Into<ReadSet>,
         writes: Vec<Write>,
     ) -> Result<Vec<Decided>> {
         writes.iter().try_for_each(|write| self.check_size(write))?;
         check_total_size(writes.iter().map(Write::size))?;
-        self.decide_in_turn(rests_on.into(), writes, Batching::Immediate).await
+        self.submit_atomic(read_set.into(), writes, Batching::Immediate).await
     }
 
-    /// The same for writes of which one can follow another of the same row. They rest on the rows as they were before the first.
-    pub(crate) async fn decide_in_turn(
+    /// Like [`Table::decide_together`], but a key may repeat. Preconditions refer to the state before all writes.
+    pub(crate) async fn submit_atomic(
         self: &Arc<Self>,
-        rests_on: ReadSet,
+        read_set: ReadSet,
         writes: Vec<Write>,
         batching: Batching,
     ) -> Result<Vec<Decided>> {
-        self.can_check(&writes).await?;
-        self.recall(&rests_on.ids).await?;
+        self.precheck(&writes).await?;
+        self.load_ledger(&read_set.ids).await?;
         loop {
-            self.look_ahead(&rests_on.searches).await?;
-            let cleared = self.clear(&writes).await?;
+            self.precheck_phantoms(&read_set.searches).await?;
+            let clearance = self.get_clearance(&writes).await?;
             let queued =
-                QueuedWrites::new(self, writes.clone(), Some(rests_on.clone())).with(rests_on.ids.clone(), cleared);
+                QueuedWrites::new(self, writes.clone(), Some(read_set.clone())).with(read_set.ids.clone(), clearance);
             match self.submit_batched(queued, batching).await {
                 Ok(decided) => return Ok(decided),
-                Err(put) => self.wait_out(put).await?,
+                Err(blocked) => self.await_retry(blocked).await?,
             }
-            self.can_check(&writes).await?;
+            self.precheck(&writes).await?;
         }
     }
 
-    /// Decides on some writes if that can be done without waiting; whether it was.
-    pub(crate) fn decide_now(&self, writes: Vec<Write>) -> bool {
-        self.uniques.not_checked().is_none() && self.submit(writes, None).is_ok()
+    /// Submits writes if that needs no waiting, and returns whether it did.
+    pub(crate) fn try_submit(&self, writes: Vec<Write>) -> bool {
+        self.uniques.why_blocked().is_none() && self.submit(writes, None).is_ok()
     }
 
-    /// Appends the rows of a commit over several partitions, which has happened and holds them. They are a batch; answers the
-    /// outcome of the first.
-    pub(crate) async fn append_held(self: &Arc<Self>, rows: &Bytes) -> Result<Decided> {
-        self.append_held_in(rows, None, || true).await
+    /// Appends the locked rows of a committed multi-partition transaction. Returns the outcome of the first row.
+    pub(crate) async fn append_locked(self: &Arc<Self>, rows: &Bytes) -> Result<Decided> {
+        self.append_locked_in(rows, None, || true).await
     }
 
-    /// The same in this epoch alone, and only if it `may_be`, which is asked under the gate.
-    pub(crate) async fn append_held_in(
+    /// Like [`Table::append_locked`], but only in this epoch and if `is_allowed`, which is called under the gate.
+    pub(crate) async fn append_locked_in(
         self: &Arc<Self>,
         rows: &Bytes,
         epoch: Option<i32>,
-        may_be: impl Fn() -> bool,
+        is_allowed: impl Fn() -> bool,
     ) -> Result<Decided> {
         let header = BatchHeader::parse(rows).map_err(unavailable)?;
         let batch = ProducedBatch::new(header, rows.clone());
         loop {
-            let append = |led| match may_be() {
-                true => self.node.append_past_gate(&self.partition, &batch, epoch.or(led)),
+            let append = |current| match is_allowed() {
+                true => self.node.append_past_gate(&self.partition, &batch, epoch.or(current)),
                 false => Err(AppendError::NotLeader),
             };
-            match self.append_all(&batch, false, append) {
+            match self.append_external(&batch, false, append) {
                 Ok(appended) => {
                     let end = appended.end();
                     return Ok(Decided {
                         outcome: Outcome::Written(end.offset - i64::from(header.record_count)),
-                        rests_on: Some(end),
+                        depends_on: Some(end),
                         is_appended: true,
                         write_epoch: self.write_epoch(),
                     });
                 }
-                Err(error) => self.wait_out(self.put(error)).await?,
+                Err(error) => self.await_retry(self.to_blocked(error)).await?,
             }
         }
     }
 
-    /// Waits until nothing that a decision rests on can be lost.
+    /// Waits until the records on which the outcome depends are committed, and returns the outcome.
     pub fn settled(self: &Arc<Self>, decided: Decided) -> impl Future<Output = Result<Outcome>> + Send + use<> {
-        let writer = Writer::new(self);
+        let writer = WriterGuard::new(self);
         async move {
             let table = &writer.0;
-            if let Some(end) = decided.rests_on {
+            if let Some(end) = decided.depends_on {
                 let commit = Commit::new(table.partition.clone(), end);
                 if !commit.settle(&table.node) {
                     match commit.done().await {
                         Committed::Yes => {}
                         Committed::Never => return Err(table.out_of_service()),
-                        Committed::Overruled => return Err(table.overruled()),
+                        Committed::Overruled => return Err(table.leader_changed()),
                         Committed::Unknown => return Err(table.in_doubt()),
                     }
                 }
-                // It is written, whatever the disk says to who reads now.
+                // The write is committed, even if reading it back fails.
                 let _ = table.apply_to(end.offset);
             }
             if !decided.is_appended {
@@ -222,21 +220,21 @@ impl Table {
     }
 }
 
-/// Somebody who applies what he has written once it is committed; if he goes before, somebody else does.
-struct Writer(Arc<Table>);
+/// Registers a writer that will apply its records after the commit. If it is cancelled, the catch-up task does.
+struct WriterGuard(Arc<Table>);
 
-impl Writer {
+impl WriterGuard {
     fn new(table: &Arc<Table>) -> Self {
         table.writers.fetch_add(1, Ordering::AcqRel);
-        Writer(table.clone())
+        WriterGuard(table.clone())
     }
 }
 
-impl Drop for Writer {
+impl Drop for WriterGuard {
     fn drop(&mut self) {
         let is_last = self.0.writers.fetch_sub(1, Ordering::AcqRel) == 1;
         if is_last && self.0.applied() < self.0.reader.high_watermark().offset {
-            self.0.was_committed();
+            self.0.on_commit();
         }
     }
 }

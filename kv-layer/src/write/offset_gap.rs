@@ -21,7 +21,7 @@ const MIN_SKIPPED: u128 = 1_000_000;
 const MAX_SKIPPED: u128 = 9_000_000;
 
 impl Table {
-    /// Skips offsets if the next one may have been used before. Only under the gate, before rows get their offsets.
+    /// Skips offsets if the next one may have been used before. Call it under the gate, before rows get their offsets.
     pub(crate) fn skip_reused_offsets(&self, led: Option<i32>) -> Result<(), AppendError> {
         let epoch = led.or_else(|| self.partition.leader_epoch());
         match epoch.and_then(|epoch| skip_batch(&self.node, &self.partition, epoch)) {
@@ -31,7 +31,7 @@ impl Table {
     }
 }
 
-/// The same before a Kafka producer's batch, for which the table need not be open. Concurrent producers may skip twice.
+/// Skips reused offsets before a producer's batch. The table need not be open. Concurrent producers may skip twice.
 pub fn skip_reused_offsets(node: &Node, partition: &Arc<Partition>) -> Result<(), AppendError> {
     let epoch = partition.leader_epoch();
     match epoch.and_then(|epoch| skip_batch(node, partition, epoch)) {
@@ -40,7 +40,7 @@ pub fn skip_reused_offsets(node: &Node, partition: &Arc<Partition>) -> Result<()
     }
 }
 
-/// The batch that skips, if the leader of this epoch has to.
+/// The empty batch that skips offsets, if the leader of this epoch needs one.
 fn skip_batch(node: &Node, partition: &Partition, epoch: i32) -> Option<ProducedBatch> {
     let (name, id, reader) = (&partition.topic, partition.id.topic_id, partition.reader());
     let end = reader.end_offset();

@@ -32,7 +32,7 @@ impl PartitionGate {
 impl Follower for PartitionGate {
     fn committed(&self, _end: i64) {
         if let Some(table) = self.0.upgrade() {
-            table.was_committed();
+            table.on_commit();
         }
     }
 
@@ -43,7 +43,7 @@ impl Follower for PartitionGate {
         }
     }
 
-    /// Who waits is told by the partition itself.
+    /// The partition itself notifies the writers that wait for a commit.
     fn failed(&self) {
         if let Some(table) = self.0.upgrade() {
             table.has_failed.store(true, Ordering::Release);
@@ -53,7 +53,7 @@ impl Follower for PartitionGate {
 
     fn cleaned(&self, new: &Arc<Segment>, old: &[Arc<Segment>]) {
         if let Some(table) = self.0.upgrade() {
-            table.was_cleaned(new, old);
+            table.on_compacted(new, old);
         }
     }
 }
@@ -62,7 +62,7 @@ impl Gate for PartitionGate {
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         match self.0.upgrade() {
             Some(table) if !table.is_retired() => table.append(batch, now_ms),
-            _ => append_past(&self.1, self, partition, batch, now_ms),
+            _ => append_without_table(&self.1, self, partition, batch, now_ms),
         }
     }
 }
@@ -81,12 +81,12 @@ impl LoadingGate {
 
 impl Gate for LoadingGate {
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
-        let is_asked = |node: Arc<Node>| checks_producers(&node.image(), &partition.topic);
-        if batch.header.attributes.is_control() || !self.0.upgrade().is_some_and(is_asked) {
-            return append_past(&self.1, self, partition, batch, now_ms);
+        let needs_checks = |node: Arc<Node>| checks_producers(&node.image(), &partition.topic);
+        if batch.header.attributes.is_control() || !self.0.upgrade().is_some_and(needs_checks) {
+            return append_without_table(&self.1, self, partition, batch, now_ms);
         }
         match partition.repeat_of(batch, now_ms)? {
-            Some(repeat) => Ok(repeat),
+            Some(duplicate) => Ok(duplicate),
             None => Err(AppendError::NotChecked(format!(
                 "table {} is loading, and has a unique index or kv.isolation=strict: retry shortly",
                 partition.topic
@@ -95,19 +95,19 @@ impl Gate for LoadingGate {
     }
 }
 
-/// Appends a producer's batch where no table is behind `gate`.
-pub(crate) fn append_past(
+/// Appends a producer's batch if `gate` has no table to validate it.
+pub(crate) fn append_without_table(
     participant: &Weak<Participant>,
     gate: &dyn Gate,
     partition: &Partition,
     batch: &ProducedBatch,
     now_ms: i64,
 ) -> Result<Append, AppendError> {
-    // A marker changes no row that a fence is about.
+    // A transaction marker writes no rows, so it need not wait for the fence.
     let Some(participant) = participant.upgrade().filter(|_| !batch.header.attributes.is_control()) else {
         return partition.append_past(gate, batch, now_ms);
     };
-    let led = partition.leader_epoch().ok_or(AppendError::NotLeader)?;
-    participant.let_in()?;
-    partition.append_past_in(gate, batch, Some(led), now_ms)
+    let epoch = partition.leader_epoch().ok_or(AppendError::NotLeader)?;
+    participant.admit_producer()?;
+    partition.append_past_in(gate, batch, Some(epoch), now_ms)
 }

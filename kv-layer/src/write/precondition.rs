@@ -7,11 +7,16 @@ use crate::store::{KeyHash, OnlyIf, Outcome, Write};
 use crate::table::Table;
 
 impl Table {
-    /// The outcomes of writes that are done all or not at all, if one of them does not hold, or something that they rest on.
-    pub(crate) fn refuse(&self, reads: &[(Bytes, OnlyIf)], writes: &[Write], ends_now: i64) -> Option<Vec<Outcome>> {
+    /// Checks the preconditions of atomic reads and writes. Returns all their outcomes if any fails.
+    pub(crate) fn check_preconditions(
+        &self,
+        reads: &[(Bytes, OnlyIf)],
+        writes: &[Write],
+        now_ms: i64,
+    ) -> Option<Vec<Outcome>> {
         let check = |key: &Bytes, only_if: OnlyIf| {
-            let newest = self.newest_for(self.keydir.hash(key), only_if, ends_now);
-            match holds(only_if, newest) {
+            let newest = self.newest_for(self.keydir.hash(key), only_if, now_ms);
+            match is_met(only_if, newest) {
                 true => Outcome::Unneeded,
                 false => Outcome::Refused(newest),
             }
@@ -23,41 +28,41 @@ impl Table {
         is_refused.then_some(checked)
     }
 
-    /// Why writes may not come in for lack of memory. Only under the gate.
-    pub(crate) fn refuse_new_of(&self, writes: &[Write]) -> Option<Error> {
-        let may_be_new = |write: &&Write| write.value.is_some() && holds(write.only_if, None);
-        self.refuse_new(writes.iter().filter(may_be_new).map(|write| &write.key))
+    /// Returns an error if memory is full and a write would insert a new key. The caller must hold the gate.
+    pub(crate) fn reject_inserts(&self, writes: &[Write]) -> Option<Error> {
+        let may_be_new = |write: &&Write| write.value.is_some() && is_met(write.only_if, None);
+        self.reject_new_keys(writes.iter().filter(may_be_new).map(|write| &write.key))
     }
 
-    /// What becomes of writes whose conditions hold, behind so many reads: the offsets are still to be given. Only under the gate.
-    pub(crate) fn outcomes(&self, reads: usize, writes: &[Write], ends_now: i64) -> Vec<Outcome> {
+    /// The outcomes of validated reads and writes, with placeholder offsets. The caller must hold the gate.
+    pub(crate) fn outcomes(&self, reads: usize, writes: &[Write], now_ms: i64) -> Vec<Outcome> {
         let writes = writes.iter().map(|write| {
-            let newest = self.newest_for(self.keydir.hash(&write.key), write.only_if, ends_now);
-            unwritten(write.only_if, newest, write.value.is_none()).unwrap_or(Outcome::Written(0))
+            let newest = self.newest_for(self.keydir.hash(&write.key), write.only_if, now_ms);
+            no_op_outcome(write.only_if, newest, write.value.is_none()).unwrap_or(Outcome::Written(0))
         });
         std::iter::repeat_n(Outcome::Unneeded, reads).chain(writes).collect()
     }
 
-    /// The newest record of a row, as a condition looks at it. Only under the gate.
-    pub(super) fn newest_for(&self, hash: KeyHash, only_if: OnlyIf, ends_now: i64) -> Option<i64> {
-        let (offset, ends_ms) = self.newest_record(hash)?;
-        let has_ended = ends_ms.is_some_and(|ends_ms| ends_ms <= ends_now);
-        (has_ended == matches!(only_if, OnlyIf::Ended(_))).then_some(offset)
+    /// The offset of a row's newest version, if it is visible to this precondition. The caller must hold the gate.
+    pub(super) fn newest_for(&self, hash: KeyHash, only_if: OnlyIf, now_ms: i64) -> Option<i64> {
+        let (offset, expiry_ms) = self.newest_record(hash)?;
+        let is_expired = expiry_ms.is_some_and(|expiry_ms| expiry_ms <= now_ms);
+        (is_expired == matches!(only_if, OnlyIf::Ended(_))).then_some(offset)
     }
 
-    /// The newest record of a row, and when that ends, whether it has ended or not. Only under the gate.
+    /// The offset and expiry time of a row's newest version, even if it has expired. The caller must hold the gate.
     pub(crate) fn newest_record(&self, hash: KeyHash) -> Option<(i64, Option<i64>)> {
         let pending = self.pending.lock().newest(hash).cloned();
         if let Some(pending) = pending {
-            return pending.value.map(|_| (pending.offset, pending.ends_ms));
+            return pending.value.map(|_| (pending.offset, pending.expiry_ms));
         }
-        let place = self.keydir.find(hash)?;
-        Some((place.offset, self.ends.of(hash, place.offset)))
+        let location = self.keydir.find(hash)?;
+        Some((location.offset, self.expiries.get(hash, location.offset)))
     }
 }
 
-/// Whether a condition is true of a row that is at `newest`, or not there.
-fn holds(only_if: OnlyIf, newest: Option<i64>) -> bool {
+/// Evaluates a precondition on a row that is at offset `newest`, or absent.
+fn is_met(only_if: OnlyIf, newest: Option<i64>) -> bool {
     match only_if {
         OnlyIf::Always => true,
         OnlyIf::Absent => newest.is_none(),
@@ -66,9 +71,9 @@ fn holds(only_if: OnlyIf, newest: Option<i64>) -> bool {
     }
 }
 
-/// What becomes of a write that is none, where the row is at `newest`, or there is none.
-pub(super) fn unwritten(only_if: OnlyIf, newest: Option<i64>, deletes: bool) -> Option<Outcome> {
-    match (holds(only_if, newest), newest) {
+/// The outcome of a write that appends nothing. `None` if it must be appended.
+pub(super) fn no_op_outcome(only_if: OnlyIf, newest: Option<i64>, deletes: bool) -> Option<Outcome> {
+    match (is_met(only_if, newest), newest) {
         (false, _) => Some(Outcome::Refused(newest)),
         (true, None) if deletes => Some(Outcome::Unneeded),
         (true, _) => None,

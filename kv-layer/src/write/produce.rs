@@ -13,11 +13,11 @@ use crate::store::{Blocked, PendingRecord, expiry_of, view_is_read_only};
 use crate::table::Table;
 
 impl Table {
-    /// Somebody else's batch, a producer's: its records enter the window before they are written.
+    /// Appends a Kafka producer's batch. Its records become pending before they are written.
     pub(crate) fn append(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         if let Admitted::Copied { .. } = batch.admitted {
-            // Its source has checked it, and its records need not lie at offsets that follow each other.
-            self.lets_all_in.store(true, Ordering::Release);
+            // The source cluster has validated the batch, and its offsets may have gaps.
+            self.has_unchecked.store(true, Ordering::Release);
             return self.append_marker(batch, now_ms);
         }
         if batch.header.attributes.is_control() {
@@ -31,26 +31,27 @@ impl Table {
             });
         }
         if self.partition.settings().row_check == RowCheck::None {
-            // It stays so in this life: others may have passed that check before it was changed.
-            self.lets_all_in.store(true, Ordering::Release);
+            // Never reset while the table is open: other batches may have passed the check before the setting changed.
+            self.has_unchecked.store(true, Ordering::Release);
         }
-        self.append_all(batch, true, |led| self.partition.append_ungated(batch, led, now_ms))
+        self.append_external(batch, true, |epoch| self.partition.append_ungated(batch, epoch, now_ms))
     }
 
-    /// Appends a batch that was checked; a new one only if nothing keeps its rows out. `append` is told the epoch that this holds for.
-    pub(crate) fn append_all(
+    /// Appends a batch. If it `is_new`, from a producer, it must pass the locks and constraints. `append` gets the
+    /// epoch of that validation.
+    pub(crate) fn append_external(
         &self,
         batch: &ProducedBatch,
         is_new: bool,
         append: impl FnOnce(Option<i32>) -> Result<Append, AppendError>,
     ) -> Result<Append, AppendError> {
-        let cleared = if is_new { self.fetch_cleared(batch)? } else { None };
+        let clearance = if is_new { self.take_clearance(batch)? } else { None };
         let records =
             Records::new(&batch.bytes, self.max_decompressed).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let values = || records.iter().flatten().map(|record| record.value.as_ref());
         let mut encoded = self.uniques.encode(values());
-        encoded.cleared = cleared;
-        // They will lie there or behind.
+        encoded.clearance = clearance;
+        // A lower bound for the offsets of the records.
         let end = self.reader.end_offset();
         let is_row = |record: &Record| {
             let record = record.key.as_ref().zip(record.value.as_ref());
@@ -58,57 +59,57 @@ impl Table {
         };
         let are_rows: Vec<_> = records.iter().flatten().map(is_row).collect();
         let _gate = self.gate.lock();
-        let led = self.assume_leadership().map_err(|put| match put {
+        let epoch = self.assume_leadership().map_err(|blocked| match blocked {
             Blocked::Failed(_) => AppendError::NotLeader,
             _ => AppendError::NotReady,
         })?;
-        if let Some(bytes) = self.is_crowded() {
+        if let Some(bytes) = self.excess_backlog() {
             self.catch_up.ask();
             return Err(AppendError::Backlog { bytes: bytes as u64 });
         }
-        let encoded = self.uniques.current(&encoded, values());
+        let encoded = self.uniques.refresh(&encoded, values());
         if is_new {
-            self.let_in(&records)?;
-            self.let_transaction_in(&batch.header)?;
+            self.admit_records(&records)?;
+            self.admit_transactional(&batch.header)?;
             let keys = records.iter().flatten().filter_map(|record| record.key.as_ref());
-            self.check_not_held(&batch.header, keys.map(|key| self.keydir.hash(key)))?;
+            self.check_strict_locks(&batch.header, keys.map(|key| self.keydir.hash(key)))?;
             let now_ms = self.node.clock().wall_ms();
-            if let Some(repeat) = self.admit(batch, records.as_deref(), &encoded, now_ms)? {
-                return Ok(repeat);
+            if let Some(duplicate) = self.check_batch_unique(batch, records.as_deref(), &encoded, now_ms)? {
+                return Ok(duplicate);
             }
         } else {
-            self.skip_reused_offsets(led)?;
+            self.skip_reused_offsets(epoch)?;
         }
-        let append = |led| {
-            let appended = append(led);
+        let append = |epoch| {
+            let appended = append(epoch);
             if let (false, Ok(Append::Written(written)), Ok(records)) = (is_new, &appended, &records) {
-                self.note_held(records, written.start.offset);
+                self.record_batch_ids(records, written.start.offset);
             }
             appended
         };
         if batch.header.is_of_transaction() || self.reader.is_in_transaction() {
-            return self.append_unwatched(|| append(led));
+            return self.append_untracked(|| append(epoch));
         }
         let base = self.reader.end_offset();
-        let mut entered = Vec::new();
-        for (place, (record, offset)) in records.iter().flatten().zip(base..).enumerate() {
+        let mut replaced = Vec::new();
+        for (index, (record, offset)) in records.iter().flatten().zip(base..).enumerate() {
             if let Some(key) = &record.key {
                 let pending = PendingRecord {
                     offset,
                     key: key.clone(),
-                    value: record.value.clone().filter(|_| are_rows[place]),
-                    ends_ms: expiry_of(record),
+                    value: record.value.clone().filter(|_| are_rows[index]),
+                    expiry_ms: expiry_of(record),
                 };
                 let hash = self.keydir.hash(key);
-                entered.push(self.pending.lock().enter(hash, pending));
-                self.uniques.enter(&encoded, place, hash, key, offset);
+                replaced.push(self.pending.lock().insert(hash, pending));
+                self.uniques.claim(&encoded, index, hash, key, offset);
             }
         }
         if records.is_err() {
-            // Nobody can say which rows it has: until it is in the table, all reads wait for that.
-            self.watched_from.store(i64::MAX, Ordering::Release);
+            // The batch's keys are unknown, so every read must catch up with the log until it is applied.
+            self.tracked_from.store(i64::MAX, Ordering::Release);
         }
-        let appended = append(led);
+        let appended = append(epoch);
         match &appended {
             Ok(Append::Written(written)) => assert!(
                 written.start.offset == base,
@@ -119,35 +120,35 @@ impl Table {
             // Nothing was written.
             Ok(Append::Duplicate { .. }) | Err(_) => {
                 let mut pending = self.pending.lock();
-                entered.into_iter().rev().for_each(|before| pending.take_back(before));
-                self.uniques.take_back(base);
+                replaced.into_iter().rev().for_each(|before| pending.roll_back(before));
+                self.uniques.roll_back(base);
             }
         }
         if records.is_err() {
-            self.watched_from.store(self.reader.end_offset(), Ordering::Release);
+            self.tracked_from.store(self.reader.end_offset(), Ordering::Release);
         }
         appended
     }
 
-    /// Whether a producer's records may come in now.
-    fn let_in(&self, records: &Result<Vec<Record>, BatchError>) -> Result<(), AppendError> {
+    /// Checks that recovery, locks and the memory limit allow a producer's records now.
+    fn admit_records(&self, records: &Result<Vec<Record>, BatchError>) -> Result<(), AppendError> {
         let rows = || records.iter().flatten();
         if !self.is_open() {
             return Err(AppendError::NotReady);
         }
         if let Some(participant) = &self.participant {
-            participant.let_in()?;
+            participant.admit_producer()?;
         }
-        if self.holds.are_there() && !is_planted(Bug::HeldRowWritten) {
+        if self.locks.any_locked() && !is_planted(Bug::HeldRowWritten) {
             let keys = rows().filter_map(|record| record.key.as_ref());
-            match self.holds.of_any(keys.map(|key| self.keydir.hash(key))) {
-                Some(hold) => return Err(hold.keeps_out()),
+            match self.locks.find_lock(keys.map(|key| self.keydir.hash(key))) {
+                Some(lock) => return Err(lock.producer_error()),
                 None if records.is_ok() => {}
                 None => return Err(AppendError::Held),
             }
         }
         let written = rows().filter(|record| record.value.is_some());
-        match self.refuse_batch(written.filter_map(|record| record.key.as_ref())) {
+        match self.reject_batch(written.filter_map(|record| record.key.as_ref())) {
             Some(full) => Err(AppendError::Full(full.to_string())),
             None => Ok(()),
         }

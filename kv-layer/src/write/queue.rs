@@ -14,11 +14,11 @@ use crate::store::{Batching, Blocked, CancelGuard, Decided, QueuedWrites, ReadSe
 use crate::table::Table;
 
 impl Table {
-    /// Decides on writes and appends them, together with all that are queued.
-    pub(super) fn submit(&self, writes: Vec<Write>, together: Option<ReadSet>) -> Result<Vec<Decided>, Blocked> {
-        let ids = together.as_ref().map(|rests_on| rests_on.ids.clone());
-        let queued = QueuedWrites::new(self, writes, together).with(ids.unwrap_or_default(), None);
-        self.decide_queued(&self.queue.push(queued))
+    /// Validates and appends writes, together with all that are queued.
+    pub(super) fn submit(&self, writes: Vec<Write>, read_set: Option<ReadSet>) -> Result<Vec<Decided>, Blocked> {
+        let ids = read_set.as_ref().map(|set| set.ids.clone());
+        let queued = QueuedWrites::new(self, writes, read_set).with(ids.unwrap_or_default(), None);
+        self.process_queue(&self.queue.push(queued))
     }
 
     /// As [`Table::submit`], for a writer that can yield.
@@ -34,19 +34,19 @@ impl Table {
             let mut guard = CancelGuard(Some((&self.queue, &queued)));
             yield_now().await;
             guard.0 = None;
-            if let Some(decided) = queued.take_decided() {
+            if let Some(decided) = queued.take_result() {
                 return decided;
             }
         }
-        self.decide_queued(&queued)
+        self.process_queue(&queued)
     }
 
-    fn decide_queued(&self, queued: &QueuedWrites) -> Result<Vec<Decided>, Blocked> {
+    fn process_queue(&self, queued: &QueuedWrites) -> Result<Vec<Decided>, Blocked> {
         let unavailable = |reason| Err(Blocked::Failed(Error::Unavailable(reason)));
         let _gate = self.gate.lock();
         loop {
             // An earlier holder of the gate may have appended it.
-            if let Some(decided) = queued.take_decided() {
+            if let Some(decided) = queued.take_result() {
                 return decided;
             }
             if self.is_retired() {
@@ -59,7 +59,7 @@ impl Table {
             if batch.is_empty() {
                 return unavailable("another write in the same batch failed".to_owned());
             }
-            self.decide_all(&batch);
+            self.validate_and_append(&batch);
         }
     }
 }

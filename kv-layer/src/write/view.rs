@@ -16,9 +16,9 @@ impl Table {
         let room = self.node.check_room(&self.partition);
         room.map_err(|full| Error::Full(full.to_string()))?;
         if grows && self.memory().is_full() {
-            return Err(self.memory().refusal());
+            return Err(self.memory().full_error());
         }
         let is_unchanged = || !self.is_retired() && self.reader.end_offset() == end;
-        self.append_held_in(batch, Some(epoch), is_unchanged).await
+        self.append_locked_in(batch, Some(epoch), is_unchanged).await
     }
 }

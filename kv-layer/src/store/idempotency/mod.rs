@@ -24,37 +24,36 @@ use twox_hash::XxHash3_128;
 
 use ledger::Ledger;
 
-/// The header.
-pub(crate) const ONCE: &str = "once";
-/// Bytes of what it says.
+pub(crate) const WRITE_ID_HEADER: &str = "once";
+/// The length of the header's value before base64 encoding.
 const LEN: usize = 30;
 
 /// The idempotency key of one write to one row, and the attempt that carries it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WriteId {
-    /// A digest of the client's name for it, and of the table's.
+    /// A digest of the client's idempotency key and the table's name.
     id: u128,
-    /// Of requests that follow each other under one name; 0 where the name is that of one request.
+    /// Numbers successive requests with the same idempotency key. 0 if the key is used for only one request.
     pub(crate) sequence: u64,
-    /// So many writes of the same row come before it in its request.
+    /// The number of earlier writes to the same row in this request.
     turn: u16,
-    /// A digest of what is asked.
+    /// A digest of the request's content.
     asked: u32,
-    /// So long after the first try this one was sent, where the client tells that.
+    /// The time since the first attempt, if the client reports it.
     age_ms: Option<u32>,
 }
 
 /// The outcome of an earlier attempt of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EarlierAttempt {
-    /// It is the record at this offset, whose value is this number, if it is one.
+    /// The write is at this offset. The second field is its value, if that is an integer.
     Written(i64, Option<i64>),
-    /// It was not done, and never will be: a later write of the same row in its request was.
+    /// The write was skipped for good: a later write to the same row in its request was applied.
     Passed,
 }
 
 impl WriteId {
-    /// That of a request. Of those with one `name` and a `sequence` only the latest is remembered.
+    /// The id of a request. Among requests with the same `name`, only the highest `sequence` is remembered.
     pub fn new(name: &[u8], sequence: u64, age_ms: Option<u32>) -> Self {
         WriteId {
             id: XxHash3_128::oneshot(name),
@@ -65,34 +64,34 @@ impl WriteId {
         }
     }
 
-    /// The same for a request that says this, too. No try may say anything else.
-    pub fn saying(self, said: &[u8]) -> Self {
-        let asked = XxHash3_128::oneshot_with_seed(self.asked.into(), said) as u32;
+    /// Adds `content` to the digest of the request. All attempts must have the same content.
+    pub fn saying(self, content: &[u8]) -> Self {
+        let asked = XxHash3_128::oneshot_with_seed(self.asked.into(), content) as u32;
         WriteId { asked, ..self }
     }
 
-    /// That of one of its writes: to this table, behind so many of the same row.
+    /// The id of one write of the request: to `topic`, after `turn` earlier writes to the same row.
     pub fn of_write(self, topic: &str, turn: u16) -> Self {
         let id = self.id ^ XxHash3_128::oneshot(topic.as_bytes()).rotate_left(1);
         WriteId { id, turn, ..self }
     }
 
-    /// Whether its client says that there was no try before.
+    /// Whether the client reports that this is the first attempt.
     pub fn is_first(&self) -> bool {
         self.age_ms == Some(0)
     }
 
-    /// Whether he says that there was one.
+    /// Whether the client reports that this is a retry.
     pub fn is_repeat(&self) -> bool {
         self.age_ms.is_some_and(|age_ms| age_ms > 0)
     }
 
-    /// What a try meets behind another one: [`Topic::earlier`](crate::Topic::earlier) tells what that has done.
+    /// The error for a superseded attempt. [`Topic::earlier`](crate::Topic::earlier) returns the actual outcome.
     pub fn overtaken() -> Error {
         Error::invalid("superseded by another attempt of this request, or by a request with a higher sequence")
     }
 
-    pub(crate) fn has_id_of(&self, other: &WriteId) -> bool {
+    pub(crate) fn has_same_id(&self, other: &WriteId) -> bool {
         self.id == other.id
     }
 
@@ -102,17 +101,18 @@ impl WriteId {
         bytes.put_u64(self.sequence);
         bytes.put_u16(self.turn);
         bytes.put_u32(self.asked);
-        (ONCE, Some(BASE64_URL_SAFE_NO_PAD.encode(bytes).into()))
+        (WRITE_ID_HEADER, Some(BASE64_URL_SAFE_NO_PAD.encode(bytes).into()))
     }
 
-    /// The header that keeps the record from the cleaner while its id counts; it has to be the last. A client that tells the age of its
-    /// tries needs none: it is told if its first try may have been compacted away.
+    /// The header that exempts the record from compaction while its id is valid. It must be the last header. A client
+    /// that reports the age of its attempts needs none: it gets an error if the first attempt may have been compacted
+    /// away.
     pub(crate) fn keep_header(&self) -> Option<(&'static str, Option<Bytes>)> {
         self.age_ms.is_none().then_some((KEEP_HEADER, None))
     }
 
-    /// What a header says, unless it is somebody else's.
-    pub(crate) fn read(header: &[u8]) -> Option<Self> {
+    /// Parses the header. `None` if the value has another format.
+    pub(crate) fn parse(header: &[u8]) -> Option<Self> {
         let mut bytes = [0; LEN];
         let len = BASE64_URL_SAFE_NO_PAD.decode_slice(header, &mut bytes).ok()?;
         let mut bytes = &bytes[..];
@@ -126,39 +126,39 @@ impl WriteId {
     }
 }
 
-/// One for ids that are used once, and one for those with a sequence, which no number of the others pushes out.
+/// One ledger for single-use ids and one for ids with a sequence, so that the former cannot evict the latter.
 #[derive(Default)]
 pub(crate) struct Ledgers {
-    pub(crate) kept: [Mutex<Option<EpochLedger>>; 2],
-    /// Their memory when they were last tidied: who applies records waits for no ledger.
+    pub(crate) by_kind: [Mutex<Option<EpochLedger>>; 2],
+    /// The memory usage at the last cleanup. It is cached so that applying records never waits for a ledger's lock.
     pub(crate) size: AtomicUsize,
 }
 
-/// A ledger for one epoch: a later leader may overrule what it has recorded.
+/// A ledger for one leader epoch, because a later leader may overwrite the records that it lists.
 pub(crate) struct EpochLedger {
     pub(crate) epoch: i32,
     pub(crate) ledger: Ledger,
-    /// It is to have what was written from then on.
+    /// The ledger must cover all writes since this time.
     pub(crate) from_ms: i64,
-    /// The next offset to be read, once that is looked for.
+    /// The next offset to load. `None` until the starting offset has been looked up.
     pub(crate) next: Option<i64>,
-    /// It is told of what is appended from here on.
+    /// Loading ends at this offset. Later writes are recorded as they are appended.
     pub(crate) end: i64,
 }
 
 impl Ledgers {
-    pub(crate) fn of(&self, once: &WriteId) -> &Mutex<Option<EpochLedger>> {
-        &self.kept[usize::from(once.sequence > 0)]
+    pub(crate) fn of(&self, write_id: &WriteId) -> &Mutex<Option<EpochLedger>> {
+        &self.by_kind[usize::from(write_id.sequence > 0)]
     }
 
-    /// The memory that they take, about, in bytes.
+    /// The approximate memory usage in bytes.
     pub(crate) fn size(&self) -> usize {
         self.size.load(Ordering::Relaxed)
     }
 }
 
 impl EpochLedger {
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn is_loaded(&self) -> bool {
         self.next.is_some_and(|next| next >= self.end)
     }
 }
@@ -168,13 +168,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_header_is_read_as_it_was_written_and_no_other() {
-        let once = WriteId::new(b"order-7", 41, None).saying(b"add").of_write("counts", 3);
-        let header = once.header().1.unwrap();
-        assert_eq!(WriteId::read(&header), Some(once));
+    fn header_round_trips_and_invalid_headers_are_ignored() {
+        let write_id = WriteId::new(b"order-7", 41, None).saying(b"add").of_write("counts", 3);
+        let header = write_id.header().1.unwrap();
+        assert_eq!(WriteId::parse(&header), Some(write_id));
         let longer = [&header[..], b"AAAA"].concat();
         for other in [&header[4..], &longer, b"", b"yes!"] {
-            assert_eq!(WriteId::read(other), None);
+            assert_eq!(WriteId::parse(other), None);
         }
     }
 }

@@ -2,51 +2,50 @@
 //!
 //! An entry is a slot that has one of these tags in place of the file number:
 //! - [`ROW`]: the record is a row;
-//! - [`GONE`]: a tombstone;
-//! - [`STRAYS`]: a skipped record;
-//! - [`ENDS`]: a row with an expiry time. The next entry starts with that time, in milliseconds since 1970;
-//! - [`WRITTEN`]: a row that expires by `kv.ttl.ms`. The next entry starts with its write time.
+//! - [`TOMBSTONE`]: a deletion;
+//! - [`SKIPPED_RECORD`]: a record that is not a valid row;
+//! - [`ROW_WITH_EXPIRY`]: the next entry starts with the row's expiry time, in milliseconds since 1970;
+//! - [`ROW_WITH_TTL`]: a row that expires by `kv.ttl.ms`. The next entry starts with its write time.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::RwLockWriteGuard;
 
 use super::shard::Slots;
-use super::{KeyHash, Keydir, Location, RecordKind, Slot, TAKEN};
+use super::{KeyHash, Keydir, Location, OCCUPIED, RecordKind, Slot};
 use crate::store::Expiries;
 
-/// Bytes of an entry.
-pub(crate) const LISTED_LEN: usize = 28;
+pub(crate) const KEY_ENTRY_LEN: usize = 28;
 
 const ROW: u16 = 0;
-const GONE: u16 = 1;
-const ENDS: u16 = 2;
-const STRAYS: u16 = 3;
-const WRITTEN: u16 = 4;
+const TOMBSTONE: u16 = 1;
+const ROW_WITH_EXPIRY: u16 = 2;
+const SKIPPED_RECORD: u16 = 3;
+const ROW_WITH_TTL: u16 = 4;
 
 /// Encodes a record's entry in a key list.
 pub(crate) struct KeyListEntry;
 
 impl KeyListEntry {
-    /// Writes the entry of a record with this key that lies at `place`.
-    pub(crate) fn write(hash: KeyHash, place: Location, says: RecordKind, out: &mut Vec<u8>) {
-        let kind = match says {
-            RecordKind::Gone => GONE,
-            RecordKind::Stray(_) => STRAYS,
+    /// Appends a record's entry to `out`.
+    pub(crate) fn write(hash: KeyHash, location: Location, record: RecordKind, out: &mut Vec<u8>) {
+        let kind = match record {
+            RecordKind::Tombstone => TOMBSTONE,
+            RecordKind::Skipped(_) => SKIPPED_RECORD,
             RecordKind::Row(None) => ROW,
-            RecordKind::Row(Some(_)) => ENDS,
-            RecordKind::Written(_) => WRITTEN,
+            RecordKind::Row(Some(_)) => ROW_WITH_EXPIRY,
+            RecordKind::RowWithTtl(_) => ROW_WITH_TTL,
         };
-        let Slot([low, offset, bytes], checksum) = match says {
-            RecordKind::Stray(reason) => Slot::stray(hash, place.offset, reason),
-            _ => Slot::new(hash, place),
+        let Slot([low, offset, bytes], checksum) = match record {
+            RecordKind::Skipped(reason) => Slot::skipped(hash, location.offset, reason),
+            _ => Slot::new(hash, location),
         };
         let mut put = |words: [u64; 3]| {
             words.iter().for_each(|word| out.extend(word.to_le_bytes()));
             out.extend(checksum.to_le_bytes());
         };
         put([low, offset, bytes & !(0xffff << 48) | u64::from(kind) << 48]);
-        if let RecordKind::Row(Some(time_ms)) | RecordKind::Written(time_ms) = says {
+        if let RecordKind::Row(Some(time_ms)) | RecordKind::RowWithTtl(time_ms) = record {
             put([time_ms as u64, 0, 0]);
         }
     }
@@ -56,18 +55,18 @@ impl KeyListEntry {
 pub(crate) struct ShardLoader<'k> {
     shard: RwLockWriteGuard<'k, Slots>,
     rows: &'k AtomicUsize,
-    /// So many it had before.
-    before: usize,
+    /// The number of keys in the shard before loading.
+    initial_len: usize,
     number: u8,
 }
 
 impl Keydir {
-    /// Lets lists enter a shard. Room for so many entries is made at once.
-    pub(crate) fn enter(&self, shard: usize, entries: usize) -> ShardLoader<'_> {
+    /// Locks a shard for loading, and reserves space for `entries` keys.
+    pub(crate) fn shard_loader(&self, shard: usize, entries: usize) -> ShardLoader<'_> {
         let mut table = self.shards[shard].write();
         table.resize(entries);
         ShardLoader {
-            before: table.len(),
+            initial_len: table.len(),
             shard: table,
             rows: &self.rows,
             number: shard as u8,
@@ -76,21 +75,21 @@ impl Keydir {
 }
 
 impl ShardLoader<'_> {
-    /// Enters what a list says, in its order, of the segment whose file has this number. Records below `start` are deleted.
-    pub(crate) fn enter(&mut self, listed: &[u8], file: u16, start: i64, ends: &Expiries) {
+    /// Loads the entries of segment file number `file`, in order. Ignores records below the log start offset `start`.
+    pub(crate) fn load(&mut self, listed: &[u8], file: u16, start: i64, expiries: &Expiries) {
         let words =
             |entry: &[u8]| [0, 8, 16].map(|at| u64::from_le_bytes(entry[at..at + 8].try_into().expect("eight")));
-        let mut entries = listed.chunks_exact(LISTED_LEN);
+        let mut entries = listed.chunks_exact(KEY_ENTRY_LEN);
         while let Some(entry) = entries.next() {
             let [low, offset, bytes] = words(entry);
             let checksum = u32::from_le_bytes(*entry.last_chunk().expect("four"));
             let kind = (bytes >> 48) as u16;
-            let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | TAKEN], checksum);
-            if slot.place().bytes.is_some() {
+            let mut slot = Slot([low, offset, bytes & !(0xffff << 48) | OCCUPIED], checksum);
+            if slot.location().bytes.is_some() {
                 slot.0[2] |= u64::from(file) << 48;
             }
             let time_ms = match kind {
-                ENDS | WRITTEN => entries.next().map(|entry| words(entry)[0] as i64),
+                ROW_WITH_EXPIRY | ROW_WITH_TTL => entries.next().map(|entry| words(entry)[0] as i64),
                 _ => None,
             };
             if slot.offset() < start {
@@ -98,22 +97,22 @@ impl ShardLoader<'_> {
             }
             let hash = slot.hash(self.number);
             match kind {
-                GONE => self.shard.remove(hash),
+                TOMBSTONE => self.shard.remove(hash),
                 _ => self.shard.put(hash, slot),
             };
             match (kind, time_ms) {
-                (WRITTEN, Some(written_ms)) => ends.note_written(hash, slot.offset(), written_ms),
-                (_, ends_ms) => ends.note(hash, slot.offset(), ends_ms),
+                (ROW_WITH_TTL, Some(written_ms)) => expiries.set_write_time(hash, slot.offset(), written_ms),
+                (_, expiry_ms) => expiries.set(hash, slot.offset(), expiry_ms),
             }
         }
     }
 }
 
-/// Many entries may have been of the same keys.
+/// Shrinks the shard, because many entries may have had the same key.
 impl Drop for ShardLoader<'_> {
     fn drop(&mut self) {
         self.shard.resize(0);
-        let more = self.shard.len().wrapping_sub(self.before);
+        let more = self.shard.len().wrapping_sub(self.initial_len);
         self.rows.fetch_add(more, Ordering::Relaxed);
     }
 }

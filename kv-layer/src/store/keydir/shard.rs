@@ -6,102 +6,102 @@ use model::SkipReason;
 
 use super::{KeyHash, Slot};
 
-/// It grows when it has more than 7 rows in 8 slots.
-const FULL: (usize, usize) = (7, 8);
+/// The load factor above which a shard grows, as a fraction.
+const MAX_LOAD: (usize, usize) = (7, 8);
 /// The ratio of one size to the one before. It keeps a key within [`super::ROW_BYTES`].
 const GROWTH: (usize, usize) = (5, 3);
-/// The fewest slots.
-const FEWEST: usize = 8;
-/// With more slots than these it shrinks when three quarters are free.
-const SMALL: usize = if cfg!(test) { 8 } else { 1 << 10 };
+const MIN_SLOTS: usize = 8;
+/// A shard with more slots than this shrinks when three quarters are free.
+const SHRINK_THRESHOLD: usize = if cfg!(test) { 8 } else { 1 << 10 };
 
 /// The slots of one shard.
 #[derive(Default)]
 pub(super) struct Slots {
     slots: Vec<Slot>,
     len: usize,
-    /// By [`SkipReason`].
-    strays: [u32; SkipReason::ALL.len()],
+    /// The number of skipped keys by [`SkipReason`].
+    skipped: [u32; SkipReason::ALL.len()],
 }
 
 impl Slots {
-    /// How many are taken.
+    /// The number of occupied slots.
     pub(super) fn len(&self) -> usize {
         self.len
     }
 
-    /// How many of these are strays'.
-    pub(super) fn strays(&self) -> usize {
-        self.strays.iter().sum::<u32>() as usize
+    pub(super) fn skipped_count(&self) -> usize {
+        self.skipped.iter().sum::<u32>() as usize
     }
 
-    /// The same by reason.
+    /// The number of skipped keys by reason.
     pub(super) fn skipped(&self) -> impl Iterator<Item = (SkipReason, u64)> {
-        SkipReason::ALL.iter().copied().zip(self.strays.map(u64::from))
+        SkipReason::ALL.iter().copied().zip(self.skipped.map(u64::from))
     }
 
-    /// Those of rows.
+    /// The slots that hold rows.
     pub(super) fn rows(&self) -> impl Iterator<Item = &Slot> {
-        self.slots.iter().filter(|slot| slot.is_taken() && !slot.is_stray())
+        self.slots
+            .iter()
+            .filter(|slot| slot.is_occupied() && !slot.is_skipped())
     }
 
-    /// The same to change their places, never their keys.
+    /// All occupied slots. The caller may change their locations, but not their hashes.
     pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Slot> {
-        self.slots.iter_mut().filter(|slot| slot.is_taken())
+        self.slots.iter_mut().filter(|slot| slot.is_occupied())
     }
 
     /// The slot of a key that has a row.
     pub(super) fn row(&self, hash: KeyHash) -> Option<&Slot> {
-        let slot = &self.slots[self.place(hash).ok()?];
-        (!slot.is_stray()).then_some(slot)
+        let slot = &self.slots[self.probe(hash).ok()?];
+        (!slot.is_skipped()).then_some(slot)
     }
 
     pub(super) fn find_mut(&mut self, hash: KeyHash) -> Option<&mut Slot> {
-        self.place(hash).ok().map(|place| &mut self.slots[place])
+        self.probe(hash).ok().map(|index| &mut self.slots[index])
     }
 
-    /// Looks to where a key is looked for first, so that the processor has it soon. What it answers says nothing.
+    /// Loads the key's home slot into the CPU cache. The return value is meaningless.
     pub(super) fn touch(&self, hash: KeyHash) -> u64 {
         let slot = self.slots.get(self.home(hash.low));
         slot.map_or(0, |slot| slot.0[0])
     }
 
-    /// Puts a slot in the place of its key's; whether there was none.
+    /// Inserts or replaces a key's slot. Returns whether the key is new.
     pub(super) fn put(&mut self, hash: KeyHash, slot: Slot) -> bool {
-        let (place, is_new) = match self.place(hash) {
-            Ok(place) => (place, false),
-            Err(_) if (self.len + 1) * FULL.1 > self.slots.len() * FULL.0 => {
+        let (index, is_new) = match self.probe(hash) {
+            Ok(index) => (index, false),
+            Err(_) if (self.len + 1) * MAX_LOAD.1 > self.slots.len() * MAX_LOAD.0 => {
                 self.resize(self.len + 1);
                 return self.put(hash, slot);
             }
             Err(free) => (free, true),
         };
-        let before = std::mem::replace(&mut self.slots[place], slot);
+        let before = std::mem::replace(&mut self.slots[index], slot);
         self.len += usize::from(is_new);
         if let Some(reason) = slot.skip_reason() {
-            self.strays[reason as usize] += 1;
+            self.skipped[reason as usize] += 1;
         }
         if let Some(reason) = before.skip_reason() {
-            self.strays[reason as usize] -= 1;
+            self.skipped[reason as usize] -= 1;
         }
         is_new
     }
 
-    /// Whether there was one.
+    /// Returns whether the key had a slot.
     pub(super) fn remove(&mut self, hash: KeyHash) -> bool {
-        let Ok(mut free) = self.place(hash) else { return false };
+        let Ok(mut free) = self.probe(hash) else { return false };
         if let Some(reason) = self.slots[free].skip_reason() {
-            self.strays[reason as usize] -= 1;
+            self.skipped[reason as usize] -= 1;
         }
         let len = self.slots.len();
         let mut next = free;
         loop {
-            next = self.after(next);
+            next = self.next_index(next);
             let slot = self.slots[next];
-            if !slot.is_taken() {
+            if !slot.is_occupied() {
                 break;
             }
-            // It may move up to where its hash points, and not before.
+            // A slot may shift back as far as its home position, but no further.
             let distance = |from: usize| if from <= next { next - from } else { next + len - from };
             if distance(self.home(slot.0[0])) >= distance(free) {
                 self.slots[free] = slot;
@@ -110,59 +110,59 @@ impl Slots {
         }
         self.slots[free] = Slot::FREE;
         self.len -= 1;
-        if self.slots.len() > SMALL && self.len * 4 < self.slots.len() {
+        if self.slots.len() > SHRINK_THRESHOLD && self.len * 4 < self.slots.len() {
             self.resize(self.len * 3 / 2);
         }
         true
     }
 
-    /// Has as many slots as so many rows need, or those that it has.
+    /// Resizes the shard for `rows` keys, or for its current keys if they are more.
     pub(super) fn resize(&mut self, rows: usize) {
         let rows = rows.max(self.len);
-        let mut slots = FEWEST;
-        while rows * FULL.1 > slots * FULL.0 {
+        let mut slots = MIN_SLOTS;
+        while rows * MAX_LOAD.1 > slots * MAX_LOAD.0 {
             slots = slots * GROWTH.0 / GROWTH.1;
         }
         if slots == self.slots.len() {
             return;
         }
         let old = std::mem::replace(&mut self.slots, vec![Slot::FREE; slots]);
-        for slot in old.into_iter().filter(Slot::is_taken) {
-            let mut place = self.home(slot.0[0]);
-            while self.slots[place].is_taken() {
-                place = self.after(place);
+        for slot in old.into_iter().filter(Slot::is_occupied) {
+            let mut index = self.home(slot.0[0]);
+            while self.slots[index].is_occupied() {
+                index = self.next_index(index);
             }
-            self.slots[place] = slot;
+            self.slots[index] = slot;
         }
     }
 
-    /// The first place to probe: the hash's low half, scaled to the number of slots.
+    /// The first index to probe: the hash's low half, scaled to the number of slots.
     #[inline]
     fn home(&self, hash: u64) -> usize {
         ((u64::from(hash as u32) * self.slots.len() as u64) >> 32) as usize
     }
 
     #[inline]
-    fn after(&self, place: usize) -> usize {
-        if place + 1 == self.slots.len() { 0 } else { place + 1 }
+    fn next_index(&self, index: usize) -> usize {
+        if index + 1 == self.slots.len() { 0 } else { index + 1 }
     }
 
-    /// The place of a key's slot, or the free one where it would be.
+    /// Returns the index of the key's slot or, as the error, of the free slot where it belongs.
     #[inline]
-    fn place(&self, hash: KeyHash) -> Result<usize, usize> {
+    fn probe(&self, hash: KeyHash) -> Result<usize, usize> {
         if self.slots.is_empty() {
             return Err(0);
         }
-        let mut place = self.home(hash.low);
+        let mut index = self.home(hash.low);
         loop {
-            let slot = &self.slots[place];
-            if !slot.is_taken() {
-                return Err(place);
+            let slot = &self.slots[index];
+            if !slot.is_occupied() {
+                return Err(index);
             }
-            if slot.is_of(hash) {
-                return Ok(place);
+            if slot.has_hash(hash) {
+                return Ok(index);
             }
-            place = self.after(place);
+            index = self.next_index(index);
         }
     }
 }
@@ -176,7 +176,7 @@ mod tests {
     use super::super::Location;
     use super::*;
 
-    /// Keys whose hashes point to few places, some to the last one.
+    /// Hashes that collide on a few home positions, including the last slot.
     fn hash(key: u8) -> KeyHash {
         KeyHash {
             low: u64::from(key % 5).wrapping_sub(2) << 27,
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_growing_shard_stays_within_its_accounted_memory() {
         let mut slots = Slots::default();
-        for rows in FEWEST..20_000 {
+        for rows in MIN_SLOTS..20_000 {
             slots.resize(rows);
             assert!(
                 size_of_val(&slots.slots[..]) <= rows * super::super::ROW_BYTES,
@@ -199,7 +199,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_is_a_map(changes in proptest::collection::vec((0u8..60, 0..9), 0..400)) {
+        fn behaves_like_hash_map(changes in proptest::collection::vec((0u8..60, 0..9), 0..400)) {
             let (mut slots, mut model) = (Slots::default(), HashMap::new());
             for ((key, how), offset) in changes.into_iter().zip(0..) {
                 let hash = hash(key);
@@ -207,7 +207,7 @@ mod tests {
                     0..4 => prop_assert_eq!(slots.remove(hash), model.remove(&key).is_some()),
                     4 => slots.resize(offset as usize % 100),
                     5 => {
-                        let slot = Slot::stray(hash, offset, SkipReason::ALL[offset as usize % SkipReason::ALL.len()]);
+                        let slot = Slot::skipped(hash, offset, SkipReason::ALL[offset as usize % SkipReason::ALL.len()]);
                         prop_assert_eq!(slots.put(hash, slot), model.insert(key, None).is_none());
                     }
                     _ => {
@@ -216,7 +216,7 @@ mod tests {
                     }
                 }
                 let rows = model.values().flatten().count();
-                prop_assert_eq!((slots.len(), slots.strays()), (model.len(), model.len() - rows));
+                prop_assert_eq!((slots.len(), slots.skipped_count()), (model.len(), model.len() - rows));
                 prop_assert_eq!(slots.rows().count(), rows);
             }
             for key in 0..60 {

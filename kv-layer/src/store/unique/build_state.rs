@@ -1,51 +1,51 @@
-//! Progress of the background work that brings a unique constraint into force.
+//! Progress of the background work that activates a unique constraint.
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::UniqueState;
 
-/// The state of the task that brings a constraint into force.
+/// The state of the task that activates a constraint.
 #[derive(Default)]
 pub(crate) struct BuildState {
     pub(crate) is_busy: bool,
-    /// When it may be tried again, by the monotonic clock.
+    /// The earliest time for a retry, by the monotonic clock.
     pub(crate) not_before: u64,
-    /// Values that rows were found to share.
-    pub(crate) shared: Vec<Vec<u8>>,
+    /// The duplicate values that the last attempt found.
+    pub(crate) duplicates: Vec<Vec<u8>>,
 }
 
 impl BuildState {
-    /// It may be tried at once.
-    pub(super) fn begin_anew(&mut self) {
+    /// Allows an immediate retry.
+    pub(super) fn reset(&mut self) {
         self.not_before = 0;
-        self.shared.clear();
+        self.duplicates.clear();
     }
 }
 
 /// The state of one constraint's scan for duplicates across partitions.
 pub(crate) struct DuplicateScan {
     pub(crate) state: watch::Sender<UniqueState>,
-    pub(crate) turn: Mutex<BuildState>,
+    pub(crate) task: Mutex<BuildState>,
 }
 
 impl DuplicateScan {
     pub(super) fn new() -> Self {
         DuplicateScan {
             state: watch::Sender::new(UniqueState::Checked),
-            turn: Mutex::default(),
+            task: Mutex::default(),
         }
     }
 
-    /// Others have led meanwhile.
-    pub(super) fn begin_anew(&self) {
-        let mut turn = self.turn.lock();
-        turn.not_before = 0;
+    /// Requires a new scan, after a change of leader.
+    pub(super) fn reset(&self) {
+        let mut task = self.task.lock();
+        task.not_before = 0;
         self.state.send_replace(UniqueState::Checked);
     }
 
-    /// Its index is gone: nobody has to wait for it any more.
-    pub(crate) fn end(&self) {
+    /// Wakes the waiters after the index was dropped.
+    pub(crate) fn cancel(&self) {
         self.state
             .send_replace(UniqueState::Failed("the index was dropped".into()));
     }

@@ -1,4 +1,4 @@
-//! What records keep from others that are appended and not in the index yet.
+//! Claims reserve the unique values of records that are appended but not yet indexed.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::intent::Intents;
 use crate::store::{KeyHash, Lock};
 
-/// A record with a value. It counts only while it is its key's newest.
+/// A record's claim on a value. It is valid only while the record is its key's newest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) hash: KeyHash,
@@ -16,64 +16,62 @@ pub(crate) struct Claim {
     pub(crate) offset: i64,
 }
 
-/// The claims by one rule.
+/// The claims of one constraint.
 #[derive(Default)]
 pub(crate) struct Claims {
-    of_values: HashMap<Vec<u8>, Vec<Claim>>,
-    /// All values in the order of the log.
+    by_value: HashMap<Vec<u8>, Vec<Claim>>,
+    /// All claimed values, in log order.
     order: VecDeque<(i64, Vec<u8>)>,
-    /// Values that the rows of commits over several partitions are about to have.
-    held: HashMap<Vec<u8>, Arc<Lock>>,
-    /// Values for which writers are asking the other partitions.
+    /// Values that multi-partition transactions are about to write.
+    locked: HashMap<Vec<u8>, Arc<Lock>>,
+    /// Values that writers are checking with the other partitions.
     pub(crate) intents: Intents,
 }
 
 impl Claims {
-    pub(crate) fn enter(&mut self, value: &[u8], hash: KeyHash, key: &Bytes, offset: i64) {
+    pub(crate) fn insert(&mut self, value: &[u8], hash: KeyHash, key: &Bytes, offset: i64) {
         let key = key.clone();
         self.order.push_back((offset, value.to_vec()));
-        let claims = self.of_values.entry(value.to_vec()).or_default();
+        let claims = self.by_value.entry(value.to_vec()).or_default();
         claims.push(Claim { hash, key, offset });
     }
 
-    pub(crate) fn of(&self, value: &[u8]) -> &[Claim] {
-        self.of_values.get(value).map_or(&[], Vec::as_slice)
+    pub(crate) fn get(&self, value: &[u8]) -> &[Claim] {
+        self.by_value.get(value).map_or(&[], Vec::as_slice)
     }
 
-    /// A row is about to have this value.
-    pub(crate) fn hold(&mut self, value: &[u8], hold: &Arc<Lock>) {
-        self.held.insert(value.to_vec(), hold.clone());
+    pub(crate) fn lock_value(&mut self, value: &[u8], lock: &Arc<Lock>) {
+        self.locked.insert(value.to_vec(), lock.clone());
     }
 
-    /// Who is about to write a row with this value.
-    pub(crate) fn held(&self, value: &[u8]) -> Option<&Arc<Lock>> {
-        self.held.get(value)
+    pub(crate) fn lock_of(&self, value: &[u8]) -> Option<&Arc<Lock>> {
+        self.locked.get(value)
     }
 
-    /// The rows of a commit are there, or do not come.
-    pub(super) fn release(&mut self, hold: &Arc<Lock>) {
-        self.held.retain(|_, of| !Arc::ptr_eq(of, hold));
+    /// Unlocks a transaction's values after it has written its rows or aborted.
+    pub(super) fn release(&mut self, lock: &Arc<Lock>) {
+        self.locked.retain(|_, of| !Arc::ptr_eq(of, lock));
     }
 
-    /// The records from this offset on were not written.
-    pub(super) fn take_back(&mut self, from: i64) {
+    /// Drops the claims from this offset on, after a failed append.
+    pub(super) fn roll_back(&mut self, from: i64) {
         while let Some((offset, value)) = self.order.pop_back_if(|(offset, _)| *offset >= from) {
-            self.drop(offset, &value);
+            self.remove(offset, &value);
         }
     }
 
-    /// The records below are in the index.
-    pub(super) fn leave(&mut self, applied: i64) {
+    /// Drops the claims below `applied`, which the index now covers.
+    pub(super) fn remove_applied(&mut self, applied: i64) {
         while let Some((offset, value)) = self.order.pop_front_if(|(offset, _)| *offset < applied) {
-            self.drop(offset, &value);
+            self.remove(offset, &value);
         }
     }
 
-    fn drop(&mut self, offset: i64, value: &[u8]) {
-        if let Some(claims) = self.of_values.get_mut(value) {
+    fn remove(&mut self, offset: i64, value: &[u8]) {
+        if let Some(claims) = self.by_value.get_mut(value) {
             claims.retain(|claim| claim.offset != offset);
             if claims.is_empty() {
-                self.of_values.remove(value);
+                self.by_value.remove(value);
             }
         }
     }
@@ -85,18 +83,18 @@ mod tests {
     use crate::store::keydir::{Keydir, SECRET_LEN};
 
     #[test]
-    fn claims_go_with_their_records() {
+    fn claims_are_dropped_on_rollback_and_apply() {
         let keydir = Keydir::new([1; SECRET_LEN]);
         let mut claims = Claims::default();
-        let offsets = |claims: &Claims, value: &[u8]| claims.of(value).iter().map(|it| it.offset).collect::<Vec<_>>();
+        let offsets = |claims: &Claims, value: &[u8]| claims.get(value).iter().map(|it| it.offset).collect::<Vec<_>>();
         for (offset, value) in [(3, b"a"), (4, b"a"), (5, b"b"), (6, b"a")] {
             let key = Bytes::from(format!("k{offset}"));
-            claims.enter(value, keydir.hash(&key), &key, offset);
+            claims.insert(value, keydir.hash(&key), &key, offset);
         }
-        claims.take_back(6);
-        claims.leave(4);
+        claims.roll_back(6);
+        claims.remove_applied(4);
         assert_eq!((offsets(&claims, b"a"), offsets(&claims, b"b")), (vec![4], vec![5]));
-        claims.leave(9);
-        assert!(claims.of_values.is_empty() && claims.order.is_empty());
+        claims.remove_applied(9);
+        assert!(claims.by_value.is_empty() && claims.order.is_empty());
     }
 }

@@ -15,7 +15,7 @@ pub struct UniqueValues {
 }
 
 impl UniqueValues {
-    /// Those of a topic with these settings; `None` if it is no table or has none.
+    /// Reads a topic's settings. `None` if it is not a table or has no unique index.
     pub fn of(settings: &Overrides) -> Option<Self> {
         let indexes = Index::list(settings.get("kv.indexes").filter(|_| says_table(settings))?).ok()?;
         let unique = indexes.iter().filter(|index| index.is_unique());
@@ -27,8 +27,9 @@ impl UniqueValues {
 
     /// Digests of the values that a record's row holds at this time, each once. A tombstone and an expired row hold none.
     pub fn of_record(&self, record: &Record, now_ms: i64) -> Vec<u128> {
-        let ends_ms = expiry_of(record).or(self.ttl_ms.map(|ttl_ms| record.timestamp.saturating_add(ttl_ms)));
-        let Some(row) = (record.value.as_deref()).filter(|_| ends_ms.is_none_or(|ends_ms| ends_ms > now_ms)) else {
+        let expiry_ms = expiry_of(record).or(self.ttl_ms.map(|ttl_ms| record.timestamp.saturating_add(ttl_ms)));
+        let Some(row) = (record.value.as_deref()).filter(|_| expiry_ms.is_none_or(|expiry_ms| expiry_ms > now_ms))
+        else {
             return Vec::new();
         };
         let mut digests = Vec::new();

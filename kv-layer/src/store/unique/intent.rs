@@ -23,33 +23,33 @@ pub(crate) struct Priority(pub(crate) i64, pub(crate) i32);
 /// A partition's response to a [`ValueQuery`].
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ValueStatus {
-    /// Rows have these, and the others are free.
+    /// These values are taken, and the others are free.
     Taken(Vec<ValuePosition>),
-    /// A writer wants one, or a transaction, which has no rank and comes before all.
+    /// A writer with this priority wants one of the values. `None` is a transaction, which precedes all writers.
     Wanted(Option<Priority>),
 }
 
-/// That a writer wants values.
+/// A writer's intent to take unique values.
 pub(crate) struct Intent {
-    pub(crate) rank: Priority,
-    /// Over when he does not any more.
-    pub(crate) hold: Arc<Lock>,
+    pub(crate) priority: Priority,
+    /// Released when the intent ends.
+    pub(crate) lock: Arc<Lock>,
 }
 
-/// The intents by one rule. Several writers of a partition can want the same: its gate decides among them.
+/// The intents of one constraint. Several writers of a partition can want the same value; its gate serializes them.
 #[derive(Default)]
 pub(crate) struct Intents(HashMap<Vec<u8>, Vec<Arc<Intent>>>);
 
 impl Intents {
-    pub(crate) fn of(&self, value: &[u8]) -> &[Arc<Intent>] {
+    pub(crate) fn get(&self, value: &[u8]) -> &[Arc<Intent>] {
         self.0.get(value).map_or(&[], Vec::as_slice)
     }
 
-    pub(crate) fn enter(&mut self, value: &[u8], intent: &Arc<Intent>) {
+    pub(crate) fn insert(&mut self, value: &[u8], intent: &Arc<Intent>) {
         self.0.entry(value.to_vec()).or_default().push(intent.clone());
     }
 
-    fn leave(&mut self, value: &[u8], intent: &Arc<Intent>) {
+    fn remove(&mut self, value: &[u8], intent: &Arc<Intent>) {
         if let Some(intents) = self.0.get_mut(value) {
             intents.retain(|other| !Arc::ptr_eq(other, intent));
             if intents.is_empty() {
@@ -63,45 +63,45 @@ impl Intents {
 pub(crate) struct Clearance {
     pub(crate) intent: Arc<Intent>,
     pub(crate) write_epoch: i64,
-    /// The values of each rule, in their order.
+    /// The values of each constraint, sorted.
     pub(crate) values: Vec<(Arc<Constraint>, Vec<Bytes>)>,
-    /// Those that rows of other partitions have.
+    /// The values that are taken in other partitions.
     pub(crate) taken: HashSet<ValuePosition>,
 }
 
 impl Clearance {
-    pub(crate) fn sought(&self) -> ValueQuery {
-        let of_rule = |(rule, values): &(Arc<Constraint>, Vec<Bytes>)| {
-            (rule.name.to_string(), values.iter().cloned().map(Blob).collect())
+    pub(crate) fn query(&self) -> ValueQuery {
+        let entry = |(constraint, values): &(Arc<Constraint>, Vec<Bytes>)| {
+            (constraint.name.to_string(), values.iter().cloned().map(Blob).collect())
         };
-        ValueQuery(self.values.iter().map(of_rule).collect())
+        ValueQuery(self.values.iter().map(entry).collect())
     }
 
-    pub(crate) fn place_of(&self, rule: &Arc<Constraint>, value: &[u8]) -> Option<ValuePosition> {
-        let place = self.values.iter().position(|(own, _)| Arc::ptr_eq(own, rule))?;
-        let found = self.values[place].1.binary_search_by(|own| own[..].cmp(value));
-        Some((place, found.ok()?))
+    pub(crate) fn position_of(&self, constraint: &Arc<Constraint>, value: &[u8]) -> Option<ValuePosition> {
+        let index = self.values.iter().position(|(own, _)| Arc::ptr_eq(own, constraint))?;
+        let found = self.values[index].1.binary_search_by(|own| own[..].cmp(value));
+        Some((index, found.ok()?))
     }
 }
 
 impl Drop for Clearance {
     fn drop(&mut self) {
-        for (rule, values) in &self.values {
-            let intents = &mut rule.claims.lock().intents;
-            values.iter().for_each(|value| intents.leave(value, &self.intent));
+        for (constraint, values) in &self.values {
+            let intents = &mut constraint.claims.lock().intents;
+            values.iter().for_each(|value| intents.remove(value, &self.intent));
         }
-        self.intent.hold.is_over();
+        self.intent.lock.release();
     }
 }
 
 impl UniqueKeys {
-    /// Whether another partition has said that one of its rows has a value.
-    pub(crate) fn is_taken_elsewhere(&self, rule: &Arc<Constraint>, value: &[u8]) -> bool {
-        let is_taken = |cleared: &Clearance| {
-            cleared
-                .place_of(rule, value)
-                .is_some_and(|at| cleared.taken.contains(&at))
+    /// Whether another partition has reported this value as taken.
+    pub(crate) fn is_taken_elsewhere(&self, constraint: &Arc<Constraint>, value: &[u8]) -> bool {
+        let is_taken = |clearance: &Clearance| {
+            clearance
+                .position_of(constraint, value)
+                .is_some_and(|at| clearance.taken.contains(&at))
         };
-        self.cleared.as_deref().is_some_and(is_taken)
+        self.clearance.as_deref().is_some_and(is_taken)
     }
 }

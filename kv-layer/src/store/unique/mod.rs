@@ -23,25 +23,25 @@ use claims::Claims;
 use intent::Clearance;
 
 /// A row with fewer bytes cannot have too many values for an index, unless it has several lists.
-const SURELY_FEW: usize = 1_000;
+const SMALL_ROW_BYTES: usize = 1_000;
 
-/// How a unique index stands.
+/// The state of a unique index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UniqueState {
-    /// It does not have all rows yet, and nothing is checked.
+    /// The index is incomplete, and writes are not checked.
     Building {
-        /// The table was opened just now, and writes wait. Else it is built beside them.
+        /// Writes wait because the table was just opened. Otherwise the index is built concurrently with writes.
         writes_wait: bool,
-        /// Why it could not be built until now. It is tried again.
+        /// The error of the last build attempt. The build is retried.
         problem: Option<Arc<str>>,
     },
-    /// Writes are checked, and it is looked for rows that share a value from before.
+    /// Writes are checked, and the existing rows are being scanned for duplicates.
     Checked,
-    /// No two rows share a value, and none will.
+    /// The constraint is enforced, and there are no duplicates.
     Ready,
-    /// Rows share values: these. Writes are not checked.
+    /// Duplicates exist, which the text describes. Writes are not checked.
     Failed(Arc<str>),
-    /// The same in a table of several partitions, where writes are checked all the same.
+    /// Duplicates exist in a table with several partitions. New writes are still checked.
     Shared(Arc<str>),
 }
 
@@ -53,12 +53,12 @@ impl UniqueState {
         }
     }
 
-    pub(crate) fn do_writes_wait(&self) -> bool {
+    pub(crate) fn blocks_writes(&self) -> bool {
         matches!(self, UniqueState::Building { writes_wait: true, .. })
     }
 
-    /// Whether nothing comes of waiting for it.
-    pub(crate) fn is_settled(&self) -> bool {
+    /// Whether the build has succeeded or failed, so that there is nothing to wait for.
+    pub(crate) fn is_finished(&self) -> bool {
         match self {
             UniqueState::Building { problem, .. } => problem.is_some(),
             UniqueState::Checked => false,
@@ -90,32 +90,32 @@ impl std::fmt::Display for UniqueState {
 /// A unique constraint: no two rows have the same value in an index.
 pub(crate) struct Constraint {
     pub(crate) index: Index,
-    /// The index that finds them, which may serve others, too.
-    pub(crate) over: IndexKind,
-    /// As errors name it.
+    /// The underlying index, which queries may share.
+    pub(crate) kind: IndexKind,
+    /// The name in error messages.
     pub(crate) name: Arc<str>,
     picker: Picker,
     pub(crate) claims: Mutex<Claims>,
     pub(crate) state: watch::Sender<UniqueState>,
     pub(crate) build: Mutex<BuildState>,
-    pub(crate) survey: DuplicateScan,
+    pub(crate) scan: DuplicateScan,
 }
 
 impl Constraint {
     pub(crate) fn new(index: &Index, state: UniqueState) -> Arc<Self> {
         Arc::new(Constraint {
-            over: IndexKind::fields(index),
+            kind: IndexKind::fields(index),
             name: index.clone().plain().to_string().into(),
             picker: index.picker(),
             index: index.clone(),
             claims: Mutex::default(),
             state: watch::Sender::new(state),
             build: Mutex::default(),
-            survey: DuplicateScan::new(),
+            scan: DuplicateScan::new(),
         })
     }
 
-    /// What a row keeps from others: nothing if it is none. `None`: too many values to keep.
+    /// The unique values of a row: empty if the row is invalid, `None` if there are too many.
     pub(crate) fn values(&self, value: &[u8]) -> Option<Vec<Vec<u8>>> {
         match self.picker.pick(value) {
             Ok(found) => self.index.values(&found),
@@ -123,19 +123,19 @@ impl Constraint {
         }
     }
 
-    /// Whether a row has too many values to keep them.
+    /// Whether a row has too many values to index.
     pub(crate) fn has_too_many(&self, value: &[u8]) -> bool {
-        // Each element of a list stands beside each of another one.
+        // Several lists produce their cross product.
         let has_lists = || value.iter().filter(|byte| **byte == b'[').nth(1).is_some();
-        let may_have = value.len() >= SURELY_FEW || self.index.fields().len() > 1 && has_lists();
+        let may_have = value.len() >= SMALL_ROW_BYTES || self.index.fields().len() > 1 && has_lists();
         may_have && self.values(value).is_none()
     }
 
-    pub(crate) fn is_checked(&self) -> bool {
+    pub(crate) fn is_enforced(&self) -> bool {
         matches!(*self.state.borrow(), UniqueState::Checked | UniqueState::Ready)
     }
 
-    pub(crate) fn too_many(&self, key: &[u8]) -> Error {
+    pub(crate) fn too_many_error(&self, key: &[u8]) -> Error {
         Error::invalid(format!(
             "row '{}' has too many values for the unique index {}",
             key_text(key),
@@ -144,7 +144,7 @@ impl Constraint {
     }
 }
 
-pub(crate) type Rules = Arc<Vec<Arc<Constraint>>>;
+pub(crate) type ConstraintList = Arc<Vec<Arc<Constraint>>>;
 
 /// The unique constraints of a table. They change only under its gate.
 pub(crate) struct Constraints(pub(crate) ArcSwap<Vec<Arc<Constraint>>>);
@@ -152,120 +152,132 @@ pub(crate) struct Constraints(pub(crate) ArcSwap<Vec<Arc<Constraint>>>);
 /// The unique values of rows that are about to be written, for these constraints.
 #[derive(Clone)]
 pub(crate) struct UniqueKeys {
-    pub(crate) rules: Rules,
+    pub(crate) constraints: ConstraintList,
     pub(crate) rows: Vec<RowKeys>,
-    /// What the other partitions have said of their values.
-    pub(crate) cleared: Option<Arc<Clearance>>,
+    /// The other partitions' responses about these values.
+    pub(crate) clearance: Option<Arc<Clearance>>,
 }
 
-/// The unique values of one row: for each rule the values that it keeps.
+/// The unique values of one row, per constraint.
 pub(crate) type RowKeys = Vec<Vec<Vec<u8>>>;
 
 impl Constraints {
-    /// The rules of these indexes, for a table that is being opened: writes wait until they are in force.
+    /// The constraints of a table that is being opened. Writes wait until they are enforced.
     pub(crate) fn opening(indexes: &[Index]) -> Self {
         let unique = indexes.iter().filter(|index| index.is_unique());
-        let rules = unique.map(|index| Constraint::new(index, UniqueState::building(true)));
-        Constraints(ArcSwap::from_pointee(rules.collect()))
+        let constraints = unique.map(|index| Constraint::new(index, UniqueState::building(true)));
+        Constraints(ArcSwap::from_pointee(constraints.collect()))
     }
 
-    /// What rows with these values keep from others. It needs no lock, but may be asked again under the gate.
+    /// Extracts the unique values of these rows. Needs no lock; [`Constraints::refresh`] rechecks under the gate.
     pub(crate) fn encode<'v>(&self, values: impl Iterator<Item = Option<&'v Bytes>>) -> UniqueKeys {
-        let rules = self.0.load_full();
+        let constraints = self.0.load_full();
         let of_row = |value: Option<&Bytes>| match value {
-            Some(value) => rules
+            Some(value) => constraints
                 .iter()
-                .map(|rule| rule.values(value).unwrap_or_default())
+                .map(|constraint| constraint.values(value).unwrap_or_default())
                 .collect(),
             None => Vec::new(),
         };
         UniqueKeys {
-            rows: match rules.is_empty() {
+            rows: match constraints.is_empty() {
                 true => Vec::new(),
                 false => values.map(of_row).collect(),
             },
-            rules,
-            cleared: None,
+            constraints,
+            clearance: None,
         }
     }
 
-    /// The same by the rules of now. Only under the gate.
-    pub(crate) fn current<'e, 'v>(
+    /// Extracts the unique values again if the constraints have changed. The caller must hold the gate.
+    pub(crate) fn refresh<'e, 'v>(
         &self,
         encoded: &'e UniqueKeys,
         values: impl Iterator<Item = Option<&'v Bytes>>,
     ) -> Cow<'e, UniqueKeys> {
-        match Arc::ptr_eq(&self.0.load(), &encoded.rules) {
+        match Arc::ptr_eq(&self.0.load(), &encoded.constraints) {
             true => Cow::Borrowed(encoded),
             false => Cow::Owned(self.encode(values)),
         }
     }
 
-    /// A record of this row is about to be written at this offset. Only under the gate.
-    pub(crate) fn enter(&self, encoded: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
+    /// Claims the values of a row that is about to be appended at this offset. The caller must hold the gate.
+    pub(crate) fn claim(&self, encoded: &UniqueKeys, row: usize, hash: KeyHash, key: &Bytes, offset: i64) {
         let Some(wanted) = encoded.rows.get(row) else { return };
-        for (rule, values) in encoded.rules.iter().zip(wanted) {
-            let mut claims = rule.claims.lock();
+        for (constraint, values) in encoded.constraints.iter().zip(wanted) {
+            let mut claims = constraint.claims.lock();
             for value in values {
-                claims.enter(value, hash, key, offset);
+                claims.insert(value, hash, key, offset);
             }
         }
     }
 
-    /// Rows are about to have these values: nobody else may take one. Only under the gate.
-    pub(crate) fn hold(&self, encoded: &UniqueKeys, hold: &Arc<Lock>) {
+    /// Locks the values that a transaction is about to write. The caller must hold the gate.
+    pub(crate) fn lock_values(&self, encoded: &UniqueKeys, lock: &Arc<Lock>) {
         for row in &encoded.rows {
-            for (rule, values) in encoded.rules.iter().zip(row) {
-                let mut claims = rule.claims.lock();
-                values.iter().for_each(|value| claims.hold(value, hold));
+            for (constraint, values) in encoded.constraints.iter().zip(row) {
+                let mut claims = constraint.claims.lock();
+                values.iter().for_each(|value| claims.lock_value(value, lock));
             }
         }
     }
 
-    /// The rows of a commit are there, or do not come.
-    pub(crate) fn release(&self, hold: &Arc<Lock>) {
-        self.0.load().iter().for_each(|rule| rule.claims.lock().release(hold));
+    /// Unlocks a transaction's values after it has written its rows or aborted.
+    pub(crate) fn release(&self, lock: &Arc<Lock>) {
+        self.0
+            .load()
+            .iter()
+            .for_each(|constraint| constraint.claims.lock().release(lock));
     }
 
-    /// What was to be written from this offset on was not. Only under the gate.
-    pub(crate) fn take_back(&self, from: i64) {
-        self.0.load().iter().for_each(|rule| rule.claims.lock().take_back(from));
+    /// Drops the claims from this offset on, after a failed append. The caller must hold the gate.
+    pub(crate) fn roll_back(&self, from: i64) {
+        self.0
+            .load()
+            .iter()
+            .for_each(|constraint| constraint.claims.lock().roll_back(from));
     }
 
-    /// All below is in the indexes.
-    pub(crate) fn leave(&self, applied: i64) {
-        self.0.load().iter().for_each(|rule| rule.claims.lock().leave(applied));
+    /// Drops the claims below `applied`, which the indexes now cover.
+    pub(crate) fn remove_applied(&self, applied: i64) {
+        self.0
+            .load()
+            .iter()
+            .for_each(|constraint| constraint.claims.lock().remove_applied(applied));
     }
 
-    /// Others have written, by rules of their own: claims go, and each rule has to come into force anew. Only under the gate.
-    pub(crate) fn forget(&self) {
-        for rule in self.0.load().iter() {
-            *rule.claims.lock() = Claims::default();
-            rule.build.lock().begin_anew();
-            rule.survey.begin_anew();
-            rule.state.send_replace(UniqueState::building(true));
+    /// Drops all claims and restarts each constraint's build, because other leaders may have enforced other
+    /// constraints. The caller must hold the gate.
+    pub(crate) fn reset(&self) {
+        for constraint in self.0.load().iter() {
+            *constraint.claims.lock() = Claims::default();
+            constraint.build.lock().reset();
+            constraint.scan.reset();
+            constraint.state.send_replace(UniqueState::building(true));
         }
     }
 
-    /// Why no row can be written yet.
-    pub(crate) fn not_checked(&self) -> Option<String> {
-        let rules = self.0.load();
-        let opening = rules.iter().find(|rule| rule.state.borrow().do_writes_wait());
-        opening.map(|rule| format!("unique index {} is being built: retry shortly", rule.name))
+    /// The reason why writes must wait for an index build, if they must.
+    pub(crate) fn why_blocked(&self) -> Option<String> {
+        let constraints = self.0.load();
+        let opening = constraints
+            .iter()
+            .find(|constraint| constraint.state.borrow().blocks_writes());
+        opening.map(|constraint| format!("unique index {} is being built: retry shortly", constraint.name))
     }
 }
 
 /// A write that would violate a unique index.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Violation {
-    /// Its place among those that are to be written.
+    /// The position of the write in its request.
     pub(crate) row: usize,
-    /// The index.
+    /// The name of the index.
     pub(crate) index: Arc<str>,
 }
 
 impl Violation {
-    /// The outcomes of so many reads, and of so many writes of which this is one: nothing is written.
+    /// The outcomes of all reads and writes of the request that this violation rejects.
     pub(crate) fn outcomes(self, reads: usize, writes: usize) -> Vec<Outcome> {
         let mut outcomes = vec![Outcome::Unneeded; reads + writes];
         outcomes[reads + self.row] = Outcome::Taken(self.index);

@@ -1,37 +1,35 @@
-//! Entries in the order of their bytes, in blocks: one allocation for a hundred of them.
+//! Sorted index entries, stored in blocks so that about a hundred share one allocation.
 //!
-//! Invariant: a block's entries lie between its own name and the next block's; the first block's name is empty, and it is
-//! always there.
+//! Invariant: a block's entries sort between its own start key and the next block's. The first block always exists,
+//! with an empty start key.
 
 pub(super) mod encoding;
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
-/// A block that is larger is divided.
+/// A larger block is split.
 const BLOCK_BYTES: usize = 4096;
-/// So many entries are looked at in one go, at least where more is owed: writes wait for it.
-const LOOKED_AT: usize = 1_000;
-/// Memory that a block takes beside its entries, about: its name, its place in the tree.
+/// A sweep stops after about this many entries, because it blocks writes.
+const SWEEP_LIMIT: usize = 1_000;
+/// The approximate memory of a block's start key and tree node.
 const BLOCK_OVERHEAD: usize = 120;
-/// Bytes of an entry's offset.
-const OFFSET: usize = 6;
-/// Bytes of an entry's length.
-const LENGTH: usize = 2;
+const OFFSET_LEN: usize = 6;
+const LENGTH_LEN: usize = 2;
 
-/// The entries of one index, each with the offset of the record that it is of.
+/// The entries of one index, each with the offset of its record.
 pub(super) struct Blocks {
     blocks: BTreeMap<Box<[u8]>, Block>,
     len: usize,
-    /// Memory that the blocks take, about.
+    /// The approximate memory usage in bytes.
     size: usize,
     /// The block that is swept next.
     next: Box<[u8]>,
-    /// Entries that are to be looked at.
-    owed: usize,
+    /// The number of entries that sweeps still have to check.
+    sweep_debt: usize,
 }
 
-/// Entries one behind the other: length, bytes, offset.
+/// Consecutive entries, each encoded as length, bytes, offset.
 #[derive(Default)]
 struct Block {
     bytes: Vec<u8>,
@@ -45,13 +43,13 @@ impl Default for Blocks {
             len: 0,
             size: BLOCK_OVERHEAD,
             next: Box::default(),
-            owed: 0,
+            sweep_debt: 0,
         }
     }
 }
 
 impl Blocks {
-    /// Adds an entry; one that is there already gets the offset, if that is greater than its own. Whether it is new.
+    /// Adds an entry, or raises the offset of an existing one. Returns whether the entry is new.
     pub(super) fn put(&mut self, entry: &[u8], offset: i64) -> bool {
         let found = self
             .blocks
@@ -63,22 +61,22 @@ impl Blocks {
             return false;
         }
         self.len += 1;
-        let divided = (block.bytes.len() > BLOCK_BYTES).then(|| block.divide());
+        let split = (block.bytes.len() > BLOCK_BYTES).then(|| block.split());
         self.size = self.size - before + block.size();
-        if let Some((name, half)) = divided {
+        if let Some((start, half)) = split {
             self.size += half.size();
-            self.blocks.insert(name, half);
+            self.blocks.insert(start, half);
         }
         true
     }
 
-    /// So many entries more are to be looked at: two for each that was added or may have died keep half of them alive.
-    pub(super) fn owe(&mut self, looks: usize) {
-        self.owed += looks;
+    /// Schedules `count` more entries for sweeping. Two per added or stale entry keep half of all entries live.
+    pub(super) fn add_sweep_debt(&mut self, count: usize) {
+        self.sweep_debt += count;
     }
 
-    /// Shows the entries from `from` on that lie before `end`, until `see` has enough.
-    pub(super) fn each(&self, from: &[u8], end: &[u8], mut see: impl FnMut(&[u8], i64) -> bool) {
+    /// Visits the entries in `from..end` until `visit` returns `false`.
+    pub(super) fn scan(&self, from: &[u8], end: &[u8], mut visit: impl FnMut(&[u8], i64) -> bool) {
         if from >= end {
             return;
         }
@@ -86,70 +84,70 @@ impl Blocks {
         let more = self.blocks.range::<[u8], _>((Excluded(from), Excluded(end)));
         for (_, block) in first.into_iter().chain(more) {
             for (entry, offset) in block.entries() {
-                if entry >= end || (entry >= from && !see(entry, offset)) {
+                if entry >= end || (entry >= from && !visit(entry, offset)) {
                     return;
                 }
             }
         }
     }
 
-    /// The same from the last one on, back to `from`.
-    pub(super) fn each_back(&self, from: &[u8], end: &[u8], mut see: impl FnMut(&[u8], i64) -> bool) {
+    /// Like [`Blocks::scan`], in descending order.
+    pub(super) fn scan_back(&self, from: &[u8], end: &[u8], mut visit: impl FnMut(&[u8], i64) -> bool) {
         if from >= end {
             return;
         }
-        for (name, block) in self.blocks.range::<[u8], _>((Unbounded, Excluded(end))).rev() {
+        for (start, block) in self.blocks.range::<[u8], _>((Unbounded, Excluded(end))).rev() {
             let entries: Vec<_> = block.entries().filter(|(entry, _)| *entry < end).collect();
             for (entry, offset) in entries.into_iter().rev() {
-                if entry < from || !see(entry, offset) {
+                if entry < from || !visit(entry, offset) {
                     return;
                 }
             }
-            if &**name <= from {
+            if &**start <= from {
                 return;
             }
         }
     }
 
-    /// Looks at entries in turn and drops the dead ones: at as many as are owed, but for a rest that is left to the next time.
+    /// Drops stale entries, cycling through the blocks as far as the sweep debt allows. The rest is carried over.
     pub(super) fn sweep(&mut self, is_live: impl Fn(&[u8], i64) -> bool) {
-        let mut looked_at = 0;
-        while looked_at < LOOKED_AT {
+        let mut checked = 0;
+        while checked < SWEEP_LIMIT {
             let next = self.blocks.range::<[u8], _>((Included(&*self.next), Unbounded)).next();
-            let Some((name, block)) = next.or_else(|| self.blocks.first_key_value()) else {
+            let Some((start, block)) = next.or_else(|| self.blocks.first_key_value()) else {
                 return;
             };
-            let looks = block.len.max(1);
-            if self.owed < looks {
+            let count = block.len.max(1);
+            if self.sweep_debt < count {
                 return;
             }
-            self.owed -= looks;
-            looked_at += looks;
-            let name = name.clone();
-            let behind = self.blocks.range::<[u8], _>((Excluded(&*name), Unbounded)).next();
-            self.next = behind.map(|(name, _)| name.clone()).unwrap_or_default();
-            let Some(block) = self.blocks.get_mut(&name) else {
+            self.sweep_debt -= count;
+            checked += count;
+            let start = start.clone();
+            let following = self.blocks.range::<[u8], _>((Excluded(&*start), Unbounded)).next();
+            self.next = following.map(|(start, _)| start.clone()).unwrap_or_default();
+            let Some(block) = self.blocks.get_mut(&start) else {
                 return;
             };
             let before = block.size();
             let dropped = block.retain(&is_live);
             self.len -= dropped;
             self.size = self.size - before + block.size();
-            // Where many have died together, as those of a row with long lists, there are more.
-            self.owed += 2 * dropped;
-            if block.len == 0 && !name.is_empty() {
+            // Stale entries come in clusters, such as those of a row with long lists, so sweep further.
+            self.sweep_debt += 2 * dropped;
+            if block.len == 0 && !start.is_empty() {
                 self.size -= block.size();
-                self.blocks.remove(&name);
+                self.blocks.remove(&start);
             }
         }
     }
 
-    /// The memory that it takes, about, in bytes.
+    /// The approximate memory usage in bytes.
     pub(super) fn size(&self) -> usize {
         self.size
     }
 
-    /// How many entries there are, dead ones included.
+    /// The number of entries, including stale ones.
     pub(super) fn len(&self) -> usize {
         self.len
     }
@@ -163,29 +161,29 @@ impl Block {
     fn entries(&self) -> impl Iterator<Item = (&[u8], i64)> {
         let mut rest = &self.bytes[..];
         std::iter::from_fn(move || {
-            let (length, more) = rest.split_first_chunk::<LENGTH>()?;
+            let (length, more) = rest.split_first_chunk::<LENGTH_LEN>()?;
             let (entry, more) = more.split_at(usize::from(u16::from_be_bytes(*length)));
-            let (offset, more) = more.split_first_chunk::<OFFSET>()?;
+            let (offset, more) = more.split_first_chunk::<OFFSET_LEN>()?;
             rest = more;
             Some((entry, read_offset(offset)))
         })
     }
 
-    /// Whether the entry is new.
+    /// Returns whether the entry is new.
     fn put(&mut self, entry: &[u8], offset: i64) -> bool {
         let mut at = 0;
-        let mut there = None;
+        let mut existing = None;
         for (known, known_offset) in self.entries() {
             if known >= entry {
-                there = (known == entry).then_some(known_offset);
+                existing = (known == entry).then_some(known_offset);
                 break;
             }
-            at += LENGTH + known.len() + OFFSET;
+            at += LENGTH_LEN + known.len() + OFFSET_LEN;
         }
-        if let Some(known_offset) = there {
+        if let Some(known_offset) = existing {
             if offset > known_offset {
-                let place = at + LENGTH + entry.len();
-                self.bytes[place..place + OFFSET].copy_from_slice(&write_offset(offset));
+                let position = at + LENGTH_LEN + entry.len();
+                self.bytes[position..position + OFFSET_LEN].copy_from_slice(&write_offset(offset));
             }
             return false;
         }
@@ -196,14 +194,14 @@ impl Block {
         true
     }
 
-    /// Takes the second half away, and answers its first entry with it.
-    fn divide(&mut self) -> (Box<[u8]>, Block) {
+    /// Splits off the second half, and returns it with its start key.
+    fn split(&mut self) -> (Box<[u8]>, Block) {
         let (mut at, mut kept) = (0, 0);
         for (entry, _) in self.entries() {
             if at >= self.bytes.len() / 2 || kept + 1 == self.len {
                 break;
             }
-            at += LENGTH + entry.len() + OFFSET;
+            at += LENGTH_LEN + entry.len() + OFFSET_LEN;
             kept += 1;
         }
         let half = Block {
@@ -216,7 +214,7 @@ impl Block {
         (first.unwrap_or_default(), half)
     }
 
-    /// Drops entries; answers how many.
+    /// Returns the number of dropped entries.
     fn retain(&mut self, keep: impl Fn(&[u8], i64) -> bool) -> usize {
         let kept: Vec<_> = self.entries().filter(|(entry, offset)| keep(entry, *offset)).collect();
         let dropped = self.len - kept.len();
@@ -233,12 +231,12 @@ impl Block {
 }
 
 /// Offsets have 48 bits here, as in the keydir.
-fn write_offset(offset: i64) -> [u8; OFFSET] {
+fn write_offset(offset: i64) -> [u8; OFFSET_LEN] {
     let [_, _, bytes @ ..] = offset.to_be_bytes();
     bytes
 }
 
-fn read_offset(bytes: &[u8; OFFSET]) -> i64 {
+fn read_offset(bytes: &[u8; OFFSET_LEN]) -> i64 {
     let [a, b, c, d, e, f] = *bytes;
     i64::from_be_bytes([0, 0, a, b, c, d, e, f])
 }
@@ -249,7 +247,7 @@ mod tests {
 
     use super::*;
 
-    /// A few thousand bytes of entries with common beginnings, so that blocks are divided.
+    /// Entries with common prefixes, long enough to make blocks split.
     fn entry(number: u16) -> Vec<u8> {
         let text = format!("{:03}", number % 400);
         [text.as_bytes(), &vec![b'x'; usize::from(number) % 90]].concat()
@@ -259,7 +257,7 @@ mod tests {
         #![proptest_config(ProptestConfig::with_cases(200))]
 
         #[test]
-        fn it_is_a_sorted_map(
+        fn behaves_like_sorted_map(
             puts in prop::collection::vec((0u16..1_000, 0i64..1 << 48), 0..1_500),
             range in (0u16..1_000, 0u16..1_000),
             alive in 1i64..4,
@@ -272,7 +270,7 @@ mod tests {
             }
             let all = |blocks: &Blocks, from: &[u8], end: &[u8]| {
                 let mut seen = Vec::new();
-                blocks.each(from, end, |entry, offset| {
+                blocks.scan(from, end, |entry, offset| {
                     seen.push((entry.to_vec(), offset));
                     true
                 });
@@ -286,7 +284,7 @@ mod tests {
                 .collect();
             prop_assert_eq!(all(&blocks, &from, &end), expected.clone());
             let mut back = Vec::new();
-            blocks.each_back(&from, &end, |entry, offset| {
+            blocks.scan_back(&from, &end, |entry, offset| {
                 back.push((entry.to_vec(), offset));
                 true
             });
@@ -294,10 +292,10 @@ mod tests {
             prop_assert_eq!(back, expected);
             prop_assert_eq!(blocks.len(), model.len());
             prop_assert_eq!(blocks.size(), blocks.blocks.values().map(Block::size).sum::<usize>());
-            // Swept as often as it takes, the dead ones are gone and the others are there.
+            // After enough sweeps, exactly the live entries remain.
             let is_live = |_: &[u8], offset: i64| offset % alive == 0;
-            for _ in 0..3 * (1 + blocks.len() / LOOKED_AT) {
-                blocks.owe(blocks.len() + 10);
+            for _ in 0..3 * (1 + blocks.len() / SWEEP_LIMIT) {
+                blocks.add_sweep_debt(blocks.len() + 10);
                 blocks.sweep(is_live);
             }
             model.retain(|_, offset| *offset % alive == 0);

@@ -24,7 +24,7 @@ impl CacheHolder for Table {
         let mut caches = self.text_caches();
         caches.extend(self.history_cache());
         for definition in self.indexes.definitions() {
-            let (table, priority) = (self.clone(), self.priority(&definition.over));
+            let (table, priority) = (self.clone(), self.priority(&definition.kind));
             if priority < CachePriority::Required {
                 caches.push(Cache {
                     priority,
@@ -39,8 +39,8 @@ impl CacheHolder for Table {
 
 impl Table {
     /// Builds an index if necessary, and returns `false` if there is no memory for it.
-    pub(crate) async fn try_index(self: &Arc<Self>, over: &IndexKind) -> Result<bool> {
-        match self.build_index(over).await {
+    pub(crate) async fn try_index(self: &Arc<Self>, kind: &IndexKind) -> Result<bool> {
+        match self.build_index(kind).await {
             Err(Error::Full(_)) => Ok(false),
             built => built.map(|()| true),
         }
@@ -48,12 +48,12 @@ impl Table {
 
     /// The approximate bytes of the unique indexes, and of the others.
     pub(crate) fn index_sizes(&self) -> (usize, usize) {
-        if !self.indexes.are_there() {
+        if !self.indexes.has_any() {
             return (0, 0);
         }
         let (mut unique, mut cached) = (0, self.indexes.loading.load(Relaxed));
         for index in self.indexes.list.read().iter() {
-            match self.priority(&index.definition.over) {
+            match self.priority(&index.definition.kind) {
                 CachePriority::Required => unique += index.blocks.size(),
                 _ => cached += index.blocks.size(),
             }
@@ -62,34 +62,34 @@ impl Table {
     }
 
     /// Fails if an index that is being built may not grow further.
-    pub(super) fn check_index_memory(&self, over: &IndexKind) -> Result<()> {
+    pub(super) fn check_index_memory(&self, kind: &IndexKind) -> Result<()> {
         self.count_memory();
-        match self.priority(over) {
+        match self.priority(kind) {
             CachePriority::Required => self.memory().check(),
             priority if self.memory().make_room(0, priority) => Ok(()),
-            _ => Err(self.note_evicted(over)),
+            _ => Err(self.mark_evicted(kind)),
         }
     }
 
     /// Fails if it is too early to build an evicted index again.
-    pub(super) fn check_rebuild(&self, over: &IndexKind) -> Result<()> {
+    pub(super) fn check_rebuild(&self, kind: &IndexKind) -> Result<()> {
         let mut evicted = self.indexes.evicted.lock();
         evicted.retain(|(_, at_ms)| self.node.clock().monotonic_ms() < at_ms + REBUILD_DELAY_MS);
-        match evicted.iter().any(|(other, _)| other == over) && self.priority(over) < CachePriority::Required {
-            true => Err(no_memory(over)),
+        match evicted.iter().any(|(other, _)| other == kind) && self.priority(kind) < CachePriority::Required {
+            true => Err(no_memory(kind)),
             false => Ok(()),
         }
     }
 
-    /// Delays the next build, and returns the error for those who wait for the current one.
-    pub(super) fn note_evicted(&self, over: &IndexKind) -> Error {
+    /// Delays the next build, and returns the error for the waiters of the current one.
+    pub(super) fn mark_evicted(&self, kind: &IndexKind) -> Error {
         self.indexes
             .evicted
             .lock()
-            .push((over.clone(), self.node.clock().monotonic_ms()));
-        tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %over,
+            .push((kind.clone(), self.node.clock().monotonic_ms()));
+        tracing::warn!(target: LOG_TARGET, partition = %self.partition, index = %kind,
             "no memory for an index, so its queries scan the table; raise weir.tables.memory.bytes");
-        no_memory(over)
+        no_memory(kind)
     }
 
     /// Records a use of an index.
@@ -101,22 +101,22 @@ impl Table {
         self.node.clock().monotonic_ms().saturating_sub(used_ms.load(Relaxed))
     }
 
-    pub(super) fn priority(&self, over: &IndexKind) -> CachePriority {
-        match over {
+    pub(super) fn priority(&self, kind: &IndexKind) -> CachePriority {
+        match kind {
             IndexKind::Keys => CachePriority::Implicit,
-            _ if self.uniques.0.load().iter().any(|rule| rule.over == *over) => CachePriority::Required,
+            _ if self.uniques.0.load().iter().any(|constraint| constraint.kind == *kind) => CachePriority::Required,
             IndexKind::Fields(_) => CachePriority::Declared,
         }
     }
 
     fn evict_index(&self, definition: &Arc<IndexDefinition>) {
-        let over = &definition.over;
+        let kind = &definition.kind;
         self.remove_index(definition, || {
-            (self.priority(over) < CachePriority::Required).then(|| self.note_evicted(over))
+            (self.priority(kind) < CachePriority::Required).then(|| self.mark_evicted(kind))
         });
     }
 }
 
-fn no_memory(over: &IndexKind) -> Error {
-    Error::Full(format!("index {over} does not fit weir.tables.memory.bytes"))
+fn no_memory(kind: &IndexKind) -> Error {
+    Error::Full(format!("index {kind} does not fit weir.tables.memory.bytes"))
 }

@@ -16,31 +16,29 @@ use crate::table::{Scan, Table};
 const MIN_PASS_BYTES: usize = if cfg!(test) { 200 } else { 1 << 20 };
 const PASS_FRACTION: usize = 64;
 
-/// Reads rows in the order of their keys while others write: a key that stays is seen exactly once.
+/// Reads rows in key order, concurrently with writes. A key that exists throughout is returned exactly once.
 ///
-/// It rests on an index over the keys, where an entry never moves. If there is no memory for that, each scan of the table finds
-/// the next keys.
+/// It uses the key index, whose entries never move. If that does not fit into memory, it scans the table repeatedly.
 pub struct Walk {
     table: Arc<Table>,
-    /// What is still to be looked at; `None` behind the last one.
+    /// The remaining range, or `None` at the end.
     rest: Option<Range<Vec<u8>>>,
     found: std::vec::IntoIter<(KeyHash, i64)>,
-    /// What the keys begin with, where that is not all that the index has at a place.
+    /// The prefix to filter by, if the index range can contain other keys too.
     prefix: Option<Vec<u8>>,
 }
 
 impl Table {
-    /// The rows whose keys, as they are shown, begin with `prefix`, from the one behind the key `behind` on. The first walk through a table waits
-    /// until its keys are sorted.
-    pub async fn walk(self: &Arc<Self>, prefix: &[u8], behind: Option<&[u8]>) -> Result<Walk> {
+    /// The rows whose displayed keys have `prefix` and sort after `after`. The first walk builds the key index.
+    pub async fn walk(self: &Arc<Self>, prefix: &[u8], after: Option<&[u8]>) -> Result<Walk> {
         let is_indexed = self.try_index(&IndexKind::Keys).await?;
         self.apply_to(self.reader.high_watermark().offset)?;
         let keys = &self.layout.keys;
-        let behind = behind.map(|behind| keys.place(behind));
+        let after = after.map(|after| keys.place(after));
         let mut walk = Walk {
             table: self.clone(),
             prefix: (!keys.is_plain() && !prefix.is_empty()).then(|| prefix.to_vec()),
-            rest: Some(encode::keys(&keys.place_of_prefix(prefix), behind.as_deref())),
+            rest: Some(encode::keys(&keys.place_of_prefix(prefix), after.as_deref())),
             found: Vec::new().into_iter(),
         };
         if let Some(range) = walk.rest.take_if(|_| !is_indexed) {
@@ -73,7 +71,7 @@ struct Pass {
     scan: Scan,
     range: Range<Vec<u8>>,
     /// The lowest entry that did not fit.
-    cut: Option<Vec<u8>>,
+    cutoff: Option<Vec<u8>>,
     lowest: BinaryHeap<Entry>,
     bytes: usize,
     max_bytes: usize,
@@ -84,9 +82,9 @@ type Entry = (Vec<u8>, (KeyHash, i64));
 impl Pass {
     fn new(table: &Arc<Table>, range: Range<Vec<u8>>, max_bytes: usize) -> Result<Self> {
         Ok(Pass {
-            scan: table.scan()?.with_ended(),
+            scan: table.scan()?.with_expired(),
             range,
-            cut: None,
+            cutoff: None,
             lowest: BinaryHeap::new(),
             bytes: 0,
             max_bytes,
@@ -102,7 +100,7 @@ impl Pass {
         for row in block.iter() {
             let hash = table.keydir.hash(row.key);
             for entry in definition.entries(&table.layout.keys, hash, &Bytes::copy_from_slice(row.key), &[]) {
-                if self.range.contains(&entry) && self.cut.as_ref().is_none_or(|cut| entry < *cut) {
+                if self.range.contains(&entry) && self.cutoff.as_ref().is_none_or(|cut| entry < *cut) {
                     self.bytes += entry.capacity() + size_of::<Entry>();
                     self.lowest.push((entry, (hash, row.offset)));
                 }
@@ -112,7 +110,7 @@ impl Pass {
                 && let Some((entry, _)) = self.lowest.pop()
             {
                 self.bytes -= entry.capacity() + size_of::<Entry>();
-                self.cut = Some(entry);
+                self.cutoff = Some(entry);
             }
         }
         Ok(true)
@@ -122,9 +120,9 @@ impl Pass {
         let mut sorted = self.lowest.into_sorted_vec();
         // A scan can return a key twice if it is deleted and written again meanwhile.
         sorted.dedup_by(|one, other| one.0 == other.0);
-        sorted.pop_if(|(entry, _)| Some(&*entry) == self.cut.as_ref());
+        sorted.pop_if(|(entry, _)| Some(&*entry) == self.cutoff.as_ref());
         walk.found = Vec::from_iter(sorted.iter().map(|(_, row)| *row)).into_iter();
-        walk.rest = self.cut.map(|cut| cut..self.range.end);
+        walk.rest = self.cutoff.map(|cut| cut..self.range.end);
     }
 }
 
@@ -134,16 +132,16 @@ impl Iterator for Walk {
     fn next(&mut self) -> Option<Self::Item> {
         loop {
             if let Some((hash, _)) = self.found.next() {
-                // It may have been deleted since.
+                // The row may have been deleted meanwhile.
                 let Some(row) = self.table.latest(hash).transpose() else {
                     continue;
                 };
-                let is_meant = |row: &Row| match &self.prefix {
+                let is_match = |row: &Row| match &self.prefix {
                     Some(prefix) => self.table.layout.keys.shown(row.key.clone()).starts_with(prefix),
                     None => true,
                 };
                 match &row {
-                    Ok(found) if !is_meant(found) => continue,
+                    Ok(found) if !is_match(found) => continue,
                     _ => return Some(row),
                 }
             }

@@ -1,4 +1,4 @@
-//! What tests need of the private parts of indexes.
+//! Test access to the internals of indexes.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use crate::store::IndexKind;
 use crate::table::Table;
 
 impl Table {
-    /// Builds an index on the caller's thread, which does something else between the steps.
-    pub(crate) fn build_index_here(self: &Arc<Self>, over: &IndexKind, mut between: impl FnMut()) -> Result<()> {
-        if let (_, Some(definition)) = self.begin_index(over)? {
+    /// Builds an index on the caller's thread, and calls `between` after each step.
+    pub(crate) fn build_index_inline(self: &Arc<Self>, kind: &IndexKind, mut between: impl FnMut()) -> Result<()> {
+        if let (_, Some(definition)) = self.begin_index(kind)? {
             let mut rows = self.missing_rows(&definition)?;
-            while self.fill_some(&definition, &mut *rows)? {
+            while self.backfill_step(&definition, &mut *rows)? {
                 between();
             }
             self.finish_index(&definition, Ok(()));

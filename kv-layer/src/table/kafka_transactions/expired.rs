@@ -1,7 +1,8 @@
 //! Expired rows of a replicated table while a Kafka transaction is open in its partition.
 //!
-//! A replicated row ends when the leader has written its deletion, which it cannot do behind an open transaction: that may have written
-//! the same key. Instead the leader tells a reader's replica a time, by its own clock, up to which rows are hidden.
+//! A replicated row expires when the leader writes its tombstone. The leader cannot do that during an open transaction,
+//! which may have written the same key. Instead it sends the reader's replica a time, by its own clock, up to which
+//! expired rows are hidden.
 //!
 //! Invariant: that time is [`MAX_CLOCK_SKEW_MS`] in the past. So every other replica whose clock is within that bound finds these rows
 //! overdue too, and asks its leader before it shows one.
@@ -20,7 +21,7 @@ impl Table {
         is_blocked.then(|| self.now_ms() - MAX_CLOCK_SKEW_MS)
     }
 
-    /// Hides the rows that expired by this time. A leader whose clock is far ahead hides none that are live by this node's.
+    /// Hides the rows that expired by this time, capped at the local time in case the leader's clock is far ahead.
     pub(crate) fn hide_expired(&self, until_ms: i64) {
         let until_ms = until_ms.min(self.now_ms());
         self.transactions.hidden_until_ms.fetch_max(until_ms, Ordering::AcqRel);
@@ -28,7 +29,7 @@ impl Table {
 
     /// Rows that expire by this time are absent for readers, though they are not deleted yet. `None`: only deleted rows are.
     pub(crate) fn hidden_until_ms(&self) -> Option<i64> {
-        if self.ends_by_clock() {
+        if self.expires_by_clock() {
             return Some(self.now_ms());
         }
         let until_ms = Some(self.transactions.hidden_until_ms.load(Ordering::Acquire));
@@ -40,10 +41,10 @@ impl Table {
     pub(crate) fn shows_expired(&self, key: Option<&[u8]>) -> bool {
         let (now_ms, hidden_ms) = (self.now_ms(), self.hidden_until_ms().unwrap_or(i64::MIN));
         let Some(hash) = key.map(|key| self.keydir.hash(key)) else {
-            let hidden = self.ends.ended(hidden_ms, usize::MAX).len();
-            return self.ends.ended(now_ms, hidden + 1).len() > hidden;
+            let hidden = self.expiries.expired(hidden_ms, usize::MAX).len();
+            return self.expiries.expired(now_ms, hidden + 1).len() > hidden;
         };
-        let ends_ms = self.expiry_of_key(hash);
-        ends_ms.is_some_and(|ends_ms| hidden_ms < ends_ms && ends_ms <= now_ms)
+        let expiry_ms = self.expiry_of_key(hash);
+        expiry_ms.is_some_and(|expiry_ms| hidden_ms < expiry_ms && expiry_ms <= now_ms)
     }
 }

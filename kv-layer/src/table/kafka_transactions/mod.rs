@@ -25,30 +25,30 @@ use super::Table;
 use crate::store::Blocked;
 use strict_isolation::Unstable;
 
-/// So long somebody waits for the end of transactions, in milliseconds. That is less than a producer waits for a hold: where a commit
-/// and a transaction wait for each other, the commit gives way.
+/// How long a request waits for Kafka transactions to finish. It is shorter than a producer's wait for a lock, so in a
+/// deadlock the table's commit fails first.
 const WAIT_MS: u64 = 3_000;
-/// So long at most no transaction begins after the last one has ended, while writers wait for their turn, in milliseconds.
-const TURN_MS: u64 = 200;
+/// The maximum delay of a new Kafka transaction after the last one, so that waiting writers can proceed.
+const WRITER_PRIORITY_MS: u64 = 200;
 
 /// A table's state for Kafka transactions.
 #[derive(Default)]
 pub(crate) struct KafkaTransactions {
-    /// The window lacks records below this offset.
-    unwatched_below: AtomicI64,
-    /// Tells those who wait to look again.
+    /// The pending window may lack records below this offset.
+    untracked_below: AtomicI64,
+    /// Wakes the waiters to recheck their condition.
     changed: watch::Sender<()>,
-    /// Writers that wait.
+    /// The number of waiting writers.
     writers: AtomicUsize,
-    /// Until then it is their turn, by the monotonic clock.
-    turn_until_ms: AtomicU64,
+    /// Waiting writers have priority over new transactions until this monotonic time.
+    priority_until_ms: AtomicU64,
     unstable: Mutex<Unstable>,
     /// See [`expired`]; 0 until a leader has named a time.
     hidden_until_ms: AtomicI64,
 }
 
 impl KafkaTransactions {
-    /// The last stable offset may have moved, or time has passed.
+    /// Wakes the waiters, because the last stable offset may have moved or time has passed.
     pub(crate) fn wake(&self) {
         if self.changed.receiver_count() > 0 {
             self.changed.send_replace(());
@@ -56,7 +56,7 @@ impl KafkaTransactions {
     }
 }
 
-/// Counts as a writer that waits, as long as it lives.
+/// Counts as a waiting writer until it is dropped.
 struct Waiting<'t>(&'t AtomicUsize);
 
 impl Drop for Waiting<'_> {
@@ -66,50 +66,50 @@ impl Drop for Waiting<'_> {
 }
 
 impl Table {
-    /// The end of what the table is made of.
+    /// The last stable offset, up to which records are applied.
     pub(crate) fn stable(&self) -> LogPosition {
         self.reader.watermarks().stable
     }
 
-    /// Whether the table has all that transactions have kept out of the window.
-    pub(crate) fn has_all_unwatched(&self) -> bool {
-        self.applied() >= self.transactions.unwatched_below.load(Ordering::Acquire)
+    /// Whether all records that bypassed the pending window are applied.
+    pub(crate) fn has_applied_untracked(&self) -> bool {
+        self.applied() >= self.transactions.untracked_below.load(Ordering::Acquire)
     }
 
-    /// The window is not told of what lies below this offset. Only under the gate.
-    pub(crate) fn leave_unwatched(&self, end: i64) {
-        self.transactions.unwatched_below.store(end, Ordering::Release);
+    /// Records that the pending window may lack records below `end`. The caller must hold the gate.
+    pub(crate) fn set_untracked_below(&self, end: i64) {
+        self.transactions.untracked_below.store(end, Ordering::Release);
     }
 
-    /// Appends a marker, or a producer's batch in or behind an open transaction. Only under the gate.
-    pub(crate) fn append_unwatched(
+    /// Appends a batch during a Kafka transaction, bypassing the pending window. The caller must hold the gate.
+    pub(crate) fn append_untracked(
         &self,
         append: impl FnOnce() -> Result<Append, AppendError>,
     ) -> Result<Append, AppendError> {
-        // It may be committed before the append is over.
-        let before = self.transactions.unwatched_below.swap(i64::MAX, Ordering::AcqRel);
+        // The batch may be committed before the append returns.
+        let before = self.transactions.untracked_below.swap(i64::MAX, Ordering::AcqRel);
         let appended = append();
-        self.leave_unwatched(match &appended {
+        self.set_untracked_below(match &appended {
             Ok(Append::Written(written)) => written.end.offset,
             _ => before,
         });
         appended
     }
 
-    /// Nothing keeps a marker out, or what a link copies.
+    /// Appends a transaction marker, or a batch that a cluster link has copied, without validation.
     pub(crate) fn append_marker(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         let _gate = self.gate.lock();
-        let appended = self.append_unwatched(|| self.partition.append_ungated(batch, None, now_ms))?;
+        let appended = self.append_untracked(|| self.partition.append_ungated(batch, None, now_ms))?;
         if !self.reader.is_in_transaction() && self.transactions.writers.load(Ordering::Acquire) > 0 {
-            let until_ms = self.node.clock().monotonic_ms() + TURN_MS;
-            self.transactions.turn_until_ms.store(until_ms, Ordering::Release);
+            let until_ms = self.node.clock().monotonic_ms() + WRITER_PRIORITY_MS;
+            self.transactions.priority_until_ms.store(until_ms, Ordering::Release);
             self.transactions.wake();
         }
         Ok(appended)
     }
 
-    /// Whether records of a transaction may come in now. Only under the gate.
-    pub(crate) fn let_transaction_in(&self, header: &BatchHeader) -> Result<(), AppendError> {
+    /// Checks whether a transactional batch may be appended now. The caller must hold the gate.
+    pub(crate) fn admit_transactional(&self, header: &BatchHeader) -> Result<(), AppendError> {
         if !header.is_of_transaction() {
             return Ok(());
         }
@@ -124,14 +124,14 @@ impl Table {
             });
         }
         let is_writers_turn =
-            || self.node.clock().monotonic_ms() < self.transactions.turn_until_ms.load(Ordering::Acquire);
-        match !self.reader.is_in_transaction() && (self.holds.are_there() || is_writers_turn()) {
+            || self.node.clock().monotonic_ms() < self.transactions.priority_until_ms.load(Ordering::Acquire);
+        match !self.reader.is_in_transaction() && (self.locks.any_locked() || is_writers_turn()) {
             true => Err(AppendError::Held),
             false => Ok(()),
         }
     }
 
-    /// Whether the table's own writes can be checked and appended now. Only under the gate.
+    /// Blocks table writes until all Kafka transactions are finished and applied. The caller must hold the gate.
     pub(crate) fn check_no_transaction(&self) -> Result<(), Blocked> {
         if is_planted(Bug::WriteBehindOpenTransaction) {
             return Ok(());
@@ -139,25 +139,25 @@ impl Table {
         if self.reader.is_in_transaction() {
             return Err(Blocked::InTransaction);
         }
-        if !self.has_all_unwatched() {
+        if !self.has_applied_untracked() {
             return Err(Blocked::Retry);
         }
-        self.transactions.turn_until_ms.store(0, Ordering::Release);
+        self.transactions.priority_until_ms.store(0, Ordering::Release);
         Ok(())
     }
 
-    /// Waits until no transaction is open, for a writer.
-    pub(crate) async fn transactions_ended(&self) -> Result<()> {
+    /// Waits, as a writer, until no Kafka transaction is open.
+    pub(crate) async fn await_kafka_transactions(&self) -> Result<()> {
         self.transactions.writers.fetch_add(1, Ordering::AcqRel);
         let _waiting = Waiting(&self.transactions.writers);
         self.wait_until(|| !self.reader.is_in_transaction() || !self.is_ready_leader())
             .await
     }
 
-    async fn wait_until(&self, is_over: impl Fn() -> bool) -> Result<()> {
+    async fn wait_until(&self, is_done: impl Fn() -> bool) -> Result<()> {
         let until_ms = self.node.clock().monotonic_ms() + WAIT_MS;
         let mut changed = self.transactions.changed.subscribe();
-        while !is_over() {
+        while !is_done() {
             if !self.serves() {
                 return Err(self.out_of_service());
             }
@@ -168,7 +168,7 @@ impl Table {
                     self.stable().offset
                 )));
             }
-            // Its sender lives as long as the table.
+            // Cannot fail: the sender lives as long as the table.
             let _ = changed.changed().await;
         }
         Ok(())

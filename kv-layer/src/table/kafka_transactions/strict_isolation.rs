@@ -1,9 +1,9 @@
-//! `kv.isolation=strict`: a Kafka transaction holds the rows that it has written until its marker.
+//! `kv.isolation=strict`: a Kafka transaction locks the rows that it has written until its marker.
 //!
-//! What is held is read from the log behind the last stable offset, so it is the same on each replica and after a start.
+//! The locks are derived from the log after the last stable offset, so they survive restarts and failovers.
 //!
-//! Invariant: who reads a key waits until all is stable that was committed of it when he came. So who has seen a row of a
-//! transaction in one partition sees its rows in all others.
+//! Invariant: a read waits until all records of its key that were committed at its start are stable. A client that has
+//! seen a transaction's row in one partition therefore sees its rows in all others.
 
 use std::collections::HashMap;
 
@@ -11,39 +11,39 @@ use consensus::AppendError;
 use model::Result;
 use storage::record_batch::BatchHeader;
 
-use crate::store::{KeyHash, each_key, for_each_batch, read_log};
+use crate::store::{KeyHash, for_each_batch, for_each_key, read_log};
 use crate::table::Table;
 
-/// So many keys are told apart. Beyond, all are held.
+/// The maximum number of keys that are tracked individually. Beyond that, all keys count as locked.
 const MAX_KEYS: usize = if cfg!(test) { 8 } else { 1 << 18 };
 
 /// The keys of records that are not stable.
 #[derive(Default)]
 pub(super) struct Unstable {
-    /// Each with its last record's offset, and the producer in whose transaction that is.
+    /// The offset of each key's last record, and the producer id if that record is transactional.
     keys: HashMap<KeyHash, (i64, Option<i64>)>,
-    /// The last record whose key had no room.
-    left_out: Option<i64>,
-    /// All below was looked at.
+    /// The offset of the last record whose key exceeded [`MAX_KEYS`].
+    overflow: Option<i64>,
+    /// The log has been read up to this offset.
     end: i64,
-    /// The epoch of the batch that ends there: another leader may have put others in its place.
+    /// The epoch of the last batch that was read, to detect that another leader has overwritten it.
     epoch: Option<i32>,
-    /// The last stable offset when stable ones last left.
+    /// The last stable offset at the last cleanup of `keys`.
     swept_at: i64,
 }
 
 impl Unstable {
-    /// The last record that may be of this key.
+    /// The offset of the last record that may have this key.
     fn last_of(&self, key: KeyHash) -> Option<i64> {
-        self.keys.get(&key).map(|(offset, _)| *offset).max(self.left_out)
+        self.keys.get(&key).map(|(offset, _)| *offset).max(self.overflow)
     }
 
-    fn note(&mut self, key: KeyHash, offset: i64, header: &BatchHeader, stable: i64) {
+    fn insert(&mut self, key: KeyHash, offset: i64, header: &BatchHeader, stable: i64) {
         if self.keys.len() >= MAX_KEYS && std::mem::replace(&mut self.swept_at, stable) != stable {
             self.keys.retain(|_, (offset, _)| *offset >= stable);
         }
         if self.keys.len() >= MAX_KEYS && !self.keys.contains_key(&key) {
-            self.left_out = Some(offset);
+            self.overflow = Some(offset);
             return;
         }
         let producer = header.is_of_transaction().then_some(header.producer_id);
@@ -52,31 +52,31 @@ impl Unstable {
 }
 
 impl Table {
-    /// Whether transactions hold rows here, and some committed records are not stable.
-    pub(crate) fn has_strict_holds(&self) -> bool {
+    /// Whether isolation is strict and some committed records are not stable yet.
+    pub(crate) fn has_strict_locks(&self) -> bool {
         self.reader.has_unstable() && self.partition.settings().is_strict
     }
 
-    /// Waits until all is stable that is committed by now of a key, or of any.
-    pub(crate) async fn stable_by_now(&self, key: Option<&[u8]>) -> Result<()> {
+    /// Waits until the currently committed records of a key, or of all keys, are stable.
+    pub(crate) async fn await_stable(&self, key: Option<&[u8]>) -> Result<()> {
         let mut end = self.reader.committed();
         if let Some(key) = key {
             let mut unstable = self.transactions.unstable.lock();
-            while self.look_at_unstable(&mut unstable)? {}
+            while self.read_unstable(&mut unstable)? {}
             end = end.min(unstable.last_of(self.keydir.hash(key)).map_or(0, |last| last + 1));
         }
         self.wait_until(|| self.stable().offset >= end).await
     }
 
-    /// Whether who reads this key may have to wait. It looks at one piece of the log at most.
+    /// Whether a read of this key may have to wait. Reads at most one chunk of the log.
     pub(crate) fn may_be_unstable(&self, key: &[u8]) -> bool {
         let mut unstable = self.transactions.unstable.lock();
-        self.look_at_unstable(&mut unstable) != Ok(false)
+        self.read_unstable(&mut unstable) != Ok(false)
             || unstable.last_of(self.keydir.hash(key)) >= Some(self.stable().offset)
     }
 
-    /// Whether no other producer's open transaction has written one of these keys. Only under the gate.
-    pub(crate) fn check_not_held(
+    /// Fails if another producer's open transaction has written one of these keys. The caller must hold the gate.
+    pub(crate) fn check_strict_locks(
         &self,
         header: &BatchHeader,
         keys: impl Iterator<Item = KeyHash>,
@@ -86,27 +86,27 @@ impl Table {
         }
         let mut unstable = self.transactions.unstable.lock();
         let unknown = |error: model::Error| AppendError::NotChecked(error.to_string());
-        while self.look_at_unstable(&mut unstable).map_err(unknown)? {}
+        while self.read_unstable(&mut unstable).map_err(unknown)? {}
         let written: Vec<_> = keys.filter_map(|key| unstable.keys.get(&key).copied()).collect();
-        let left_out = unstable.left_out.filter(|offset| *offset >= self.stable().offset);
+        let overflow = unstable.overflow.filter(|offset| *offset >= self.stable().offset);
         drop(unstable);
-        let is_held = self.partition.with_producers(|producers| {
+        let is_locked = self.partition.with_producers(|producers| {
             let holds = |id: i64, offset: i64| {
                 id != header.producer_id && producers.open_since(id).is_some_and(|first| first <= offset)
             };
             written
                 .iter()
                 .any(|(offset, id)| id.is_some_and(|id| holds(id, *offset)))
-                || left_out.is_some_and(|offset| producers.iter().any(|(id, _)| holds(id, offset)))
+                || overflow.is_some_and(|offset| producers.iter().any(|(id, _)| holds(id, offset)))
         });
-        match is_held {
+        match is_locked {
             Some(true) => Err(AppendError::Held),
             _ => Ok(()),
         }
     }
 
-    /// Looks at the next piece of the log behind the last stable offset; whether there is more.
-    fn look_at_unstable(&self, unstable: &mut Unstable) -> Result<bool> {
+    /// Reads the next chunk of the log after the last stable offset. Returns whether there is more.
+    fn read_unstable(&self, unstable: &mut Unstable) -> Result<bool> {
         let (stable, limit) = (self.stable().offset, self.reader.end());
         if unstable.end <= stable
             || unstable.end > limit.offset
@@ -121,8 +121,8 @@ impl Table {
             return Ok(false);
         };
         for_each_batch(&bytes, |_, header, batch| {
-            each_key(header, batch, None, self.max_decompressed, |key, place, _| {
-                unstable.note(self.keydir.hash(key), place.offset, header, stable);
+            for_each_key(header, batch, None, self.max_decompressed, |key, location, _| {
+                unstable.insert(self.keydir.hash(key), location.offset, header, stable);
             })?;
             (unstable.end, unstable.epoch) = (header.next_offset(), Some(header.leader_epoch));
             Ok(())

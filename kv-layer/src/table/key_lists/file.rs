@@ -1,14 +1,13 @@
-//! The file `<base>.keys` beside a segment: which keys its records have, and where these lie.
+//! The file `<base>.keys` next to a segment: the key hash and location of each of its records.
 //!
 //! ```text
-//! blocks   of each the entries of shard 0, of shard 1, …; those of a shard in the order of the log
+//! blocks   each has the entries of shard 0, shard 1, …, in log order within a shard
 //! index    for each block and shard: u32 entries, u32 checksum of them
-//! footer   whose keys they are ([`Identity`]) │ what it was made of ([`Covered`]) │ u32 blocks │ u64 checksum of index and
-//!          footer │ the format's name
+//! footer   `Identity` │ `Coverage` │ u32 blocks │ u64 checksum of index and footer │ magic
 //! ```
 //!
-//! An entry has 28 bytes ([`crate::store::KeyListEntry`]); numbers are little-endian. Invariant: a list counts only if the segment
-//! is what it was made of, and each part of it only if its checksum is right.
+//! An entry has 28 bytes ([`crate::store::KeyListEntry`]); numbers are little-endian. Invariant: a list is used only if
+//! the segment is the one that it was built from, and each section only if its checksum matches.
 
 use std::sync::Arc;
 
@@ -18,49 +17,53 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchHeader, HEADER_LEN};
 use storage::txn_index::Aborted;
 
-use crate::store::{LISTED_LEN, LastBatch, SECRET_LEN, SHARDS, checksum};
+use crate::store::{KEY_ENTRY_LEN, LastBatch, SECRET_LEN, SHARDS, checksum};
 use crate::table::Table;
 
-const NAME: &[u8; 8] = b"weirkey3";
-const FOOTER_LEN: usize = IDENTITY_LEN + COVERED_LEN + 4 + 8 + NAME.len();
+const MAGIC: &[u8; 8] = b"weirkey3";
+const FOOTER_LEN: usize = IDENTITY_LEN + COVERED_LEN + 4 + 8 + MAGIC.len();
 const IDENTITY_LEN: usize = SECRET_LEN + 8;
 const COVERED_LEN: usize = 64;
-/// Of a shard in a block.
+/// The size of the index entry for one shard in one block.
 pub(super) const SECTION_LEN: usize = 8;
 
-/// What the entries depend on beside the segment.
+/// Everything besides the segment on which the entries depend.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) struct Identity([u8; IDENTITY_LEN]);
 
 impl Identity {
-    /// That of a table: the secret of the hashes, which records are rows, and which transactions were aborted among the listed
-    /// batches: a power cut may take a marker that was only cached, and another may come in its place.
+    /// Covers the hash secret, the layout, and the aborted transactions among the listed batches. A power cut can lose
+    /// an unsynced marker, and a different marker may replace it.
     pub(super) fn of(table: &Table, aborted: &[Aborted]) -> Self {
         let mut bytes = [0; IDENTITY_LEN];
         let (secret, layout) = bytes.split_at_mut(SECRET_LEN);
         secret.copy_from_slice(table.keydir.secret());
-        let mut said = table.layout.to_string().into_bytes();
-        said.extend_from_slice(if table.ends.keeps_times() { b" with times" } else { b"" });
-        said.extend(aborted.iter().flat_map(|aborted| aborted.last_offset.to_le_bytes()));
-        layout.copy_from_slice(&checksum(&said).to_le_bytes());
+        let mut input = table.layout.to_string().into_bytes();
+        input.extend_from_slice(if table.expiries.tracks_times() {
+            b" with times"
+        } else {
+            b""
+        });
+        input.extend(aborted.iter().flat_map(|aborted| aborted.last_offset.to_le_bytes()));
+        layout.copy_from_slice(&checksum(&input).to_le_bytes());
         Identity(bytes)
     }
 }
 
-/// The part of a segment that a list is of.
+/// The prefix of a segment that a list covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Covered {
+pub(super) struct Coverage {
     pub(super) base: i64,
-    /// Bytes from the segment's beginning on.
+    /// The length of the prefix in bytes.
     pub(super) size: u64,
-    /// The offset behind them.
+    /// The first offset after the prefix.
     pub(super) next_offset: i64,
-    /// What the journal says of a segment that the cleaner wrote.
+    /// The journal's fingerprint of a compacted segment.
     pub(super) stamps: Option<u32>,
     pub(super) last: LastBatch,
 }
 
-impl Covered {
+impl Coverage {
     fn encode(&self) -> [u8; COVERED_LEN] {
         let mut bytes = Vec::with_capacity(COVERED_LEN);
         bytes.extend(self.base.to_le_bytes());
@@ -78,7 +81,7 @@ impl Covered {
 
     fn decode(bytes: &[u8; COVERED_LEN]) -> Self {
         let number = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
-        Covered {
+        Coverage {
             base: number(0) as i64,
             size: number(8),
             next_offset: number(16) as i64,
@@ -87,8 +90,8 @@ impl Covered {
         }
     }
 
-    /// Whether a segment still begins with that.
-    fn is_of(&self, segment: &Segment) -> bool {
+    /// Whether a segment still starts with this prefix.
+    fn matches(&self, segment: &Segment) -> bool {
         if is_planted(Bug::KeyListOfAnotherState) {
             return self.base == segment.base_offset();
         }
@@ -114,13 +117,13 @@ impl Covered {
     }
 }
 
-/// A list that is good.
+/// A key list with a valid footer and index.
 pub(super) struct KeyList {
-    pub(super) covered: Covered,
+    pub(super) covered: Coverage,
     pub(super) segment: Arc<Segment>,
     pub(super) identity: Identity,
     file: Arc<dyn DiskFile>,
-    /// For each block where it begins, and its part of the index.
+    /// The file position and sections of each block.
     blocks: Vec<(u64, Vec<Section>)>,
 }
 
@@ -131,7 +134,7 @@ struct Section {
 }
 
 impl KeyList {
-    /// The list of a segment, if there is one and it is of what the segment is now.
+    /// Opens a segment's key list, if it exists and matches the segment.
     pub(super) fn open(files: &LogFiles, segment: &Arc<Segment>) -> Option<KeyList> {
         let file = files.disk.open(&files.path(segment.base_offset(), KEYS)).ok()?;
         let index_end = file.len().ok()?.checked_sub(FOOTER_LEN as u64)?;
@@ -140,15 +143,15 @@ impl KeyList {
         let (identity, rest) = footer.split_first_chunk::<IDENTITY_LEN>()?;
         let (covered, rest) = rest.split_first_chunk::<COVERED_LEN>()?;
         let (blocks, rest) = rest.split_first_chunk::<4>()?;
-        let covered = Covered::decode(covered);
-        if !rest.ends_with(NAME) || !covered.is_of(segment) {
+        let covered = Coverage::decode(covered);
+        if !rest.ends_with(MAGIC) || !covered.matches(segment) {
             return None;
         }
         let index_len = u64::from(u32::from_le_bytes(*blocks)) * (SHARDS * SECTION_LEN) as u64;
         let index_begin = index_end.checked_sub(index_len)?;
         let mut index = vec![0; index_len as usize];
         read_exact_at(&*file, &mut index, index_begin).ok()?;
-        index.extend(&footer[..FOOTER_LEN - 8 - NAME.len()]);
+        index.extend(&footer[..FOOTER_LEN - 8 - MAGIC.len()]);
         if !rest.starts_with(&checksum(&index).to_le_bytes()) {
             return None;
         }
@@ -161,7 +164,7 @@ impl KeyList {
             let sections: Vec<Section> = block.chunks_exact(SECTION_LEN).map(section).collect();
             let entries: u64 = sections.iter().map(|section| u64::from(section.entries)).sum();
             blocks.push((position, sections));
-            position += entries * LISTED_LEN as u64;
+            position += entries * KEY_ENTRY_LEN as u64;
         }
         (position == index_begin).then_some(KeyList {
             covered,
@@ -172,7 +175,7 @@ impl KeyList {
         })
     }
 
-    /// How many entries it has of a shard.
+    /// The number of entries for a shard.
     pub(super) fn entries(&self, shard: usize) -> usize {
         self.blocks
             .iter()
@@ -180,38 +183,38 @@ impl KeyList {
             .sum()
     }
 
-    /// Reads the entries of a shard, one block after the other; whether all are as they were written.
-    pub(super) fn read(&self, shard: usize, bytes: &mut Vec<u8>, mut enter: impl FnMut(&[u8])) -> bool {
+    /// Passes a shard's entries to `load`, block by block. Returns `false` if any are unreadable or corrupt.
+    pub(super) fn read(&self, shard: usize, bytes: &mut Vec<u8>, mut load: impl FnMut(&[u8])) -> bool {
         self.blocks.iter().all(|(begin, sections)| {
             let before: u64 = sections[..shard].iter().map(|section| u64::from(section.entries)).sum();
-            bytes.resize(sections[shard].entries as usize * LISTED_LEN, 0);
-            let read = read_exact_at(&*self.file, bytes, begin + before * LISTED_LEN as u64);
-            let is_good = read.is_ok() && checksum(bytes) as u32 == sections[shard].checksum;
-            if is_good {
-                enter(bytes);
+            bytes.resize(sections[shard].entries as usize * KEY_ENTRY_LEN, 0);
+            let read = read_exact_at(&*self.file, bytes, begin + before * KEY_ENTRY_LEN as u64);
+            let is_valid = read.is_ok() && checksum(bytes) as u32 == sections[shard].checksum;
+            if is_valid {
+                load(bytes);
             }
-            is_good
+            is_valid
         })
     }
 }
 
-/// What stands in the index of a shard's entries in one block.
+/// Encodes the count and checksum of a shard's entries in one block.
 pub(super) fn section(entries: &[u8]) -> [u8; SECTION_LEN] {
-    let count = (entries.len() / LISTED_LEN) as u32;
+    let count = (entries.len() / KEY_ENTRY_LEN) as u32;
     let mut section = [0; SECTION_LEN];
     section[..4].copy_from_slice(&count.to_le_bytes());
     section[4..].copy_from_slice(&(checksum(entries) as u32).to_le_bytes());
     section
 }
 
-/// What follows the blocks.
-pub(super) fn ending(mut index: Vec<u8>, identity: &Identity, covered: &Covered) -> Vec<u8> {
+/// Encodes the index and footer, which follow the blocks.
+pub(super) fn trailer(mut index: Vec<u8>, identity: &Identity, covered: &Coverage) -> Vec<u8> {
     let blocks = (index.len() / (SHARDS * SECTION_LEN)) as u32;
     index.extend(identity.0);
     index.extend(covered.encode());
     index.extend(blocks.to_le_bytes());
     let checksum = checksum(&index);
     index.extend(checksum.to_le_bytes());
-    index.extend(NAME);
+    index.extend(MAGIC);
     index
 }

@@ -1,4 +1,4 @@
-//! Making the list of a segment: a piece at a time, for it reads the whole segment.
+//! Writes a segment's key list in steps, because that reads the whole segment.
 
 use std::sync::Arc;
 
@@ -8,31 +8,32 @@ use storage::planted::{Bug, is_planted};
 use storage::record_batch::BatchHeader;
 use storage::txn_index::{Aborted, AbortedSet};
 
-use super::file::{Covered, Identity, ending, section};
+use super::file::{Coverage, Identity, section, trailer};
 use crate::store::{
-    KeyListEntry, LISTED_LEN, LastBatch, SHARDS, each_key, finish_file, for_each_batch, read_batches, unavailable,
+    KEY_ENTRY_LEN, KeyListEntry, LastBatch, SHARDS, finish_file, for_each_batch, for_each_key, read_batches,
+    unavailable,
 };
 use crate::table::Table;
 
-/// Entries of one block: as many are in memory.
+/// The number of entries per block, all of which are buffered in memory.
 const BLOCK_ENTRIES: usize = if cfg!(test) { 5 } else { 1 << 20 };
 
 /// Writes a key list incrementally.
 pub(super) struct KeyListWriter {
     pub(super) segment: Arc<Segment>,
-    /// Where it is to end.
+    /// The byte position in the segment at which the list ends.
     pub(super) end: u64,
-    /// Their records are left out.
+    /// The aborted transactions, whose records are omitted.
     aborted: (Vec<Aborted>, AbortedSet),
-    new: NewFile,
-    covered: Covered,
+    file: NewFile,
+    covered: Coverage,
     shards: Vec<Vec<u8>>,
     entries: usize,
     index: Vec<u8>,
 }
 
 impl KeyListWriter {
-    /// Begins the list of the first `end` bytes of a segment, in which these transactions were aborted.
+    /// Starts the key list for the first `end` bytes of a segment.
     pub(super) fn begin(
         files: &LogFiles,
         segment: &Arc<Segment>,
@@ -40,7 +41,7 @@ impl KeyListWriter {
         aborted: Vec<Aborted>,
     ) -> Result<KeyListWriter> {
         let base = segment.base_offset();
-        // The room is the log's, where there is little.
+        // Leave scarce disk space to the log.
         if files.disk.free_bytes(&files.dir).map_err(unavailable)? < end {
             return Err(Error::Full("the disk is nearly full".to_owned()));
         }
@@ -48,8 +49,8 @@ impl KeyListWriter {
             segment: segment.clone(),
             end,
             aborted: (aborted.clone(), AbortedSet::new(aborted)),
-            new: NewFile::begin(files, &files.path(base, KEYS)).map_err(unavailable)?,
-            covered: Covered {
+            file: NewFile::begin(files, &files.path(base, KEYS)).map_err(unavailable)?,
+            covered: Coverage {
                 base,
                 size: 0,
                 next_offset: base,
@@ -62,8 +63,8 @@ impl KeyListWriter {
         })
     }
 
-    /// Adds the next piece of the segment; whether there is more.
-    pub(super) fn go_on(&mut self, table: &Table) -> Result<bool> {
+    /// Adds the next chunk of the segment. Returns whether to continue.
+    pub(super) fn write_chunk(&mut self, table: &Table) -> Result<bool> {
         let position = self.covered.size;
         if position >= self.end {
             return Ok(false);
@@ -81,18 +82,18 @@ impl KeyListWriter {
             if self.aborted.1.of(header).is_some() && !is_planted(Bug::AbortedRowListed) {
                 return Ok(());
             }
-            let times = table.times(header, batch)?;
+            let times = table.write_times(header, batch)?;
             let at = Some((0, at));
-            each_key(header, batch, at, table.max_decompressed, |key, place, value| {
+            for_each_key(header, batch, at, table.max_decompressed, |key, location, value| {
                 if value.is_none() && is_planted(Bug::DeletionNotListed) {
                     return;
                 }
                 let hash = table.keydir.hash(key);
                 let entries = &mut self.shards[hash.shard()];
                 let before = entries.len();
-                let says = times.add_to(table.says(key, place.offset, value), place.offset);
-                KeyListEntry::write(hash, place, says, entries);
-                self.entries += (entries.len() - before) / LISTED_LEN;
+                let kind = times.add_to(table.classify(key, location.offset, value), location.offset);
+                KeyListEntry::write(hash, location, kind, entries);
+                self.entries += (entries.len() - before) / KEY_ENTRY_LEN;
             })
         })?;
         self.covered.size += bytes.len() as u64;
@@ -105,24 +106,24 @@ impl KeyListWriter {
     fn end_block(&mut self) -> Result<()> {
         for entries in &mut self.shards {
             self.index.extend(section(entries));
-            self.new.write(entries).map_err(unavailable)?;
+            self.file.write(entries).map_err(unavailable)?;
             entries.clear();
         }
         self.entries = 0;
         Ok(())
     }
 
-    /// Puts it in its place.
+    /// Writes the trailer and installs the file.
     pub(super) fn finish(mut self, table: &Table) -> Result<()> {
         let written = self.end_block().and_then(|()| {
             let identity = Identity::of(table, &self.aborted.0);
-            let ending = ending(std::mem::take(&mut self.index), &identity, &self.covered);
-            self.new.write(&ending).map_err(unavailable)
+            let ending = trailer(std::mem::take(&mut self.index), &identity, &self.covered);
+            self.file.write(&ending).map_err(unavailable)
         });
-        finish_file(self.new, written)
+        finish_file(self.file, written)
     }
 
     pub(super) fn discard(self) {
-        self.new.discard();
+        self.file.discard();
     }
 }

@@ -22,17 +22,17 @@ use crate::runtime::yield_now;
 use crate::store::{Cache, CachePriority, Memory, Row, read_up_to, unavailable};
 use history::History;
 
-/// So far a time may lie ahead of this node's clock, in milliseconds: who means the present may have another.
-const AHEAD_MS: i64 = 5_000;
-/// So long a history stays that nobody asks, in milliseconds.
+/// How far a requested time may be ahead of this node's clock, to allow for clock skew of the client.
+const MAX_AHEAD_MS: i64 = 5_000;
+/// An unused history is evicted after this time.
 const IDLE_MS: u64 = 300_000;
-/// So often a history is begun for one reader, where the cleaner replaces what it is made of.
-const TRIES: usize = 8;
+/// How often one read rebuilds the history after compaction has replaced its files.
+const MAX_ATTEMPTS: usize = 8;
 
 /// A table's state for point-in-time reads.
 pub(crate) struct HistoryCache {
     memory: Arc<Memory>,
-    /// With the time at which it was last asked for, by the monotonic clock.
+    /// The history, and the monotonic time of its last use.
     history: Mutex<Option<(Arc<History>, u64)>>,
 }
 
@@ -49,29 +49,29 @@ impl HistoryCache {
 #[derive(Clone)]
 pub(crate) struct TableAsOf {
     table: Arc<Table>,
-    /// Its records lie below.
+    /// Only records below this offset are visible.
     until: i64,
-    /// The time by which its rows have ended, in milliseconds since 1970.
+    /// The Unix time at which expiry is evaluated.
     at_ms: i64,
-    /// The next record is younger than this time.
-    lasted_ms: i64,
+    /// The state was current at least until this time: the next record is newer.
+    valid_to_ms: i64,
 }
 
 impl Table {
-    /// The table at a moment, of which this replica has all records.
-    pub(crate) async fn then(self: &Arc<Self>, as_of: AsOf) -> Result<TableAsOf> {
-        let then = match as_of {
+    /// The table at a point in time, up to which this replica must have all records.
+    pub(crate) async fn snapshot_at(self: &Arc<Self>, as_of: AsOf) -> Result<TableAsOf> {
+        let snapshot = match as_of {
             AsOf::Time(ms) => self.at_time(ms).await?,
             AsOf::Revision(revision) => self.at_revision(revision)?,
         };
-        then.check_reach()?;
-        self.apply_to(then.until)?;
-        Ok(then)
+        snapshot.check_retained()?;
+        self.apply_to(snapshot.until)?;
+        Ok(snapshot)
     }
 
     async fn at_time(self: &Arc<Self>, ms: i64) -> Result<TableAsOf> {
         let ahead_ms = ms.saturating_sub(self.node.clock().wall_ms());
-        if ahead_ms > AHEAD_MS {
+        if ahead_ms > MAX_AHEAD_MS {
             let reason = format!("that time is {} s in the future", ahead_ms / 1000);
             return Err(AsOf::refusal(reason));
         }
@@ -82,7 +82,7 @@ impl Table {
         };
         let until = match first_later().map_err(unavailable)? {
             (Some(offset), _) => offset,
-            // What is under way may be of that time, too: who asks again is to be told the same.
+            // Uncommitted records may belong to that time too. Wait for them, so that the read is repeatable.
             (None, _) => {
                 self.settle_all().await?;
                 let (offset, end) = first_later().map_err(unavailable)?;
@@ -90,14 +90,14 @@ impl Table {
             }
         };
         if until > self.reader.start_offset() {
-            // The search passed this batch because of a timestamp that only its CRC vouches for.
+            // Verify the CRC of the previous batch, because the search skipped it by its timestamp.
             read_up_to(&self.reader, until - 1, self.stable(), 1)?;
         }
         Ok(TableAsOf {
             table: self.clone(),
             until,
             at_ms: ms,
-            lasted_ms: ms,
+            valid_to_ms: ms,
         })
     }
 
@@ -114,7 +114,7 @@ impl Table {
             return Err(AsOf::refusal(reason));
         }
         let until = revision.offset + 1;
-        let lasted_ms = match read_up_to(&self.reader, until, stable, 1)? {
+        let valid_to_ms = match read_up_to(&self.reader, until, stable, 1)? {
             Some((_, next)) => {
                 let next = BatchHeader::parse(&next).map_err(unavailable)?;
                 next.max_timestamp.saturating_sub(1)
@@ -125,14 +125,14 @@ impl Table {
         Ok(TableAsOf {
             table: self.clone(),
             until,
-            at_ms: written.map_or(lasted_ms, |record| record.timestamp),
-            lasted_ms,
+            at_ms: written.map_or(valid_to_ms, |record| record.timestamp),
+            valid_to_ms,
         })
     }
 
     /// Readers keep an evicted history until they finish.
     pub(crate) fn history_cache(self: &Arc<Self>) -> Option<Cache> {
-        let (table, used_ms) = (self.clone(), self.past.history.lock().as_ref()?.1);
+        let (table, used_ms) = (self.clone(), self.history.history.lock().as_ref()?.1);
         Some(Cache {
             priority: CachePriority::Implicit,
             idle_ms: self.node.clock().monotonic_ms().saturating_sub(used_ms),
@@ -141,76 +141,75 @@ impl Table {
     }
 
     fn discard_history(&self) {
-        let discarded = self.past.history.lock().take();
+        let discarded = self.history.history.lock().take();
         drop(discarded);
     }
 
-    /// Lets go of a history that nobody asks, or that keeps files on the disk which the cleaner has replaced.
+    /// Drops a history that is idle, or that keeps files on disk which compaction has replaced.
     pub(crate) fn evict_history(&self) {
-        let is_over = |(history, asked_ms): &mut (Arc<History>, u64)| {
-            self.node.clock().monotonic_ms() > *asked_ms + IDLE_MS || history.is_outdated(self)
+        let is_stale = |(history, used_ms): &mut (Arc<History>, u64)| {
+            self.node.clock().monotonic_ms() > *used_ms + IDLE_MS || history.is_outdated(self)
         };
-        let over = self.past.history.lock().take_if(is_over);
-        drop(over);
+        let evicted = self.history.history.lock().take_if(is_stale);
+        drop(evicted);
     }
 }
 
 impl TableAsOf {
-    /// The row of a key as it is stored.
+    /// Returns the row of a key, which is given in stored form.
     pub(crate) async fn get(&self, key: &Bytes) -> Result<Option<Row>> {
         let table = &self.table;
         let row = match table.stored(table.keydir.hash(key))? {
-            // It has not been written since.
+            // The row has not changed since that point.
             Some(row) if row.offset < self.until => Some(row),
             _ => {
                 let history = self.history().await?;
-                let version = history.of_key(table, key, self.until);
+                let version = history.version_of(table, key, self.until);
                 version.map(|version| self.read(&history, version)).transpose()?
             }
         };
-        table.decoded(row.filter(|row| row.ends_ms.is_none_or(|ends_ms| ends_ms > self.at_ms)))
+        table.decoded(row.filter(|row| row.ends_ms.is_none_or(|expiry_ms| expiry_ms > self.at_ms)))
     }
 
-    /// When a row of it was written, in milliseconds since 1970.
+    /// The Unix timestamp of the record at this offset.
     pub(crate) fn written_ms(&self, offset: i64) -> Result<i64> {
         let record = self.table.record_at(offset)?;
-        Ok(record.ok_or_else(|| self.cleaned_meanwhile())?.timestamp)
+        Ok(record.ok_or_else(|| self.compacted_error())?.timestamp)
     }
 
-    /// How many rows it has.
     pub(crate) async fn len(&self) -> Result<u64> {
         Ok(self.history().await?.count(self.until, self.at_ms))
     }
 
-    /// One that has all of its records.
+    /// Returns a history that covers all records of this snapshot.
     async fn history(&self) -> Result<Arc<History>> {
-        let (table, past) = (&self.table, &self.table.past);
-        for _ in 0..TRIES {
+        let (table, cache) = (&self.table, &self.table.history);
+        for _ in 0..MAX_ATTEMPTS {
             table.evict_history();
             let history = {
-                let mut kept = past.history.lock();
-                let (history, asked_ms) = kept.get_or_insert_with(|| (Arc::new(History::new(&past.memory)), 0));
-                *asked_ms = table.node.clock().monotonic_ms();
+                let mut cached = cache.history.lock();
+                let (history, used_ms) = cached.get_or_insert_with(|| (Arc::new(History::new(&cache.memory)), 0));
+                *used_ms = table.node.clock().monotonic_ms();
                 history.clone()
             };
-            // Who gives up leaves what he has read to the next.
+            // If this read is cancelled, the next one continues from its progress.
             while history
-                .read_on(table, self.until)
+                .read_next(table, self.until)
                 .inspect_err(|_| table.discard_history())?
             {
                 yield_now().await;
             }
-            // Else a deletion may have left the log between the reading of its row and its own.
+            // If it is outdated, compaction may have removed a tombstone after the row that it deletes was read.
             if !history.is_outdated(table) {
-                return self.check_reach().map(|()| history);
+                return self.check_retained().map(|()| history);
             }
         }
-        Err(self.cleaned_meanwhile())
+        Err(self.compacted_error())
     }
 
-    fn cleaned_meanwhile(&self) -> Error {
+    fn compacted_error(&self) -> Error {
         let partition = &self.table.partition;
         let reason = format!("{partition} was compacted during a point-in-time read: retry");
-        self.check_reach().err().unwrap_or(Error::Unavailable(reason))
+        self.check_retained().err().unwrap_or(Error::Unavailable(reason))
     }
 }

@@ -19,7 +19,7 @@ use storage::log::Segment;
 use storage::record_batch::{BatchHeader, HEADER_LEN, KeyedRecords, Records, verify_crc};
 
 use crate::planted::PlantedBug;
-use crate::store::{EXPIRES, LiveOffsets, RowBlock, RowRef, decompress_records, end_of, unavailable};
+use crate::store::{EXPIRES, LiveOffsets, RowBlock, RowRef, decompress_records, parse_expiry, unavailable};
 use crate::table::Table;
 
 /// Small batches are read this many bytes at a time, which fits the processor's cache.
@@ -42,7 +42,7 @@ pub(super) struct LogOrderReader {
     recent: VecDeque<Bytes>,
     /// The lowest offset that is still wanted, or `i64::MAX`.
     wanted: i64,
-    later: LiveOffsets,
+    remaining: LiveOffsets,
 }
 
 /// The committed part of a segment.
@@ -92,7 +92,7 @@ impl LogOrderReader {
                 buffer: Bytes::new(),
                 recent: VecDeque::new(),
                 wanted: live.next().unwrap_or(i64::MAX),
-                later: live,
+                remaining: live,
             });
         }
         Err(Error::Unavailable(format!(
@@ -146,22 +146,22 @@ impl LogOrderReader {
             }
             if has_rows {
                 verify_crc(batch, &header).map_err(|error| self.corrupt(table, error))?;
-                let expired = match with_expired || table.ends.ttl_ms().is_none() {
+                let expired = match with_expired || table.expiries.ttl_ms().is_none() {
                     true => Vec::new(),
                     false => table.expired_offsets(&buffer.slice_ref(batch))?,
                 };
-                let is_shown = |row: &RowRef<'_>| {
-                    with_expired || !table.has_ended(row.ends_ms) && expired.binary_search(&row.offset).is_err()
+                let is_visible = |row: &RowRef<'_>| {
+                    with_expired || !table.is_expired(row.expiry_ms) && expired.binary_search(&row.offset).is_err()
                 };
                 if is_compressed {
                     let records = Bytes::from(decompress_records(&header, batch, table.max_decompressed)?);
                     block = RowBlock::within(&records, expected_rows(&header));
-                    self.take_rows(table, &header, &records, is_shown, &mut block)?;
+                    self.take_rows(table, &header, &records, is_visible, &mut block)?;
                 } else {
                     if block.len() == 0 {
                         block = RowBlock::within(&buffer, expected_rows(&header));
                     }
-                    self.take_rows(table, &header, &batch[HEADER_LEN..], is_shown, &mut block)?;
+                    self.take_rows(table, &header, &batch[HEADER_LEN..], is_visible, &mut block)?;
                 }
             }
             (at, self.next_offset) = (at + header.size(), header.next_offset());
@@ -179,7 +179,7 @@ impl LogOrderReader {
         table: &Table,
         header: &BatchHeader,
         records: &[u8],
-        is_shown: impl Fn(&RowRef<'_>) -> bool,
+        is_visible: impl Fn(&RowRef<'_>) -> bool,
         block: &mut RowBlock,
     ) -> Result<()> {
         for record in KeyedRecords::new(header, records) {
@@ -191,7 +191,7 @@ impl LogOrderReader {
             if self.wanted != offset {
                 continue;
             }
-            self.wanted = self.later.next().unwrap_or(i64::MAX);
+            self.wanted = self.remaining.next().unwrap_or(i64::MAX);
             let (Some(key), Some(value)) = (record.key, record.value) else {
                 return Err(self.corrupt(table, format!("the record at offset {offset} is not a row")));
             };
@@ -199,9 +199,9 @@ impl LogOrderReader {
                 key,
                 value,
                 offset,
-                ends_ms: end_of(record.header(EXPIRES)),
+                expiry_ms: parse_expiry(record.header(EXPIRES)),
             };
-            if is_shown(&row) {
+            if is_visible(&row) {
                 block.push(row);
             }
         }
@@ -221,7 +221,7 @@ impl LogOrderReader {
             {
                 return Err(self.corrupt(table, format!("offset {} is missing", self.wanted)));
             }
-            self.wanted = self.later.next().unwrap_or(i64::MAX);
+            self.wanted = self.remaining.next().unwrap_or(i64::MAX);
         }
         Ok(())
     }
@@ -259,8 +259,8 @@ impl LogOrderReader {
     /// The latest buffer that no block refers to, or a new one.
     fn unused_buffer(&mut self) -> BytesMut {
         self.buffer = Bytes::new();
-        let place = self.recent.iter().rposition(Bytes::is_unique);
-        let unused = place.and_then(|place| self.recent.remove(place));
+        let index = self.recent.iter().rposition(Bytes::is_unique);
+        let unused = index.and_then(|index| self.recent.remove(index));
         while self.recent.iter().map(Bytes::len).sum::<usize>() > MAX_RECENT_BYTES {
             self.recent.pop_front();
         }
@@ -289,7 +289,7 @@ impl Table {
         let mut expired = Vec::new();
         for record in Records::new(batch, self.max_decompressed).map_err(unavailable)? {
             let record = record.map_err(unavailable)?;
-            if self.is_record_over(&record) {
+            if self.is_record_expired(&record) {
                 expired.push(record.offset);
             }
         }

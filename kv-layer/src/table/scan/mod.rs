@@ -18,11 +18,11 @@ use log_order::LogOrderReader;
 /// If the log has more bytes than this per row, looking up each row is faster than reading the log.
 const MAX_LOG_BYTES_PER_ROW: u64 = 2 << 10;
 
-/// Reads a table row by row while others write: a key that stays is seen exactly once, in no particular order.
+/// Reads a table in unspecified order, concurrently with writes. A key that exists throughout is returned exactly once.
 pub struct Scan {
     table: Arc<Table>,
     reader: Reader,
-    with_ended: bool,
+    with_expired: bool,
     /// The block that [`Scan::next`] is reading, and the number of its next row.
     block: RowBlock,
     next_row: usize,
@@ -37,13 +37,13 @@ enum Reader {
 }
 
 impl Table {
-    /// All rows, from the moment on at which each part of the table is reached; all that is committed by now among them.
+    /// Scans all rows. The scan sees everything that is committed now, and possibly later writes.
     pub fn scan(self: &Arc<Self>) -> Result<Scan> {
         self.apply_to(self.reader.high_watermark().offset)?;
         Ok(Scan {
             table: self.clone(),
             reader: Reader::NotStarted,
-            with_ended: false,
+            with_expired: false,
             block: RowBlock::default(),
             next_row: 0,
         })
@@ -51,9 +51,9 @@ impl Table {
 }
 
 impl Scan {
-    /// The same with rows that have ended and still stand there.
-    pub(crate) fn with_ended(mut self) -> Self {
-        self.with_ended = true;
+    /// Includes rows that have expired but are not deleted yet.
+    pub(crate) fn with_expired(mut self) -> Self {
+        self.with_expired = true;
         self
     }
 
@@ -65,14 +65,14 @@ impl Scan {
 
     /// The next rows, with keys and values as they are stored. A block may be empty. Do not mix this with [`Scan::next`].
     pub(crate) fn next_block(&mut self) -> Result<Option<RowBlock>> {
-        let (table, with_ended) = (&self.table, self.with_ended);
+        let (table, with_expired) = (&self.table, self.with_expired);
         let block = match &mut self.reader {
             Reader::NotStarted => Reader::choose(table).map(|reader| {
                 self.reader = reader;
                 Some(RowBlock::default())
             }),
-            Reader::ByKey(reader) => reader.next_block(table, with_ended),
-            Reader::LogOrder(reader) => reader.next_block(table, with_ended),
+            Reader::ByKey(reader) => reader.next_block(table, with_expired),
+            Reader::LogOrder(reader) => reader.next_block(table, with_expired),
             Reader::Finished => Ok(None),
         };
         if !matches!(block, Ok(Some(_))) {
@@ -104,7 +104,7 @@ impl Iterator for Scan {
         loop {
             if let Some(row) = self.block.get(self.next_row) {
                 self.next_row += 1;
-                return match self.with_ended {
+                return match self.with_expired {
                     true => Some(Ok(row.to_row())),
                     false => self.table.decoded(Some(row.to_row())).transpose(),
                 };

@@ -1,4 +1,4 @@
-//! What clients do, each at one node.
+//! Simulated clients, each connected to one node.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -16,31 +16,31 @@ use rand::seq::SliceRandom;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use crate::tests::diary::{Diary, KEYS};
-use crate::tests::history::{Place, Seen};
+use crate::tests::diary::{KEYS, Recorder};
+use crate::tests::history::{Observed, RowId};
 use crate::{Tables, Topic, commit_all};
 
-/// The tables of transactions, each of one partition. The last has one replica.
+/// The tables that transactions use, each with one partition. The last has one replica.
 pub(super) const TABLES: [&str; 4] = ["a", "b", "c", "lone"];
-/// One whose rows end.
+/// A table whose rows expire.
 pub(super) const LEASES: &str = "leases";
 
-/// What all clients know.
+/// The observations of all clients.
 #[derive(Default)]
-pub(super) struct Known {
-    pub(super) diary: Diary,
-    /// Values of which it was said that they were not written.
+pub(super) struct Observations {
+    pub(super) recorder: Recorder,
+    /// The values of writes that were rejected.
     pub(super) refused: RefCell<BTreeSet<u64>>,
-    /// Rows of transactions, with the offsets that were answered.
-    pub(super) told: RefCell<Vec<(Place, i64, u64)>>,
-    /// The last lease that was answered, and those that somebody has found gone since.
+    /// The rows of acknowledged transactions, with the returned offsets and the values.
+    pub(super) acked: RefCell<Vec<(RowId, i64, u64)>>,
+    /// The last acknowledged lease, and the leases that a client has seen expired.
     lease: Cell<u64>,
-    gone: RefCell<BTreeSet<u64>>,
+    expired: RefCell<BTreeSet<u64>>,
 }
 
 pub(super) struct Client {
     pub(super) tables: Arc<Tables>,
-    pub(super) known: Rc<Known>,
+    pub(super) observed: Rc<Observations>,
     pub(super) random: StdRng,
 }
 
@@ -52,29 +52,26 @@ fn bytes(value: u64) -> Bytes {
     Bytes::copy_from_slice(&value.to_be_bytes())
 }
 
-fn seen(row: Option<&KvRow>) -> Seen {
-    Seen::Value(row.map_or(0, |row| number(&row.value)))
+fn seen(row: Option<&KvRow>) -> Observed {
+    Observed::Value(row.map_or(0, |row| number(&row.value)))
 }
 
 impl Client {
     pub(super) async fn act(mut self) -> Result<()> {
         match self.random.random_range(0..100) {
             0..15 => self.transact().await,
-            15..18 => self.add_to_either().await,
+            15..18 => self.try_write_skew().await,
             18..26 => self.lease().await,
             _ => self.act_on_one_row().await,
         }
     }
 
     pub(super) async fn act_on_one_row(mut self) -> Result<()> {
-        let place = self.places()[0];
+        let id = self.row_ids()[0];
         match self.random.random_range(0..10) {
-            0 => self.put(place).await,
-            1 => self.produce(place).await,
-            _ => self
-                .get(place, self.topic(TABLES[place.0]).get(&[place.1]))
-                .await
-                .map(drop),
+            0 => self.put(id).await,
+            1 => self.produce(id).await,
+            _ => self.get(id, self.topic(TABLES[id.0]).get(&[id.1])).await.map(drop),
         }
     }
 
@@ -82,73 +79,75 @@ impl Client {
         Topic::new(self.tables.clone(), name, Values::Bytes, Vec::new())
     }
 
-    /// All rows, in any order.
-    fn places(&mut self) -> Vec<Place> {
-        let mut places: Vec<_> = (0..TABLES.len())
+    /// All rows, in random order.
+    fn row_ids(&mut self) -> Vec<RowId> {
+        let mut row_ids: Vec<_> = (0..TABLES.len())
             .flat_map(|table| (0..KEYS).map(move |key| (table, key)))
             .collect();
-        places.shuffle(&mut self.random);
-        places
+        row_ids.shuffle(&mut self.random);
+        row_ids
     }
 
-    async fn get(&self, place: Place, reading: impl Future<Output = Result<Option<KvRow>>>) -> Result<Option<KvRow>> {
-        let diary = &self.known.diary;
-        let operation = diary.begin("get", Vec::new());
+    async fn get(&self, id: RowId, reading: impl Future<Output = Result<Option<KvRow>>>) -> Result<Option<KvRow>> {
+        let recorder = &self.observed.recorder;
+        let operation = recorder.begin("get", Vec::new());
         let row = reading.await?;
-        diary.reads(operation, vec![(place, seen(row.as_ref()))]);
-        diary.ends(operation);
+        recorder.set_reads(operation, vec![(id, seen(row.as_ref()))]);
+        recorder.complete(operation);
         Ok(row)
     }
 
-    async fn put(&self, place: Place) -> Result<()> {
-        let (diary, value) = (&self.known.diary, self.known.diary.value());
-        let operation = diary.begin("put", vec![(place, value)]);
-        self.topic(TABLES[place.0])
-            .put(&[place.1], bytes(value), Precondition::None)
+    async fn put(&self, id: RowId) -> Result<()> {
+        let (recorder, value) = (&self.observed.recorder, self.observed.recorder.new_value());
+        let operation = recorder.begin("put", vec![(id, value)]);
+        self.topic(TABLES[id.0])
+            .put(&[id.1], bytes(value), Precondition::None)
             .await?;
-        diary.ends(operation);
+        recorder.complete(operation);
         Ok(())
     }
 
-    /// As Kafka's producers write: the table need not be open.
-    async fn produce(&self, place: Place) -> Result<()> {
-        let (node, diary, value) = (&self.tables.node, &self.known.diary, self.known.diary.value());
-        let Some(partition) = node.topics().partition(TABLES[place.0], 0) else {
+    /// Writes as a Kafka producer, for which the table need not be open.
+    async fn produce(&self, id: RowId) -> Result<()> {
+        let (node, recorder, value) = (
+            &self.tables.node,
+            &self.observed.recorder,
+            self.observed.recorder.new_value(),
+        );
+        let Some(partition) = node.topics().partition(TABLES[id.0], 0) else {
             return Ok(());
         };
         let mut batch = BatchBuilder::new(Codec::None);
-        batch.push(node.clock().wall_ms(), Some(&[place.1]), Some(&bytes(value)), &[]);
+        batch.push(node.clock().wall_ms(), Some(&[id.1]), Some(&bytes(value)), &[]);
         let bytes = batch.build();
         let header = BatchHeader::parse(&bytes).unwrap();
-        let operation = diary.begin("produce", vec![(place, value)]);
+        let operation = recorder.begin("produce", vec![(id, value)]);
         if let Ok(appended) = node.append(&partition, &ProducedBatch::new(header, bytes))
             && partition.committed(appended.end()).await == Ok(Committed::Yes)
         {
-            diary.ends(operation);
+            recorder.complete(operation);
         }
         Ok(())
     }
 
-    /// Reads some rows, and writes others, or the same.
+    /// Runs a transaction whose reads and writes may overlap.
     async fn transact(mut self) -> Result<()> {
-        let (places, read) = (self.places(), self.random.random_range(0..3));
+        let (row_ids, read) = (self.row_ids(), self.random.random_range(0..3));
         let (mut commits, mut reads) = (vec![Commit::default(); TABLES.len()], Vec::new());
-        for &place in &places[..read] {
-            let row = self
-                .get(place, self.topic(TABLES[place.0]).apart().newest(&[place.1]))
-                .await?;
-            reads.push((place, seen(row.as_ref())));
-            commits[place.0]
+        for &id in &row_ids[..read] {
+            let row = self.get(id, self.topic(TABLES[id.0]).apart().newest(&[id.1])).await?;
+            reads.push((id, seen(row.as_ref())));
+            commits[id.0]
                 .reads
-                .push((vec![place.1].into(), row.map(|row| row.revision)));
+                .push((vec![id.1].into(), row.map(|row| row.revision)));
         }
         let written = self.random.random_range(0..=read)..self.random.random_range(2..5);
-        self.commit(commits, reads, &places[written]).await
+        self.commit(commits, reads, &row_ids[written]).await
     }
 
-    /// Two at once add a row, each to one table if a search finds none such in the other one.
-    async fn add_to_either(self) -> Result<()> {
-        let Some(key) = self.known.diary.new_key() else {
+    /// Provokes write skew: two transactions each insert a key into one table if a query does not find it in the other.
+    async fn try_write_skew(self) -> Result<()> {
+        let Some(key) = self.observed.recorder.new_key() else {
             return Ok(());
         };
         let (one, other) = join(self.add_unless_in(0, key), self.add_unless_in(1, key)).await;
@@ -157,8 +156,8 @@ impl Client {
 
     async fn add_unless_in(&self, table: usize, key: u8) -> Result<()> {
         let topic = self.topic(TABLES[table]);
-        let ends = topic.ends().await?;
-        // The order of keys, which a search would use, is made on another thread.
+        let ends = topic.stable_offsets().await?;
+        // A real query would build the key index on another thread.
         if topic.has(&[key]).await? {
             return Ok(());
         }
@@ -178,14 +177,14 @@ impl Client {
 
     /// Writes every row in one transaction.
     pub(super) async fn write_all(mut self) -> Result<()> {
-        let places = self.places();
-        self.commit(vec![Commit::default(); TABLES.len()], Vec::new(), &places)
+        let row_ids = self.row_ids();
+        self.commit(vec![Commit::default(); TABLES.len()], Vec::new(), &row_ids)
             .await
     }
 
-    async fn commit(&self, mut commits: Vec<Commit>, reads: Vec<(Place, Seen)>, written: &[Place]) -> Result<()> {
-        let diary = &self.known.diary;
-        let mut writes: Vec<_> = written.iter().map(|place| (*place, diary.value())).collect();
+    async fn commit(&self, mut commits: Vec<Commit>, reads: Vec<(RowId, Observed)>, written: &[RowId]) -> Result<()> {
+        let recorder = &self.observed.recorder;
+        let mut writes: Vec<_> = written.iter().map(|id| (*id, recorder.new_value())).collect();
         writes.sort_unstable();
         for &((table, key), value) in &writes {
             let read = commits[table].reads.extract_if(.., |(read, _)| read[0] == key).next();
@@ -198,20 +197,20 @@ impl Client {
                 end: End::Never,
             });
         }
-        let operation = diary.begin("transaction", writes.clone());
-        diary.reads(operation, reads);
+        let operation = recorder.begin("transaction", writes.clone());
+        recorder.set_reads(operation, reads);
         let topics = TABLES.iter().map(|name| self.topic(name).apart());
         let done = commit_all(topics.zip(commits).collect(), ()).await;
         match &done {
             Ok(revisions) => {
-                diary.ends(operation);
-                let told = writes.iter().zip(revisions.iter().flatten());
-                let told = told.map(|((place, value), at)| (*place, at.expect("it is written").offset, *value));
-                self.known.told.borrow_mut().extend(told);
+                recorder.complete(operation);
+                let acked = writes.iter().zip(revisions.iter().flatten());
+                let acked = acked.map(|((id, value), at)| (*id, at.expect("it is written").offset, *value));
+                self.observed.acked.borrow_mut().extend(acked);
             }
             Err(Error::Unavailable(why)) if why.contains("may have been done") || why.contains("has happened") => {}
             Err(_) => self
-                .known
+                .observed
                 .refused
                 .borrow_mut()
                 .extend(writes.iter().map(|(_, value)| *value)),
@@ -219,19 +218,19 @@ impl Client {
         done.map(drop)
     }
 
-    /// Takes a lease, or looks at the last one: by reading it, or by a write that needs it and is refused.
+    /// Creates a lease, or checks the last one with a read or a conditional write.
     async fn lease(mut self) -> Result<()> {
-        let (topic, known) = (self.topic(LEASES), &self.known);
-        let (lease, how) = (known.lease.get(), self.random.random_range(0..10));
+        let (topic, observed) = (self.topic(LEASES), &self.observed);
+        let (lease, how) = (observed.lease.get(), self.random.random_range(0..10));
         if lease == 0 || how < 2 {
-            let (lease, end) = (known.diary.value(), End::After(Duration::from_millis(200)));
+            let (lease, end) = (observed.recorder.new_value(), End::After(Duration::from_millis(200)));
             topic
                 .put_until(&bytes(lease), Bytes::new(), Precondition::None, end)
                 .await?;
-            known.lease.set(lease);
+            observed.lease.set(lease);
             return Ok(());
         }
-        let was_gone = known.gone.borrow().contains(&lease);
+        let was_gone = observed.expired.borrow().contains(&lease);
         let is_there = match how {
             2..4 => match topic.delete(&bytes(lease), Precondition::Absent).await {
                 Err(Error::Exists { .. }) => true,
@@ -240,7 +239,7 @@ impl Client {
             _ => topic.has(&bytes(lease)).await?,
         };
         assert!(!(was_gone && is_there), "lease {lease} had ended, and is back");
-        known.gone.borrow_mut().extend((!is_there).then_some(lease));
+        observed.expired.borrow_mut().extend((!is_there).then_some(lease));
         Ok(())
     }
 }

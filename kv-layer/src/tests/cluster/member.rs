@@ -1,4 +1,4 @@
-//! One node: its machine, and the process on it, whose tasks are polled in the order of their coming.
+//! A simulated node: its machine, and its process, whose tasks are polled in spawn order.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -18,10 +18,10 @@ use tokio::sync::oneshot;
 use crate::tests::life::{CLEANER, TestClock, open_node};
 use crate::{Network, RpcError, Tables, Task};
 
-/// Who waits for an answer. Dropped, he learns that the connection has broken.
-pub(super) type Tell = oneshot::Sender<Result<Bytes, RpcError>>;
+/// Delivers a response. Dropping it simulates a broken connection.
+pub(super) type ReplySender = oneshot::Sender<Result<Bytes, RpcError>>;
 
-/// A machine.
+/// A machine, whose disk and clock outlive its processes.
 pub(super) struct Member {
     pub(super) id: i32,
     pub(super) disk: SimulatedDisk,
@@ -29,16 +29,16 @@ pub(super) struct Member {
     pub(super) process: Option<Process>,
 }
 
-/// A node that runs.
+/// A running node.
 pub(super) struct Process {
     pub(super) node: Arc<Node>,
     tables: Arc<Tables>,
-    pub(super) wires: Arc<Wires>,
+    pub(super) network: Arc<SimNetwork>,
     pub(super) outboxes: BTreeMap<i32, Arc<Outbox>>,
-    tasks: Vec<Polled>,
+    tasks: Vec<LocalTask>,
 }
 
-struct Polled(Pin<Box<dyn Future<Output = ()>>>, Arc<Woken>);
+struct LocalTask(Pin<Box<dyn Future<Output = ()>>>, Arc<Woken>);
 
 struct Woken(AtomicBool);
 
@@ -48,26 +48,26 @@ impl Wake for Woken {
     }
 }
 
-/// What a node's tables have left for the world to do.
-pub(super) struct Wires {
+/// Queues the tasks, timers and messages of a node's tables for the simulation.
+pub(super) struct SimNetwork {
     clock: Arc<TestClock>,
     spawned: Mutex<Vec<Task>>,
     timers: Mutex<Vec<(u64, oneshot::Sender<()>)>>,
-    pub(super) questions: Mutex<Vec<(i32, Bytes, Tell)>>,
-    pub(super) answers: Mutex<Vec<(i32, Bytes, Tell)>>,
+    pub(super) requests: Mutex<Vec<(i32, Bytes, ReplySender)>>,
+    pub(super) responses: Mutex<Vec<(i32, Bytes, ReplySender)>>,
 }
 
-impl Network for Wires {
-    fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, RpcError>> {
-        let (tell, told) = oneshot::channel();
-        self.questions.lock().push((node, question, tell));
-        Box::pin(async move { told.await.unwrap_or(Err(RpcError::NotAnswered)) })
+impl Network for SimNetwork {
+    fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>> {
+        let (sender, receiver) = oneshot::channel();
+        self.requests.lock().push((node, request, sender));
+        Box::pin(async move { receiver.await.unwrap_or(Err(RpcError::NotAnswered)) })
     }
 
     fn pause(&self, ms: u64) -> Task {
-        let (tell, told) = oneshot::channel();
-        self.timers.lock().push((self.clock.monotonic_ms() + ms, tell));
-        Box::pin(async move { _ = told.await })
+        let (sender, receiver) = oneshot::channel();
+        self.timers.lock().push((self.clock.monotonic_ms() + ms, sender));
+        Box::pin(async move { _ = receiver.await })
     }
 
     fn spawn(&self, work: Task) {
@@ -83,7 +83,7 @@ impl Network for Wires {
 impl Member {
     pub(super) fn new(id: i32, place: ClusterIdentity, seed: u64, ahead_ms: i64) -> Self {
         let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
-        clock.pass(ahead_ms);
+        clock.advance(ahead_ms);
         disk.create_dir_all(Path::new("/data")).unwrap();
         disk.sync_dir(Path::new("/")).unwrap();
         let meta = Meta {
@@ -106,32 +106,32 @@ impl Member {
         let config = NodeConfig::new(Settings::default()).unwrap();
         let node = open_node(&self.disk, &self.clock, self.id, &config);
         let tables = Arc::new(Tables::new(node.clone(), &config));
-        let wires = Arc::new(Wires {
+        let network = Arc::new(SimNetwork {
             clock: self.clock.clone(),
             spawned: Mutex::default(),
             timers: Mutex::default(),
-            questions: Mutex::default(),
-            answers: Mutex::default(),
+            requests: Mutex::default(),
+            responses: Mutex::default(),
         });
         let process = self.process.insert(Process {
             node: node.clone(),
             tables: tables.clone(),
-            wires: wires.clone(),
+            network: network.clone(),
             outboxes: BTreeMap::new(),
             tasks: Vec::new(),
         });
-        // As a broker, which registers before it serves.
-        process.begin(async move {
+        // Like a broker, catch up with the metadata before serving.
+        process.spawn(async move {
             while tables.know_newest().await.is_err() {
-                wires.pause(20).await;
+                network.pause(20).await;
             }
-            tables.join(wires);
+            tables.join(network);
             node.set_observer(Arc::new(Observer(Arc::downgrade(&tables))));
         });
     }
 }
 
-/// Tells tables of topics, and lets them end with their process.
+/// Forwards topic events to the tables, without keeping them alive.
 struct Observer(std::sync::Weak<Tables>);
 
 impl node::TopicObserver for Observer {
@@ -151,12 +151,12 @@ impl node::TopicObserver for Observer {
 impl Process {
     /// Runs the cleaner as a task, because each round waits for the controller to confirm its settings.
     pub(super) fn begin_cleaning(&self) {
-        let (node, wires) = (self.node.clone(), self.wires.clone());
-        self.wires.spawn(Box::pin(async move {
+        let (node, network) = (self.node.clone(), self.network.clone());
+        self.network.spawn(Box::pin(async move {
             while let Some(mut round) = node.cleaner().begin(&CLEANER) {
                 while let Some(more) = node.cleaner().step(round, 500).0 {
                     if more.awaits_confirmation() {
-                        wires.pause(1).await;
+                        network.pause(1).await;
                     }
                     round = more;
                 }
@@ -164,23 +164,23 @@ impl Process {
         }));
     }
 
-    /// Once it serves.
+    /// `None` until the node serves.
     pub(super) fn tables(&self) -> Option<Arc<Tables>> {
         self.node.has_observer().then(|| self.tables.clone())
     }
 
-    pub(super) fn begin(&mut self, task: impl Future<Output = ()> + 'static) {
+    pub(super) fn spawn(&mut self, task: impl Future<Output = ()> + 'static) {
         self.tasks
-            .push(Polled(Box::pin(task), Arc::new(Woken(AtomicBool::new(true)))));
+            .push(LocalTask(Box::pin(task), Arc::new(Woken(AtomicBool::new(true)))));
     }
 
-    /// Has each task go on as far as it can.
+    /// Polls each task until it blocks or finishes.
     pub(super) fn poll(&mut self) {
-        let now_ms = self.wires.clock.monotonic_ms();
-        self.wires.timers.lock().retain(|(at_ms, _)| *at_ms > now_ms);
-        let spawned = std::mem::take(&mut *self.wires.spawned.lock());
-        spawned.into_iter().for_each(|task| self.begin(task));
-        self.tasks.retain_mut(|Polled(task, woken)| {
+        let now_ms = self.network.clock.monotonic_ms();
+        self.network.timers.lock().retain(|(at_ms, _)| *at_ms > now_ms);
+        let spawned = std::mem::take(&mut *self.network.spawned.lock());
+        spawned.into_iter().for_each(|task| self.spawn(task));
+        self.tasks.retain_mut(|LocalTask(task, woken)| {
             while woken.0.swap(false, Ordering::Relaxed) {
                 let waker = Waker::from(woken.clone());
                 if task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready() {
@@ -194,7 +194,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // They would keep the node alive.
-        self.wires.spawned.lock().clear();
+        // Queued tasks would keep the node alive.
+        self.network.spawned.lock().clear();
     }
 }

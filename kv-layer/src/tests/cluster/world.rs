@@ -1,4 +1,4 @@
-//! What happens when.
+//! The cluster simulation's scheduler, network and fault injection.
 
 mod expired;
 mod unique;
@@ -25,43 +25,43 @@ use storage::journal::GroupId;
 use storage::record_batch::Records;
 use uuid::Uuid;
 
-use super::clients::{Client, Known, LEASES, TABLES, number};
-use super::member::{Member, Process, Tell};
+use super::clients::{Client, LEASES, Observations, TABLES, number};
+use super::member::{Member, Process, ReplySender};
 use crate::RpcError;
 use crate::store::for_each_batch;
 use crate::table::DECISIONS;
 use crate::tests::history::{Logs, check};
 
 const NODES: i32 = 3;
-/// Milliseconds of a step.
+/// The simulated duration of a step.
 const STEP_MS: u64 = 4;
-/// Steps in which things go wrong.
+/// The number of steps with fault injection.
 const STEPS: u64 = 2_000;
-/// Steps within which comes about what is waited for.
+/// The timeout for an awaited condition, in steps.
 const MAX_STEPS: u64 = 30_000;
-/// So many clients wait at a node at most.
-const AT_ONCE: usize = 6;
+/// The maximum number of concurrent clients per node.
+const MAX_CLIENTS: usize = 6;
 
-/// What is under way.
-enum Parcel {
+/// A message between nodes.
+enum Message {
     Frames(Bytes),
-    Question(Bytes, Tell),
-    Answer(Bytes, Tell),
+    Request(Bytes, ReplySender),
+    Response(Bytes, ReplySender),
 }
 
 pub(super) struct World {
     random: StdRng,
-    speaks: bool,
+    verbose: bool,
     step: u64,
     members: Vec<Member>,
-    /// By the step of its arrival, with who has sent it and who gets it.
-    under_way: BTreeMap<u64, Vec<(i32, i32, Parcel)>>,
-    questions: u64,
+    /// Messages by arrival step, each with its sender and receiver.
+    in_flight: BTreeMap<u64, Vec<(i32, i32, Message)>>,
+    requests: u64,
     is_faulty: bool,
     /// A node that is down or cut off, and until when.
-    away: Option<(i32, u64)>,
-    known: Rc<Known>,
-    /// For each node: each client that waits there has a clone.
+    outage: Option<(i32, u64)>,
+    observed: Rc<Observations>,
+    /// Counts each node's running clients, which each hold a clone.
     waiting: [Rc<()>; NODES as usize],
     logs: Logs,
 }
@@ -74,23 +74,23 @@ fn group(table: usize) -> GroupId {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, speaks: bool) -> Self {
+    pub(super) fn new(seed: u64, verbose: bool) -> Self {
         crate::runtime::yielding::CALLS.set(0);
         let mut world = World {
             random: StdRng::seed_from_u64(seed),
-            speaks,
+            verbose,
             step: 0,
             members: Vec::new(),
-            under_way: BTreeMap::new(),
-            questions: 0,
+            in_flight: BTreeMap::new(),
+            requests: 0,
             is_faulty: false,
-            away: None,
-            known: Rc::default(),
+            outage: None,
+            observed: Rc::default(),
             waiting: Default::default(),
             logs: vec![BTreeMap::new(); TABLES.len()],
         };
         (1..=NODES).for_each(|id| world.add_member(id));
-        world.until("the metadata has its voters", |world| {
+        world.run_until("the metadata has its voters", |world| {
             world.node(1).has_metadata_voters()
         });
         world.await_controller();
@@ -98,86 +98,91 @@ impl World {
         world
     }
 
-    /// Answers how many transactions were answered, and all that clients have seen.
+    /// Returns the number of acknowledged transactions, and the clients' history.
     pub(super) fn run(mut self) -> (u64, String) {
-        // At the controller, where the topic for decisions can be made.
-        self.begin(1, Client::write_all);
-        self.live(Client::act);
-        self.until("all clients are answered", |world| {
+        // Run it on the controller, which can create the decision log.
+        self.start_client(1, Client::write_all);
+        self.run_with_faults(Client::act);
+        self.run_until("all clients are answered", |world| {
             world.waiting.iter().all(|it| Rc::strong_count(it) == 1)
         });
-        let is_written = self.begin(1, Client::write_all);
-        self.until("the last transaction is answered", |_| is_written.get().is_some());
+        let is_written = self.start_client(1, Client::write_all);
+        self.run_until("the last transaction is answered", |_| is_written.get().is_some());
         self.check_history();
         assert_eq!(is_written.get(), Some(true), "rows stay held");
-        self.until("no decision keeps the cleaner off", |world| {
+        self.run_until("no decision keeps the cleaner off", |world| {
             let mut replicas = world
                 .processes()
                 .flat_map(|it| TABLES.map(|name| it.node.topics().partition(name, 0)));
             replicas.all(|it| it.is_none_or(|it| it.uncleaned_from() == it.reader().end_offset()))
         });
-        let operations = self.known.diary.operations.borrow();
+        let operations = self.observed.recorder.operations.borrow();
         let answered = operations.iter().filter(|it| it.writes.len() > 1 && it.ended.is_some());
         (answered.count() as u64, format!("{operations:?}"))
     }
 
     pub(super) fn run_without_transactions(mut self) {
-        self.live(Client::act_on_one_row);
+        self.run_with_faults(Client::act_on_one_row);
         self.check_history();
         assert!(self.logs.iter().all(|log| !log.is_empty()));
-        assert_eq!(self.questions, 0);
+        assert_eq!(self.requests, 0);
     }
 
-    fn live<F: Future<Output = Result<()>> + 'static>(&mut self, act: fn(Client) -> F) {
+    fn run_with_faults<F: Future<Output = Result<()>> + 'static>(&mut self, act: fn(Client) -> F) {
         self.is_faulty = true;
         for step in 0..STEPS {
             let id = self.random.random_range(1..=NODES);
-            if Rc::strong_count(&self.waiting[id as usize - 1]) <= AT_ONCE {
-                self.begin(id, act);
+            if Rc::strong_count(&self.waiting[id as usize - 1]) <= MAX_CLIENTS {
+                self.start_client(id, act);
             }
             if step > 30 {
-                self.fault();
+                self.inject_fault();
             }
-            self.go_on();
+            self.advance();
         }
         self.is_faulty = false;
-        self.until("all nodes serve", |world| {
-            world.away.is_none() && world.processes().all(|it| it.tables().is_some())
+        self.run_until("all nodes serve", |world| {
+            world.outage.is_none() && world.processes().all(|it| it.tables().is_some())
         });
     }
 
     fn check_history(&self) {
-        check(&self.known.diary.operations.borrow(), &self.logs);
+        check(&self.observed.recorder.operations.borrow(), &self.logs);
         for (_, value) in self.logs.iter().flat_map(|log| log.values()) {
             assert!(
-                !self.known.refused.borrow().contains(value),
+                !self.observed.refused.borrow().contains(value),
                 "{value} was refused, and is written"
             );
         }
-        for ((table, key), offset, value) in self.known.told.borrow().iter() {
+        for ((table, key), offset, value) in self.observed.acked.borrow().iter() {
             assert_eq!(self.logs[*table].get(offset), Some(&(*key, *value)), "a wrong revision");
         }
     }
 
-    /// Has a client do something at a node, if that serves. What is answered says later whether it was done.
-    fn begin<F: Future<Output = Result<()>> + 'static>(
+    /// Starts a client on a node, if that is serving. The returned cell later says whether it succeeded.
+    fn start_client<F: Future<Output = Result<()>> + 'static>(
         &mut self,
         id: i32,
         act: fn(Client) -> F,
     ) -> Rc<Cell<Option<bool>>> {
-        let (known, random) = (self.known.clone(), StdRng::seed_from_u64(self.random.random()));
-        let (is_done, waits, speaks) = (
+        let (observed, random) = (self.observed.clone(), StdRng::seed_from_u64(self.random.random()));
+        let (is_done, waits, verbose) = (
             Rc::new(Cell::new(None)),
             self.waiting[id as usize - 1].clone(),
-            self.speaks,
+            self.verbose,
         );
         if let Some(process) = self.process(id)
             && let Some(tables) = process.tables()
         {
             let is_done = is_done.clone();
-            process.begin(async move {
-                let done = act(Client { tables, known, random }).await;
-                if speaks && let Err(error) = &done {
+            process.spawn(async move {
+                let done = act(Client {
+                    tables,
+                    observed,
+                    random,
+                })
+                .await;
+                if verbose && let Err(error) = &done {
                     println!("at node {id}: {error}");
                 }
                 is_done.set(Some(done.is_ok()));
@@ -187,12 +192,12 @@ impl World {
         is_done
     }
 
-    fn fault(&mut self) {
+    fn inject_fault(&mut self) {
         let (id, kind) = (self.random.random_range(1..=NODES), self.random.random_range(0..1_000));
         let what = match kind {
             0..25 => {
                 let table = self.random.random_range(0..=TABLES.len());
-                // That table has nobody to hand over to.
+                // The last table has only one replica, so move the decision log instead.
                 let group = if table == TABLES.len() - 1 {
                     DECISIONS
                 } else {
@@ -207,12 +212,12 @@ impl World {
                     .inspect(|it| it.begin_cleaning());
                 "cleans".to_owned()
             }
-            30 if self.away.is_none() => {
-                self.away = Some((id, self.step + self.random.random_range(50..700)));
+            30 if self.outage.is_none() => {
+                self.outage = Some((id, self.step + self.random.random_range(50..700)));
                 "is cut off".to_owned()
             }
-            31..34 if self.away.is_none() => {
-                self.away = Some((id, self.step + self.random.random_range(1..150)));
+            31..34 if self.outage.is_none() => {
+                self.outage = Some((id, self.step + self.random.random_range(1..150)));
                 let member = &mut self.members[id as usize - 1];
                 member.process = None;
                 match kind {
@@ -227,32 +232,32 @@ impl World {
             }
             _ => return,
         };
-        if self.speaks {
+        if self.verbose {
             println!("step {}: node {id} {what}", self.step);
         }
     }
 
-    fn until(&mut self, what: &str, is_so: impl Fn(&World) -> bool) {
+    fn run_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) {
         let last = self.step + MAX_STEPS;
-        while !is_so(self) {
+        while !is_done(self) {
             assert!(self.step < last, "it never comes about that {what}");
-            self.go_on();
+            self.advance();
         }
     }
 
-    /// One step.
-    fn go_on(&mut self) {
+    /// Advances the simulation by one step.
+    fn advance(&mut self) {
         self.step += 1;
-        if let Some((id, _)) = self.away.take_if(|(_, until)| *until <= self.step)
+        if let Some((id, _)) = self.outage.take_if(|(_, until)| *until <= self.step)
             && self.process(id).is_none()
         {
             self.members[id as usize - 1].start();
         }
-        for (from, to, parcel) in self.under_way.remove(&self.step).unwrap_or_default() {
-            self.deliver(from, to, parcel);
+        for (from, to, message) in self.in_flight.remove(&self.step).unwrap_or_default() {
+            self.deliver(from, to, message);
         }
         for member in &mut self.members {
-            member.clock.pass(STEP_MS as i64);
+            member.clock.advance(STEP_MS as i64);
             let Some(process) = &mut member.process else { continue };
             if self.step.is_multiple_of(5) {
                 process.node.tick();
@@ -275,7 +280,7 @@ impl World {
     fn send(&mut self, from: i32) {
         let reached: Vec<_> = (1..=NODES).map(|to| (to, self.reaches(from, to))).collect();
         let Some(process) = self.process(from) else { return };
-        let mut parcels = Vec::new();
+        let mut messages = Vec::new();
         for (to, is_reached) in reached.into_iter().filter(|(to, _)| *to != from) {
             if is_reached {
                 let outbox = process
@@ -284,56 +289,56 @@ impl World {
                     .or_insert_with(|| process.node.connect_peer(to));
                 let mut bytes = BytesMut::new();
                 while outbox.take(&mut bytes) {}
-                parcels.extend((!bytes.is_empty()).then(|| (to, Parcel::Frames(bytes.freeze()))));
+                messages.extend((!bytes.is_empty()).then(|| (to, Message::Frames(bytes.freeze()))));
             } else if let Some(outbox) = process.outboxes.remove(&to) {
                 process.node.disconnect_peer(to, &outbox);
             }
         }
-        for (to, bytes, tell) in process.wires.questions.lock().drain(..) {
-            parcels.push((to, Parcel::Question(bytes, tell)));
+        for (to, bytes, reply) in process.network.requests.lock().drain(..) {
+            messages.push((to, Message::Request(bytes, reply)));
         }
-        for (to, bytes, tell) in process.wires.answers.lock().drain(..) {
-            parcels.push((to, Parcel::Answer(bytes, tell)));
+        for (to, bytes, reply) in process.network.responses.lock().drain(..) {
+            messages.push((to, Message::Response(bytes, reply)));
         }
-        for (to, parcel) in parcels {
-            let is_late = self.is_faulty && !matches!(parcel, Parcel::Frames(_)) && self.random.random_bool(0.08);
+        for (to, message) in messages {
+            let is_late = self.is_faulty && !matches!(message, Message::Frames(_)) && self.random.random_bool(0.08);
             let steps = if is_late { self.random.random_range(2..40) } else { 1 };
-            self.under_way
+            self.in_flight
                 .entry(self.step + steps)
                 .or_default()
-                .push((from, to, parcel));
+                .push((from, to, message));
         }
     }
 
-    fn deliver(&mut self, from: i32, to: i32, parcel: Parcel) {
+    fn deliver(&mut self, from: i32, to: i32, message: Message) {
         let (is_reached, is_lost) = (self.reaches(from, to), self.is_faulty && self.random.random_bool(0.02));
-        self.questions += u64::from(matches!(parcel, Parcel::Question(..)));
-        match (parcel, self.process(to)) {
-            (Parcel::Frames(mut bytes), Some(process)) if is_reached => {
+        self.requests += u64::from(matches!(message, Message::Request(..)));
+        match (message, self.process(to)) {
+            (Message::Frames(mut bytes), Some(process)) if is_reached => {
                 while !bytes.is_empty() {
                     let len = bytes.get_u32() as usize;
                     process.node.receive(from, Frame::decode(bytes.split_to(len)).unwrap());
                 }
             }
-            (Parcel::Frames(_), _) => {}
-            (Parcel::Question(_, tell), None) => _ = tell.send(Err(RpcError::NotAsked)),
-            (Parcel::Question(_, tell) | Parcel::Answer(_, tell), _) if is_lost || !is_reached => {
-                _ = tell.send(Err(RpcError::NotAnswered));
+            (Message::Frames(_), _) => {}
+            (Message::Request(_, reply), None) => _ = reply.send(Err(RpcError::NotAsked)),
+            (Message::Request(_, reply) | Message::Response(_, reply), _) if is_lost || !is_reached => {
+                _ = reply.send(Err(RpcError::NotAnswered));
             }
-            (Parcel::Answer(bytes, tell), _) => _ = tell.send(Ok(bytes)),
-            (Parcel::Question(bytes, tell), Some(process)) => {
-                let (Some(tables), wires) = (process.tables(), process.wires.clone()) else {
+            (Message::Response(bytes, reply), _) => _ = reply.send(Ok(bytes)),
+            (Message::Request(bytes, reply), Some(process)) => {
+                let (Some(tables), wires) = (process.tables(), process.network.clone()) else {
                     return;
                 };
-                process.begin(async move {
+                process.spawn(async move {
                     let answer = tables.answer(bytes).await;
-                    wires.answers.lock().push((from, answer, tell));
+                    wires.responses.lock().push((from, answer, reply));
                 });
             }
         }
     }
 
-    /// Gives a replica its leader's files, where the cleaner has removed what it lacks.
+    /// Installs the leader's files on a replica that lacks records which compaction has removed.
     fn install(&mut self, id: i32) {
         if let Some(node) = self.process(id).map(|process| process.node.clone())
             && let Some((group, leader)) = node.next_install(|_, _| true)
@@ -344,7 +349,7 @@ impl World {
         }
     }
 
-    /// Notes what is committed, before any cleaner has it.
+    /// Copies newly committed records into the model, before compaction can remove them.
     fn read_logs(&mut self) {
         for process in self.members.iter().filter_map(|member| member.process.as_ref()) {
             for (name, log) in TABLES.iter().zip(&mut self.logs) {
@@ -371,7 +376,7 @@ impl World {
     }
 
     fn reaches(&self, from: i32, to: i32) -> bool {
-        to as usize <= self.members.len() && self.away.is_none_or(|(id, _)| id != from && id != to)
+        to as usize <= self.members.len() && self.outage.is_none_or(|(id, _)| id != from && id != to)
     }
 
     fn process(&mut self, id: i32) -> Option<&mut Process> {
@@ -388,7 +393,7 @@ impl World {
 
     fn await_controller(&mut self) {
         let decides = |node: &Node| node.is_controller() && node.metadata_partition().is_writable();
-        self.until("the controller takes changes", |world| decides(world.node(1)));
+        self.run_until("the controller takes changes", |world| decides(world.node(1)));
     }
 
     fn add_member(&mut self, id: i32) {
@@ -446,7 +451,7 @@ impl World {
             ));
         }
         self.node(1).propose(|_| Decision { records, response: () }).unwrap();
-        self.until("all nodes have the tables", |world| {
+        self.run_until("all nodes have the tables", |world| {
             let is_led = |node: &Node| {
                 node.topics()
                     .partition(LEASES, 0)

@@ -1,4 +1,4 @@
-//! What happens to a table, and what has to hold then.
+//! The single-table simulation, and the model against which it is checked.
 
 mod read;
 mod unique;
@@ -16,33 +16,33 @@ use storage::disk::SimulatedDisk;
 use storage::disk::simulated::{CrashOptions, Fault};
 use storage::record_batch::ProducedBatch;
 
-use super::life::{CACHED, Life, TAKES_ANY, TOPIC, TestClock, wait};
+use super::life::{CACHED, SKIPS_INVALID, TOPIC, TestClock, TestEnv, wait};
 use crate::Decided;
 
-/// What happens in one run.
+/// The number of random operations per run.
 const STEPS: usize = 400;
 const KEYS: u8 = 12;
 const KINDS: u8 = 4;
-/// Values that only one row may have, once that is asked.
-const UNIQUE: u8 = 10;
+/// The number of distinct values of the unique field.
+const UNIQUE_VALUES: u8 = 10;
 
 type Rows = BTreeMap<u8, (i64, Bytes)>;
 
-/// What a record says: its key, its value, and when the row ends.
+/// Key, value and expiry time.
 type Record = (u8, Option<Bytes>, Option<i64>);
 
-/// A decision that nobody was told of yet, and the end of what it may rest on.
-struct Waiting {
+/// An outcome that is not acknowledged yet, and the end of the records on which it may depend.
+struct PendingAck {
     decided: Decided,
-    rests_on: i64,
+    depends_on: i64,
 }
 
-/// A producer whose batches are in the log once.
+/// An idempotent producer.
 #[derive(Default)]
 struct Producer {
     id: i64,
     sequence: i32,
-    /// Its last batch that was written, and where.
+    /// The last batch that was appended, and its offset.
     last: Option<(ProducedBatch, i64)>,
 }
 
@@ -59,113 +59,112 @@ pub(crate) struct World {
     disk: SimulatedDisk,
     clock: Arc<TestClock>,
     random: StdRng,
-    /// Answers do not wait for the disk, so a power cut may take back what they rest on.
-    caches: bool,
-    /// Producers may write what is no row.
-    takes_any: bool,
+    /// Responses do not wait for a sync, so a power cut may lose acknowledged records.
+    write_caching: bool,
+    /// Producers may write invalid records.
+    skips_invalid: bool,
     /// Each record that was appended, by its offset.
     log: BTreeMap<i64, Record>,
-    /// All below was the ground of some answer: it must never go.
-    promised: i64,
-    waiting: Vec<Waiting>,
-    /// The table has a unique index.
+    /// Responses depend on the records below this offset, so they must never be lost.
+    acked_end: i64,
+    waiting: Vec<PendingAck>,
     has_unique: bool,
     producer: Producer,
-    answers: u64,
+    acks: u64,
     values: u32,
-    speaks: bool,
+    verbose: bool,
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, speaks: bool) -> Self {
+    pub(crate) fn new(seed: u64, verbose: bool) -> Self {
         let disk = SimulatedDisk::new(seed);
-        // What is not in memory is read in another way.
+        // Exercise the read path for records that are not in the page cache.
         disk.set_chance(Fault::CacheMiss, 200_000);
         let mut random = StdRng::seed_from_u64(seed);
-        let caches = random.random_bool(0.3);
+        let write_caching = random.random_bool(0.3);
         World {
             disk,
             clock: Arc::default(),
-            caches,
-            takes_any: !caches && random.random_bool(0.3),
+            write_caching,
+            skips_invalid: !write_caching && random.random_bool(0.3),
             random,
             log: BTreeMap::new(),
-            promised: 0,
+            acked_end: 0,
             waiting: Vec::new(),
             has_unique: false,
             producer: Producer::default(),
-            answers: 0,
+            acks: 0,
             values: 0,
-            speaks,
+            verbose,
         }
     }
 
-    /// Lives a life; answers how many answers were given.
+    /// Runs the simulation, and returns the number of acknowledgements.
     pub(crate) fn run(mut self) -> u64 {
-        let mut life = self.start();
+        let mut env = self.start();
         if self.random.random_bool(0.5) {
-            self.maintain_unique(&life);
+            self.maintain_unique(&env);
         }
         for _ in 0..STEPS {
             match self.random.random_range(0..100) {
-                0..35 => self.write(&life),
-                35..40 => self.write_together(&life),
-                40..50 => self.produce(&life),
-                50..65 => self.answer_one(&life),
-                65..85 => self.look_at_one(&life),
-                85..88 => drop(life.node.go_on()),
-                88 => self.look_at_many(&life),
-                89 => self.prepare_some(&life),
-                90..93 => self.clean(&life),
-                93 => self.look_at_all(&life),
-                94 => self.look_up(&life),
-                95 => self.walk(&life),
+                0..35 => self.write(&env),
+                35..40 => self.write_atomic(&env),
+                40..50 => self.produce(&env),
+                50..65 => self.acknowledge_one(&env),
+                65..85 => self.check_get(&env),
+                85..88 => drop(env.node.go_on()),
+                88 => self.check_get_many(&env),
+                89 => self.save_some_files(&env),
+                90..93 => self.clean(&env),
+                93 => self.check_scan(&env),
+                94 => self.check_index_lookup(&env),
+                95 => self.check_walk(&env),
                 96 => {
-                    self.clock.pass(500);
-                    life.node.housekeep();
-                    self.end_rows(&life);
+                    self.clock.advance(500);
+                    env.node.housekeep();
+                    self.expire_rows(&env);
                 }
-                97 if self.random.random_bool(0.5) => self.maintain_unique(&life),
-                how if self.random.random_bool(0.6) => life = self.end(life, how),
+                97 if self.random.random_bool(0.5) => self.maintain_unique(&env),
+                how if self.random.random_bool(0.6) => env = self.restart(env, how),
                 _ => {}
             }
-            self.check_unique(&life);
+            self.check_unique(&env);
         }
         while !self.waiting.is_empty() {
-            self.answer_one(&life);
+            self.acknowledge_one(&env);
         }
-        self.look_at_all(&life);
-        self.look_up(&life);
-        self.walk(&life);
-        self.answers
+        self.check_scan(&env);
+        self.check_index_lookup(&env);
+        self.check_walk(&env);
+        self.acks
     }
 
-    fn start(&self) -> Life {
-        let indexes: Vec<Index> = self.has_unique.then(unique::unique).into_iter().collect();
-        let topic = match (self.caches, self.takes_any) {
+    fn start(&self) -> TestEnv {
+        let indexes: Vec<Index> = self.has_unique.then(unique::unique_index).into_iter().collect();
+        let topic = match (self.write_caching, self.skips_invalid) {
             (true, _) => CACHED,
-            (_, true) => TAKES_ANY,
+            (_, true) => SKIPS_INVALID,
             _ => TOPIC,
         };
-        Life::start_indexed(&self.disk, &self.clock, topic, &indexes)
+        TestEnv::start_indexed(&self.disk, &self.clock, topic, &indexes)
     }
 
-    fn say(&self, what: impl FnOnce() -> String) {
-        if self.speaks {
+    fn trace(&self, what: impl FnOnce() -> String) {
+        if self.verbose {
             println!("{}", what());
         }
     }
 
     /// Whether a record with this value is a row.
     fn is_row(&self, value: &[u8]) -> bool {
-        !self.takes_any || value.starts_with(b"{")
+        !self.skips_invalid || value.starts_with(b"{")
     }
 
-    /// Rows of a few kinds, by which they can be looked up; now and then no JSON at all, where that is one.
+    /// A random value with an indexed field `kind`. Occasionally not JSON, if the table accepts that as a row.
     fn value(&mut self) -> Bytes {
         self.values += 1;
         let (kind, len) = (self.random.random_range(0..KINDS), self.random.random_range(0..200));
-        let [one, other] = [0; 2].map(|_| self.random.random_range(0..UNIQUE));
+        let [one, other] = [0; 2].map(|_| self.random.random_range(0..UNIQUE_VALUES));
         let unique = match self.random.random_range(0..10) {
             0 => format!(",\"u\":[{one},{other}]"),
             1..4 => format!(",\"u\":{one}"),
@@ -173,7 +172,7 @@ impl World {
             _ => String::new(),
         };
         match self.random.random_range(0..20) {
-            0 if !self.takes_any => format!("{} is no JSON", self.values).into(),
+            0 if !self.skips_invalid => format!("{} is no JSON", self.values).into(),
             1 => format!("{{\"kind\":[{kind},{}],\"n\":{}}}", KINDS - 1, self.values).into(),
             _ => format!(
                 "{{\"kind\":{kind},\"n\":{},\"pad\":\"{}\"{unique}}}",
@@ -184,7 +183,7 @@ impl World {
         }
     }
 
-    /// The rows as the records below `end` make them.
+    /// The expected rows after the records below `end`.
     fn rows(&self, end: i64) -> Rows {
         let mut rows = Rows::new();
         let now = self.clock.wall_ms();
@@ -199,20 +198,20 @@ impl World {
         rows
     }
 
-    /// Somebody who waits is answered.
-    fn answer_one(&mut self, life: &Life) {
+    /// Acknowledges a random pending write.
+    fn acknowledge_one(&mut self, env: &TestEnv) {
         if self.waiting.is_empty() {
             return;
         }
         let place = self.random.random_range(0..self.waiting.len());
-        let Waiting { decided, rests_on } = self.waiting.swap_remove(place);
-        let outcome = wait(&life.node, life.table.settled(decided)).unwrap();
-        self.say(|| format!("answered {outcome:?}, which rests on what is below {rests_on}"));
-        self.promised = self.promised.max(rests_on);
-        self.answers += 1;
+        let PendingAck { decided, depends_on } = self.waiting.swap_remove(place);
+        let outcome = wait(&env.node, env.table.settled(decided)).unwrap();
+        self.trace(|| format!("answered {outcome:?}, which rests on what is below {depends_on}"));
+        self.acked_end = self.acked_end.max(depends_on);
+        self.acks += 1;
     }
 
-    fn clean(&mut self, life: &Life) {
+    fn clean(&mut self, env: &TestEnv) {
         let settings = CleanerSettings {
             map_bytes: 1 << 20,
             load_factor: 0.9,
@@ -221,69 +220,74 @@ impl World {
             secret: (1, 2),
         };
         let mut steps = 0;
-        while let Some(mut round) = life.node.cleaner().begin(&settings) {
-            while let Some(more) = life.node.cleaner().step(round, 500).0 {
+        while let Some(mut round) = env.node.cleaner().begin(&settings) {
+            while let Some(more) = env.node.cleaner().step(round, 500).0 {
                 round = more;
                 steps += 1;
-                // What it has replaced may be heard of at once, or later.
+                // The table may learn of replaced segments immediately or later.
                 if self.random.random_bool(0.3) {
-                    life.node.go_on();
+                    env.node.go_on();
                 }
             }
         }
-        self.say(|| format!("cleaned in {steps} steps"));
+        self.trace(|| format!("cleaned in {steps} steps"));
     }
 
-    /// Segments get lists of their keys, and indexes are saved, up to any point.
-    fn prepare_some(&mut self, life: &Life) {
-        let steps = (0..self.random.random_range(1..20)).take_while(|_| life.table.list_some(false));
+    /// Runs a random number of steps of writing key lists and saving indexes.
+    fn save_some_files(&mut self, env: &TestEnv) {
+        let steps = (0..self.random.random_range(1..20)).take_while(|_| env.table.key_list_step(false));
         let listed = steps.count();
         let mut saved = 0;
         for _ in 0..self.random.random_range(0..4) {
-            saved += usize::from(life.table.save_some(false));
-            self.write_now_and_then(life);
+            saved += usize::from(env.table.save_index_step(false));
+            self.maybe_write(env);
         }
-        self.say(|| format!("listed in {listed} steps, saved in {saved}"));
+        self.trace(|| format!("listed in {listed} steps, saved in {saved}"));
     }
 
-    /// The node ends, in one way or another, and a new one starts.
-    fn end(&mut self, life: Life, how: i32) -> Life {
+    /// Stops, kills or powers off the node, and starts it again.
+    fn restart(&mut self, env: TestEnv, how: i32) -> TestEnv {
         self.waiting.clear();
         self.producer = Producer::new(self.producer.id + 1);
-        let was_ready = Self::is_ready(&life);
-        let Life { node, table } = life;
+        let was_ready = Self::is_ready(&env);
+        let TestEnv { node, table } = env;
         if how == 97 {
-            while table.list_some(true) {}
-            while table.save_some(true) {}
+            while table.key_list_step(true) {}
+            while table.save_index_step(true) {}
         }
         drop(table);
         if how == 97 {
-            self.say(|| "stops in order".to_owned());
+            self.trace(|| "stops in order".to_owned());
             node.stop();
         }
         drop(node);
         match how {
             97 => {}
-            // What was answered as soon as it was written was not under way.
-            98 => self.disk.kill(self.random.random_bool(0.5) && !self.caches),
+            // With write caching, the last write is already acknowledged, so the kill must not interrupt it.
+            98 => self.disk.kill(self.random.random_bool(0.5) && !self.write_caching),
             _ => self.disk.crash(CrashOptions::default()),
         }
-        let life = self.start();
-        let end = life.table.reader.end_offset();
-        let may_have_lost = self.caches && !matches!(how, 97 | 98);
+        let env = self.start();
+        let end = env.table.reader.end_offset();
+        let may_have_lost = self.write_caching && !matches!(how, 97 | 98);
         if may_have_lost {
-            self.promised = self.promised.min(end);
+            self.acked_end = self.acked_end.min(end);
         }
-        self.say(|| format!("up again ({how}): the log ends at {end}, promised is {}", self.promised));
+        self.trace(|| {
+            format!(
+                "up again ({how}): the log ends at {end}, promised is {}",
+                self.acked_end
+            )
+        });
         assert!(
-            end >= self.promised,
+            end >= self.acked_end,
             "answers rest on what is gone: {end}, promised {}",
-            self.promised
+            self.acked_end
         );
         let lost = self.log.split_off(&end);
-        // What is left may be from before the rule was in force.
-        self.wait_for_unique(&life, was_ready && (lost.is_empty() || !may_have_lost));
-        self.look_at_all(&life);
-        life
+        // After a loss, the remaining rows may predate the constraint.
+        self.wait_for_unique(&env, was_ready && (lost.is_empty() || !may_have_lost));
+        self.check_scan(&env);
+        env
     }
 }

@@ -1,4 +1,4 @@
-//! Unique values: no two rows of any state have the same at `u`, once the index is in force.
+//! Checks that no two rows ever share a value of the field `u`, once its unique index is ready.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
@@ -11,104 +11,100 @@ use rand::RngExt;
 use storage::compression::Codec;
 use storage::record_batch::BatchBuilder;
 
-use super::write::produced;
+use super::write::producer_batch;
 use super::{KEYS, World};
 use crate::store::IndexKind;
-use crate::tests::life::{Life, wait_while};
+use crate::tests::life::{TestEnv, wait_while};
 use crate::{OnlyIf, UniqueState, Write};
 
-/// The index over the values that a row keeps from others.
-pub(super) fn unique() -> Index {
+pub(super) fn unique_index() -> Index {
     Index::over([FieldPath::named("u")]).unique()
 }
 
-/// The values of a row, each of one digit: they stand at its end.
-fn kept(value: &Bytes) -> BTreeSet<u8> {
+/// The unique values of a row: single digits in its last field.
+fn unique_values(value: &Bytes) -> BTreeSet<u8> {
     let text = String::from_utf8_lossy(value);
     let values = text.split_once("\"u\":").map_or("", |(_, values)| values);
     values.bytes().filter(u8::is_ascii_digit).collect()
 }
 
-/// What unique values make of rows that are written at once.
+/// The expected result of the unique check for an atomic group of writes.
 #[derive(Debug, Default)]
 pub(super) struct Verdict {
-    /// Another row has one of the values, or another one of them: that rests on what is below this offset.
+    /// Set for a violation, which depends on the records below this offset.
     pub(super) taken: Option<i64>,
-    /// Rows that have ended and have one: they are deleted first, in this order.
-    pub(super) ended: Vec<u8>,
+    /// Expired rows that own one of the values. They are deleted first, in this order.
+    pub(super) expired: Vec<u8>,
 }
 
 impl World {
-    /// Whether writes are checked.
-    fn is_checked(life: &Life) -> bool {
-        let states = life.table.unique_states();
+    /// Whether the constraint is enforced.
+    fn is_enforced(env: &TestEnv) -> bool {
+        let states = env.table.unique_states();
         states
             .iter()
             .any(|(_, state)| matches!(state, UniqueState::Checked | UniqueState::Ready))
     }
 
-    pub(super) fn is_ready(life: &Life) -> bool {
-        life.table
+    pub(super) fn is_ready(env: &TestEnv) -> bool {
+        env.table
             .unique_states()
             .iter()
             .any(|(_, state)| *state == UniqueState::Ready)
     }
 
-    /// What becomes of rows that are written at once behind all that is appended.
-    pub(super) fn judge(&self, life: &Life, written: &[(u8, Option<Bytes>)]) -> Verdict {
+    /// Predicts the unique check for rows that are written atomically at the end of the log.
+    pub(super) fn predict_unique(&self, env: &TestEnv, written: &[(u8, Option<Bytes>)]) -> Verdict {
         let mut verdict = Verdict::default();
-        if !Self::is_checked(life) {
+        if !Self::is_enforced(env) {
             return verdict;
         }
         // The last record of a key counts.
         let written: BTreeMap<_, _> = written.iter().cloned().collect();
         let mut wanted = BTreeSet::new();
-        for value in written.values().flatten().flat_map(kept) {
+        for value in written.values().flatten().flat_map(unique_values) {
             if !wanted.insert(value) {
                 verdict.taken = Some(0);
             }
         }
-        let alive = self.rows(life.table.reader.end_offset());
+        let alive = self.rows(env.table.reader.end_offset());
         let mut stored = BTreeMap::new();
         for (offset, (key, value, _)) in &self.log {
             stored.insert(*key, (*offset, value.clone()));
         }
-        let mut ended = Vec::new();
+        let mut expired = Vec::new();
         for (key, (offset, value)) in stored.into_iter().filter(|(key, _)| !written.contains_key(key)) {
-            if !value.is_some_and(|value| kept(&value).iter().any(|value| wanted.contains(value))) {
+            if !value.is_some_and(|value| unique_values(&value).iter().any(|value| wanted.contains(value))) {
                 continue;
             }
             match alive.contains_key(&key) {
                 true => verdict.taken = verdict.taken.max(Some(offset + 1)),
-                false => ended.push((offset, key)),
+                false => expired.push((offset, key)),
             }
         }
-        ended.sort_unstable();
+        expired.sort_unstable();
         if verdict.taken.is_none() {
-            verdict.ended = ended.into_iter().map(|(_, key)| key).collect();
+            verdict.expired = expired.into_iter().map(|(_, key)| key).collect();
         }
         verdict
     }
 
-    /// The rows that have ended are deleted in the log before others get their values. Answers the log's end behind that.
-    pub(super) fn delete_ended(&mut self, verdict: &Verdict, end: i64) -> i64 {
-        let deletions = verdict.ended.iter().map(|key| (*key, None, None));
+    /// Adds the tombstones of expired owners to the model, and returns the new log end.
+    pub(super) fn delete_expired(&mut self, verdict: &Verdict, end: i64) -> i64 {
+        let deletions = verdict.expired.iter().map(|key| (*key, None, None));
         self.log.extend((end..).zip(deletions));
-        end + verdict.ended.len() as i64
+        end + verdict.expired.len() as i64
     }
 
-    /// No two rows share a value, neither as the log is now nor as readers see it.
-    pub(super) fn check_unique(&self, life: &Life) {
-        if !Self::is_ready(life) {
+    /// Asserts that no two rows share a value, at the high watermark and at the log end.
+    pub(super) fn check_unique(&self, env: &TestEnv) {
+        if !Self::is_ready(env) {
             return;
         }
-        for end in [
-            life.table.reader.high_watermark().offset,
-            life.table.reader.end_offset(),
-        ] {
+        for end in [env.table.reader.high_watermark().offset, env.table.reader.end_offset()] {
             let mut seen = BTreeMap::new();
             for (key, (offset, value)) in self.rows(end) {
-                for value in kept(&value) {
+                for value in unique_values(&value) {
                     if let Some(other) = seen.insert(value, key) {
                         panic!("rows {other} and {key} (at {offset}) share a value below {end}");
                     }
@@ -117,39 +113,39 @@ impl World {
         }
     }
 
-    /// Gives the table the index, or tries again what has failed, while others write.
-    pub(super) fn maintain_unique(&mut self, life: &Life) {
-        if Self::is_ready(life) {
-            // It is taken away, and may come back.
+    /// Adds the unique index or retries its build, with concurrent writes.
+    pub(super) fn maintain_unique(&mut self, env: &TestEnv) {
+        if Self::is_ready(env) {
+            // Drop the index. A later step may add it again.
             self.has_unique = false;
-            return life.table.set_unique(&[]);
+            return env.table.set_unique(&[]);
         }
         if self.random.random_bool(0.8) {
-            self.resolve(life);
+            self.remove_duplicates(env);
         }
         self.has_unique = true;
-        life.table.set_unique(&[unique()]);
-        life.table
-            .build_index_here(&IndexKind::fields(&unique()), || self.write_now_and_then(life))
+        env.table.set_unique(&[unique_index()]);
+        env.table
+            .build_index_inline(&IndexKind::fields(&unique_index()), || self.maybe_write(env))
             .unwrap();
-        let table = life.table.clone();
-        wait_while(&life.node, table.maintain_unique(), || self.write_now_and_then(life));
-        self.say(|| format!("unique: {:?}", life.table.unique_states()));
-        self.check_unique(life);
+        let table = env.table.clone();
+        wait_while(&env.node, table.maintain_unique(), || self.maybe_write(env));
+        self.trace(|| format!("unique: {:?}", env.table.unique_states()));
+        self.check_unique(env);
     }
 
     /// Deletes rows until none share a value.
-    fn resolve(&mut self, life: &Life) {
+    fn remove_duplicates(&mut self, env: &TestEnv) {
         let mut seen = BTreeSet::new();
-        for (key, (_, value)) in self.rows(life.table.reader.end_offset()) {
-            if !kept(&value).iter().all(|value| seen.insert(*value)) {
-                self.write_this(life, key, None, OnlyIf::Always, None);
+        for (key, (_, value)) in self.rows(env.table.reader.end_offset()) {
+            if !unique_values(&value).iter().all(|value| seen.insert(*value)) {
+                self.write_row(env, key, None, OnlyIf::Always, None);
             }
         }
     }
 
-    /// After a start nobody writes before the index is in force again; and what no two rows shared they do not share now.
-    pub(super) fn wait_for_unique(&mut self, life: &Life, was_ready: bool) {
+    /// After a restart, writes must wait until the index is enforced, and a ready index must become ready again.
+    pub(super) fn wait_for_unique(&mut self, env: &TestEnv, was_ready: bool) {
         if !self.has_unique {
             return;
         }
@@ -160,21 +156,21 @@ impl World {
             only_if: OnlyIf::Always,
             ends_ms: None,
         };
-        let early = pin!(life.table.decide(write));
+        let early = pin!(env.table.decide(write));
         assert!(early.poll(&mut Context::from_waker(Waker::noop())).is_pending());
         let mut batch = BatchBuilder::new(Codec::None);
         batch.push(7, Some(&key), Some(b"{}"), &[]);
-        let refused = life.node.append(&life.table.partition, &produced(&batch));
+        let refused = env.node.append(&env.table.partition, &producer_batch(&batch));
         assert!(matches!(refused, Err(AppendError::NotChecked(_))), "{refused:?}");
-        life.table
-            .build_index_here(&IndexKind::fields(&unique()), || ())
+        env.table
+            .build_index_inline(&IndexKind::fields(&unique_index()), || ())
             .unwrap();
-        let table = life.table.clone();
-        wait_while(&life.node, table.maintain_unique(), || ());
+        let table = env.table.clone();
+        wait_while(&env.node, table.maintain_unique(), || ());
         assert!(
-            !was_ready || Self::is_ready(life),
+            !was_ready || Self::is_ready(env),
             "it was ready, and is {:?}",
-            life.table.unique_states()
+            env.table.unique_states()
         );
     }
 }

@@ -9,11 +9,11 @@ use bytes::Bytes;
 use model::Result;
 
 use crate::catalog::Needed;
-use crate::store::{each_key, for_each_batch, read_log};
+use crate::store::{for_each_batch, for_each_key, read_log};
 use crate::table::Table;
 use crate::topic::Topic;
 
-/// The most bytes of one partition's log that are read for an answer.
+/// The maximum number of bytes that one check reads from a partition's log.
 const MAX_BYTES: usize = 256 << 20;
 
 impl Topic {
@@ -34,7 +34,7 @@ impl Topic {
             partition.or_insert((table, HashMap::new())).1.insert(key, *since);
         }
         for (table, keys) in partitions.values() {
-            // The caller's turn sees uncommitted records, too.
+            // The caller's command batch sees uncommitted records too.
             table.await_leadership().await?;
             table.settle_all().await?;
             if table.may_be_written_since(keys)? {
@@ -49,14 +49,14 @@ impl Topic {
         let Some(tables) = self.local(Needed::Key(key)).await? else {
             return Ok(None);
         };
-        let key = tables.stored(key)?;
+        let key = tables.stored_key(key)?;
         let (_, table) = tables.of_key(&key)?;
         Ok(Some((key.into_owned(), table.clone())))
     }
 }
 
 impl Table {
-    /// The same for stored keys of this partition, among its committed records.
+    /// Like [`Topic::may_be_written_since`], for stored keys and the committed records of this partition.
     pub(crate) fn may_be_written_since(&self, keys: &HashMap<Vec<u8>, i64>) -> Result<bool> {
         let limit = self.reader.high_watermark();
         let mut next = keys.values().copied().min().unwrap_or(limit.offset);
@@ -74,8 +74,8 @@ impl Table {
                 let has_gaps = header.record_count <= header.last_offset_delta && !header.is_skipping();
                 is_written |= header.base_offset > next || has_gaps;
                 next = header.next_offset();
-                each_key(header, batch, None, self.max_decompressed, |key, place, value| {
-                    is_written |= value.is_some() && keys.get(key).is_some_and(|since| place.offset >= *since);
+                for_each_key(header, batch, None, self.max_decompressed, |key, location, value| {
+                    is_written |= value.is_some() && keys.get(key).is_some_and(|since| location.offset >= *since);
                 })
             })?;
         }
@@ -90,14 +90,14 @@ mod tests {
     use storage::disk::SimulatedDisk;
 
     use super::*;
-    use crate::tests::life::{KEPT_MS, Life, TestClock, clean, wait};
+    use crate::tests::life::{DELETE_RETENTION_MS, TestClock, TestEnv, compact, wait};
     use crate::{OnlyIf, Write};
 
     #[test]
-    fn no_write_is_missed_and_none_is_invented_before_compaction() {
+    fn detects_all_writes_with_false_positives_only_after_compaction() {
         for seed in 0..20 {
             let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
-            let (life, mut random) = (Life::start(&disk, &clock), StdRng::seed_from_u64(seed));
+            let (env, mut random) = (TestEnv::start(&disk, &clock), StdRng::seed_from_u64(seed));
             let (mut puts, mut compacted_below) = (Vec::new(), 0);
             for _ in 0..150 {
                 let key = vec![random.random_range(0..8)];
@@ -107,12 +107,12 @@ mod tests {
                     only_if: OnlyIf::Always,
                     ends_ms: None,
                 };
-                puts.extend(write.value.is_some().then(|| (key, life.table.reader.end_offset())));
-                wait(&life.node, life.table.write(write)).unwrap();
-                let end = life.table.reader.end_offset();
+                puts.extend(write.value.is_some().then(|| (key, env.table.reader.end_offset())));
+                wait(&env.node, env.table.write(write)).unwrap();
+                let end = env.table.reader.end_offset();
                 if random.random_bool(0.05) {
-                    clock.pass(2 * KEPT_MS);
-                    clean(&life.node);
+                    clock.advance(2 * DELETE_RETENTION_MS);
+                    compact(&env.node);
                     compacted_below = end;
                 }
                 let (key, since) = (
@@ -120,7 +120,7 @@ mod tests {
                     random.random_range((end - 20).max(0)..=end),
                 );
                 let is_written = puts.iter().any(|(put, offset)| *put == key && *offset >= since);
-                let answer = life.table.may_be_written_since(&[(key, since)].into()).unwrap();
+                let answer = env.table.may_be_written_since(&[(key, since)].into()).unwrap();
                 assert!(
                     answer == is_written || answer && since < compacted_below,
                     "seed {seed}, {since}..{end}"

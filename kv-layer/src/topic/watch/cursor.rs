@@ -1,4 +1,4 @@
-//! Where a watcher has come to in a table.
+//! Watch cursors: the position of a watcher in a table.
 //!
 //! Offsets alone do not identify a position: a log that lost its end assigns them again. So the 16 bits that name the table
 //! ([`WatchPlace::topic`]) also depend on the leader epoch of the last record that was read in each partition, and a position in lost
@@ -18,14 +18,14 @@ use twox_hash::XxHash3_128;
 use super::{gathered, now_ms};
 use crate::table::Table;
 
-/// The place in these tables, of which each was read up to an offset.
-pub(super) fn reached<'t>(
+/// Builds a cursor from the next offset of each table.
+pub(super) fn from_offsets<'t>(
     read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone,
     at_ms: i64,
     is_part: bool,
 ) -> WatchPlace {
     if is_part {
-        return gathered::part_place(read, at_ms);
+        return gathered::part_cursor(read, at_ms);
     }
     let is_clustered = read.clone().take(1).any(|(table, _)| table.node.meta().place.is_some());
     let min_epoch = if is_clustered { FIRST_RECOVERY_EPOCH } else { 0 };
@@ -37,16 +37,19 @@ pub(super) fn reached<'t>(
 }
 
 /// The next offset of each partition, if the watcher can resume there.
-pub(super) fn offsets(place: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
+pub(super) fn offsets(cursor: &WatchPlace, tables: &[Arc<Table>]) -> Option<Vec<i64>> {
     // The time 0 stands for a restart that was not delivered yet.
-    let resumes = place.at_ms > 0 && is_in(place, tables.iter().map(|table| &*table.partition));
-    resumes.then(|| place.offsets.clone())
+    let resumes = cursor.at_ms > 0 && matches_logs(cursor, tables.iter().map(|table| &*table.partition));
+    resumes.then(|| cursor.offsets.clone())
 }
 
-/// Whether the place was reached by reading the records that these partitions have.
-pub(crate) fn is_in<'p>(place: &WatchPlace, partitions: impl ExactSizeIterator<Item = &'p Partition> + Clone) -> bool {
-    let matches = |min_epoch| tag(partitions.clone().zip(place.offsets.iter().copied()), min_epoch) == place.topic;
-    partitions.len() == place.offsets.len() && (matches(0) || matches(FIRST_RECOVERY_EPOCH))
+/// Whether the cursor was produced from the same records that these partitions have.
+pub(crate) fn matches_logs<'p>(
+    cursor: &WatchPlace,
+    partitions: impl ExactSizeIterator<Item = &'p Partition> + Clone,
+) -> bool {
+    let matches = |min_epoch| tag(partitions.clone().zip(cursor.offsets.iter().copied()), min_epoch) == cursor.topic;
+    partitions.len() == cursor.offsets.len() && (matches(0) || matches(FIRST_RECOVERY_EPOCH))
 }
 
 fn tag<'p>(read: impl Iterator<Item = (&'p Partition, i64)>, min_epoch: i32) -> u16 {
@@ -66,12 +69,12 @@ pub(super) fn tag_of_epochs(epochs: impl Iterator<Item = (GroupId, Option<i32>)>
             digest = Some(XxHash3_128::oneshot_with_seed(digest.unwrap_or(0), &bytes) as u64);
         }
     }
-    // Never 0, which would give the tag of a place without such epochs.
+    // The mask is never 0, which would give the tag of a cursor without such epochs.
     topic ^ digest.map_or(0, |digest| (digest % u64::from(u16::MAX)) as u16 + 1)
 }
 
-/// The place behind a state of a row, and the time at which that was written, if it is still known.
-pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i64>, Option<i64>)> {
+/// The offset after a revision, and the revision's timestamp if its record still exists.
+pub(super) fn after_revision(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i64>, Option<i64>)> {
     let partitions = tables.first().map_or(0, |table| table.layout.partitions);
     let ([table], 1, 0) = (tables, partitions, revision.partition) else {
         return Err(Error::invalid(format!(
@@ -79,17 +82,17 @@ pub(super) fn behind(revision: Revision, tables: &[Arc<Table>]) -> Result<(Vec<i
         )));
     };
     let reader = &table.reader;
-    let is_there = (reader.start_offset()..reader.high_watermark().offset).contains(&revision.offset);
-    let record = match is_there {
+    let is_in_log = (reader.start_offset()..reader.high_watermark().offset).contains(&revision.offset);
+    let record = match is_in_log {
         true => table.record_at(revision.offset)?,
         false => None,
     };
     Ok((vec![revision.offset + 1], record.map(|record| record.timestamp)))
 }
 
-/// The place at offsets that come without a time. A deletion behind it stays in the log for its time from its writing on, so the oldest of
-/// the next records says how old the place is; one that is gone makes it as old as any.
-pub(crate) fn place_at(
+/// Builds a cursor from offsets without a time. Tombstones are retained at least from their write time, so the oldest
+/// next record dates the cursor. If that record is gone, the cursor counts as expired.
+pub(crate) fn cursor_at(
     tables: &[Arc<Table>],
     offset_of: impl Fn(i32) -> Option<i64>,
     is_part: bool,
@@ -103,5 +106,5 @@ pub(crate) fn place_at(
         }
         read.push((table, offset));
     }
-    Ok(reached(read.into_iter(), at_ms, is_part))
+    Ok(from_offsets(read.into_iter(), at_ms, is_part))
 }

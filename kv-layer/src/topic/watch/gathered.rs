@@ -2,8 +2,9 @@
 //!
 //! Invariant: its cursors equal those of a watch on one node, so a watcher can resume whatever the placement is.
 //!
-//! A cursor's tag depends on an epoch in each partition ([`cursor`](super::cursor)), so a part can neither compute nor check it. In a
-//! part's places, the offsets of its partitions are followed by their epochs plus one, or 0 if there is none.
+//! A cursor's tag depends on an epoch in each partition ([`cursor`](super::cursor)), so a part can neither compute nor
+//! check it. In a part's cursor, the offsets of its partitions are followed by their epochs plus one, or 0 if there is
+//! none.
 
 use std::sync::Arc;
 
@@ -29,7 +30,7 @@ struct Position {
 }
 
 impl GatheredPlace {
-    /// Takes over the place that a part has reported.
+    /// Records the cursor that a part has reported.
     pub fn update(&mut self, set: &PartitionSet, place: &WatchPlace) -> Result<()> {
         let count = set.partitions().len();
         if place.offsets.len() != 2 * count {
@@ -73,7 +74,7 @@ impl GatheredPlace {
     }
 }
 
-pub(super) fn part_place<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
+pub(super) fn part_cursor<'t>(read: impl Iterator<Item = (&'t Arc<Table>, i64)> + Clone, at_ms: i64) -> WatchPlace {
     let epochs = read.clone().map(|(table, next)| table.reader.epoch_of(next - 1));
     let epochs = epochs.map(|epoch| epoch.map_or(0, |epoch| i64::from(epoch) + 1));
     WatchPlace {

@@ -1,7 +1,7 @@
-//! Changes of a table as they are written: read from its log, so that a watcher costs no queue and misses nothing.
+//! Watches stream a table's changes from its log, so a watcher needs no queue and misses nothing.
 //!
-//! Invariant: who applies the changes in their order has the table. Where a deletion may have left the log since the place at which
-//! a watcher goes on, or the log has lost records that it saw, it is told to begin anew ([`Change::Restart`]), and gets all rows.
+//! Invariant: applying the changes in order reproduces the table. If compaction may have removed a tombstone after the
+//! watcher's position, or the log has lost records that it saw, the watcher gets [`Change::Restart`] and then all rows.
 
 pub(super) mod cursor;
 mod gathered;
@@ -20,37 +20,37 @@ use crate::table::Table;
 
 pub use gathered::GatheredPlace;
 
-/// Bytes of the log that are read at once, unless one batch has more.
+/// The size of one read from the log, unless a single batch is larger.
 const READ_BYTES: u64 = 64 << 10;
 
-/// Watches a table: [`Watch::wait`], [`Watch::read`], then [`Watch::take`] until there is nothing more, and again.
+/// A watch on a table. In a loop, call [`Watch::wait`], [`Watch::read`], then [`Watch::take`] until `None`.
 pub struct Watch {
     partitions: Vec<WatchedPartition>,
     /// Whether it is one of several that make up a [`GatheredPlace`].
     is_part: bool,
     prefix: Bytes,
-    /// What was read and not taken yet.
+    /// Changes that were read but not yet delivered.
     changes: VecDeque<Change>,
-    /// Where the next reading begins, so that each partition has its turn.
-    turn: usize,
-    /// When the log still had all deletions that are not read yet, in milliseconds since 1970: they stay for a time after that.
-    known_ms: i64,
-    /// The same of every replica, where other nodes have some: their cleaners may have come further.
-    known_everywhere_ms: i64,
-    /// Once all below [`WatchedPartition::goal`] is read that is known of this time.
+    /// The partition that was read last, for round-robin.
+    last_read: usize,
+    /// The last Unix time at which the log had all unread tombstones. They are kept for `delete.retention.ms` after it.
+    complete_ms: i64,
+    /// Like `complete_ms`, but valid for all replicas, whose compaction may be further ahead.
+    replicas_complete_ms: i64,
+    /// Becomes `replicas_complete_ms` once each partition is read up to [`WatchedPartition::goal`].
     goal_ms: i64,
 }
 
 struct WatchedPartition {
     table: Arc<Table>,
     number: i32,
-    /// The next record to look at.
+    /// The next offset to read.
     next: i64,
-    /// All below was taken.
-    taken: i64,
-    /// Of the records below, only those are told that still are their key's latest.
-    current_until: i64,
-    /// What is not below was written later than [`Watch::goal_ms`].
+    /// All changes below this offset were delivered.
+    delivered: i64,
+    /// Below this offset, only the latest record of each key is delivered.
+    snapshot_end: i64,
+    /// Records from this offset on were written after [`Watch::goal_ms`].
     goal: i64,
 }
 
@@ -67,8 +67,8 @@ impl Watch {
                 table: table.clone(),
                 number: table.number(),
                 next: end,
-                taken: end,
-                current_until: end,
+                delivered: end,
+                snapshot_end: end,
                 goal: end,
             }
         };
@@ -77,66 +77,65 @@ impl Watch {
             is_part,
             prefix: Bytes::copy_from_slice(prefix),
             changes: VecDeque::new(),
-            turn: 0,
-            known_ms: now_ms(tables),
-            known_everywhere_ms: now_ms(tables),
+            last_read: 0,
+            complete_ms: now_ms(tables),
+            replicas_complete_ms: now_ms(tables),
             goal_ms: now_ms(tables),
         };
         match from {
             From::Now => {}
-            From::Current => watch.begin_anew(),
-            From::Place(place) if is_part => watch.go_on(gathered::offsets(place, tables), Some(place.at_ms)),
-            From::Place(place) => watch.go_on(cursor::offsets(place, tables), Some(place.at_ms)),
+            From::Current => watch.start_snapshot(),
+            From::Place(place) if is_part => watch.resume(gathered::offsets(place, tables), Some(place.at_ms)),
+            From::Place(place) => watch.resume(cursor::offsets(place, tables), Some(place.at_ms)),
             From::Revision(revision) => {
-                let (offsets, at_ms) = cursor::behind(*revision, tables)?;
-                watch.go_on(Some(offsets), at_ms);
+                let (offsets, at_ms) = cursor::after_revision(*revision, tables)?;
+                watch.resume(Some(offsets), at_ms);
             }
         }
         Ok(watch)
     }
 
-    /// From the beginning of the log on, with the latest records alone.
-    fn begin_anew(&mut self) {
+    /// Rewinds to the start of the log, to deliver all current rows.
+    fn start_snapshot(&mut self) {
         for watched in &mut self.partitions {
             watched.next = watched.table.reader.start_offset();
-            watched.taken = watched.next;
-            watched.current_until = watched.table.stable().offset;
+            watched.delivered = watched.next;
+            watched.snapshot_end = watched.table.stable().offset;
         }
-        self.known_ms = self.now_ms();
-        self.known_everywhere_ms = self.goal_ms;
+        self.complete_ms = self.now_ms();
+        self.replicas_complete_ms = self.goal_ms;
     }
 
-    /// Tells the watcher to drop what he has, and begins anew.
+    /// Tells the watcher to discard its state, and delivers all current rows again.
     fn restart(&mut self) {
-        self.begin_anew();
+        self.start_snapshot();
         self.changes.clear();
         self.changes.push_back(Change::Restart);
     }
 
-    /// From these offsets on, which somebody had reached at that time.
-    fn go_on(&mut self, offsets: Option<Vec<i64>>, at_ms: Option<i64>) {
-        let is_there = |watched: &WatchedPartition, offset: i64| {
+    /// Resumes at offsets that were reached at `at_ms`, or restarts if that is unsafe.
+    fn resume(&mut self, offsets: Option<Vec<i64>>, at_ms: Option<i64>) {
+        let is_in_log = |watched: &WatchedPartition, offset: i64| {
             let reader = &watched.table.reader;
             (reader.start_offset()..=watched.table.stable().offset).contains(&offset)
         };
         let offsets = offsets.filter(|offsets| {
             let mut places = self.partitions.iter().zip(offsets);
-            places.all(|(watched, offset)| is_there(watched, *offset))
+            places.all(|(watched, offset)| is_in_log(watched, *offset))
         });
         let Some(offsets) = offsets else { return self.restart() };
         for (watched, offset) in self.partitions.iter_mut().zip(offsets) {
-            (watched.next, watched.taken, watched.current_until) = (offset, offset, offset);
+            (watched.next, watched.delivered, watched.snapshot_end) = (offset, offset, offset);
         }
-        // A time to come is none that anybody can have seen.
-        self.known_ms = at_ms.filter(|at_ms| *at_ms <= self.now_ms()).unwrap_or_default();
-        self.known_everywhere_ms = self.known_ms;
-        if self.is_behind() && self.is_old() {
+        // A time in the future is invalid.
+        self.complete_ms = at_ms.filter(|at_ms| *at_ms <= self.now_ms()).unwrap_or_default();
+        self.replicas_complete_ms = self.complete_ms;
+        if self.is_behind() && self.is_past_retention() {
             self.restart();
         }
     }
 
-    /// Other replicas of the table may have more than this one: asks how much there is by now, so that the place can say what is known. To be
-    /// called now and then.
+    /// Catches up with the leaders, so that the cursor's time can advance. Call it periodically.
     pub async fn look_around(&mut self) {
         _ = self.confirm().await;
     }
@@ -145,16 +144,16 @@ impl Watch {
     /// has changed, and the watcher should resume at another node.
     pub async fn confirm(&mut self) -> Result<()> {
         let now_ms = self.now_ms();
-        for watched in self.partitions.iter().filter(|watched| watched.table.has_company()) {
-            watched.table.fresh().await?;
+        for watched in self.partitions.iter().filter(|watched| watched.table.is_replicated()) {
+            watched.table.read_index().await?;
         }
-        self.aim(now_ms);
+        self.advance_goal(now_ms);
         Ok(())
     }
 
-    /// What was written by this time is here.
-    fn aim(&mut self, now_ms: i64) {
-        self.known_everywhere_ms = self.everywhere_ms();
+    /// Sets the next goal. The local replicas must have all records that were written by `now_ms`.
+    fn advance_goal(&mut self, now_ms: i64) {
+        self.replicas_complete_ms = self.replicas_complete_ms();
         if self.has_reached_goal() {
             self.goal_ms = now_ms;
             for watched in &mut self.partitions {
@@ -163,46 +162,46 @@ impl Watch {
         }
     }
 
-    fn everywhere_ms(&self) -> i64 {
+    fn replicas_complete_ms(&self) -> i64 {
         match self.has_reached_goal() {
-            true => self.known_everywhere_ms.max(self.goal_ms),
-            false => self.known_everywhere_ms,
+            true => self.replicas_complete_ms.max(self.goal_ms),
+            false => self.replicas_complete_ms,
         }
     }
 
     fn has_reached_goal(&self) -> bool {
-        // What was read and not taken may be older.
+        // Undelivered changes may be older than the goal.
         self.changes.is_empty() && self.partitions.iter().all(|watched| watched.next >= watched.goal)
     }
 
-    /// Begins anew where deletions behind the watcher's place may have left the log.
+    /// Restarts if compaction may have removed tombstones after the watcher's position.
     fn check_age(&mut self) {
-        self.known_everywhere_ms = self.everywhere_ms();
+        self.replicas_complete_ms = self.replicas_complete_ms();
         match self.has_all_deletions() {
-            true => self.known_ms = self.now_ms(),
-            false if self.is_old() => self.restart(),
+            true => self.complete_ms = self.now_ms(),
+            false if self.is_past_retention() => self.restart(),
             false => {}
         }
     }
 
-    /// Whether the log surely has all deletions that are not read yet, and keeps each for the whole time from now on. That time begins
-    /// with the round of the cleaner that finds it first, and no round that is under way has the newest segment.
+    /// Whether the log certainly has all unread tombstones, with their full retention ahead. Retention starts with the
+    /// first compaction pass that sees a tombstone, and no running pass includes the active segment.
     fn has_all_deletions(&self) -> bool {
         let is_whole = |watched: &WatchedPartition| {
-            // Of what was there when the watcher began anew he is told the latest records alone.
-            let from = watched.next.max(watched.current_until);
+            // Tombstones below `snapshot_end` are not delivered anyway.
+            let from = watched.next.max(watched.snapshot_end);
             from >= watched.table.reader.end().segment_base
         };
         !self.is_behind() || self.partitions.iter().all(is_whole)
     }
 
-    /// Whether deletions may go that were there at [`Watch::known_ms`].
-    fn is_old(&self) -> bool {
-        let kept_ms = self.partitions.iter().map(|watched| {
+    /// Whether `delete.retention.ms` has passed since [`Watch::complete_ms`].
+    fn is_past_retention(&self) -> bool {
+        let retention_ms = self.partitions.iter().map(|watched| {
             let settings = watched.table.partition.settings();
             settings.log.compaction.delete_retention_ms
         });
-        self.now_ms() - self.known_ms >= kept_ms.min().unwrap_or(i64::MAX)
+        self.now_ms() - self.complete_ms >= retention_ms.min().unwrap_or(i64::MAX)
     }
 
     /// Whether there is something to read.
@@ -216,28 +215,28 @@ impl Watch {
         first.map_or(0, |watched| watched.table.node.clock().wall_ms())
     }
 
-    /// The place behind all that was taken.
+    /// The cursor after all delivered changes.
     pub fn place(&self) -> WatchPlace {
         let now_ms = self.now_ms();
-        let (known_ms, all_taken) = match self.changes.front() {
-            // Who was not told to begin anew is to be told when he comes again.
+        let (complete_ms, all_delivered) = match self.changes.front() {
+            // If the restart was not delivered, resuming from this cursor must restart too.
             Some(Change::Restart) => (0, false),
             None if self.has_all_deletions() => (now_ms, true),
-            next => (self.known_ms, next.is_none()),
+            next => (self.complete_ms, next.is_none()),
         };
-        // He may come again to another replica.
-        let known_ms = match self.partitions.iter().any(|watched| watched.table.has_company()) {
-            true => known_ms.min(self.everywhere_ms()),
-            false => known_ms,
+        // The watcher may resume on another replica.
+        let complete_ms = match self.partitions.iter().any(|watched| watched.table.is_replicated()) {
+            true => complete_ms.min(self.replicas_complete_ms()),
+            false => complete_ms,
         };
-        let taken = self.partitions.iter().map(|watched| {
-            let taken = if all_taken { watched.next } else { watched.taken };
-            (&watched.table, taken)
+        let delivered = self.partitions.iter().map(|watched| {
+            let delivered = if all_delivered { watched.next } else { watched.delivered };
+            (&watched.table, delivered)
         });
-        cursor::reached(taken, known_ms, self.is_part)
+        cursor::from_offsets(delivered, complete_ms, self.is_part)
     }
 
-    /// The next change of those that were read.
+    /// Returns the next buffered change.
     pub fn take(&mut self) -> Option<Change> {
         let change = self.changes.pop_front()?;
         let revision = match &change {
@@ -248,23 +247,22 @@ impl Watch {
         let index = self
             .partitions
             .partition_point(|watched| watched.number < revision.partition);
-        self.partitions[index].taken = revision.offset + 1;
+        self.partitions[index].delivered = revision.offset + 1;
         Some(change)
     }
 
-    /// Reads a piece of the log once all changes were taken; there may be none in it. It reads on the caller's thread, which may have
-    /// to wait for the disk.
+    /// Refills an empty buffer from the next chunk of the log, which may have no changes. May block on the disk.
     pub fn read(&mut self) -> Result<()> {
         if !self.changes.is_empty() {
             return Ok(());
         }
         for watched in &mut self.partitions {
-            watched.taken = watched.next;
+            watched.delivered = watched.next;
         }
         self.check_age();
         for _ in 0..self.partitions.len() {
-            self.turn = (self.turn + 1) % self.partitions.len();
-            let watched = &mut self.partitions[self.turn];
+            self.last_read = (self.last_read + 1) % self.partitions.len();
+            let watched = &mut self.partitions[self.last_read];
             if self.changes.is_empty() && watched.next < watched.table.stable().offset {
                 self.changes.extend(watched.read(&self.prefix)?);
                 break;
@@ -273,14 +271,14 @@ impl Watch {
         Ok(())
     }
 
-    /// Waits until there is something to read, or the table does not serve any more.
+    /// Waits until there is something to read. Fails if a table goes out of service.
     pub async fn wait(&self) -> Result<()> {
         loop {
             let woken = Arc::new(Notify::new());
             for watched in &self.partitions {
                 watched.table.partition.watch(woken.clone());
             }
-            // It may have moved just before.
+            // Check after subscribing, so that no wakeup is missed.
             if !self.changes.is_empty() || self.is_behind() {
                 return Ok(());
             }
@@ -293,7 +291,7 @@ impl Watch {
 }
 
 impl WatchedPartition {
-    /// The changes in the next piece of the log.
+    /// The changes in the next chunk of the log.
     fn read(&mut self, prefix: &[u8]) -> Result<Vec<Change>> {
         let (table, limit) = (&self.table, self.table.stable());
         let from = self.next.max(table.reader.start_offset());
@@ -301,8 +299,8 @@ impl WatchedPartition {
             self.next = limit.offset;
             return Ok(Vec::new());
         };
-        if from < self.current_until {
-            table.apply_to(self.current_until)?;
+        if from < self.snapshot_end {
+            table.apply_to(self.snapshot_end)?;
         }
         let (mut changes, mut at) = (Vec::new(), 0);
         while at < bytes.len() {
@@ -319,44 +317,44 @@ impl WatchedPartition {
             }
             (at, self.next) = (end, header.next_offset());
         }
-        // What cannot be told now is read again.
+        // After a decoding error, the chunk is read again.
         schema::decode(table, &mut changes).inspect_err(|_| self.next = from)?;
         Ok(changes)
     }
 
     fn change(&self, record: Record, prefix: &[u8]) -> Option<Change> {
         let layout = &self.table.layout;
-        let key = record.key.clone().filter(|key| layout.has_key(self.number, key))?;
+        let key = record.key.clone().filter(|key| layout.accepts_key(self.number, key))?;
         let shown = layout.keys.shown(key.clone());
         if !shown.starts_with(prefix) || (self.table.is_view && key == crate::store::VIEW_CHECKPOINT_KEY) {
             return None;
         }
-        if record.offset < self.current_until {
-            let place = self.table.keydir.find(self.table.keydir.hash(&key));
-            place.filter(|place| place.offset == record.offset)?;
+        if record.offset < self.snapshot_end {
+            let location = self.table.keydir.find(self.table.keydir.hash(&key));
+            location.filter(|location| location.offset == record.offset)?;
         }
         let revision = Revision {
             partition: self.number,
             offset: record.offset,
         };
-        // What is no row leaves its key without one.
+        // A record that is not a valid row acts as a deletion.
         let is_row = |value: &&Bytes| self.table.is_row(record.offset, &key, value);
         let value = record.value.as_ref().filter(is_row);
-        // Copied, so that one change does not hold all that was read.
+        // Copied, so that one change does not keep the whole read buffer alive.
         let key = Bytes::copy_from_slice(&shown);
         let Some(value) = value else {
             let expired = record.headers.iter().any(|it| it.key == EXPIRED && it.value.is_none());
             return Some(Change::Delete { key, revision, expired });
         };
-        let ends_ms = expiry_of(&record);
-        if self.table.is_record_over(&record) {
+        let expiry_ms = expiry_of(&record);
+        if self.table.is_record_expired(&record) {
             return None;
         }
         Some(Change::Put(KvRow {
             key,
             value: Bytes::copy_from_slice(value),
             revision,
-            expires: ends_ms.map(model::time),
+            expires: expiry_ms.map(model::time),
         }))
     }
 }

@@ -5,20 +5,20 @@ use model::{Change, KvRow, Result};
 use crate::store::SchemaError;
 use crate::table::Table;
 
-/// Makes JSON of their values. One that does not fit its schema is told as a deletion, as any record that is no row.
+/// Decodes the values to JSON. A value that does not match its schema becomes a deletion, like any invalid record.
 pub(super) fn decode(table: &Table, changes: &mut [Change]) -> Result<()> {
-    let Some(by_schema) = table.by_schema() else {
+    let Some(codec) = table.schema_codec() else {
         return Ok(());
     };
     for change in changes {
         let Change::Put(row) = change else { continue };
-        match by_schema.row(&row.value)? {
+        match codec.decode(&row.value)? {
             Ok(json) => row.value = json,
-            // It may be a good row, which nobody has deleted.
-            Err(unread @ SchemaError::Away(_)) => return Err(by_schema.error(&row.key, unread)),
-            // Its schema may come. A later record of its key lets watchers go on without.
-            Err(unread @ SchemaError::NoSchema(_)) if is_latest(table, row)? => {
-                return Err(by_schema.error(&row.key, unread));
+            // The row may be valid, so it must not be reported as deleted.
+            Err(error @ SchemaError::Away(_)) => return Err(codec.error(&row.key, error)),
+            // The schema may be registered later. Overwriting the key also unblocks the watchers.
+            Err(error @ SchemaError::NoSchema(_)) if is_latest(table, row)? => {
+                return Err(codec.error(&row.key, error));
             }
             Err(_) => {
                 *change = Change::Delete {

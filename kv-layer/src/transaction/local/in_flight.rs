@@ -16,21 +16,21 @@ use crate::store::{Lock, OnlyIf, Write};
 use crate::table::Table;
 use crate::transaction::{Decision, DecisionPart};
 
-/// So many decisions are deleted at once.
-const DELETED_AT_ONCE: usize = 1_000;
+/// The maximum number of decisions that are deleted in one batch.
+const DELETE_BATCH: usize = 1_000;
 
 /// Coordinates the multi-partition transactions of a single node.
 pub(crate) struct LocalCoordinator {
-    /// Has their decisions, each under its number.
+    /// The decision log, keyed by transaction number.
     pub(super) log: Arc<Table>,
-    pub(super) open: Arc<Mutex<InFlight>>,
+    pub(super) txns: Arc<Mutex<InFlight>>,
 }
 
 /// Unfinished transactions by number. Of two that write the same row, the later one has the higher number.
 #[derive(Default)]
 pub(crate) struct InFlight {
     pub(super) commits: BTreeMap<u64, Vec<InFlightPart>>,
-    /// Their decisions are deleted, which is committed when the log is so far.
+    /// Transactions whose decision is being deleted, each with the log offset at which that is committed.
     deleted: Vec<(i64, Vec<InFlightPart>)>,
     pub(super) last: u64,
     /// Partitions that were reopened while commits had rows in them. The parts still name their closed predecessors.
@@ -40,30 +40,30 @@ pub(crate) struct InFlight {
 /// The rows of an unfinished transaction in one partition.
 pub(super) struct InFlightPart {
     pub(super) id: GroupId,
-    /// `None` where nobody has found it yet, or its topic is gone.
+    /// `None` if the partition has not been found yet, or its topic was deleted.
     pub(crate) partition: Option<Arc<Partition>>,
     pub(crate) from: i64,
-    /// They lie below this offset; `None` as long as they are not written.
+    /// An upper bound for the offsets of the rows. `None` until they are written.
     pub(super) end: Option<i64>,
-    pub(super) hold: Option<(Arc<Table>, Arc<Lock>)>,
+    pub(super) lock: Option<(Arc<Table>, Arc<Lock>)>,
 }
 
 impl InFlightPart {
     /// A part whose rows are not known to be written.
-    pub(super) fn found(part: &DecisionPart, partition: Option<Arc<Partition>>) -> Self {
+    pub(super) fn unwritten(part: &DecisionPart, partition: Option<Arc<Partition>>) -> Self {
         InFlightPart {
             id: part.partition,
             partition,
             from: part.from,
             end: None,
-            hold: None,
+            lock: None,
         }
     }
 
-    /// Whether nobody is writing its rows, and they are not written.
-    pub(super) fn is_left(&self) -> bool {
-        let hold = self.hold.as_ref();
-        self.end.is_none() && hold.is_none_or(|(_, hold)| hold.stuck())
+    /// Whether the rows are unwritten and no task is writing them.
+    pub(super) fn needs_recovery(&self) -> bool {
+        let lock = self.lock.as_ref();
+        self.end.is_none() && lock.is_none_or(|(_, lock)| lock.is_stalled())
     }
 
     fn is_synced(&self) -> bool {
@@ -72,8 +72,8 @@ impl InFlightPart {
             .is_some_and(|end| partition.is_none_or(|partition| partition.is_synced_to(end)))
     }
 
-    /// A partition that failed before its rows were synced may have lost them: then they are looked for.
-    fn doubt(&mut self) {
+    /// Marks the rows as unwritten if the partition failed before they were synced, so that recovery looks for them.
+    fn reset_if_lost(&mut self) {
         let partition = self.partition.as_ref();
         if partition.is_some_and(|partition| partition.leader_epoch().is_none())
             && !self.is_synced()
@@ -95,33 +95,32 @@ impl InFlight {
         self.commits.insert(id, parts);
     }
 
-    /// Whether nothing is left of any.
     pub(crate) fn is_empty(&self) -> bool {
         self.commits.is_empty() && self.deleted.is_empty()
     }
 
-    /// Whether rows of a partition are not written yet.
-    pub(crate) fn owes(&self, id: GroupId) -> bool {
+    /// Whether a committed transaction still has rows to write to this partition.
+    pub(crate) fn has_unwritten(&self, id: GroupId) -> bool {
         let mut parts = self.commits.values().flatten();
         parts.any(|part| part.id == id && part.end.is_none())
     }
 
-    /// From where on a start would look at a partition.
-    pub(crate) fn looked_at_from(&self, id: GroupId) -> Option<i64> {
+    /// The offset from which recovery would search a partition.
+    pub(crate) fn recovery_offset(&self, id: GroupId) -> Option<i64> {
         let open = self.commits.values().chain(self.deleted.iter().map(|(_, parts)| parts));
         open.flatten().filter(|part| part.id == id).map(|part| part.from).min()
     }
 
-    /// Keeps the cleaner from what a start would look at in a partition that was just opened, as it was kept from its predecessor.
+    /// Stops compaction of a reopened partition at its recovery offset, as in its predecessor.
     pub(crate) fn pin_reopened(&mut self, partition: &Arc<Partition>) {
-        if let Some(from) = self.looked_at_from(partition.id) {
+        if let Some(from) = self.recovery_offset(partition.id) {
             partition.keep_uncleaned(Some(from.min(partition.uncleaned_from())));
             self.reopened.insert(partition.id, partition.clone());
         }
     }
 
-    /// Lets the cleaner have what no start will look at any more.
-    fn let_go(&mut self, parts: Vec<InFlightPart>) {
+    /// Allows compaction of the ranges that recovery no longer needs.
+    fn unpin(&mut self, parts: Vec<InFlightPart>) {
         let current = |part: InFlightPart| Some((part.id, self.reopened.get(&part.id).cloned().or(part.partition)?));
         let gone = parts.into_iter().filter_map(current);
         let gone: HashMap<_, _> = gone.collect();
@@ -142,89 +141,96 @@ impl InFlight {
         }
     }
 
-    /// A commit that has not happened.
-    pub(super) fn forget(&mut self, id: u64) {
+    /// Removes a transaction that did not commit, and releases its locks.
+    pub(super) fn abort(&mut self, id: u64) {
         let mut parts = self.commits.remove(&id).unwrap_or_default();
-        for (table, hold) in parts.iter_mut().filter_map(|part| part.hold.take()) {
-            table.release(&hold);
+        for (table, lock) in parts.iter_mut().filter_map(|part| part.lock.take()) {
+            table.release(&lock);
         }
-        self.let_go(parts);
+        self.unpin(parts);
     }
 }
 
 impl LocalCoordinator {
-    /// Writes a decision down: now it has happened. Answers its number.
-    pub(super) async fn decide(
+    /// Logs a decision, which is the commit point. Returns the transaction's number.
+    pub(super) async fn log_decision(
         &self,
         decision: &Decision,
         tables: &[Arc<Table>],
-        hold: &Arc<Lock>,
+        lock: &Arc<Lock>,
     ) -> Result<u64, Failure> {
         let parts = decision.parts.iter().zip(tables).map(|(part, table)| InFlightPart {
-            hold: Some((table.clone(), hold.clone())),
-            ..InFlightPart::found(part, Some(table.partition.clone()))
+            lock: Some((table.clone(), lock.clone())),
+            ..InFlightPart::unwritten(part, Some(table.partition.clone()))
         });
         let id = {
-            let mut open = self.open.lock();
-            // Its partition may be open again by now, as after a move, with a table that holds no rows. One that is opened from here
-            // on finds that it is owed some.
+            let mut open = self.txns.lock();
+            // The partition may have been reopened, as after a move, with a new table that lacks the locks. A table
+            // that opens after this point sees the unwritten rows.
             if let Some(table) = tables.iter().find(|table| !table.serves()) {
-                return Err(Failure::Nothing(table.out_of_service()));
+                return Err(Failure::Aborted(table.out_of_service()));
             }
             let id = open.last + 1;
             open.add(id, parts.collect());
             id
         };
         let write = Write::new(key(id), Some(decision.encode()), OnlyIf::Always);
-        let decided = self.log.decide(write).await.map_err(|error| match self.serve() {
-            true => {
-                // Nothing of it is in the log.
-                self.open.lock().forget(id);
-                Failure::Nothing(error)
-            }
-            false => Failure::Unfinished(error),
-        })?;
+        let decided = self
+            .log
+            .decide(write)
+            .await
+            .map_err(|error| match self.is_available() {
+                true => {
+                    // The decision was not appended.
+                    self.txns.lock().abort(id);
+                    Failure::Aborted(error)
+                }
+                false => Failure::Unfinished(error),
+            })?;
         self.log.settled(decided).await.map_err(Failure::Unfinished)?;
         Ok(id)
     }
 
-    /// The rows of a commit are in this table, below `end`: others may have them again.
-    pub(super) fn has_written(&self, id: u64, table: &Arc<Table>, end: i64) {
-        let mut open = self.open.lock();
+    /// Records that a transaction's rows are in this table below `end`, and unlocks them.
+    pub(super) fn mark_written(&self, id: u64, table: &Arc<Table>, end: i64) {
+        let mut open = self.txns.lock();
         let parts = open.commits.get_mut(&id).into_iter().flatten();
         for part in parts.filter(|part| part.id == table.partition.id) {
             part.end = Some(end);
-            if let Some((table, hold)) = part.hold.take() {
-                table.release(&hold);
+            if let Some((table, lock)) = part.lock.take() {
+                table.release(&lock);
             }
         }
     }
 
-    /// Whether new ones can be decided on.
-    pub(crate) fn serve(&self) -> bool {
+    /// Whether the decision log is in service.
+    pub(crate) fn is_available(&self) -> bool {
         self.log.serves()
     }
 
     /// Deletes decisions whose rows are synced. To be called about once a second.
     pub(crate) fn sweep(&self) {
-        let mut open = self.open.lock();
+        let mut open = self.txns.lock();
         let committed = self.log.reader.high_watermark().offset;
         let (gone, deleted): (Vec<_>, Vec<_>) = std::mem::take(&mut open.deleted)
             .into_iter()
             .partition(|(end, _)| *end <= committed);
         open.deleted = deleted;
-        open.let_go(gone.into_iter().flat_map(|(_, parts)| parts).collect());
+        open.unpin(gone.into_iter().flat_map(|(_, parts)| parts).collect());
 
-        open.commits.values_mut().flatten().for_each(InFlightPart::doubt);
+        open.commits
+            .values_mut()
+            .flatten()
+            .for_each(InFlightPart::reset_if_lost);
         let done = open
             .commits
             .iter()
             .filter(|(_, parts)| parts.iter().all(InFlightPart::is_synced));
         let done: Vec<_> = done.map(|(id, _)| *id).collect();
         let delete = |id: &u64| Write::new(key(*id), None, OnlyIf::Always);
-        for done in done.chunks(DELETED_AT_ONCE) {
-            // What cannot be done now is for the next time.
-            if !self.log.decide_now(done.iter().map(delete).collect()) {
+        for done in done.chunks(DELETE_BATCH) {
+            // The next sweep retries.
+            if !self.log.try_submit(done.iter().map(delete).collect()) {
                 return;
             }
             let end = self.log.reader.end_offset();

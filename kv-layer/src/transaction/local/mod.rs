@@ -24,68 +24,73 @@ use in_flight::LocalCoordinator;
 
 /// The result of validating a transaction.
 enum Validation {
-    /// In the partition of this part something has to come first.
-    Put(usize, Blocked),
-    /// Something does not hold.
-    Refused(Vec<PartResult>),
-    /// All holds, and the rows are held.
-    Agreed(Vec<PartResult>, Arc<Lock>),
+    /// The part at this position has to wait.
+    Blocked(usize, Blocked),
+    /// A precondition or unique constraint failed.
+    Rejected(Vec<PartResult>),
+    /// All checks passed, and the rows are locked.
+    Prepared(Vec<PartResult>, Arc<Lock>),
 }
 
 impl LocalCoordinator {
-    /// Does all that the parts say, or nothing where something does not hold. Each is of another partition. Answers the outcomes of
-    /// each part: of its reads, then of its writes.
+    /// Commits the parts atomically, or nothing if a check fails. Each must be for a different partition. Returns the
+    /// outcomes of each part: reads first, then writes.
     ///
-    /// It has to be polled to its end, on a thread of the engine: what is decided holds its rows until they are written.
+    /// Must be polled to completion on an engine thread: a commit keeps its locks until its rows are written.
     pub(crate) async fn commit(self: &Arc<Self>, mut parts: Vec<TxnPart>) -> Result<Vec<Vec<Outcome>>> {
         check_total_size(parts.iter().flat_map(|part| &part.writes).map(Write::size))?;
         for TxnPart { table, writes, .. } in &parts {
             writes.iter().try_for_each(|write| table.check_size(write))?;
-            table.can_check(writes).await?;
+            table.precheck(writes).await?;
         }
         let count = parts.len();
         let outcomes = |all: Vec<PartResult>| all.into_iter().take(count).map(|it| it.outcomes).collect::<Vec<_>>();
-        let spans = TxnValues::widen(&mut parts).await?;
-        let (mut grounds, hold) = loop {
+        let txn_values = TxnValues::add_unique_checks(&mut parts).await?;
+        let (mut results, lock) = loop {
             for part in &parts {
-                part.table.look_ahead(&part.searches).await?;
+                part.table.precheck_phantoms(&part.searches).await?;
             }
-            match check(&parts, &spans)? {
-                Validation::Put(place, put) => parts[place].table.wait_out(put).await?,
-                Validation::Refused(grounds) => {
-                    settle(&parts, &grounds).await?;
-                    return Ok(outcomes(grounds));
+            match prepare(&parts, &txn_values)? {
+                Validation::Blocked(index, blocked) => parts[index].table.await_retry(blocked).await?,
+                Validation::Rejected(results) => {
+                    await_dependencies(&parts, &results).await?;
+                    return Ok(outcomes(results));
                 }
-                Validation::Agreed(grounds, hold) => break (grounds, hold),
+                Validation::Prepared(results, lock) => break (results, lock),
             }
         };
-        let done = self.carry_out(&parts, &mut grounds, &hold).await;
+        let done = self.commit_prepared(&parts, &mut results, &lock).await;
         match done {
-            Ok(()) => hold.is_over(),
-            Err(Failure::Nothing(error)) => {
-                parts.iter().for_each(|part| part.table.release(&hold));
-                hold.is_over();
+            Ok(()) => lock.release(),
+            Err(Failure::Aborted(error)) => {
+                parts.iter().for_each(|part| part.table.release(&lock));
+                lock.release();
                 return Err(error);
             }
             Err(Failure::Unfinished(error)) => {
-                hold.is_stuck(&error);
+                lock.set_stalled(&error);
                 return Err(error);
             }
         }
-        Ok(outcomes(grounds))
+        Ok(outcomes(results))
     }
 
-    async fn carry_out(&self, parts: &[TxnPart], grounds: &mut [PartResult], hold: &Arc<Lock>) -> Result<(), Failure> {
-        settle(parts, grounds).await.map_err(Failure::Nothing)?;
-        let (mark, mut places, mut written) = (rand::random(), Vec::new(), Vec::new());
-        for (place, (part, grounds)) in parts.iter().zip(&*grounds).enumerate() {
-            match build_batch(part, &grounds.outcomes, mark).map_err(Failure::Nothing)? {
-                None => part.table.release(hold),
+    async fn commit_prepared(
+        &self,
+        parts: &[TxnPart],
+        results: &mut [PartResult],
+        lock: &Arc<Lock>,
+    ) -> Result<(), Failure> {
+        await_dependencies(parts, results).await.map_err(Failure::Aborted)?;
+        let (txn_id, mut indexes, mut written) = (rand::random(), Vec::new(), Vec::new());
+        for (index, (part, results)) in parts.iter().zip(&*results).enumerate() {
+            match build_batch(part, &results.outcomes, txn_id).map_err(Failure::Aborted)? {
+                None => part.table.release(lock),
                 Some(rows) => {
-                    places.push(place);
+                    indexes.push(index);
                     written.push(DecisionPart {
                         partition: part.table.partition.id,
-                        from: grounds.from,
+                        from: results.from,
                         rows,
                     });
                 }
@@ -94,23 +99,26 @@ impl LocalCoordinator {
         if written.is_empty() {
             return Ok(());
         }
-        let decision = Decision { mark, parts: written };
-        let tables: Vec<_> = places.iter().map(|place| parts[*place].table.clone()).collect();
-        let id = self.decide(&decision, &tables, hold).await?;
-        // All are appended before one is waited for: they share their way to the disk.
-        let (mut appended, mut failed) = (Vec::with_capacity(places.len()), None);
+        let decision = Decision {
+            mark: txn_id,
+            parts: written,
+        };
+        let tables: Vec<_> = indexes.iter().map(|index| parts[*index].table.clone()).collect();
+        let id = self.log_decision(&decision, &tables, lock).await?;
+        // Append all batches before waiting for any, so that they share a flush.
+        let (mut appended, mut failed) = (Vec::with_capacity(indexes.len()), None);
         for (table, part) in tables.iter().zip(&decision.parts) {
-            appended.push(table.append_held(&part.rows).await);
+            appended.push(table.append_locked(&part.rows).await);
         }
-        for ((place, table), appended) in places.into_iter().zip(&tables).zip(appended) {
+        for ((index, table), appended) in indexes.into_iter().zip(&tables).zip(appended) {
             let settled = match appended {
                 Ok(rows) => table.settled(rows).await,
                 Err(error) => Err(error),
             };
             match settled {
                 Ok(first) => {
-                    let end = assign_offsets(&mut grounds[place].outcomes, first);
-                    self.has_written(id, table, end);
+                    let end = assign_offsets(&mut results[index].outcomes, first);
+                    self.mark_written(id, table, end);
                 }
                 Err(error) => failed = Some(error),
             }
@@ -124,16 +132,16 @@ impl LocalCoordinator {
     }
 }
 
-/// Why a commit is not carried out.
+/// Why a commit did not complete.
 enum Failure {
-    /// Nothing has happened.
-    Nothing(Error),
-    /// It has happened, or may have: what is not written stays held.
+    /// The transaction had no effect.
+    Aborted(Error),
+    /// The transaction is or may be committed. Its unwritten rows stay locked.
     Unfinished(Error),
 }
 
-/// Checks a commit in memory alone. Where all holds, its rows are held.
-fn check(parts: &[TxnPart], spans: &TxnValues) -> Result<Validation> {
+/// Validates a transaction in memory, and locks its rows if all checks pass.
+fn prepare(parts: &[TxnPart], txn_values: &TxnValues) -> Result<Validation> {
     let mut order: Vec<_> = parts.iter().map(|part| &part.table).collect();
     order.sort_by_key(|table| table.partition.id);
     assert!(
@@ -142,55 +150,55 @@ fn check(parts: &[TxnPart], spans: &TxnValues) -> Result<Validation> {
     );
     let encode = |part: &TxnPart| part.table.uniques.encode(Write::values(&part.writes));
     let mut unique: Vec<_> = parts.iter().map(encode).collect();
-    // Whoever takes several gates takes them in this order.
+    // Gates are always locked in this order.
     let _gates: Vec<_> = order.iter().map(|table| table.gate.lock()).collect();
-    let (mut grounds, mut is_refused) = (Vec::with_capacity(parts.len()), false);
-    let mut shared = spans.twice();
-    for (place, (part, unique)) in parts.iter().zip(&mut unique).enumerate() {
+    let (mut results, mut is_refused) = (Vec::with_capacity(parts.len()), false);
+    let mut conflict = txn_values.duplicate();
+    for (index, (part, unique)) in parts.iter().zip(&mut unique).enumerate() {
         if !part.table.serves() {
             return Err(part.table.out_of_service());
         }
         *unique = part
             .table
             .uniques
-            .current(unique, Write::values(&part.writes))
+            .refresh(unique, Write::values(&part.writes))
             .into_owned();
         let id = part.table.partition.id;
-        match part.table.check_span(spans.sought(id), unique, &part.writes) {
-            Ok(taken) => shared = shared.or_else(|| spans.refusal(id, &taken)),
-            Err(put) => return Ok(Validation::Put(place, put)),
+        match part.table.check_txn_values(txn_values.query(id), unique, &part.writes) {
+            Ok(taken) => conflict = conflict.or_else(|| txn_values.conflict(id, &taken)),
+            Err(blocked) => return Ok(Validation::Blocked(index, blocked)),
         }
-        match part.check(unique) {
-            Ok((is_refused_here, grounds_here)) => {
+        match part.validate(unique) {
+            Ok((is_refused_here, result)) => {
                 is_refused |= is_refused_here;
-                grounds.push(grounds_here);
+                results.push(result);
             }
-            Err(put) => return Ok(Validation::Put(place, put)),
+            Err(blocked) => return Ok(Validation::Blocked(index, blocked)),
         }
     }
-    if let Some(shared) = shared {
-        shared.tell(&mut grounds[shared.part].outcomes, parts[shared.part].reads.len());
+    if let Some(conflict) = conflict {
+        conflict.record(&mut results[conflict.part].outcomes, parts[conflict.part].reads.len());
         is_refused = true;
     }
     if is_refused {
-        return Ok(Validation::Refused(grounds));
+        return Ok(Validation::Rejected(results));
     }
-    let hold = Lock::new();
+    let lock = Lock::new();
     for (part, unique) in parts.iter().zip(&unique) {
-        part.table.hold(&part.writes, unique, &hold);
+        part.table.lock_rows(&part.writes, unique, &lock);
     }
-    Ok(Validation::Agreed(grounds, hold))
+    Ok(Validation::Prepared(results, lock))
 }
 
-/// Waits until nothing can be lost that the outcomes rest on.
-async fn settle(parts: &[TxnPart], grounds: &[PartResult]) -> Result<()> {
-    for (part, grounds) in parts.iter().zip(grounds) {
-        if let Some(end) = grounds.rests_on.filter(|_| !is_planted(Bug::DecidedOnUncommitted)) {
-            part.table.wait_for(end).await?;
+/// Waits until the records on which the outcomes depend are durable.
+async fn await_dependencies(parts: &[TxnPart], results: &[PartResult]) -> Result<()> {
+    for (part, results) in parts.iter().zip(results) {
+        if let Some(end) = results.depends_on.filter(|_| !is_planted(Bug::DecidedOnUncommitted)) {
+            part.table.await_commit(end).await?;
         }
-        if part.table.is_wide() && part.table.has_unique() {
-            // With `write.caching` a power cut could give a value back to the row that has let go of it.
-            part.table.synced_to(grounds.from).await?;
+        if part.table.is_partitioned() && part.table.has_unique() {
+            // With `write.caching`, a power cut could undo the write that freed a unique value.
+            part.table.await_sync(results.from).await?;
         }
     }
     Ok(())

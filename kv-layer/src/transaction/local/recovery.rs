@@ -17,24 +17,23 @@ use crate::transaction::{Decision, DecisionPart, InFlight, LocalCoordinator};
 
 const LOG_TARGET: &str = "tables::across::recover";
 
-/// Gives the table of a partition.
+/// Looks up partitions and their tables.
 pub(crate) trait FindTable {
     /// The partition, if it is open.
     fn find_partition(&self, partition: GroupId) -> Option<Arc<Partition>>;
 
-    /// `None` where its topic is gone.
+    /// `None` if the topic was deleted.
     fn find_table(&self, partition: GroupId) -> impl Future<Output = Result<Option<Arc<Table>>>> + Send;
 }
 
 impl LocalCoordinator {
-    /// Carries out what was decided by the last life, or before `log` was out of service, and not written. At a start it is to be
-    /// called before anybody else writes.
+    /// Completes the commits from before a restart or an outage of `log`. At startup, call it before any write.
     pub(crate) async fn start(
         log: Arc<Table>,
-        open: Arc<Mutex<InFlight>>,
+        txns: Arc<Mutex<InFlight>>,
         tables: &impl FindTable,
     ) -> Result<Arc<Self>> {
-        let commits = LocalCoordinator { log, open };
+        let commits = LocalCoordinator { log, txns };
         let mut decisions = BTreeMap::new();
         for row in commits.log.scan()? {
             let row = row?;
@@ -47,29 +46,30 @@ impl LocalCoordinator {
             decisions.insert(id, decision);
         }
         {
-            let mut open = commits.open.lock();
+            let mut txns = commits.txns.lock();
             for (id, decision) in &decisions {
-                if !open.commits.contains_key(id) {
-                    let found = |part: &DecisionPart| InFlightPart::found(part, tables.find_partition(part.partition));
-                    open.add(*id, decision.parts.iter().map(found).collect());
+                if !txns.commits.contains_key(id) {
+                    let found =
+                        |part: &DecisionPart| InFlightPart::unwritten(part, tables.find_partition(part.partition));
+                    txns.add(*id, decision.parts.iter().map(found).collect());
                 }
             }
-            // Those that nobody could say of whether they had happened.
+            // Abort the in-doubt transactions whose decision is not in the log.
             let is_gone = |(id, parts): &(&u64, &Vec<InFlightPart>)| {
-                !decisions.contains_key(id) && parts.iter().all(InFlightPart::is_left)
+                !decisions.contains_key(id) && parts.iter().all(InFlightPart::needs_recovery)
             };
-            let gone: Vec<_> = open.commits.iter().filter(is_gone).map(|(id, _)| *id).collect();
-            gone.into_iter().for_each(|id| open.forget(id));
+            let gone: Vec<_> = txns.commits.iter().filter(is_gone).map(|(id, _)| *id).collect();
+            gone.into_iter().for_each(|id| txns.abort(id));
         }
-        commits.finish(tables).await;
+        commits.recover(tables).await;
         Ok(Arc::new(commits))
     }
 
-    /// Writes the rows that nobody is writing: at a start, and once a partition serves again that was out of service.
-    pub(crate) async fn finish(&self, tables: &impl FindTable) {
+    /// Writes the committed rows that no task is writing: at startup, and after a partition is back in service.
+    pub(crate) async fn recover(&self, tables: &impl FindTable) {
         let (mut ids, mut partitions) = (BTreeSet::new(), BTreeSet::new());
-        for (id, parts) in &self.open.lock().commits {
-            for part in parts.iter().filter(|part| part.is_left()) {
+        for (id, parts) in &self.txns.lock().commits {
+            for part in parts.iter().filter(|part| part.needs_recovery()) {
                 partitions.insert(part.id);
                 ids.insert(*id);
             }
@@ -78,10 +78,10 @@ impl LocalCoordinator {
         for id in ids {
             match self.log.get(&key(id)) {
                 Ok(row) => decisions.extend(row.and_then(|row| Some((id, Decision::decode(row.value)?)))),
-                // Its partitions must stay closed: they lack its rows.
+                // The transaction's partitions must stay closed, because they lack its rows.
                 Err(error) => {
                     tracing::debug!(target: LOG_TARGET, %error, "cannot read a transaction's commit record; will retry");
-                    let open = self.open.lock();
+                    let open = self.txns.lock();
                     for part in open.commits.get(&id).into_iter().flatten() {
                         partitions.remove(&part.id);
                     }
@@ -92,7 +92,7 @@ impl LocalCoordinator {
             let written = match tables.find_table(partition).await {
                 Ok(Some(table)) => self.write_missing(&table, &mut decisions).await,
                 Ok(None) => {
-                    self.note(&decisions, partition, None, i64::MIN);
+                    self.mark_recovered(&decisions, partition, None, i64::MIN);
                     Ok(())
                 }
                 Err(error) => Err(error),
@@ -108,8 +108,8 @@ impl LocalCoordinator {
         let partition = table.partition.id;
         table.settle_all().await?;
         let end = table.reader.end_offset();
-        // With `write.caching` a power cut may have taken the log's end: then the rows will begin there, and the next start has to
-        // look for them from there on.
+        // With `write.caching`, a power cut may have truncated the log. The rows then go to its new end, so the next
+        // recovery must search from there.
         for (id, decision) in decisions.iter_mut() {
             let cut = decision
                 .parts
@@ -131,26 +131,26 @@ impl LocalCoordinator {
             .partition
             .keep_uncleaned(Some(from.min(table.partition.uncleaned_from())));
         let written = find_txn_ids(table, from, end)?;
-        for (mark, part) in parts {
-            if !written.contains_key(&mark) || is_planted(Bug::DecisionCarriedOutTwice) {
-                let appended = table.append_held(&part.rows).await?;
+        for (txn_id, part) in parts {
+            if !written.contains_key(&txn_id) || is_planted(Bug::DecisionCarriedOutTwice) {
+                let appended = table.append_locked(&part.rows).await?;
                 table.settled(appended).await?;
             }
         }
-        self.note(decisions, partition, Some(table), table.reader.end_offset());
-        table.open_up();
+        self.mark_recovered(decisions, partition, Some(table), table.reader.end_offset());
+        table.set_open();
         Ok(())
     }
 
-    /// All rows that these decisions have in a partition are written, below `end`.
-    fn note(&self, decisions: &BTreeMap<u64, Decision>, id: GroupId, table: Option<&Arc<Table>>, end: i64) {
-        let mut open = self.open.lock();
+    /// Records that all rows of these decisions in a partition are written below `end`.
+    fn mark_recovered(&self, decisions: &BTreeMap<u64, Decision>, id: GroupId, table: Option<&Arc<Table>>, end: i64) {
+        let mut open = self.txns.lock();
         let commits = open.commits.iter_mut().filter(|(id, _)| decisions.contains_key(id));
         for part in commits.flat_map(|(_, parts)| parts).filter(|part| part.id == id) {
             part.end = Some(end);
             part.partition = table.map(|table| table.partition.clone());
-            if let Some((table, hold)) = part.hold.take() {
-                table.release(&hold);
+            if let Some((table, lock)) = part.lock.take() {
+                table.release(&lock);
             }
         }
     }

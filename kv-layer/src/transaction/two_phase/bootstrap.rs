@@ -14,15 +14,15 @@ use crate::rpc::{Request, Response, retriable};
 use crate::store::{OnlyIf, Write};
 use crate::table::{Cluster, Table};
 
-/// The key of the note that every node fences.
-pub(super) const BEGUN: &[u8] = b"begun";
+/// The key of the record that says that every node has enabled fencing.
+pub(super) const BOOTSTRAP_KEY: &[u8] = b"begun";
 
 impl Cluster {
-    /// Makes the topic for decisions, unless it is there.
-    pub(super) async fn begin(self: &Arc<Self>) -> Result<()> {
+    /// Creates the decision log if it does not exist.
+    pub(super) async fn ensure_decision_log(self: &Arc<Self>) -> Result<()> {
         self.retry(|| async move {
             if !self.is_in_use() {
-                self.ask_all(&Request::MayBegin).await?;
+                self.broadcast(&Request::MayBegin).await?;
                 self.tables()?.create_decision_log().await?;
             }
             Ok(())
@@ -30,42 +30,44 @@ impl Cluster {
         .await
     }
 
-    /// As the decider, makes sure that every node fences.
-    pub(super) async fn check_begun(self: &Arc<Self>, log: &Arc<Table>) -> Result<()> {
-        if log.has(BEGUN)? {
+    /// On the coordinator: ensures that every node has enabled fencing.
+    pub(super) async fn ensure_bootstrapped(self: &Arc<Self>, log: &Arc<Table>) -> Result<()> {
+        if log.has(BOOTSTRAP_KEY)? {
             return Ok(());
         }
-        self.ask_all(&Request::HasBegun).await?;
-        let note = Write::new(Bytes::from_static(BEGUN), Some(Bytes::new()), OnlyIf::Absent);
-        log.write(note).await.map(drop).map_err(retriable)
+        self.broadcast(&Request::HasBegun).await?;
+        let marker = Write::new(Bytes::from_static(BOOTSTRAP_KEY), Some(Bytes::new()), OnlyIf::Absent);
+        log.write(marker).await.map(drop).map_err(retriable)
     }
 
-    pub(super) fn may_begin(&self) -> Result<Response> {
-        self.tables()?.end_commits_alone().map(|()| Response::Is(true))
+    pub(super) fn handle_may_begin(&self) -> Result<Response> {
+        self.tables()?.stop_local_coordinator().map(|()| Response::Is(true))
     }
 
-    pub(super) fn has_begun(&self) -> Result<Response> {
+    pub(super) fn handle_has_begun(&self) -> Result<Response> {
         match self.is_in_use() {
             true => Ok(Response::Is(true)),
-            false => Err(is_needed(self.node.meta().node_id)),
+            false => Err(node_required(self.node.meta().node_id)),
         }
     }
 
-    async fn ask_all(self: &Arc<Self>, request: &Request) -> Result<()> {
+    async fn broadcast(self: &Arc<Self>, request: &Request) -> Result<()> {
         let image = self.node.image().clone();
         let nodes: Vec<i32> = image
             .replica_hosts()
             .filter(|broker| broker.has_registered() && !broker.directory.is_some_and(|it| it.is_given_up()))
             .map(|broker| broker.id)
             .collect();
-        let asked = nodes
-            .into_iter()
-            .map(|node| async move { self.ask(node, request, || true).await.map_err(|_| is_needed(node))? });
-        try_join_all(asked).await.map(drop)
+        let calls = nodes.into_iter().map(|node| async move {
+            self.call(node, request, || true)
+                .await
+                .map_err(|_| node_required(node))?
+        });
+        try_join_all(calls).await.map(drop)
     }
 }
 
-fn is_needed(node: i32) -> Error {
+fn node_required(node: i32) -> Error {
     Error::Elsewhere(format!(
         "node {node} must be online: a cluster's first multi-partition transaction needs all nodes; later ones do not"
     ))

@@ -6,7 +6,7 @@
 //! A decision is one batch with a record for each partition that gets rows. Each record is deleted after those rows are durable.
 //!
 //! ```text
-//! key: mark (8) │ topic id (16) │ index (4)        value: a decision as a node by itself writes it, of this partition alone
+//! key: transaction id (8) │ topic id (16) │ index (4)        value: a `Decision` with only this partition
 //! ```
 
 use std::collections::{BTreeMap, HashMap};
@@ -19,14 +19,14 @@ use storage::compression::Codec;
 use storage::journal::GroupId;
 use storage::record_batch::BatchBuilder;
 
-use super::bootstrap::BEGUN;
-use super::participant::count_found;
+use super::bootstrap::BOOTSTRAP_KEY;
+use super::participant::add_result_size;
 use crate::planted::PlantedBug;
 use crate::rpc::{
     PartRequest, PartResponse, PartitionId, Request, Response, Transaction, in_doubt, retriable, unexpected,
 };
 use crate::store::{Blob, OnlyIf, Outcome, Write};
-use crate::table::{ActiveTxn, Cluster, DECISIONS, Table, TxnId, know_committed};
+use crate::table::{ActiveTxn, Cluster, DECISIONS, Table, TxnId, await_metadata};
 use crate::transaction::part::assign_offsets;
 use crate::transaction::unique_values::TxnValues;
 use crate::transaction::{Decision, DecisionPart};
@@ -40,150 +40,164 @@ impl Drop for ActiveGuard {
     }
 }
 
-/// The rows that a decision owes to one partition.
+/// The rows that a committed transaction must write to one partition.
 pub(super) struct DecidedPart {
-    pub(crate) mark: TxnId,
+    pub(crate) txn_id: TxnId,
     pub(super) part: DecisionPart,
 }
 
 impl DecidedPart {
     fn encode(&self) -> Bytes {
-        let (mark, parts) = (self.mark, vec![self.part.clone()]);
-        Decision { mark, parts }.encode()
+        let (txn_id, parts) = (self.txn_id, vec![self.part.clone()]);
+        Decision { mark: txn_id, parts }.encode()
     }
 
     pub(crate) fn decode(stored: Bytes) -> Result<Self> {
-        let owed = Decision::decode(stored).and_then(|Decision { mark, parts }| {
+        let rows = Decision::decode(stored).and_then(|Decision { mark: txn_id, parts }| {
             let [part] = <[DecisionPart; 1]>::try_from(parts).ok()?;
-            Some(DecidedPart { mark, part })
+            Some(DecidedPart { txn_id, part })
         });
-        owed.ok_or_else(|| {
+        rows.ok_or_else(|| {
             Error::Unavailable("a newer Weir version left unfinished transactions: upgrade this node".to_owned())
         })
     }
 }
 
-/// What the leaders have said.
+/// The collected votes of the partition leaders.
 struct Votes {
-    /// For each share; for none where the transaction is to be put together anew.
-    done: Vec<PartResponse>,
-    /// What is to be written, each with the place of its share. Nothing where something does not hold.
-    owed: Vec<(usize, DecidedPart)>,
+    /// One response per part. Empty if the transaction must be rebuilt.
+    responses: Vec<PartResponse>,
+    /// The rows to write, each with the position of its part. Empty if a check failed.
+    to_write: Vec<(usize, DecidedPart)>,
 }
 
 impl Cluster {
-    /// One try of a transaction. Answers what has become of each share; of none where a topic has been made that it has seen missing.
-    pub(super) async fn carry_out(self: &Arc<Self>, transaction: &Transaction) -> Result<Vec<PartResponse>> {
-        let (log, epoch) = self.log().await?;
-        self.check_begun(&log).await?;
-        let mark = rand::random();
-        let _taken = self.take(mark).ok_or_else(|| self.leaderless(DECISIONS))?;
-        let votes = self.collect(transaction, mark).await;
-        let Votes { mut done, owed } = votes.inspect_err(|_| self.let_go(mark, &[]))?;
-        let decided = self.decide(&log, epoch, mark, &owed).await;
-        // Where nobody knows whether it has happened, the leaders ask the next decider.
+    /// Runs one attempt of a transaction. Returns each part's outcome, or none if a missing topic now exists.
+    pub(super) async fn coordinate(self: &Arc<Self>, transaction: &Transaction) -> Result<Vec<PartResponse>> {
+        let (log, epoch) = self.decision_log().await?;
+        self.ensure_bootstrapped(&log).await?;
+        let txn_id = rand::random();
+        let _guard = self.activate(txn_id).ok_or_else(|| self.leaderless(DECISIONS))?;
+        let votes = self.collect_votes(transaction, txn_id).await;
+        let Votes {
+            mut responses,
+            to_write,
+        } = votes.inspect_err(|_| self.release_voters(txn_id, &[]))?;
+        let decided = self.log_decision(&log, epoch, txn_id, &to_write).await;
+        // If the outcome is in doubt, keep the locks: the participants ask the next coordinator.
         if decided.is_ok() {
-            self.let_go(mark, &owed);
+            self.release_voters(txn_id, &to_write);
         } else if decided != Err(in_doubt()) {
-            self.let_go(mark, &[]);
+            self.release_voters(txn_id, &[]);
         }
         decided?;
         let mut writing = Vec::new();
-        for (_, owed) in &owed {
+        for (_, to_write) in &to_write {
             let log = &log;
-            writing.push(self.retry(move || self.have_written(log, owed)));
+            writing.push(self.retry(move || self.complete_part(log, to_write)));
         }
         let written = join_all(writing).await;
-        for ((place, _), first) in owed.iter().zip(written) {
+        for ((index, _), first) in to_write.iter().zip(written) {
             let first = first.ok().flatten().ok_or_else(|| {
                 let reason =
                     "the commit has happened, but some rows are not written yet and will follow; do not repeat it";
                 Error::Unavailable(reason.to_owned())
             })?;
-            assign_offsets(&mut done[*place].outcomes, Outcome::Written(first));
+            assign_offsets(&mut responses[*index].outcomes, Outcome::Written(first));
         }
-        Ok(done)
+        Ok(responses)
     }
 
-    async fn collect(self: &Arc<Self>, transaction: &Transaction, mark: TxnId) -> Result<Votes> {
-        let (shares, spans) = self.widen(&transaction.shares);
-        let mut shared = spans.twice();
-        let untouched = |share: &PartRequest| PartResponse {
-            outcomes: vec![Outcome::Unneeded; share.reads.len() + share.writes.len()],
+    async fn collect_votes(self: &Arc<Self>, transaction: &Transaction, txn_id: TxnId) -> Result<Votes> {
+        let (parts, txn_values) = self.add_unique_checks(&transaction.shares);
+        let mut conflict = txn_values.duplicate();
+        let untouched = |part: &PartRequest| PartResponse {
+            outcomes: vec![Outcome::Unneeded; part.reads.len() + part.writes.len()],
             found: Vec::new(),
         };
-        let mut done: Vec<_> = shares.iter().map(untouched).collect();
-        let in_order: BTreeMap<GroupId, usize> = shares.iter().map(|share| share.id.into()).zip(0..).collect();
-        let (mut owed, mut is_refused, mut bytes) = (Vec::new(), false, 0);
-        for (partition, place) in in_order {
-            self.active.lock().entry(mark).or_default().asked.push(partition);
-            let request = Request::Vote(shares[place].clone(), mark);
-            let Response::Vote(vote) = self.ask_leader(partition, &request).await? else {
+        let mut responses: Vec<_> = parts.iter().map(untouched).collect();
+        let in_order: BTreeMap<GroupId, usize> = parts.iter().map(|part| part.id.into()).zip(0..).collect();
+        let (mut to_write, mut is_refused, mut bytes) = (Vec::new(), false, 0);
+        for (partition, index) in in_order {
+            self.active.lock().entry(txn_id).or_default().voters.push(partition);
+            let request = Request::Vote(parts[index].clone(), txn_id);
+            let Response::Vote(vote) = self.call_leader(partition, &request).await? else {
                 return Err(unexpected());
             };
             vote.done
                 .found
                 .iter()
-                .try_for_each(|row| count_found(&mut bytes, row))?;
+                .try_for_each(|row| add_result_size(&mut bytes, row))?;
             if let Some(Blob(rows)) = vote.rows {
                 let part = DecisionPart {
                     partition,
                     from: vote.from,
                     rows,
                 };
-                owed.push((place, DecidedPart { mark, part }));
+                to_write.push((index, DecidedPart { txn_id, part }));
             }
-            shared = shared.or_else(|| spans.refusal(partition, &vote.taken));
-            done[place] = vote.done;
-            let outcomes = &done[place].outcomes;
+            conflict = conflict.or_else(|| txn_values.conflict(partition, &vote.taken));
+            responses[index] = vote.done;
+            let outcomes = &responses[index].outcomes;
             let has_changed = outcomes.iter().any(|it| matches!(it, Outcome::Refused(_)));
             is_refused |= has_changed || outcomes.iter().any(|it| matches!(it, Outcome::Taken(_)));
-            // A row that has changed counts more than a value that another row has: that is looked for to the end.
+            // A conflict takes precedence over a unique violation, so only a conflict ends the voting early.
             if has_changed {
                 break;
             }
         }
-        if let Some(shared) = shared {
-            shared.tell(&mut done[shared.part].outcomes, shares[shared.part].reads.len());
+        if let Some(conflict) = conflict {
+            conflict.record(&mut responses[conflict.part].outcomes, parts[conflict.part].reads.len());
             is_refused = true;
         }
-        done.truncate(transaction.shares.len());
+        responses.truncate(transaction.shares.len());
         if !transaction.missing.is_empty() {
-            // That a table is missing, old metadata cannot tell.
+            // Only current metadata can prove that a table does not exist.
             let metadata = self.node.metadata_partition();
             if let Some(readable) = metadata.readable() {
                 readable.await.map_err(|_| self.leaderless(metadata.id))?;
             }
             let _running = self.tables()?;
-            know_committed(&self.node, &metadata).await;
+            await_metadata(&self.node, &metadata).await;
             if transaction
                 .missing
                 .iter()
                 .any(|name| self.node.image().topic(name).is_some())
             {
-                (done, is_refused) = (Vec::new(), true);
+                (responses, is_refused) = (Vec::new(), true);
             }
         }
         if is_refused {
-            owed.clear();
+            to_write.clear();
         }
-        Ok(Votes { done, owed })
+        Ok(Votes { responses, to_write })
     }
 
-    /// Commits the decision, if all that has voted is still held. After any error but [`in_doubt`] nothing has happened.
-    async fn decide(&self, log: &Arc<Table>, epoch: i32, mark: TxnId, owed: &[(usize, DecidedPart)]) -> Result<()> {
-        let fenced = || self.active.lock().get(&mark).and_then(|running| running.fenced);
-        if owed.is_empty() {
-            // Another decider would have had the holds given up.
+    /// Commits the decision if all voters still hold their locks. Any error except [`in_doubt`] means an abort.
+    async fn log_decision(
+        &self,
+        log: &Arc<Table>,
+        epoch: i32,
+        txn_id: TxnId,
+        rows: &[(usize, DecidedPart)],
+    ) -> Result<()> {
+        let fenced = || self.active.lock().get(&txn_id).and_then(|txn| txn.fenced);
+        if rows.is_empty() {
+            // A newer coordinator could have released the locks.
             log.confirm_leadership(epoch.into()).await?;
             return fenced().map_or(Ok(()), |id| Err(self.leaderless(id)));
         }
         let (mut batch, now_ms) = (BatchBuilder::new(Codec::None), self.node.clock().wall_ms());
-        for (_, owed) in owed {
-            batch.push(now_ms, Some(&key(mark, owed.part.partition)), Some(&owed.encode()), &[]);
+        for (_, rows) in rows {
+            batch.push(
+                now_ms,
+                Some(&key(txn_id, rows.part.partition)),
+                Some(&rows.encode()),
+                &[],
+            );
         }
         let batch = batch.try_build().map_err(|error| Error::invalid(error.to_string()))?;
-        let decided = match log.append_held_in(&batch, Some(epoch), || fenced().is_none()).await {
+        let decided = match log.append_locked_in(&batch, Some(epoch), || fenced().is_none()).await {
             Ok(decided) => decided,
             Err(error) if log.partition.out_of_service().is_none() => {
                 return Err(fenced().map_or(retriable(error), |id| self.leaderless(id)));
@@ -197,18 +211,18 @@ impl Cluster {
         }
     }
 
-    /// Has a partition's rows written, and deletes their decision. Answers the offset of the first.
-    async fn have_written(self: &Arc<Self>, log: &Table, owed: &DecidedPart) -> Result<Option<i64>> {
-        let id = owed.part.partition;
-        let answer = self
-            .ask_leader(id, &Request::Finish(id.into(), owed.mark, owed.part.from))
+    /// Tells a participant to write its rows, then deletes their decision. Returns the offset of the first row.
+    async fn complete_part(self: &Arc<Self>, log: &Table, rows: &DecidedPart) -> Result<Option<i64>> {
+        let id = rows.part.partition;
+        let response = self
+            .call_leader(id, &Request::Finish(id.into(), rows.txn_id, rows.part.from))
             .await;
         let is_gone = self.node.is_deleted(id.topic_id);
-        if is_gone || matches!(answer, Ok(Response::At(_))) {
-            // What cannot be done now is done by the next sweep.
-            log.decide_now(vec![Write::new(key(owed.mark, id), None, OnlyIf::Always)]);
+        if is_gone || matches!(response, Ok(Response::At(_))) {
+            // If this fails, the next sweep deletes the decision.
+            log.try_submit(vec![Write::new(key(rows.txn_id, id), None, OnlyIf::Always)]);
         }
-        match answer {
+        match response {
             Ok(Response::At(first)) => Ok(first),
             Ok(_) => Err(unexpected()),
             Err(error) if is_gone => Err(error),
@@ -216,120 +230,124 @@ impl Cluster {
         }
     }
 
-    /// Tells those that were asked, and get no rows, to let go. Who does not hear it asks before long.
-    fn let_go(self: &Arc<Self>, mark: TxnId, owed: &[(usize, DecidedPart)]) {
-        let mut asked = std::mem::take(&mut self.active.lock().entry(mark).or_default().asked);
-        asked.retain(|id| owed.iter().all(|(_, owed)| owed.part.partition != *id));
-        for id in asked {
+    /// Releases the locks of voters without rows to write. One that misses the message asks the coordinator later.
+    fn release_voters(self: &Arc<Self>, txn_id: TxnId, rows: &[(usize, DecidedPart)]) {
+        let mut voters = std::mem::take(&mut self.active.lock().entry(txn_id).or_default().voters);
+        voters.retain(|id| rows.iter().all(|(_, rows)| rows.part.partition != *id));
+        for id in voters {
             let cluster = self.clone();
-            let tell = async move { _ = cluster.ask_leader(id, &Request::LetGo(id.into(), mark)).await };
-            self.network.spawn(Box::pin(tell));
+            let notify = async move { _ = cluster.call_leader(id, &Request::LetGo(id.into(), txn_id)).await };
+            self.network.spawn(Box::pin(notify));
         }
     }
 
-    /// Has the rows of decisions written that nobody is at: those of an earlier decider, and those that had to wait.
+    /// Completes the decisions that no task is working on: delayed ones, and those of an earlier coordinator.
     pub(super) async fn sweep(self: &Arc<Self>) -> Result<()> {
-        let (log, _) = self.log().await?;
+        let (log, _) = self.decision_log().await?;
         log.settle_all().await?;
-        let mut left = standing(&log)?;
-        left.retain(|owed| !self.active.lock().contains_key(&owed.mark));
-        let mut taken = HashMap::new();
-        for owed in left {
-            let taken = taken.entry(owed.mark).or_insert_with(|| Arc::new(self.take(owed.mark)));
-            let (cluster, log, taken) = (self.clone(), log.clone(), taken.clone());
+        let mut orphans = pending_parts(&log)?;
+        orphans.retain(|rows| !self.active.lock().contains_key(&rows.txn_id));
+        let mut guard = HashMap::new();
+        for rows in orphans {
+            let guard = guard
+                .entry(rows.txn_id)
+                .or_insert_with(|| Arc::new(self.activate(rows.txn_id)));
+            let (cluster, log, guard) = (self.clone(), log.clone(), guard.clone());
             self.network.spawn(Box::pin(async move {
-                _ = cluster.have_written(&log, &owed).await;
-                drop(taken);
+                _ = cluster.complete_part(&log, &rows).await;
+                drop(guard);
             }));
         }
         Ok(())
     }
 
-    /// No vote counts that a partition was asked for until now. Answers the decisions that have rows for it.
-    pub(super) async fn note_fence(&self, id: GroupId) -> Result<Vec<Blob>> {
-        let (log, epoch) = self.log().await?;
+    /// Invalidates all votes requested from a partition so far. Returns the decisions that have rows for it.
+    pub(super) async fn handle_fence(&self, id: GroupId) -> Result<Vec<Blob>> {
+        let (log, epoch) = self.decision_log().await?;
         if !PlantedBug::NoFence.is_planted() {
-            // Decisions are checked and appended under the gate: each is in the log by now, or sees this.
+            // Decisions are checked and appended under the gate, so each is already logged or sees the fence.
             let _gate = log.gate.lock();
             let mut active = self.active.lock();
-            let voted = active.values_mut().filter(|running| running.asked.contains(&id));
-            voted.for_each(|running| running.fenced = Some(id));
+            let voted = active.values_mut().filter(|txn| txn.voters.contains(&id));
+            voted.for_each(|txn| txn.fenced = Some(id));
         }
-        self.know_all(&log, epoch).await?;
-        let owed = standing(&log)?.into_iter().filter(|owed| owed.part.partition == id);
-        Ok(owed.map(|owed| Blob(owed.encode())).collect())
+        self.await_decisions(&log, epoch).await?;
+        let rows = pending_parts(&log)?
+            .into_iter()
+            .filter(|rows| rows.part.partition == id);
+        Ok(rows.map(|rows| Blob(rows.encode())).collect())
     }
 
-    /// Whether a transaction may still be decided on, or has rows for a partition.
-    pub(super) async fn is_needed(&self, id: GroupId, mark: TxnId) -> Result<bool> {
-        let (log, epoch) = self.log().await?;
-        let has_asked = |running: &ActiveTxn| running.asked.contains(&id);
-        if self.active.lock().get(&mark).is_some_and(has_asked) {
+    /// Whether a transaction may still commit, or has committed rows for this partition.
+    pub(super) async fn needs_locks(&self, id: GroupId, txn_id: TxnId) -> Result<bool> {
+        let (log, epoch) = self.decision_log().await?;
+        let has_asked = |txn: &ActiveTxn| txn.voters.contains(&id);
+        if self.active.lock().get(&txn_id).is_some_and(has_asked) {
             return Ok(true);
         }
-        self.know_all(&log, epoch).await?;
-        log.has(&key(mark, id))
+        self.await_decisions(&log, epoch).await?;
+        log.has(&key(txn_id, id))
     }
 
-    /// From where on the rows of each decision may lie.
-    pub(super) async fn standing_from(&self) -> Result<Vec<(PartitionId, i64)>> {
-        let (log, epoch) = self.log().await?;
-        self.know_all(&log, epoch).await?;
-        let parts = standing(&log)?.into_iter().map(|owed| owed.part);
+    /// The partition and lowest possible offset of the rows of each pending decision.
+    pub(super) async fn pending_offsets(&self) -> Result<Vec<(PartitionId, i64)>> {
+        let (log, epoch) = self.decision_log().await?;
+        self.await_decisions(&log, epoch).await?;
+        let parts = pending_parts(&log)?.into_iter().map(|rows| rows.part);
         Ok(parts.map(|part| (part.partition.into(), part.from)).collect())
     }
 
-    /// The table of decisions, and the epoch in which this node leads it. Followers have it open, too: they are quick to take over.
-    async fn log(&self) -> Result<(Arc<Table>, i32)> {
+    /// The decision log, and the epoch in which this node leads it. Followers open it too, for a fast failover.
+    async fn decision_log(&self) -> Result<(Arc<Table>, i32)> {
         let log = self.table(&self.partition(DECISIONS)?).await.map_err(retriable)?;
         let epoch = log.partition.established_epoch();
         Ok((log, epoch.ok_or_else(|| self.leaderless(DECISIONS))?))
     }
 
-    /// Waits until each decision that anybody has appended by now is committed here, or never will be.
-    async fn know_all(&self, log: &Table, epoch: i32) -> Result<()> {
+    /// Waits until every decision that any coordinator has appended so far is either committed here or discarded.
+    async fn await_decisions(&self, log: &Table, epoch: i32) -> Result<()> {
         log.settle_all().await.map_err(|_| self.leaderless(DECISIONS))?;
         log.confirm_leadership(epoch.into())
             .await
             .map_err(|_| self.leaderless(DECISIONS))
     }
 
-    /// Puts a transaction on the desk, unless it is there.
-    fn take(self: &Arc<Self>, mark: TxnId) -> Option<ActiveGuard> {
+    /// Registers a transaction as active. `None` if it already is.
+    fn activate(self: &Arc<Self>, txn_id: TxnId) -> Option<ActiveGuard> {
         let mut active = self.active.lock();
-        (!active.contains_key(&mark)).then(|| {
-            active.insert(mark, ActiveTxn::default());
-            ActiveGuard(self.clone(), mark)
+        (!active.contains_key(&txn_id)).then(|| {
+            active.insert(txn_id, ActiveTxn::default());
+            ActiveGuard(self.clone(), txn_id)
         })
     }
 
-    /// The shares of a transaction with its unique values, and behind them one for each other partition that may have these.
-    fn widen(&self, shares: &[PartRequest]) -> (Vec<PartRequest>, TxnValues) {
-        let parts = shares.iter().map(|share| {
-            let values = share.writes.iter().map(|write| write.value.as_deref());
-            (share.id.into(), values)
+    /// Adds the transaction's unique values to its parts, and a part for each other partition that must check them.
+    fn add_unique_checks(&self, shares: &[PartRequest]) -> (Vec<PartRequest>, TxnValues) {
+        let parts = shares.iter().map(|part| {
+            let values = part.writes.iter().map(|write| write.value.as_deref());
+            (part.id.into(), values)
         });
-        let (spans, missing) = TxnValues::of(&self.node.image(), parts);
-        let mut shares = shares.to_vec();
-        shares.extend(missing.into_iter().map(PartRequest::of));
-        for share in &mut shares {
-            share.unique = spans.sought(share.id.into()).clone();
+        let (txn_values, missing) = TxnValues::of(&self.node.image(), parts);
+        let mut parts = shares.to_vec();
+        parts.extend(missing.into_iter().map(PartRequest::of));
+        for part in &mut parts {
+            part.unique = txn_values.query(part.id.into()).clone();
         }
-        (shares, spans)
+        (parts, txn_values)
     }
 }
 
-/// What is committed and not deleted, the oldest first.
-fn standing(log: &Arc<Table>) -> Result<Vec<DecidedPart>> {
+/// The committed decisions that are not deleted yet, oldest first.
+fn pending_parts(log: &Arc<Table>) -> Result<Vec<DecidedPart>> {
     let mut rows = log.scan()?.collect::<Result<Vec<_>>>()?;
-    rows.retain(|row| row.key != BEGUN);
+    rows.retain(|row| row.key != BOOTSTRAP_KEY);
     rows.sort_by_key(|row| row.offset);
     rows.into_iter().map(|row| DecidedPart::decode(row.value)).collect()
 }
 
-fn key(mark: TxnId, id: GroupId) -> Bytes {
+fn key(txn_id: TxnId, id: GroupId) -> Bytes {
     let mut key = BytesMut::new();
-    key.put_u64(mark);
+    key.put_u64(txn_id);
     key.put_slice(id.topic_id.as_bytes());
     key.put_i32(id.partition);
     key.freeze()

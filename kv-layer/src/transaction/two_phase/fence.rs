@@ -1,4 +1,5 @@
-//! What a new leader does before it serves: the votes of those before it cease to count, and what was decided on them is written.
+//! The fence that a new leader runs before it serves: it invalidates the votes of earlier leaders, and writes the
+//! missing rows of committed transactions.
 
 use std::sync::Arc;
 
@@ -13,47 +14,46 @@ use crate::transaction::part::find_txn_ids;
 
 const LOG_TARGET: &str = "tables::spread::fence";
 
-/// After a fence has failed, in milliseconds.
-const AGAIN_MS: u64 = 500;
+const RETRY_BACKOFF_MS: u64 = 500;
 
 impl Cluster {
-    /// Goes on until the fence stands, or the term is over.
+    /// Retries until the fence is complete or the term has ended.
     pub(crate) fn fence(self: Arc<Self>, participant: Arc<Participant>, term: Term) -> Task {
         Box::pin(async move {
             loop {
                 let fenced = self.retry(|| self.try_to_fence(&participant, term)).await;
-                participant.fenced(term, fenced.as_ref().err());
+                participant.finish_fence(term, fenced.as_ref().err());
                 let Err(error) = fenced else { return };
                 if let Some(repeated) = self.node.may_say("a table's fence", &error) {
                     tracing::warn!(target: LOG_TARGET, partition = %participant.partition, %error, repeated, "table is unavailable until its pending transactions are recovered");
                 }
-                self.network.pause(AGAIN_MS).await;
+                self.network.pause(RETRY_BACKOFF_MS).await;
             }
         })
     }
 
     async fn try_to_fence(self: &Arc<Self>, participant: &Participant, term: Term) -> Result<()> {
         if participant.check(term).is_err() {
-            // Nobody is served in it any more.
+            // The term has ended, so it needs no fence.
             return Ok(());
         }
         let request = Request::Fence(participant.partition.id.into());
-        let Response::Owed(owed) = self.ask_leader(DECISIONS, &request).await? else {
+        let Response::Owed(decided) = self.call_leader(DECISIONS, &request).await? else {
             return Err(unexpected());
         };
-        let owed = owed.into_iter().map(|stored| DecidedPart::decode(stored.0));
-        let owed = owed.collect::<Result<Vec<_>, Error>>()?;
-        let from = owed.iter().map(|owed| owed.part.from).min();
-        let Some(from) = from.filter(|_| !PlantedBug::OwedRowsLeftOut.is_planted()) else {
+        let decided = decided.into_iter().map(|stored| DecidedPart::decode(stored.0));
+        let decided = decided.collect::<Result<Vec<_>, Error>>()?;
+        let from = decided.iter().map(|decided| decided.part.from).min();
+        let Some(from) = from.filter(|_| !PlantedBug::MissingRowsNotWritten.is_planted()) else {
             return Ok(());
         };
         let table = self.table(&participant.partition).await?;
         self.make_durable(&table, term, table.partition.end()).await?;
         let written = find_txn_ids(&table, from, table.reader.end_offset())?;
-        for owed in owed.iter().filter(|owed| !written.contains_key(&owed.mark)) {
+        for decided in decided.iter().filter(|decided| !written.contains_key(&decided.txn_id)) {
             let is_in_term = || participant.check(term).is_ok();
             table
-                .append_held_in(&owed.part.rows, Some(term.epoch), is_in_term)
+                .append_locked_in(&decided.part.rows, Some(term.epoch), is_in_term)
                 .await?;
         }
         self.make_durable(&table, term, table.partition.end()).await

@@ -9,19 +9,21 @@ use storage::journal::GroupId;
 use crate::rpc::{REQUEST_TIMEOUT_MS, Request, Response};
 use crate::table::{Cluster, DECISIONS, Participant, PreparedPart};
 
-/// Between two looks at terms, holds and decisions, in milliseconds.
-const TEND_MS: u64 = 200;
-/// Of a hold that is so old it is asked whether it is needed.
-pub(super) const OLD_MS: u64 = 300;
-/// Between two questions how far logs may be cleaned.
-const CLEAN_MS: u64 = 1_000;
+/// How often terms, locks and decisions are checked.
+const INTERVAL_MS: u64 = 200;
+/// After this time, a participant asks the coordinator whether a lock is still needed.
+pub(super) const STALE_LOCK_MS: u64 = 300;
+/// How often the coordinator is asked how far logs may be compacted.
+const COMPACTION_CHECK_MS: u64 = 1_000;
 
 impl Cluster {
     pub(crate) fn start_maintenance(self: &Arc<Self>) {
-        self.every(TEND_MS, |cluster| async move { cluster.maintain_participants() });
-        self.every(TEND_MS, |cluster| async move { cluster.ask_for_old_holds().await });
-        self.every(TEND_MS, |cluster| async move { _ = cluster.sweep().await });
-        self.every(CLEAN_MS, |cluster| async move { cluster.let_clean().await });
+        self.every(INTERVAL_MS, |cluster| async move { cluster.maintain_participants() });
+        self.every(INTERVAL_MS, |cluster| async move { cluster.check_stale_locks().await });
+        self.every(INTERVAL_MS, |cluster| async move { _ = cluster.sweep().await });
+        self.every(COMPACTION_CHECK_MS, |cluster| async move {
+            cluster.allow_compaction().await
+        });
     }
 
     fn every<F: Future<Output = ()> + Send + 'static>(self: &Arc<Self>, ms: u64, work: fn(Arc<Self>) -> F) {
@@ -34,7 +36,7 @@ impl Cluster {
         }));
     }
 
-    /// Those that have to do with transactions.
+    /// All participants if two-phase commit is enabled, or else none.
     fn participants_in_use(&self) -> Vec<Arc<Participant>> {
         match self.is_in_use() {
             true => self.participants.lock().values().cloned().collect(),
@@ -42,7 +44,7 @@ impl Cluster {
         }
     }
 
-    /// Begins and ends terms before anybody asks, and forgets replicas that are gone.
+    /// Starts and ends terms without waiting for a request, and drops the participants of removed replicas.
     fn maintain_participants(&self) {
         self.participants_in_use()
             .iter()
@@ -58,54 +60,55 @@ impl Cluster {
         });
     }
 
-    async fn ask_for_old_holds(self: &Arc<Self>) {
-        let (now_ms, mut asking) = (self.now_ms(), Vec::new());
+    async fn check_stale_locks(self: &Arc<Self>) {
+        let (now_ms, mut checks) = (self.now_ms(), Vec::new());
         for participant in self.participants_in_use() {
-            for held in participant.held(|held| held.since_ms + OLD_MS <= now_ms) {
-                asking.push(self.ask_for(participant.clone(), held));
+            for part in participant.prepared(|part| part.since_ms + STALE_LOCK_MS <= now_ms) {
+                checks.push(self.check_lock(participant.clone(), part));
             }
         }
-        join_all(asking).await;
+        join_all(checks).await;
     }
 
-    async fn ask_for(self: &Arc<Self>, participant: Arc<Participant>, held: Arc<PreparedPart>) {
-        let request = Request::IsNeeded(participant.partition.id.into(), held.mark);
-        match self.ask_leader(DECISIONS, &request).await {
-            Ok(Response::Is(false)) => _ = participant.let_go(held.mark),
-            answer if held.since_ms + REQUEST_TIMEOUT_MS <= self.now_ms() => {
-                let why = answer.err().map(|error| format!(": {error}")).unwrap_or_default();
+    async fn check_lock(self: &Arc<Self>, participant: Arc<Participant>, part: Arc<PreparedPart>) {
+        let request = Request::IsNeeded(participant.partition.id.into(), part.txn_id);
+        match self.call_leader(DECISIONS, &request).await {
+            Ok(Response::Is(false)) => _ = participant.release(part.txn_id),
+            response if part.since_ms + REQUEST_TIMEOUT_MS <= self.now_ms() => {
+                let why = response.err().map(|error| format!(": {error}")).unwrap_or_default();
                 let reason = format!(
                     "rows of {} are locked by a stalled transaction{why}",
                     participant.partition
                 );
-                held.hold.is_stuck(&model::Error::Unavailable(reason));
+                part.lock.set_stalled(&model::Error::Unavailable(reason));
             }
             _ => {}
         }
     }
 
-    /// Lets the cleaner have what no fence will look at. Rows that are decided on after the question lie above what was committed before it.
-    async fn let_clean(self: &Arc<Self>) {
-        let mut behind = Vec::new();
+    /// Allows compaction of the ranges that no fence will search. Rows of later decisions are above the high watermarks
+    /// that are read before the request.
+    async fn allow_compaction(self: &Arc<Self>) {
+        let mut lagging = Vec::new();
         for participant in self.participants_in_use() {
             let end = participant.partition.reader().high_watermark().offset;
             if participant.partition.uncleaned_from() != end {
-                behind.push((participant, end));
+                lagging.push((participant, end));
             }
         }
-        if behind.is_empty() {
+        if lagging.is_empty() {
             return;
         }
-        let Ok(Response::Standing(standing)) = self.ask_leader(DECISIONS, &Request::Standing).await else {
+        let Ok(Response::Standing(pending)) = self.call_leader(DECISIONS, &Request::Standing).await else {
             return;
         };
         let mut first: HashMap<GroupId, i64> = HashMap::new();
-        for (id, from) in standing {
+        for (id, from) in pending {
             let first = first.entry(id.into()).or_insert(from);
             *first = from.min(*first);
         }
-        for (participant, end) in behind {
-            participant.let_clean(first.get(&participant.partition.id).map_or(end, |from| end.min(*from)));
+        for (participant, end) in lagging {
+            participant.allow_compaction(first.get(&participant.partition.id).map_or(end, |from| end.min(*from)));
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Two-phase commit over partitions that several nodes lead.
 //!
-//! The leader of `__table_commits` is the [`coordinator`] , or *decider*. It asks the partition leaders in the
-//! order of their ids, which prevents deadlocks. Each [`participant`] validates its part, locks what is read and written, and votes
-//! after all earlier records are durable. The coordinator then commits the rows to `__table_commits`, which is the commit point. Each
-//! participant appends its rows and releases its locks, and the decision is deleted.
+//! The leader of `__table_commits` is the [`coordinator`]. It asks the partition leaders in the order of their ids,
+//! which prevents deadlocks. Each [`participant`] validates its part, locks what is read and written, and votes after
+//! all earlier records are durable. The coordinator then commits the rows to `__table_commits`, which is the commit
+//! point. Each participant appends its rows and releases its locks, and the decision is deleted.
 //!
-//! Locks are in memory only. A new leader therefore serves nobody before its [`fence`]: the coordinator aborts all undecided
-//! transactions that have asked the partition, and returns the rows that it is owed. Undecided transactions are in memory too, and end
-//! with the coordinator's epoch, so a participant asks whether old locks are still needed ([`maintenance`]). Neither fences nor aborts
-//! are logged.
+//! Locks are in memory only. A new leader therefore serves no request before its [`fence`]: the coordinator aborts all
+//! undecided transactions that have asked the partition, and returns the committed rows that it may lack. Undecided
+//! transactions are in memory too, and end with the coordinator's epoch, so a participant asks whether old locks are
+//! still needed ([`maintenance`]). Neither fences nor aborts are logged.
 //!
 //! Invariants:
 //! - from a valid vote until its rows are committed, nobody writes what the part reads or writes, and nobody reads what it writes, on
@@ -38,26 +38,26 @@ use crate::table::{Cluster, DECISIONS, Participant};
 use crate::write::PartitionGate;
 
 impl Cluster {
-    pub(crate) fn answer(self: Arc<Self>, request: Request) -> Task<Result<Response>> {
+    pub(crate) fn handle(self: Arc<Self>, request: Request) -> Task<Result<Response>> {
         Box::pin(async move {
             match request {
-                Request::MayBegin => self.may_begin(),
-                Request::HasBegun => self.has_begun(),
-                Request::Commit(transaction) => self.carry_out(&transaction).await.map(Response::Done),
-                Request::Fence(id) => self.note_fence(id.into()).await.map(Response::Owed),
-                Request::IsNeeded(id, mark) => self.is_needed(id.into(), mark).await.map(Response::Is),
-                Request::Standing => self.standing_from().await.map(Response::Standing),
-                Request::Vote(share, mark) => self.vote(&share, mark).await.map(Response::Vote),
-                Request::Finish(id, mark, from) => self.finish(id.into(), mark, from).await.map(Response::At),
-                Request::LetGo(id, mark) => Ok(Response::Is(self.participant(id.into())?.let_go(mark))),
-                Request::Released(id, key) => self.released(id.into(), key.as_deref()).await.map(Response::Epoch),
-                Request::EndRows(id, key) => self.end_rows(id.into(), key.as_deref()).await,
-                Request::Get(id, key) => self.get_here(id.into(), &key).await.map(Response::Row),
-                Request::Values(id, sought) => self.look_here(id.into(), &sought).await.map(Response::Values),
-                Request::Earlier(id, writes) => self.earlier_here(id.into(), writes).await.map(Response::Earlier),
+                Request::MayBegin => self.handle_may_begin(),
+                Request::HasBegun => self.handle_has_begun(),
+                Request::Commit(transaction) => self.coordinate(&transaction).await.map(Response::Done),
+                Request::Fence(id) => self.handle_fence(id.into()).await.map(Response::Owed),
+                Request::IsNeeded(id, txn_id) => self.needs_locks(id.into(), txn_id).await.map(Response::Is),
+                Request::Standing => self.pending_offsets().await.map(Response::Standing),
+                Request::Vote(part, txn_id) => self.vote(&part, txn_id).await.map(Response::Vote),
+                Request::Finish(id, txn_id, from) => self.finish(id.into(), txn_id, from).await.map(Response::At),
+                Request::LetGo(id, txn_id) => Ok(Response::Is(self.participant(id.into())?.release(txn_id))),
+                Request::Released(id, key) => self.await_locks(id.into(), key.as_deref()).await.map(Response::Epoch),
+                Request::EndRows(id, key) => self.expire_rows(id.into(), key.as_deref()).await,
+                Request::Get(id, key) => self.handle_get(id.into(), &key).await.map(Response::Row),
+                Request::Values(id, query) => self.handle_values(id.into(), &query).await.map(Response::Values),
+                Request::Earlier(id, writes) => self.handle_earlier(id.into(), writes).await.map(Response::Earlier),
                 Request::Survey(id, index, step) => {
                     let table = self.table(&self.partition(id.into())?).await?;
-                    table.survey_as_leader(&index, step).await.map(Response::Survey)
+                    table.handle_scan_step(&index, step).await.map(Response::Survey)
                 }
             }
         })
@@ -80,11 +80,11 @@ impl Cluster {
         Ok(self.participant_of(&self.partition(id)?))
     }
 
-    /// Does all that the shares say, or nothing where something does not hold. Answers what has become of each.
+    /// Sends a transaction to the coordinator, which commits all parts or none. Returns the outcome of each part.
     pub(crate) async fn commit(self: &Arc<Self>, transaction: Transaction) -> Result<Vec<PartResponse>> {
-        self.begin().await?;
+        self.ensure_decision_log().await?;
         let (count, request) = (transaction.shares.len(), Request::Commit(transaction));
-        match self.retry(|| self.ask_leader(DECISIONS, &request)).await? {
+        match self.retry(|| self.call_leader(DECISIONS, &request)).await? {
             Response::Done(done) if done.len() == count => Ok(done),
             Response::Done(_) => Err(Error::Elsewhere("a table was just created: retry".to_owned())),
             _ => Err(unexpected()),
@@ -93,7 +93,7 @@ impl Cluster {
 }
 
 impl Participant {
-    /// Producers pass it from now on.
+    /// Creates the participant, and installs a gate so that producers wait for its fence.
     pub(super) fn new(cluster: &Arc<Cluster>, partition: &Arc<Partition>) -> Arc<Self> {
         let participant = Arc::new(Participant {
             cluster: Arc::downgrade(cluster),

@@ -14,23 +14,23 @@ use crate::rpc::{FoundRow, Request, Response, retriable, unexpected};
 use crate::store::Blob;
 use crate::table::{Cluster, MAX_CLOCK_SKEW_MS, Table};
 
-/// So many batches of rows that have ended are deleted while a reader waits. Others stay rows until their turn has come.
-const ENDING_ROUNDS: usize = 10;
+/// How many batches of expired rows are deleted while a reader waits. The rest stay visible until they are deleted.
+const MAX_EXPIRY_ROUNDS: usize = 10;
 
 impl Table {
-    /// Waits until this replica can tell of the row of a key, or of any.
-    pub(crate) async fn current(&self, key: Option<&[u8]>) -> Result<()> {
+    /// Waits until this replica can serve a linearizable read of one key, or of all keys.
+    pub(crate) async fn read_barrier(&self, key: Option<&[u8]>) -> Result<()> {
         match &self.participant {
-            None => self.fresh().await,
-            // Apart, so that it takes no room in the reads of a node by itself.
-            Some(participant) => Box::pin(participant.cluster()?.make_current(self, key)).await,
+            None => self.read_index().await,
+            // Boxed, to keep the futures of single-node reads small.
+            Some(participant) => Box::pin(participant.cluster()?.read_barrier(self, key)).await,
         }
     }
 }
 
 impl Cluster {
-    async fn make_current(self: Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
-        match self.is_in_use() && !PlantedBug::FollowerReadsHeldRow.is_planted() {
+    async fn read_barrier(self: Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
+        match self.is_in_use() && !PlantedBug::FollowerReadsLockedRow.is_planted() {
             true => {
                 // Retrying does not help a replica that was removed: its error ends the loop.
                 let attempt = || async {
@@ -41,26 +41,26 @@ impl Cluster {
                 };
                 self.retry(attempt).await??
             }
-            false => table.fresh().await?,
+            false => table.read_index().await?,
         }
-        // The clock here only says when it is worth while to ask.
-        let is_overdue = table.has_company() && table.is_overdue(key)?;
-        if is_overdue && self.ask_to_end_rows(table, key).await? && table.shows_expired(key) {
+        // The local clock only decides whether to ask the leader.
+        let is_overdue = table.is_replicated() && table.is_overdue(key)?;
+        if is_overdue && self.request_expiry(table, key).await? && table.shows_expired(key) {
             self.network.pause(MAX_CLOCK_SKEW_MS.unsigned_abs()).await;
-            self.ask_to_end_rows(table, key).await?;
+            self.request_expiry(table, key).await?;
         }
         Ok(())
     }
 
     /// Has the leader delete expired rows. Returns whether a Kafka transaction prevents that, so that they are hidden instead.
-    async fn ask_to_end_rows(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<bool> {
+    async fn request_expiry(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<bool> {
         let id = table.partition.id;
-        // What the leader neither deletes nor hides is a row still.
-        let answer = self
-            .ask_leader(id, &Request::EndRows(id.into(), key.map(Blob::of)))
+        // A row that the leader neither deletes nor hides stays visible.
+        let response = self
+            .call_leader(id, &Request::EndRows(id.into(), key.map(Blob::of)))
             .await;
-        table.fresh().await?;
-        let Ok(Response::At(Some(until_ms))) = answer else {
+        table.read_index().await?;
+        let Ok(Response::At(Some(until_ms))) = response else {
             return Ok(false);
         };
         table.hide_expired(until_ms);
@@ -70,44 +70,44 @@ impl Cluster {
     async fn catch_up(self: &Arc<Self>, table: &Table, key: Option<&[u8]>) -> Result<()> {
         let id = table.partition.id;
         let epoch = match table.partition.leader_epoch() {
-            Some(_) => self.released(id, key).await?,
+            Some(_) => self.await_locks(id, key).await?,
             None => match self
-                .ask_leader(id, &Request::Released(id.into(), key.map(Blob::of)))
+                .call_leader(id, &Request::Released(id.into(), key.map(Blob::of)))
                 .await?
             {
                 Response::Epoch(epoch) => epoch,
                 _ => return Err(unexpected()),
             },
         };
-        table.fresh().await?;
-        match !table.has_company() || table.partition.known_leader().is_some_and(|(_, now)| now == epoch) {
+        table.read_index().await?;
+        match !table.is_replicated() || table.partition.known_leader().is_some_and(|(_, now)| now == epoch) {
             true => Ok(()),
             false => Err(self.leaderless(id)),
         }
     }
 
-    /// As the leader, waits for the transactions that are about to write a row, or any. Answers its epoch.
-    pub(super) async fn released(self: &Arc<Self>, id: GroupId, key: Option<&[u8]>) -> Result<i32> {
+    /// On the leader: waits for the write lock on one row, or on all rows. Returns the leader epoch.
+    pub(super) async fn await_locks(self: &Arc<Self>, id: GroupId, key: Option<&[u8]>) -> Result<i32> {
         let participant = self.participant(id)?;
-        let term = participant.serving().await?;
-        let writing = participant.held(|held| held.rows.is_some());
-        match (key, writing.first().and_then(|held| held.table.upgrade())) {
+        let term = participant.await_term().await?;
+        let writing = participant.prepared(|part| part.rows.is_some());
+        match (key, writing.first().and_then(|part| part.table.upgrade())) {
             (Some(key), Some(table)) => table.released(key).await?,
             _ => {
-                for held in writing {
-                    held.hold.over().await?;
+                for part in writing {
+                    part.lock.wait().await?;
                 }
             }
         }
         participant.check(term).map(|()| term.epoch)
     }
 
-    /// As the leader, deletes a row, or any, that has ended by this node's clock. Answers whether none is left, or the time up to
-    /// which they are to be hidden instead.
-    pub(super) async fn end_rows(&self, id: GroupId, key: Option<&[u8]>) -> Result<Response> {
+    /// On the leader: deletes one row, or all rows, if expired by this node's clock. Returns whether none is left, or
+    /// the time up to which they must be hidden instead.
+    pub(super) async fn expire_rows(&self, id: GroupId, key: Option<&[u8]>) -> Result<Response> {
         let table = self.table(&self.partition(id)?).await?;
         table.await_leadership().await?;
-        for _ in 0..ENDING_ROUNDS {
+        for _ in 0..MAX_EXPIRY_ROUNDS {
             if !table.is_overdue(key)? {
                 return Ok(Response::Is(true));
             }
@@ -115,7 +115,7 @@ impl Cluster {
                 return Ok(Response::At(Some(until_ms)));
             }
             match key {
-                Some(key) => table.end_row(key),
+                Some(key) => table.expire_row(key),
                 None => _ = table.end_rows(),
             }
             table.settle_all().await?;
@@ -123,18 +123,18 @@ impl Cluster {
         Ok(Response::Is(false))
     }
 
-    /// A row of a partition that need have no replica here.
+    /// Reads a row from the partition's leader. Needs no local replica.
     pub(crate) async fn get(self: &Arc<Self>, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
         let request = Request::Get(id.into(), Blob::of(key));
-        match self.retry(|| self.ask_leader(id, &request)).await? {
+        match self.retry(|| self.call_leader(id, &request)).await? {
             Response::Row(row) => Ok(row),
             _ => Err(unexpected()),
         }
     }
 
-    pub(super) async fn get_here(&self, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
+    pub(super) async fn handle_get(&self, id: GroupId, key: &[u8]) -> Result<Option<FoundRow>> {
         let table = self.table(&self.partition(id)?).await?;
-        table.current(Some(key)).await.map_err(retriable)?;
+        table.read_barrier(Some(key)).await.map_err(retriable)?;
         Ok(table.get(key)?.map(FoundRow::of))
     }
 }

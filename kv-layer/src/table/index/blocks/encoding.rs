@@ -1,32 +1,32 @@
-//! Serializes an index in pieces, and reads it back: consecutive entries, in the format of the blocks.
+//! Serializes an index in chunks, and reads it back: consecutive entries, in the format of the blocks.
 
 use std::ops::Bound::{Included, Unbounded};
 
-use super::{BLOCK_BYTES, Block, Blocks, LENGTH, OFFSET};
+use super::{BLOCK_BYTES, Block, Blocks, LENGTH_LEN, OFFSET_LEN};
 use crate::store::HASH_LEN;
 
-/// A block that is made of bytes has about as many: there is room for more entries.
-const FILLED: usize = BLOCK_BYTES * 3 / 4;
-/// The most bytes that a piece has beyond those that were asked for.
-pub(crate) const MAX_BEYOND: usize = BLOCK_BYTES + LENGTH + u16::MAX as usize + OFFSET;
+/// The target size of a loaded block, which leaves space for insertions.
+const FILL_BYTES: usize = BLOCK_BYTES * 3 / 4;
+/// The maximum number of bytes by which a chunk exceeds the requested size.
+pub(crate) const MAX_OVERSHOOT: usize = BLOCK_BYTES + LENGTH_LEN + u16::MAX as usize + OFFSET_LEN;
 
 impl Blocks {
-    /// The entries from the block of this name on, about `most` bytes of them, and the name of the next block. Who asks on until
-    /// there is none gets all entries that stay there meanwhile, each once and in their order. Of others he may get some.
-    pub(crate) fn bytes(&self, from: &[u8], most: usize) -> (Vec<u8>, Option<Box<[u8]>>) {
+    /// Returns about `max_bytes` of entries from the block `from` on, and the start key of the next block. Successive
+    /// calls return each entry that exists throughout exactly once, in order. Other entries may or may not be included.
+    pub(crate) fn bytes(&self, from: &[u8], max_bytes: usize) -> (Vec<u8>, Option<Box<[u8]>>) {
         let mut bytes = Vec::new();
-        for (name, block) in self.blocks.range::<[u8], _>((Included(from), Unbounded)) {
-            if bytes.len() >= most {
-                return (bytes, Some(name.clone()));
+        for (start, block) in self.blocks.range::<[u8], _>((Included(from), Unbounded)) {
+            if bytes.len() >= max_bytes {
+                return (bytes, Some(start.clone()));
             }
             bytes.extend(&block.bytes);
         }
         (bytes, None)
     }
 
-    /// Adds such entries behind all that there are. Whether they are entries, and belong there.
+    /// Appends a chunk after all existing entries. Returns `false` if it is malformed or out of order.
     pub(crate) fn append(&mut self, mut bytes: &[u8]) -> bool {
-        while let Some((block, rest)) = Block::of(bytes) {
+        while let Some((block, rest)) = Block::parse(bytes) {
             let last = self.blocks.last_key_value().and_then(|(_, last)| last.entries().last());
             let Some((first, _)) = block.entries().next() else {
                 return false;
@@ -49,13 +49,13 @@ impl Blocks {
 }
 
 impl Block {
-    /// A block of the first of these entries, and the others; `None` where there are none, or they are not in order.
-    fn of(bytes: &[u8]) -> Option<(Block, &[u8])> {
+    /// Parses one block, and returns the remaining bytes too. `None` if it is empty, malformed or out of order.
+    fn parse(bytes: &[u8]) -> Option<(Block, &[u8])> {
         let (mut rest, mut len, mut last) = (bytes, 0, None);
-        while !rest.is_empty() && bytes.len() - rest.len() < FILLED {
-            let (length, more) = rest.split_first_chunk::<LENGTH>()?;
+        while !rest.is_empty() && bytes.len() - rest.len() < FILL_BYTES {
+            let (length, more) = rest.split_first_chunk::<LENGTH_LEN>()?;
             let (entry, more) = more.split_at_checked(usize::from(u16::from_be_bytes(*length)))?;
-            let (_, more) = more.split_first_chunk::<OFFSET>()?;
+            let (_, more) = more.split_first_chunk::<OFFSET_LEN>()?;
             if entry.len() < HASH_LEN || last.is_some_and(|last| last >= entry) {
                 return None;
             }
@@ -76,7 +76,7 @@ mod tests {
 
     fn all(blocks: &Blocks) -> Vec<(Vec<u8>, i64)> {
         let mut all = Vec::new();
-        blocks.each(b"", &[u8::MAX], |entry, offset| {
+        blocks.scan(b"", &[u8::MAX], |entry, offset| {
             all.push((entry.to_vec(), offset));
             true
         });
@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn an_index_is_made_of_its_bytes_again_whatever_comes_and_goes_meanwhile() {
+    fn index_round_trips_during_concurrent_changes() {
         let (mut blocks, count) = (Blocks::default(), 3_000);
         for number in 0..count {
             blocks.put(&entry(2 * number), i64::from(number));
@@ -97,15 +97,15 @@ mod tests {
         let (mut copy, mut from, mut pieces) = (Blocks::default(), Some(Box::default()), 0);
         while let Some(name) = from {
             let (bytes, next) = blocks.bytes(&name, 10_000);
-            assert!(bytes.len() <= 10_000 + MAX_BEYOND);
+            assert!(bytes.len() <= 10_000 + MAX_OVERSHOOT);
             assert!(copy.append(&bytes));
             from = next;
             pieces += 1;
-            // Blocks are divided, and one that has lost all its entries goes.
+            // Split blocks, and remove those that become empty.
             for number in 0..200 {
                 blocks.put(&entry(2 * (number * 13 % count) + 1), 1 << 40);
             }
-            blocks.owe(400);
+            blocks.add_sweep_debt(400);
             blocks.sweep(|_, offset| offset < 1 << 40);
         }
         assert!(pieces > 5);
@@ -113,13 +113,13 @@ mod tests {
         assert_eq!(copied, before);
         assert_eq!(copy.size(), size(&copy));
         assert_eq!(copy.len(), all(&copy).len());
-        // It is an index as any other.
+        // The loaded index accepts new entries.
         copy.put(&entry(1), 7);
         assert!(all(&copy).contains(&(entry(1), 7)));
     }
 
     #[test]
-    fn what_are_no_entries_in_their_order_is_refused() {
+    fn rejects_malformed_or_unsorted_entries() {
         let mut blocks = Blocks::default();
         for number in 0..300 {
             blocks.put(&entry(number), 1);

@@ -1,11 +1,11 @@
-//! The file `<number>.entries` beside a log: an index as it was once.
+//! The file `<number>.entries` next to a log: a snapshot of an index.
 //!
 //! ```text
-//! pieces   of each: u32 bytes │ u64 checksum of them │ entries as `Blocks::bytes` gives them
-//! footer   what it was made of ([`Checkpoint`]) │ u64 bytes of the pieces │ u64 checksum of the footer │ the format's name
+//! chunks   each: u32 length │ u64 checksum │ entries from `Blocks::bytes`
+//! footer   `Checkpoint` │ u64 length of all chunks │ u64 checksum of the footer │ magic
 //! ```
 //!
-//! Numbers are little-endian. The name changes with the format, and with what the entries of a row are.
+//! Numbers are little-endian. The magic changes with the file format, and with the way in which rows are indexed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use storage::log::{ENTRIES, LogFiles};
 
 use crate::store::{LastBatch, checksum};
 use crate::table::index::blocks::Blocks;
-use crate::table::index::blocks::encoding::MAX_BEYOND;
+use crate::table::index::blocks::encoding::MAX_OVERSHOOT;
 
-const NAME: &[u8; 8] = b"weirent2";
-const MADE_LEN: usize = 16 + 8 + LastBatch::LEN;
-const FOOTER_LEN: usize = MADE_LEN + 8 + 8 + NAME.len();
-const PIECE_HEAD: usize = 4 + 8;
-/// Bytes of entries that are taken from an index at once: writes wait for it.
-pub(super) const PIECE: usize = if cfg!(test) { 1 } else { 1 << 20 };
+const MAGIC: &[u8; 8] = b"weirent2";
+const CHECKPOINT_LEN: usize = 16 + 8 + LastBatch::LEN;
+const FOOTER_LEN: usize = CHECKPOINT_LEN + 8 + 8 + MAGIC.len();
+const CHUNK_HEADER_LEN: usize = 4 + 8;
+/// The bytes that are copied from an index under one lock, which blocks writes.
+pub(super) const CHUNK_BYTES: usize = if cfg!(test) { 1 } else { 1 << 20 };
 
-/// Which index a file is of: whatever its entries depend on, but for the log, in one number.
+/// Identifies a file's index: a hash of everything besides the log on which its entries depend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Identity(pub(super) u128);
 
@@ -43,9 +43,9 @@ impl Identity {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Checkpoint {
     pub(super) identity: Identity,
-    /// All rows whose records lie below had their entries.
+    /// The file has the entries of all rows below this offset.
     pub(super) from: i64,
-    /// The last batch whose records may have taken entries away.
+    /// The last batch that may have caused entries to be removed.
     pub(super) last: LastBatch,
 }
 
@@ -55,7 +55,7 @@ impl Checkpoint {
         [&identity[..], &self.from.to_le_bytes(), &self.last.encode()].concat()
     }
 
-    fn decode(bytes: &[u8; MADE_LEN]) -> Option<Self> {
+    fn decode(bytes: &[u8; CHECKPOINT_LEN]) -> Option<Self> {
         let (identity, rest) = bytes.split_first_chunk::<16>()?;
         let (from, last) = rest.split_first_chunk::<8>()?;
         Some(Checkpoint {
@@ -66,32 +66,31 @@ impl Checkpoint {
     }
 }
 
-/// What stands before the entries of a piece.
-pub(super) fn head(entries: &[u8]) -> [u8; PIECE_HEAD] {
-    let mut head = [0; PIECE_HEAD];
-    head[..4].copy_from_slice(&(entries.len() as u32).to_le_bytes());
-    head[4..].copy_from_slice(&checksum(entries).to_le_bytes());
-    head
+pub(super) fn chunk_header(entries: &[u8]) -> [u8; CHUNK_HEADER_LEN] {
+    let mut header = [0; CHUNK_HEADER_LEN];
+    header[..4].copy_from_slice(&(entries.len() as u32).to_le_bytes());
+    header[4..].copy_from_slice(&checksum(entries).to_le_bytes());
+    header
 }
 
-/// What follows the pieces, which have so many bytes.
-pub(super) fn footer(made: &Checkpoint, len: u64) -> Vec<u8> {
-    let mut footer = made.encode();
+/// The footer that follows `len` bytes of chunks.
+pub(super) fn footer(checkpoint: &Checkpoint, len: u64) -> Vec<u8> {
+    let mut footer = checkpoint.encode();
     footer.extend(len.to_le_bytes());
     footer.extend(checksum(&footer).to_le_bytes());
-    footer.extend(NAME);
+    footer.extend(MAGIC);
     footer
 }
 
 /// An index file with a valid footer.
 pub(super) struct IndexFile {
-    pub(super) made: Checkpoint,
+    pub(super) checkpoint: Checkpoint,
     file: Arc<dyn DiskFile>,
     pub(super) len: u64,
 }
 
 impl IndexFile {
-    /// That of an index; `Ok(None)` where there is none, and an error says what is wrong with it.
+    /// Opens the file of an index. `Ok(None)` if there is none.
     pub(super) fn open(files: &LogFiles, identity: Identity) -> Result<Option<IndexFile>, &'static str> {
         let Ok(file) = files.disk.open(&identity.path(files)) else {
             return Ok(None);
@@ -100,30 +99,30 @@ impl IndexFile {
         let len = len.checked_sub(FOOTER_LEN as u64).ok_or("the file is truncated")?;
         let mut bytes = [0; FOOTER_LEN];
         read_exact_at(&*file, &mut bytes, len).map_err(|_| "cannot read the file")?;
-        let made = bytes
+        let checkpoint = bytes
             .first_chunk()
             .and_then(Checkpoint::decode)
             .ok_or("the footer is missing")?;
-        if footer(&made, len) != bytes {
+        if footer(&checkpoint, len) != bytes {
             return Err("the footer is corrupt or from another version");
         }
-        match made.identity == identity {
-            true => Ok(Some(IndexFile { made, file, len })),
+        match checkpoint.identity == identity {
+            true => Ok(Some(IndexFile { checkpoint, file, len })),
             false => Err("the file belongs to another index"),
         }
     }
 
-    /// Reads the piece at `position` into `piece`, and advances the position. `has_room` is given the piece's length and its end.
-    pub(super) fn piece(
+    /// Reads the chunk at `position`, and advances the position. `has_room` gets the chunk's length and end.
+    pub(super) fn read_chunk(
         &self,
         position: &mut u64,
         max_len: usize,
         has_room: impl Fn(usize, u64) -> bool,
-        piece: &mut Vec<u8>,
+        chunk: &mut Vec<u8>,
     ) -> Result<(), &'static str> {
-        let (mut before, begin) = ([0; PIECE_HEAD], *position + PIECE_HEAD as u64);
-        read_exact_at(&*self.file, &mut before, *position).map_err(|_| "cannot read the file")?;
-        let len = u32::from_le_bytes([before[0], before[1], before[2], before[3]]) as usize;
+        let (mut header, begin) = ([0; CHUNK_HEADER_LEN], *position + CHUNK_HEADER_LEN as u64);
+        read_exact_at(&*self.file, &mut header, *position).map_err(|_| "cannot read the file")?;
+        let len = u32::from_le_bytes([header[0], header[1], header[2], header[3]]) as usize;
         *position = begin + len as u64;
         if len > max_len || *position > self.len {
             return Err("the file is corrupt");
@@ -131,17 +130,19 @@ impl IndexFile {
         if !has_room(len, *position) {
             return Err("weir.tables.memory.bytes is exhausted");
         }
-        piece.resize(len, 0);
-        read_exact_at(&*self.file, piece, begin).map_err(|_| "cannot read the file")?;
-        (head(piece) == before).then_some(()).ok_or("the file is corrupt")
+        chunk.resize(len, 0);
+        read_exact_at(&*self.file, chunk, begin).map_err(|_| "cannot read the file")?;
+        (chunk_header(chunk) == header)
+            .then_some(())
+            .ok_or("the file is corrupt")
     }
 
-    /// Reads all entries, as long as `has_room` for so many bytes of memory.
+    /// Reads all entries. Fails if `has_room` rejects the memory that they need.
     pub(super) fn read(&self, has_room: impl Fn(usize) -> bool) -> Result<Blocks, &'static str> {
         let (mut blocks, mut entries, mut position) = (Blocks::default(), Vec::new(), 0);
         while position < self.len {
             let has_room = |len, _| has_room(blocks.size() + len);
-            self.piece(&mut position, PIECE + MAX_BEYOND, has_room, &mut entries)?;
+            self.read_chunk(&mut position, CHUNK_BYTES + MAX_OVERSHOOT, has_room, &mut entries)?;
             if !blocks.append(&entries) {
                 return Err("the file is corrupt");
             }

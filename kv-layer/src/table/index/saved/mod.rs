@@ -1,12 +1,11 @@
-//! Indexes on the disk, so that a start does not read all rows to make them again.
+//! Saves indexes to disk, so that a start need not rebuild them from all rows.
 //!
-//! The log is the only truth. A file has the entries that an index had while its table went from one place of the log
-//! ([`Checkpoint::from`]) to another ([`Checkpoint::last`]). It counts only for a log that still has the second. Then a row whose record lies
-//! before the first has its entries in the file, whatever the cleaner has done since, and all later records enter anew. An entry
-//! too many does no harm.
+//! The log is the source of truth. A file is a fuzzy snapshot, taken while the table advanced from [`Checkpoint::from`]
+//! to [`Checkpoint::last`]. It is valid only if the log still has that last batch. It then has the entries of every row
+//! below `from`, regardless of later compaction, and later records are indexed again. Stale entries are harmless.
 //!
-//! Which sync orders what: a file's bytes are synced before it takes its name, so the name never stands for half of a file. It
-//! needs no other order, and the name no sync: a file that is lost, old or damaged is done without.
+//! Sync order: a file is synced before it is renamed, so its name never refers to a partial file. The rename needs no
+//! sync, because a lost, stale or corrupt file is ignored.
 
 mod file;
 mod rows_since;
@@ -34,55 +33,54 @@ use write::IndexFileWriter;
 
 const LOG_TARGET: &str = "tables::index::saved";
 
-/// Fewer entries, and fewer records that came since, are read as fast from the log.
-const WORTH_SAVING: usize = if cfg!(test) { 1 } else { 10_000 };
-/// While the table is in use an index is saved again once a record has come for each so many of its entries: that costs the disk
-/// about an entry a record.
-const ENTRIES_A_RECORD: usize = 1;
-/// The same at an orderly stop, where it is written if that takes less time than the next start would lose.
-const ENTRIES_A_RECORD_AT_END: usize = 50;
+/// With fewer entries, or fewer new records, reading the log is just as fast.
+const MIN_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
+/// While serving, an index is saved after one new record per this many entries. That costs about an entry per record.
+const SAVE_RATIO: usize = 1;
+/// Like [`SAVE_RATIO`] at a clean shutdown, where saving pays off if it takes less time than the next start would lose.
+const SHUTDOWN_SAVE_RATIO: usize = 50;
 
-/// A larger index would take too long at a stop: it is saved only while the table is in use.
-const MAX_AT_END: usize = 256 << 20;
+/// A larger index would delay shutdown too much, so it is saved only while serving.
+const MAX_SHUTDOWN_BYTES: usize = 256 << 20;
 
 /// Which indexes of a table are saved, and the one that is being written.
 #[derive(Default)]
 pub(super) struct SavedIndexes {
-    known: HashMap<Identity, SavedPosition>,
+    saved: HashMap<Identity, SavedPosition>,
     writing: Option<IndexFileWriter>,
 }
 
 /// The offset up to which an index is saved.
 struct SavedPosition {
     from: i64,
-    /// `None` where it could not be saved: it counts as if it was.
+    /// `None` if saving failed. The index counts as saved anyway.
     last: Option<LastBatch>,
 }
 
 impl SavedIndexes {
-    fn know(&mut self, made: &Checkpoint) {
-        let (from, last) = (made.from, Some(made.last));
-        self.known.insert(made.identity, SavedPosition { from, last });
+    fn mark_saved(&mut self, checkpoint: &Checkpoint) {
+        let (from, last) = (checkpoint.from, Some(checkpoint.last));
+        self.saved.insert(checkpoint.identity, SavedPosition { from, last });
     }
 
-    /// How many records have come since an index was saved, as far as its file still counts.
+    /// The number of records since an index was saved, or `usize::MAX` if it has no valid file.
     fn new_records(&self, identity: Identity, reader: &LogReader, applied: i64) -> usize {
-        let known = self.known.get(&identity);
+        let known = self.saved.get(&identity);
         let known = known.filter(|known| known.last.is_none_or(|last| last.is_in(reader)));
         known.map_or(usize::MAX, |known| (applied - known.from).max(0) as usize)
     }
 }
 
-/// An index that is to be saved.
-struct ToSave {
+/// An index that is due to be saved.
+struct DueIndex {
     definition: Arc<IndexDefinition>,
     identity: Identity,
-    /// The memory that it takes.
+    /// The index's memory usage in bytes.
     size: usize,
 }
 
 impl Table {
-    /// What the entries of an index depend on beside the log.
+    /// A hash of everything besides the log on which an index's entries depend.
     fn identity(&self, over: &IndexKind) -> Identity {
         let kind = match over {
             IndexKind::Keys => "keys",
@@ -93,54 +91,53 @@ impl Table {
         Identity(XxHash3_128::oneshot(&all))
     }
 
-    /// Writes the next piece of an index of which much is not saved; whether there is more to do. `at_end`: nobody writes any more,
-    /// and less counts as much.
-    pub(crate) fn save_some(&self, at_end: bool) -> bool {
-        if !self.indexes.are_there() || !self.serves() {
+    /// Writes the next chunk of a due index, and returns whether work remains. `at_shutdown` lowers the threshold.
+    pub(crate) fn save_index_step(&self, at_shutdown: bool) -> bool {
+        if !self.indexes.has_any() || !self.serves() {
             return false;
         }
         let mut saves = self.indexes.saves.lock();
         let mut writing = match saves.writing.take() {
             Some(writing) => writing,
             None => {
-                let Some(to_save) = self.to_save(&saves, at_end) else {
+                let Some(to_save) = self.next_due_index(&saves, at_shutdown) else {
                     return false;
                 };
-                // Until it is there.
+                // A placeholder until the file is complete.
                 let (from, last) = (self.applied(), None);
-                saves.known.insert(to_save.identity, SavedPosition { from, last });
+                saves.saved.insert(to_save.identity, SavedPosition { from, last });
                 match IndexFileWriter::begin(self, to_save.definition, to_save.identity, to_save.size) {
                     Ok(writing) => writing,
                     Err(error) => {
-                        self.cannot_save(&error);
+                        self.log_save_error(&error);
                         return true;
                     }
                 }
             }
         };
-        match writing.go_on(self) {
+        match writing.write_chunk(self) {
             Ok(true) => saves.writing = Some(writing),
             Ok(false) => match writing.finish(self) {
-                Ok(made) => saves.know(&made),
-                Err(error) => self.cannot_save(&error),
+                Ok(checkpoint) => saves.mark_saved(&checkpoint),
+                Err(error) => self.log_save_error(&error),
             },
             Err(error) => {
-                self.cannot_save(&error);
+                self.log_save_error(&error);
                 writing.discard();
             }
         }
         true
     }
 
-    fn cannot_save(&self, error: &model::Error) {
+    fn log_save_error(&self, error: &model::Error) {
         tracing::debug!(target: LOG_TARGET, partition = %self.partition, %error, "cannot save an index; the next start rebuilds it");
     }
 
-    fn to_save(&self, saves: &SavedIndexes, at_end: bool) -> Option<ToSave> {
+    fn next_due_index(&self, saves: &SavedIndexes, at_shutdown: bool) -> Option<DueIndex> {
         let applied = self.applied();
-        let entries_a_record = match at_end {
-            true => ENTRIES_A_RECORD_AT_END,
-            false => ENTRIES_A_RECORD,
+        let ratio = match at_shutdown {
+            true => SHUTDOWN_SAVE_RATIO,
+            false => SAVE_RATIO,
         };
         let list = self.indexes.list.read();
         let built = list
@@ -150,11 +147,11 @@ impl Table {
         let built: Vec<_> = built.collect();
         drop(list);
         built.into_iter().find_map(|(definition, len, size)| {
-            let identity = self.identity(&definition.over);
-            let is_due = len >= WORTH_SAVING
-                && (!at_end || size <= MAX_AT_END)
-                && saves.new_records(identity, &self.reader, applied) >= WORTH_SAVING.max(len / entries_a_record);
-            is_due.then_some(ToSave {
+            let identity = self.identity(&definition.kind);
+            let is_due = len >= MIN_TO_SAVE
+                && (!at_shutdown || size <= MAX_SHUTDOWN_BYTES)
+                && saves.new_records(identity, &self.reader, applied) >= MIN_TO_SAVE.max(len / ratio);
+            is_due.then_some(DueIndex {
                 definition,
                 identity,
                 size,
@@ -162,60 +159,59 @@ impl Table {
         })
     }
 
-    /// Gives an index that is being built what is saved of it. Answers the rows that it lacks then, and others: all, where there is
-    /// nothing that counts.
+    /// Loads a new index from its file, and returns the rows that it may lack: all, if there is no valid file.
     pub(super) fn missing_rows(
         self: &Arc<Self>,
         definition: &Arc<IndexDefinition>,
     ) -> Result<Box<dyn Iterator<Item = Result<Row>>>> {
-        match self.take_saved(definition) {
+        match self.load_saved(definition) {
             Some(from) => {
                 self.apply_to(self.reader.high_watermark().offset)?;
                 Ok(Box::new(RowsSince::new(self, from)))
             }
-            None => Ok(Box::new(self.scan()?.with_ended())),
+            None => Ok(Box::new(self.scan()?.with_expired())),
         }
     }
 
-    /// Loads an index that was begun. Answers the offset from which on records have to enter it.
-    fn take_saved(&self, definition: &Arc<IndexDefinition>) -> Option<i64> {
-        let identity = self.identity(&definition.over);
+    /// Loads a new index from its file. Returns the offset from which records must be indexed again.
+    fn load_saved(&self, definition: &Arc<IndexDefinition>) -> Option<i64> {
+        let identity = self.identity(&definition.kind);
         let unusable = |reason: &str| {
-            let (partition, index) = (&self.partition, &definition.over);
+            let (partition, index) = (&self.partition, &definition.kind);
             tracing::warn!(target: LOG_TARGET, %partition, %index, reason, "cannot load a saved index; rebuilding it");
         };
         let saved = IndexFile::open(self.reader.files(), identity).inspect_err(|reason| unusable(reason));
         let saved = saved.ok()??;
-        if !saved.made.last.is_in(&self.reader) && !is_planted(Bug::SavedIndexOfAnotherLog) {
-            tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.over, "saved index is stale; rebuilding it");
+        if !saved.checkpoint.last.is_in(&self.reader) && !is_planted(Bug::SavedIndexOfAnotherLog) {
+            tracing::debug!(target: LOG_TARGET, partition = %self.partition, index = %definition.kind, "saved index is stale; rebuilding it");
             return None;
         }
         let read = saved.read(|bytes| {
             self.indexes.loading.store(bytes, Ordering::Relaxed);
             self.count_memory();
-            let priority = self.priority(&definition.over);
+            let priority = self.priority(&definition.kind);
             self.memory().make_room(0, priority) || priority == CachePriority::Required && self.memory().has_room(bytes)
         });
         self.indexes.loading.store(0, Ordering::Relaxed);
         let blocks = read.inspect_err(|reason| unusable(reason)).ok()?;
         {
-            let _nothing_is_applied = self.applying.lock();
+            let _applying = self.applying.lock();
             let mut list = self.indexes.list.write();
             let index = list
                 .iter_mut()
                 .find(|index| Arc::ptr_eq(&index.definition, definition))?;
-            // What has entered it by now came after it was saved, and enters again.
+            // The entries that this discards are newer than the file, and will be added again.
             index.blocks = blocks;
-            let new = (self.applied() - saved.made.from).max(0) as usize;
-            index.blocks.owe(2 * new);
+            let new = (self.applied() - saved.checkpoint.from).max(0) as usize;
+            index.blocks.add_sweep_debt(2 * new);
         }
-        self.indexes.saves.lock().know(&saved.made);
-        Some(saved.made.from)
+        self.indexes.saves.lock().mark_saved(&saved.checkpoint);
+        Some(saved.checkpoint.from)
     }
 
-    /// Removes what is saved of indexes, but for these.
-    pub(crate) fn remove_saved(&self, but: &[IndexKind]) {
-        let kept: Vec<_> = but.iter().map(|over| self.identity(over)).collect();
+    /// Deletes all index files, except those of these indexes.
+    pub(crate) fn remove_saved(&self, except: &[IndexKind]) {
+        let kept: Vec<_> = except.iter().map(|kind| self.identity(kind)).collect();
         let mut saves = self.indexes.saves.lock();
         if let Some(writing) = saves.writing.take_if(|writing| !kept.contains(&writing.identity)) {
             writing.discard();
@@ -227,7 +223,7 @@ impl Table {
             if let Some((number, ENTRIES)) = parse_name(&entry.name)
                 && !kept.iter().any(|identity| identity.number() == number)
             {
-                // Where it stays it takes room, and nobody uses it.
+                // A leftover file only wastes space.
                 let _ = files.disk.remove_file(&files.dir.join(&entry.name));
             }
         }

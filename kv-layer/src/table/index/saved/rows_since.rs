@@ -9,8 +9,7 @@ use storage::record_batch::Records;
 use crate::store::{Row, for_each_batch, read_log, unavailable};
 use crate::table::Table;
 
-/// Reads the log up to its committed end, wherever that is by then. Gives the records that are rows of the table; one whose record
-/// is not in the table yet may be left out.
+/// Reads the current rows from the log, up to the moving high watermark. Unapplied records may be omitted.
 pub(super) struct RowsSince {
     table: Arc<Table>,
     next: i64,
@@ -26,7 +25,7 @@ impl RowsSince {
         }
     }
 
-    /// Reads the next piece; whether there was one.
+    /// Reads the next chunk, and returns whether there was one.
     fn read(&mut self) -> Result<bool> {
         let table = &self.table;
         let limit = table.reader.high_watermark();
@@ -35,7 +34,7 @@ impl RowsSince {
             return Ok(false);
         }
         let Some(bytes) = read_log(&table.reader, from, limit)? else {
-            // The cleaner has left nothing up to there, unless damage begins there.
+            // Either compaction has removed all records up to the limit, or the log is corrupt there.
             table.reader.check_damage(limit.offset - 1).map_err(unavailable)?;
             return Ok(false);
         };
@@ -55,7 +54,7 @@ impl RowsSince {
                         key,
                         value,
                         offset: record.offset,
-                        // Entries do not depend on it.
+                        // Index entries do not depend on the expiry time.
                         ends_ms: None,
                     });
                 }

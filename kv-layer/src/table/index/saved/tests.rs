@@ -1,4 +1,4 @@
-//! Indexes over several lives of a node.
+//! Saved indexes across restarts.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use storage::log::{ENTRIES, parse_name};
 use super::file::{Identity, IndexFile};
 use crate::store::{IndexKind, Keydir, checksum};
 use crate::table::index::IndexDefinition;
-use crate::tests::life::{Life, TestClock, wait};
+use crate::tests::life::{TestClock, TestEnv, wait};
 use crate::{OnlyIf, SECRET_LEN, Write};
 
 const ROWS: u8 = 100;
@@ -20,39 +20,39 @@ fn city() -> Index {
     Index::over([FieldPath::named("city")])
 }
 
-fn write(life: &Life, key: u8, city: Option<u8>) {
+fn write(env: &TestEnv, key: u8, city: Option<u8>) {
     let write = Write {
         key: Bytes::copy_from_slice(&[key]),
         value: city.map(|city| format!("{{\"city\":{city},\"pad\":\"{}\"}}", ".".repeat(90)).into()),
         only_if: OnlyIf::Always,
         ends_ms: None,
     };
-    let decided = wait(&life.node, life.table.decide(write)).unwrap();
-    wait(&life.node, life.table.settled(decided)).unwrap();
+    let decided = wait(&env.node, env.table.decide(write)).unwrap();
+    wait(&env.node, env.table.settled(decided)).unwrap();
 }
 
-/// The keys of a city's rows, by the index.
-fn find(life: &Life, city_of: u8) -> Vec<u8> {
-    life.table.build_index_here(&IndexKind::Fields(city()), || ()).unwrap();
+/// Looks up the keys of a city's rows in the index.
+fn find(env: &TestEnv, city_of: u8) -> Vec<u8> {
+    env.table.build_index_inline(&IndexKind::Fields(city()), || ()).unwrap();
     let condition: Condition = format!("city = {city_of}").parse().unwrap();
     let lookup = city().lookup(&condition).unwrap();
-    let rows = wait(&life.node, life.table.search(&city(), &lookup)).unwrap();
+    let rows = wait(&env.node, env.table.search(&city(), &lookup)).unwrap();
     let mut keys: Vec<_> = rows.map(|row| row.unwrap().key[0]).collect();
     keys.sort_unstable();
     keys
 }
 
-/// Whether an index was saved, or loaded, in this life.
-fn is_saved(life: &Life, over: &IndexKind) -> bool {
-    let saves = life.table.indexes.saves.lock();
-    let known = saves.known.get(&life.table.identity(over));
+/// Whether an index was saved or loaded since the last start.
+fn is_saved(env: &TestEnv, over: &IndexKind) -> bool {
+    let saves = env.table.indexes.saves.lock();
+    let known = saves.saved.get(&env.table.identity(over));
     known.is_some_and(|known| known.last.is_some())
 }
 
-fn stop(life: Life) {
-    while life.table.save_some(true) {}
-    drop(life.table);
-    life.node.stop();
+fn stop(env: TestEnv) {
+    while env.table.save_index_step(true) {}
+    drop(env.table);
+    env.node.stop();
 }
 
 fn saved_files(disk: &dyn Disk) -> Vec<PathBuf> {
@@ -70,59 +70,59 @@ fn replace(disk: &dyn Disk, path: &Path, content: &[u8]) {
 }
 
 #[test]
-fn an_index_goes_on_where_it_was_saved() {
+fn saved_index_is_loaded_and_catches_up() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    (0..ROWS).for_each(|key| write(&life, key, Some(key % 5)));
-    assert_eq!(find(&life, 3).len(), 20);
-    life.table.build_index_here(&IndexKind::Keys, || ()).unwrap();
-    stop(life);
+    let env = TestEnv::start(&disk, &clock);
+    (0..ROWS).for_each(|key| write(&env, key, Some(key % 5)));
+    assert_eq!(find(&env, 3).len(), 20);
+    env.table.build_index_inline(&IndexKind::Keys, || ()).unwrap();
+    stop(env);
     assert_eq!(saved_files(&disk).len(), 2);
 
-    // Rows come, go and change before anybody searches.
-    let life = Life::start(&disk, &clock);
-    write(&life, 3, None);
-    write(&life, 8, Some(4));
-    write(&life, 200, Some(3));
-    write(&life, 0, Some(3));
-    write(&life, 13, Some(3));
-    let found = find(&life, 3);
-    assert!(is_saved(&life, &IndexKind::Fields(city())) && !is_saved(&life, &IndexKind::Keys));
+    // Insert, delete and update rows before the index is loaded.
+    let env = TestEnv::start(&disk, &clock);
+    write(&env, 3, None);
+    write(&env, 8, Some(4));
+    write(&env, 200, Some(3));
+    write(&env, 0, Some(3));
+    write(&env, 13, Some(3));
+    let found = find(&env, 3);
+    assert!(is_saved(&env, &IndexKind::Fields(city())) && !is_saved(&env, &IndexKind::Keys));
     assert_eq!(found[..4], [0, 13, 18, 23]);
     assert_eq!((found.len(), found.last()), (20, Some(&200)));
-    write(&life, 0, Some(1));
-    stop(life);
+    write(&env, 0, Some(1));
+    stop(env);
 
-    let life = Life::start(&disk, &clock);
-    assert_eq!(find(&life, 3).len(), 19);
-    life.table.build_index_here(&IndexKind::Keys, || ()).unwrap();
-    assert!(is_saved(&life, &IndexKind::Fields(city())) && is_saved(&life, &IndexKind::Keys));
-    let keys = wait(&life.node, life.table.walk(&[], None)).unwrap();
+    let env = TestEnv::start(&disk, &clock);
+    assert_eq!(find(&env, 3).len(), 19);
+    env.table.build_index_inline(&IndexKind::Keys, || ()).unwrap();
+    assert!(is_saved(&env, &IndexKind::Fields(city())) && is_saved(&env, &IndexKind::Keys));
+    let keys = wait(&env.node, env.table.walk(&[], None)).unwrap();
     let keys: Vec<_> = keys.map(|row| row.unwrap().key[0]).collect();
     let expected: Vec<_> = (0..ROWS).filter(|key| *key != 3).chain([200]).collect();
     assert_eq!(keys, expected);
-    // They go with the indexes that the table has.
-    life.table.remove_saved(&[IndexKind::Keys]);
+    // Files are removed with their indexes.
+    env.table.remove_saved(&[IndexKind::Keys]);
     assert_eq!(saved_files(&disk).len(), 1);
-    life.table.remove_saved(&[]);
+    env.table.remove_saved(&[]);
     assert_eq!(saved_files(&disk).len(), 0);
 }
 
 #[test]
-fn a_file_that_is_damaged_or_of_another_index_is_done_without() {
+fn ignores_corrupt_or_foreign_index_file() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::<TestClock>::default());
-    let life = Life::start(&disk, &clock);
-    (0..ROWS).for_each(|key| write(&life, key, Some(key % 5)));
-    find(&life, 3);
-    stop(life);
+    let env = TestEnv::start(&disk, &clock);
+    (0..ROWS).for_each(|key| write(&env, key, Some(key % 5)));
+    find(&env, 3);
+    stop(env);
     let [path] = &saved_files(&disk)[..] else {
         panic!("one index is saved")
     };
     let good = read_file(&disk, path).unwrap();
 
-    let life = Life::start(&disk, &clock);
-    let (files, over) = (life.table.reader.files(), IndexKind::Fields(city()));
-    let identity = life.table.identity(&over);
+    let env = TestEnv::start(&disk, &clock);
+    let (files, over) = (env.table.reader.files(), IndexKind::Fields(city()));
+    let identity = env.table.identity(&over);
     let read = |identity: Identity| {
         IndexFile::open(files, identity)?
             .map(|saved| saved.read(|_| true))
@@ -142,11 +142,11 @@ fn a_file_that_is_damaged_or_of_another_index_is_done_without() {
         replace(&disk, path, &good[..at]);
         assert!(read(identity).is_err(), "it ends at byte {at}");
     }
-    assert_eq!(find(&life, 3).len(), 20);
-    assert!(!is_saved(&life, &over));
+    assert_eq!(find(&env, 3).len(), 20);
+    assert!(!is_saved(&env, &over));
 
-    // Each index has its own file, and sees where it has another's.
-    let other = life
+    // Each index has its own file, and rejects that of another index.
+    let other = env
         .table
         .identity(&IndexKind::Fields(Index::over([FieldPath::named("town")])));
     assert_ne!(other.number(), identity.number());
@@ -156,9 +156,9 @@ fn a_file_that_is_damaged_or_of_another_index_is_done_without() {
     assert!(read(identity).unwrap().is_none());
 }
 
-/// Files of before are read as long as the format has the same name. So if this fails, give it another one.
+/// Old files are loaded as long as the magic is the same. If this test fails, change `MAGIC`.
 #[test]
-fn entries_are_what_saved_files_have() {
+fn entry_encoding_is_stable() {
     let (keydir, mut all) = (Keydir::new([7; SECRET_LEN]), Vec::new());
     let [text, numbers] = ["string", "int"].map(|name| name.parse().unwrap());
     let rows = [

@@ -1,17 +1,17 @@
-//! Text indexes in the same files, by the same rules: a piece is one segment.
+//! Saves text indexes in the same file format as other indexes, with one segment per chunk.
 
 use model::{Error, Index, Result};
 use storage::log::NewFile;
 use text::{Segment, Shelf};
 
-use super::file::{Checkpoint, IndexFile, footer, head};
+use super::file::{Checkpoint, IndexFile, chunk_header, footer};
 use crate::store::{IndexKind, LastBatch, finish_file, unavailable};
 use crate::table::Table;
 
 const LOG_TARGET: &str = "tables::index::saved::text";
 
 impl Table {
-    /// What is saved of a text index, with the offset from which on records have to enter it.
+    /// Loads a text index from its file. Also returns the offset from which records must be indexed again.
     pub(crate) fn load_text(&self, index: &Index) -> Option<(Shelf, i64)> {
         let unusable = |reason: &dyn std::fmt::Display| {
             let partition = &self.partition;
@@ -19,33 +19,33 @@ impl Table {
         };
         let saved = IndexFile::open(self.reader.files(), self.identity(&IndexKind::fields(index)));
         let saved = saved.inspect_err(|reason| unusable(reason)).ok()??;
-        if !saved.made.last.is_in(&self.reader) || saved.made.from > self.applied() {
+        if !saved.checkpoint.last.is_in(&self.reader) || saved.checkpoint.from > self.applied() {
             return None;
         }
-        let (mut segments, mut piece, mut position) = (Vec::new(), Vec::new(), 0);
+        let (mut segments, mut chunk, mut position) = (Vec::new(), Vec::new(), 0);
         while position < saved.len {
             let has_room = |_, end: u64| {
                 self.memory()
                     .make_room(end as usize, crate::store::CachePriority::Declared)
             };
-            let read = saved.piece(&mut position, usize::MAX, has_room, &mut piece);
+            let read = saved.read_chunk(&mut position, usize::MAX, has_room, &mut chunk);
             read.inspect_err(|reason| unusable(reason)).ok()?;
-            let segment = Segment::from_bytes(&piece);
+            let segment = Segment::from_bytes(&chunk);
             segments.push(segment.inspect_err(|reason| unusable(reason)).ok()?);
         }
-        Some((Shelf::of(segments), saved.made.from))
+        Some((Shelf::of(segments), saved.checkpoint.from))
     }
 
-    /// Saves one that has all rows whose records lie below `from`.
+    /// Saves a text index that has all rows below offset `from`.
     pub(crate) fn save_text(&self, index: &Index, shelf: &Shelf, from: i64) {
         if let Err(error) = self.write_text(index, shelf, from) {
-            self.cannot_save(&error);
+            self.log_save_error(&error);
         }
     }
 
     fn write_text(&self, index: &Index, shelf: &Shelf, from: i64) -> Result<()> {
         let (files, identity) = (self.reader.files(), self.identity(&IndexKind::fields(index)));
-        // The room is the log's, where there is little.
+        // Leave scarce disk space to the log.
         if files.disk.free_bytes(&files.dir).map_err(unavailable)? / 2 < shelf.size() as u64 {
             return Err(Error::Full("the disk is nearly full".to_owned()));
         }
@@ -54,15 +54,15 @@ impl Table {
         let mut write = || {
             let mut len = 0;
             for segment in shelf.segments() {
-                let piece = segment.to_bytes()?;
-                for bytes in [&head(&piece)[..], &piece] {
+                let chunk = segment.to_bytes()?;
+                for bytes in [&chunk_header(&chunk)[..], &chunk] {
                     new.write(bytes).map_err(unavailable)?;
                     len += bytes.len() as u64;
                 }
             }
             new.write(&footer(&Checkpoint { identity, from, last }, len))
                 .map_err(unavailable)?;
-            // The directory may be somebody else's by now.
+            // The directory may belong to another replica by now.
             self.serves().then_some(()).ok_or_else(|| self.out_of_service())
         };
         let written = write();

@@ -4,60 +4,60 @@ use model::{Found, Picker, Result};
 use text::{Builder, Mark};
 
 use super::{State, TextIndex};
-use crate::store::{IndexKind, KeyHash, each_key, for_each_batch, read_log, unavailable};
+use crate::store::{IndexKind, KeyHash, for_each_batch, for_each_key, read_log, unavailable};
 use crate::table::Table;
 
-/// So many pieces of the log become one segment. Then other indexes have their turn.
-const PIECES_A_STEP: usize = if cfg!(test) { 1 } else { 4 };
-/// Fewer rows, and fewer records that came since, are read as fast from the log.
-const WORTH_SAVING: usize = if cfg!(test) { 1 } else { 10_000 };
-/// An index is saved again once a record has come for each so many of its rows.
-const ROWS_A_RECORD: usize = 2;
+/// The number of log chunks that form one segment. The worker then moves on to other indexes.
+const CHUNKS_PER_STEP: usize = if cfg!(test) { 1 } else { 4 };
+/// With fewer rows, or fewer new records, reading the log is just as fast.
+const MIN_TO_SAVE: usize = if cfg!(test) { 1 } else { 10_000 };
+/// An index is saved again after one new record per this many rows.
+const SAVE_RATIO: usize = 2;
 
 impl TextIndex {
-    /// Takes the next records in; whether there are more. One thread at a time.
+    /// Indexes the next records, and returns whether there are more. Must not be called concurrently.
     pub(super) fn step(&self, table: &Table) -> Result<bool> {
         let mut state = self.state.borrow().clone();
         if !table.serves() {
             return Err(table.out_of_service());
         }
-        if state.ended.is_some() {
-            table.remove_unlisted();
+        if state.error.is_some() {
+            table.remove_undeclared_files();
             return Ok(false);
         }
         if state.saved_to.is_none() {
             table.apply_to(table.reader.high_watermark().offset)?;
-            (state.shelf, state.upto) = table.load_text(&self.index).unwrap_or_default();
-            state.saved_to = Some(state.upto);
+            (state.shelf, state.indexed_to) = table.load_text(&self.index).unwrap_or_default();
+            state.saved_to = Some(state.indexed_to);
         }
         if !state.is_built {
             table.touch(&self.used_ms);
             table.check_index_memory(&IndexKind::fields(&self.index))?;
         }
         let end = table.applied();
-        self.take_in(table, &mut state, end)?;
-        state.is_built |= state.upto >= end;
-        let (rows, new) = (state.shelf.rows(), state.upto - state.saved_to.unwrap_or(0));
-        let is_to_save = state.is_built && rows >= WORTH_SAVING && new >= WORTH_SAVING.max(rows / ROWS_A_RECORD) as i64;
-        if is_to_save {
-            state.saved_to = Some(state.upto);
+        self.index_records(table, &mut state, end)?;
+        state.is_built |= state.indexed_to >= end;
+        let (rows, new) = (state.shelf.rows(), state.indexed_to - state.saved_to.unwrap_or(0));
+        let should_save = state.is_built && rows >= MIN_TO_SAVE && new >= MIN_TO_SAVE.max(rows / SAVE_RATIO) as i64;
+        if should_save {
+            state.saved_to = Some(state.indexed_to);
         }
-        self.state.send_modify(|told| {
-            let ended = told.ended.take();
-            *told = State { ended, ..state.clone() };
+        self.state.send_modify(|shared| {
+            let error = shared.error.take();
+            *shared = State { error, ..state.clone() };
         });
-        if is_to_save {
-            table.save_text(&self.index, &state.shelf, state.upto);
+        if should_save {
+            table.save_text(&self.index, &state.shelf, state.indexed_to);
         }
-        Ok(state.upto < end)
+        Ok(state.indexed_to < end)
     }
 
-    fn take_in(&self, table: &Table, state: &mut State, end: i64) -> Result<()> {
-        let (picker, mut builder, from) = (self.index.picker(), Builder::default(), state.upto);
-        for _ in 0..PIECES_A_STEP {
-            state.upto = table.each_text(state.upto, end, |hash, offset, value| {
+    fn index_records(&self, table: &Table, state: &mut State, end: i64) -> Result<()> {
+        let (picker, mut builder, from) = (self.index.picker(), Builder::default(), state.indexed_to);
+        for _ in 0..CHUNKS_PER_STEP {
+            state.indexed_to = table.visit_values(state.indexed_to, end, |hash, offset, value| {
                 let key = hash.to_bytes();
-                // One that is not has a later record, which comes in its turn.
+                // Skip overwritten records. Their successors are indexed later.
                 match table.keydir.is_latest(hash, offset) {
                     true => builder.add(Mark { key, offset }, &field(&picker, value)),
                     false => Ok(()),
@@ -67,11 +67,11 @@ impl TextIndex {
         let is_live = |mark: &Mark| table.keydir.is_latest(KeyHash::from_bytes(&mark.key), mark.offset);
         state
             .shelf
-            .add(builder.finish()?, (state.upto - from) as usize, is_live)
+            .add(builder.finish()?, (state.indexed_to - from) as usize, is_live)
     }
 }
 
-/// What a row has at the one field of a picker.
+/// Extracts the picker's only field from a row.
 pub(super) fn field<'v>(picker: &Picker, value: &'v [u8]) -> Found<'v> {
     picker
         .pick(value)
@@ -81,33 +81,32 @@ pub(super) fn field<'v>(picker: &Picker, value: &'v [u8]) -> Found<'v> {
 }
 
 impl Table {
-    /// Tells key, offset and value of the next records from `from` on that lie below `end`, all of which are applied. Answers where the
-    /// next ones begin.
-    pub(super) fn each_text(
+    /// Visits key hash, offset and value of the next applied records in `from..end`. Returns the next offset.
+    pub(super) fn visit_values(
         &self,
         from: i64,
         end: i64,
-        mut tell: impl FnMut(KeyHash, i64, &[u8]) -> Result<()>,
+        mut visit: impl FnMut(KeyHash, i64, &[u8]) -> Result<()>,
     ) -> Result<i64> {
         let from = from.max(self.reader.start_offset());
         if from >= end {
             return Ok(end);
         }
         let Some(bytes) = read_log(&self.reader, from, self.reader.high_watermark())? else {
-            // The cleaner has left nothing up to there, unless damage begins there.
+            // Either compaction has removed all records up to `end`, or the log is corrupt there.
             self.reader.check_damage(end - 1).map_err(unavailable)?;
             return Ok(end);
         };
         let mut next = from;
         for_each_batch(&bytes, |_, header, batch| {
             next = header.next_offset();
-            let mut told = Ok(());
-            each_key(header, batch, None, self.max_decompressed, |key, place, value| {
-                if let Some(value) = value.filter(|_| told.is_ok() && (from..end).contains(&place.offset)) {
-                    told = tell(self.keydir.hash(key), place.offset, value.bytes);
+            let mut result = Ok(());
+            for_each_key(header, batch, None, self.max_decompressed, |key, location, value| {
+                if let Some(value) = value.filter(|_| result.is_ok() && (from..end).contains(&location.offset)) {
+                    result = visit(self.keydir.hash(key), location.offset, value.bytes);
                 }
             })?;
-            told
+            result
         })?;
         Ok(next.min(end))
     }

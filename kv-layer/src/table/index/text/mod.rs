@@ -1,7 +1,7 @@
-//! Text indexes: rows by their words, in memory. They follow the log at a distance, so that no write waits for one.
+//! In-memory full-text indexes. They are updated asynchronously, so writes never wait for them.
 //!
-//! Invariant: every row whose record lies below [`State::upto`] is on the shelf. A search reads the records from there on itself, and
-//! so sees all that is applied. As in other indexes a row counts only while the keydir has its offset.
+//! Invariant: every row below [`State::indexed_to`] is indexed. A search reads the later records from the log, so it
+//! sees all applied records. As in other indexes, an entry is live only while the keydir has its offset.
 
 mod apply;
 mod search;
@@ -17,111 +17,110 @@ use parking_lot::RwLock;
 use text::Shelf;
 use tokio::sync::watch;
 
-use super::taken_away;
+use super::index_dropped;
 use crate::store::{Cache, CachePriority, IndexKind, indexes_of};
 use crate::table::Table;
 
 pub(crate) use search::TextMatches;
 
-/// Whether this program has text indexes.
-pub(crate) const IS_THERE: bool = true;
-/// When so many records have come they are taken in, though nobody searches.
-const DUE: i64 = if cfg!(test) { 1 << 20 } else { 256 };
+/// Whether this build supports text indexes.
+pub(crate) const TEXT_ENABLED: bool = true;
+/// An index that lags by this many records catches up even without a search.
+const MAX_IDLE_LAG: i64 = if cfg!(test) { 1 << 20 } else { 256 };
 
-/// The text indexes of a table: those that somebody has needed, or added, since the start.
+/// The text indexes of a table that were used or added since the start.
 #[derive(Default)]
 pub(crate) struct TextIndexes {
     list: RwLock<Vec<Arc<TextIndex>>>,
-    /// Whether there are any. Changes under the lock of the list.
-    are_there: AtomicBool,
+    /// Whether `list` is non-empty. Changes under its lock.
+    has_any: AtomicBool,
 }
 
-/// One text index.
 struct TextIndex {
     index: Index,
     table: Weak<Table>,
     state: watch::Sender<State>,
-    /// It waits for its turn at the worker.
-    is_asked: AtomicBool,
+    /// Whether the index is in the worker's queue.
+    is_queued: AtomicBool,
     /// When it was last used, by the monotonic clock.
     used_ms: AtomicU64,
 }
 
-/// How far an index has come.
+/// The contents and progress of a text index.
 #[derive(Clone, Default)]
 struct State {
     shelf: Shelf,
-    upto: i64,
-    /// How far it was when it was saved; `None` before anybody has looked for its file.
+    indexed_to: i64,
+    /// The offset up to which the index is saved. `None` before the attempt to load its file.
     saved_to: Option<i64>,
-    /// It has been at the end of the log.
+    /// Whether the index has caught up with the log at least once.
     is_built: bool,
-    /// Why it goes no further. The table has it no more then.
-    ended: Option<Error>,
+    /// Set when the index has stopped and was removed from the table.
+    error: Option<Error>,
 }
 
 impl TextIndexes {
-    /// The memory that they take, about, in bytes.
+    /// The approximate memory usage in bytes.
     pub(crate) fn size(&self) -> usize {
         let size = |text: &Arc<TextIndex>| text.state.borrow().shelf.size();
-        match self.are_there.load(Ordering::Acquire) {
+        match self.has_any.load(Ordering::Acquire) {
             true => self.list.read().iter().map(size).sum(),
             false => 0,
         }
     }
 
-    /// The table has all records below `end`.
-    pub(crate) fn follow(&self, end: i64) {
-        if self.are_there.load(Ordering::Acquire) {
-            let is_due = |text: &&Arc<TextIndex>| end - text.state.borrow().upto >= DUE;
-            self.list.read().iter().filter(is_due).for_each(worker::ask);
+    /// Schedules the indexes that lag too far behind the applied offset `end`.
+    pub(crate) fn on_applied(&self, end: i64) {
+        if self.has_any.load(Ordering::Acquire) {
+            let is_due = |text: &&Arc<TextIndex>| end - text.state.borrow().indexed_to >= MAX_IDLE_LAG;
+            self.list.read().iter().filter(is_due).for_each(worker::schedule);
         }
     }
 
-    /// Takes one away, and tells who waits for it why.
-    fn end(&self, text: &Arc<TextIndex>, why: Error) {
+    /// Removes an index, and fails its waiters with `error`.
+    fn remove(&self, text: &Arc<TextIndex>, error: Error) {
         let mut list = self.list.write();
         list.retain(|other| !Arc::ptr_eq(other, text));
-        self.are_there.store(!list.is_empty(), Ordering::Release);
-        text.end(why);
+        self.has_any.store(!list.is_empty(), Ordering::Release);
+        text.stop(error);
     }
 }
 
 impl TextIndex {
-    fn end(&self, why: Error) {
+    fn stop(&self, error: Error) {
         self.state.send_modify(|state| {
-            state.ended.get_or_insert(why);
+            state.error.get_or_insert(error);
         });
     }
 }
 
 impl Table {
-    /// Drops the text indexes that the topic has no more, and begins with its new ones. After [`Table::list_indexes`].
-    pub(crate) fn list_texts(self: &Arc<Self>, indexes: &[Index]) {
+    /// Drops undeclared text indexes, and starts to build new ones. Call it after [`Table::declare_indexes`].
+    pub(crate) fn sync_text_indexes(self: &Arc<Self>, indexes: &[Index]) {
         let known = self.indexes.texts.list.read().clone();
         for text in known.iter().filter(|text| !indexes.contains(&text.index)) {
             self.indexes
                 .texts
-                .end(text, taken_away(&IndexKind::fields(&text.index)));
-            // For its file.
-            worker::ask(text);
+                .remove(text, index_dropped(&IndexKind::fields(&text.index)));
+            // The worker deletes the index's file.
+            worker::schedule(text);
         }
         let listed = indexes.iter().filter(|index| index.is_text());
         listed
-            .filter_map(|index| self.text(index).ok())
-            .for_each(|text| worker::ask(&text));
+            .filter_map(|index| self.text_index(index).ok())
+            .for_each(|text| worker::schedule(&text));
     }
 
-    /// Those that are being built, each with the part of the log that it has, in percent.
-    pub(crate) fn texts_building(&self) -> Vec<(String, u8)> {
+    /// The text indexes that are being built, with their progress in percent of the log.
+    pub(crate) fn text_progress(&self) -> Vec<(String, u8)> {
         let start = self.reader.start_offset();
         let all = (self.applied() - start).max(1);
-        let part = |text: &Arc<TextIndex>| {
+        let progress = |text: &Arc<TextIndex>| {
             let state = text.state.borrow();
-            let percent = (100 * (state.upto - start) / all).clamp(0, 99) as u8;
+            let percent = (100 * (state.indexed_to - start) / all).clamp(0, 99) as u8;
             (!state.is_built).then(|| (text.index.to_string(), percent))
         };
-        self.indexes.texts.list.read().iter().filter_map(part).collect()
+        self.indexes.texts.list.read().iter().filter_map(progress).collect()
     }
 
     pub(super) fn text_caches(self: &Arc<Self>) -> Vec<Cache> {
@@ -134,7 +133,7 @@ impl Table {
                     table
                         .indexes
                         .texts
-                        .end(&text, table.note_evicted(&IndexKind::fields(&text.index)));
+                        .remove(&text, table.mark_evicted(&IndexKind::fields(&text.index)));
                     table.count_memory();
                 }),
             }
@@ -142,8 +141,8 @@ impl Table {
         self.indexes.texts.list.read().iter().map(cache).collect()
     }
 
-    /// A text index, which is begun without rows if the table has none.
-    fn text(self: &Arc<Self>, index: &Index) -> Result<Arc<TextIndex>> {
+    /// Returns a text index, and creates an empty one if necessary.
+    fn text_index(self: &Arc<Self>, index: &Index) -> Result<Arc<TextIndex>> {
         let texts = &self.indexes.texts;
         let find = |list: &[Arc<TextIndex>]| list.iter().find(|text| text.index == *index).cloned();
         if let Some(text) = find(&texts.list.read()) {
@@ -153,21 +152,21 @@ impl Table {
         if let Some(text) = find(&list) {
             return Ok(text);
         }
-        let over = IndexKind::fields(index);
-        // The topic may have got it just now.
-        if self.indexes.is_unlisted(&over) && !indexes_of(&self.node.image(), &self.partition.topic).contains(index) {
-            return Err(taken_away(&over));
+        let kind = IndexKind::fields(index);
+        // The index may have just been added to the metadata.
+        if self.indexes.is_dropped(&kind) && !indexes_of(&self.node.image(), &self.partition.topic).contains(index) {
+            return Err(index_dropped(&kind));
         }
-        self.check_rebuild(&over)?;
+        self.check_rebuild(&kind)?;
         let text = Arc::new(TextIndex {
             index: index.clone(),
             table: Arc::downgrade(self),
             state: watch::Sender::new(State::default()),
-            is_asked: AtomicBool::new(false),
+            is_queued: AtomicBool::new(false),
             used_ms: AtomicU64::new(self.node.clock().monotonic_ms()),
         });
         list.push(text.clone());
-        texts.are_there.store(true, Ordering::Release);
+        texts.has_any.store(true, Ordering::Release);
         Ok(text)
     }
 }

@@ -1,4 +1,4 @@
-//! Stubs for a build without the feature `text`. Where a broker has given one of its tables a text index, searches do without it.
+//! Stubs for a build without the feature `text`. Queries ignore any text index that a broker has added.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use model::{Error, Index, Result, SearchTerms, TermStatistics, Weights};
 use crate::store::{Cache, KeyHash};
 use crate::table::Table;
 
-/// Whether this program has text indexes.
-pub(crate) const IS_THERE: bool = false;
+/// Whether this build supports text indexes.
+pub(crate) const TEXT_ENABLED: bool = false;
 
 #[derive(Default)]
 pub(crate) struct TextIndexes {}
@@ -18,7 +18,7 @@ impl TextIndexes {
         0
     }
 
-    pub(crate) fn follow(&self, _: i64) {}
+    pub(crate) fn on_applied(&self, _: i64) {}
 }
 
 /// The rows of a partition that match some words, possibly with stale matches.
@@ -35,13 +35,13 @@ impl TextMatches {
 }
 
 impl Table {
-    pub(crate) fn list_texts(&self, _: &[Index]) {}
+    pub(crate) fn sync_text_indexes(&self, _: &[Index]) {}
 
     pub(super) fn text_caches(&self) -> Vec<Cache> {
         Vec::new()
     }
 
-    pub(crate) fn texts_building(&self) -> Vec<(String, u8)> {
+    pub(crate) fn text_progress(&self) -> Vec<(String, u8)> {
         Vec::new()
     }
 
@@ -49,7 +49,7 @@ impl Table {
         Ok(())
     }
 
-    pub(crate) async fn look_for_words(
+    pub(crate) async fn search_text(
         &self,
         index: &Index,
         _: &SearchTerms,

@@ -11,67 +11,69 @@ use crate::runtime::yield_now;
 use crate::store::{KeyHash, unavailable};
 use crate::table::Table;
 
-/// A search reads so many records itself that the index lacks. Where they are more it waits.
-const MAX_BEHIND: i64 = 2_000;
-/// From so many on it has them taken in, for the sake of the next one.
-const FEW_BEHIND: i64 = 16;
+/// A search reads up to this many unindexed records itself. If there are more, it waits for the index.
+const MAX_LAG: i64 = 2_000;
+/// From this lag on, a search schedules an index update, to speed up the next search.
+const UPDATE_LAG: i64 = 16;
 
 /// The rows of a partition that match some words, possibly with stale matches.
 pub(crate) struct TextMatches {
     shelf: Shelf,
-    /// Those that are not on the shelf, each with its offset.
-    newer: Vec<(KeyHash, i64, Counts)>,
-    /// Rows that were written while it was looked: what they have is not known.
+    /// The matches among the records that are not indexed yet.
+    unindexed: Vec<(KeyHash, i64, Counts)>,
+    /// Rows that were overwritten during the search, so their content is unknown.
     pub(crate) unknown: Vec<KeyHash>,
-    /// It knows all records below.
+    /// The search has covered all records below this offset.
     pub(crate) end: i64,
 }
 
 impl Table {
-    /// Has a text index built, unless the table has it, and waits until little is missing.
+    /// Builds a text index if necessary, and waits until its lag is below [`MAX_LAG`].
     pub(crate) async fn await_text(self: &Arc<Self>, index: &Index) -> Result<()> {
         self.apply_to(self.reader.high_watermark().offset)?;
-        let (text, end) = match self.text(index) {
+        let (text, end) = match self.text_index(index) {
             Err(Error::Full(_)) => return Ok(()),
             text => (text?, self.applied()),
         };
         self.touch(&text.used_ms);
         let mut state = text.state.subscribe();
-        let lacks = |state: &State, records: i64| !state.is_built || end - state.upto >= records;
-        if lacks(&state.borrow(), FEW_BEHIND) {
-            worker::try_to_ask(&text)?;
+        let lags = |state: &State, records: i64| !state.is_built || end - state.indexed_to >= records;
+        if lags(&state.borrow(), UPDATE_LAG) {
+            worker::try_schedule(&text)?;
         }
-        let ready = state.wait_for(|state| state.ended.is_some() || !lacks(state, MAX_BEHIND));
-        let ended = ready.await.map_err(unavailable)?.ended.clone();
+        let ready = state.wait_for(|state| state.error.is_some() || !lags(state, MAX_LAG));
+        let ended = ready.await.map_err(unavailable)?.error.clone();
         ended
             .filter(|error| !matches!(error, Error::Full(_)))
             .map_or(Ok(()), Err)
     }
 
-    /// Looks for words, and adds what it learns of them to a census. After [`Table::await_text`].
-    pub(crate) async fn look_for_words(
+    /// Searches for the terms, and adds their frequencies to `stats`. Call it after [`Table::await_text`].
+    pub(crate) async fn search_text(
         self: &Arc<Self>,
         index: &Index,
-        sought: &SearchTerms,
-        census: &mut TermStatistics,
+        terms: &SearchTerms,
+        stats: &mut TermStatistics,
     ) -> Result<TextMatches> {
-        let State { shelf, mut upto, .. } = match self.text(index) {
+        let State {
+            shelf, mut indexed_to, ..
+        } = match self.text_index(index) {
             // Without memory for the index, all records count as not indexed yet.
             Err(Error::Full(_)) => State::default(),
             text => text?.state.borrow().clone(),
         };
-        // Only now: a row that the shelf has left out for a later record has that below the end.
+        // Read `end` after the snapshot, so that it includes the successor of any record that the index has skipped.
         self.apply_to(self.reader.high_watermark().offset)?;
         let (end, picker) = (self.applied(), index.picker());
-        let (mut newer, mut unknown) = (Vec::new(), Vec::new());
-        while upto < end {
-            upto = self.each_text(upto, end, |hash, offset, value| {
-                match self.keydir.find(hash).map(|place| place.offset) {
+        let (mut unindexed, mut unknown) = (Vec::new(), Vec::new());
+        while indexed_to < end {
+            indexed_to = self.visit_values(indexed_to, end, |hash, offset, value| {
+                match self.keydir.find(hash).map(|location| location.offset) {
                     Some(latest) if latest >= end => unknown.push(hash),
                     Some(latest) if latest == offset => {
-                        let counts = sought.count(&field(&picker, value));
-                        census.add(&counts);
-                        newer.extend(counts.has_all().then_some((hash, offset, counts)));
+                        let counts = terms.count(&field(&picker, value));
+                        stats.add(&counts);
+                        unindexed.extend(counts.has_all().then_some((hash, offset, counts)));
                     }
                     _ => {}
                 }
@@ -80,11 +82,11 @@ impl Table {
             yield_now().await;
         }
         for segment in shelf.segments() {
-            segment.count(&sought.words, census)?;
+            segment.count(&terms.words, stats)?;
         }
         Ok(TextMatches {
             shelf,
-            newer,
+            unindexed,
             unknown,
             end,
         })
@@ -92,19 +94,19 @@ impl Table {
 }
 
 impl TextMatches {
-    /// Tells each row with the offset of its record, and its score.
+    /// Visits the key hash, offset and score of each match.
     pub(crate) async fn each(
         &self,
-        sought: &SearchTerms,
+        terms: &SearchTerms,
         weights: &Weights,
-        mut tell: impl FnMut(KeyHash, i64, u64),
+        mut visit: impl FnMut(KeyHash, i64, u64),
     ) -> Result<()> {
-        for (hash, offset, counts) in &self.newer {
-            tell(*hash, *offset, weights.score(counts.length, &counts.each));
+        for (hash, offset, counts) in &self.unindexed {
+            visit(*hash, *offset, weights.score(counts.length, &counts.each));
         }
         for segment in self.shelf.segments() {
-            segment.find(&sought.words, weights, |mark, score| {
-                tell(KeyHash::from_bytes(&mark.key), mark.offset, score);
+            segment.find(&terms.words, weights, |mark, score| {
+                visit(KeyHash::from_bytes(&mark.key), mark.offset, score);
             })?;
             yield_now().await;
         }

@@ -1,5 +1,5 @@
-//! A text index on the simulated disk: whatever is written, cleaned or saved, and however far the index is behind, it names
-//! the rows that have a word. `WEIR_SEED=7` runs one seed.
+//! A text index on the simulated disk finds exactly the matching rows, despite writes, compaction, restarts and index
+//! lag. `WEIR_SEED=7` runs one seed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::disk::SimulatedDisk;
 
-use crate::tests::life::{Life, TestClock, clean, wait};
+use crate::tests::life::{TestClock, TestEnv, compact, wait};
 use crate::{OnlyIf, Write};
 
 const WORDS: [&str; 4] = ["rust", "Tea", "green", "!"];
@@ -19,7 +19,7 @@ fn index() -> Index {
     "body:text".parse().unwrap()
 }
 
-fn write(life: &Life, random: &mut StdRng) {
+fn write(env: &TestEnv, random: &mut StdRng) {
     let words: Vec<_> = (0..3).map(|_| WORDS[random.random_range(0..WORDS.len())]).collect();
     let value = format!(r#"{{"body":"{}"}}"#, words.join(" "));
     let write = Write {
@@ -28,47 +28,47 @@ fn write(life: &Life, random: &mut StdRng) {
         only_if: OnlyIf::Always,
         ends_ms: None,
     };
-    let decided = wait(&life.node, life.table.decide(write)).unwrap();
-    wait(&life.node, life.table.settled(decided)).unwrap();
+    let decided = wait(&env.node, env.table.decide(write)).unwrap();
+    wait(&env.node, env.table.settled(decided)).unwrap();
 }
 
-fn check(life: &Life, seed: u64) {
-    let (table, condition) = (&life.table, "body matches 'tea rust'".parse::<Condition>().unwrap());
-    let sought = SearchTerms::of(&condition).unwrap();
-    let (mut census, mut found) = (TermStatistics::new(&sought), Vec::new());
-    let looked = wait(&life.node, table.look_for_words(&index(), &sought, &mut census)).unwrap();
-    let tell = |hash, offset, _| found.extend(table.keydir.is_latest(hash, offset).then_some(offset));
-    wait(&life.node, looked.each(&sought, &census.weights(), tell)).unwrap();
+fn check(env: &TestEnv, seed: u64) {
+    let (table, condition) = (&env.table, "body matches 'tea rust'".parse::<Condition>().unwrap());
+    let terms = SearchTerms::of(&condition).unwrap();
+    let (mut stats, mut found) = (TermStatistics::new(&terms), Vec::new());
+    let matches = wait(&env.node, table.search_text(&index(), &terms, &mut stats)).unwrap();
+    let visit = |hash, offset, _| found.extend(table.keydir.is_latest(hash, offset).then_some(offset));
+    wait(&env.node, matches.each(&terms, &stats.weights(), visit)).unwrap();
     found.sort_unstable();
     let rows = table.scan().unwrap().map(Result::unwrap);
-    let meant = rows.filter(|row| condition.holds(&row.value).unwrap());
-    let meant: BTreeSet<_> = meant.map(|row| row.offset).collect();
-    assert_eq!(found, Vec::from_iter(meant), "WEIR_SEED={seed}");
+    let expected = rows.filter(|row| condition.holds(&row.value).unwrap());
+    let expected: BTreeSet<_> = expected.map(|row| row.offset).collect();
+    assert_eq!(found, Vec::from_iter(expected), "WEIR_SEED={seed}");
 }
 
-/// Answers how often a start has found the index saved.
+/// Returns how many starts loaded a saved index.
 fn run(seed: u64) -> usize {
     let (disk, clock) = (SimulatedDisk::new(seed), Arc::<TestClock>::default());
     let (mut random, mut loaded) = (StdRng::seed_from_u64(seed), 0);
     for _ in 0..4 {
-        let life = Life::start(&disk, &clock);
-        loaded += usize::from(life.table.load_text(&index()).is_some());
+        let env = TestEnv::start(&disk, &clock);
+        loaded += usize::from(env.table.load_text(&index()).is_some());
         for _ in 0..40 {
             match random.random_range(0..20) {
-                0 => clean(&life.node),
-                1..4 => _ = life.table.text(&index()).unwrap().step(&life.table).unwrap(),
-                4..8 => check(&life, seed),
-                _ => write(&life, &mut random),
+                0 => compact(&env.node),
+                1..4 => _ = env.table.text_index(&index()).unwrap().step(&env.table).unwrap(),
+                4..8 => check(&env, seed),
+                _ => write(&env, &mut random),
             }
         }
-        drop(life.table);
-        life.node.stop();
+        drop(env.table);
+        env.node.stop();
     }
     loaded
 }
 
 #[test]
-fn a_text_index_names_the_rows_that_have_the_words() {
+fn text_index_agrees_with_full_scan() {
     match std::env::var("WEIR_SEED") {
         Ok(seed) => _ = run(seed.parse().expect("a number")),
         Err(_) => assert!((0..6).map(run).sum::<usize>() > 4, "hardly any index was loaded"),

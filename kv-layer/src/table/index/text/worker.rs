@@ -1,4 +1,4 @@
-//! The one thread that all text indexes of a process share. It is there only while one of them has work.
+//! The thread that updates all text indexes of a process. It runs only while there is work.
 
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 
 use super::TextIndex;
 
-/// Who waits for his turn: each index once at most.
+/// The indexes that wait for the worker, each at most once.
 struct Queue {
     waiting: VecDeque<Arc<TextIndex>>,
     has_thread: bool,
@@ -22,21 +22,20 @@ static QUEUE: Mutex<Queue> = Mutex::new(Queue {
     has_thread: false,
 });
 
-/// Has an index brought to the end of its log, a step each time that its turn comes. Where no thread can be started it is tried again
-/// with the next call.
-pub(super) fn ask(text: &Arc<TextIndex>) {
-    let _ = try_to_ask(text);
+/// Queues an index to catch up with its log in round-robin steps. If no thread can start, the next call retries.
+pub(super) fn schedule(text: &Arc<TextIndex>) {
+    let _ = try_schedule(text);
 }
 
-/// The same for who is going to wait.
-pub(super) fn try_to_ask(text: &Arc<TextIndex>) -> Result<(), Error> {
+/// Like [`schedule`], but returns the error. For callers that will wait for the index.
+pub(super) fn try_schedule(text: &Arc<TextIndex>) -> Result<(), Error> {
     let mut queue = QUEUE.lock();
     if !queue.has_thread {
         let started = Builder::new().name("weir-text".to_owned()).spawn(work);
         started.map_err(|error| Error::Unavailable(format!("cannot start a thread: {error}")))?;
         queue.has_thread = true;
     }
-    if !text.is_asked.swap(true, Ordering::Relaxed) {
+    if !text.is_queued.swap(true, Ordering::Relaxed) {
         queue.waiting.push_back(text.clone());
     }
     Ok(())
@@ -46,20 +45,20 @@ fn next() -> Option<Arc<TextIndex>> {
     let mut queue = QUEUE.lock();
     let text = queue.waiting.pop_front();
     queue.has_thread = text.is_some();
-    text.inspect(|text| text.is_asked.store(false, Ordering::Relaxed))
+    text.inspect(|text| text.is_queued.store(false, Ordering::Relaxed))
 }
 
 fn work() {
     while let Some(text) = next() {
-        // Who waits for an index has its table.
+        // A waiter would keep the table alive, so there is none to notify.
         let Some(table) = text.table.upgrade() else { continue };
         let stepped = catch_unwind(AssertUnwindSafe(|| text.step(&table)));
-        let broke = |_| Err(Error::Unavailable(format!("cannot build index {}", text.index)));
-        match stepped.unwrap_or_else(broke) {
-            Ok(true) => ask(&text),
+        let panicked = |_| Err(Error::Unavailable(format!("cannot build index {}", text.index)));
+        match stepped.unwrap_or_else(panicked) {
+            Ok(true) => schedule(&text),
             Ok(false) => {}
-            // The next search begins anew.
-            Err(error) => table.indexes.texts.end(&text, error),
+            // The next search restarts the build.
+            Err(error) => table.indexes.texts.remove(&text, error),
         }
         table.count_memory();
     }

@@ -13,7 +13,7 @@ use crate::Topic;
 use crate::tests::cluster::clients::{Client, LEASES};
 
 const PRODUCER: i64 = 7;
-const LIFE_MS: u64 = 2_000;
+const TTL_MS: u64 = 2_000;
 
 fn leases(client: Client) -> Topic {
     Topic::new(client.tables, LEASES, Values::Bytes, Vec::new())
@@ -21,7 +21,7 @@ fn leases(client: Client) -> Topic {
 
 async fn write_rows(client: Client) -> Result<()> {
     let topic = leases(client);
-    for (key, life_ms) in [("short", LIFE_MS), ("rewritten", LIFE_MS), ("long", 1_000 * LIFE_MS)] {
+    for (key, life_ms) in [("short", TTL_MS), ("rewritten", TTL_MS), ("long", 1_000 * TTL_MS)] {
         let end = End::After(Duration::from_millis(life_ms));
         topic
             .put_until(key.as_bytes(), Bytes::new(), Precondition::None, end)
@@ -50,14 +50,14 @@ async fn expect_committed(client: Client) -> Result<()> {
 }
 
 impl World {
-    pub(super) fn finish<F: Future<Output = Result<()>> + 'static>(&mut self, id: i32, act: fn(Client) -> F) {
-        let is_done = self.begin(id, act);
-        self.until("the client is answered", |_| is_done.get().is_some());
+    pub(super) fn run_client<F: Future<Output = Result<()>> + 'static>(&mut self, id: i32, act: fn(Client) -> F) {
+        let is_done = self.start_client(id, act);
+        self.run_until("the client is answered", |_| is_done.get().is_some());
         assert_eq!(is_done.get(), Some(true), "at node {id}");
     }
 
     pub(super) fn wait_ms(&mut self, ms: u64) {
-        (0..ms / STEP_MS).for_each(|_| self.go_on());
+        (0..ms / STEP_MS).for_each(|_| self.advance());
     }
 }
 
@@ -68,14 +68,14 @@ fn expired_rows_are_absent_while_a_kafka_transaction_is_open() {
         // Each clock is 200 ms ahead of the one before.
         let latest_ms = world.members.iter().map(|it| it.clock.wall_ms()).max().unwrap();
         for (member, ahead_ms) in world.members.iter().zip([0, 200, 400]) {
-            member.clock.pass(latest_ms + ahead_ms - member.clock.wall_ms());
+            member.clock.advance(latest_ms + ahead_ms - member.clock.wall_ms());
         }
         world.wait_ms(3_000);
         let replica = |world: &World, id| world.node(id).topics().partition(LEASES, 0).unwrap();
         let leader = (1..=NODES).find(|id| replica(&world, *id).leader_epoch().is_some());
         let leader = leader.unwrap();
         let (node, partition) = (world.node(leader).clone(), replica(&world, leader));
-        world.finish(leader, write_rows);
+        world.run_client(leader, write_rows);
 
         let mut batch = BatchBuilder::new(Codec::None).producer(PRODUCER, 0, 0).transactional();
         batch.push(7, Some(b"rewritten"), Some(b""), &[]);
@@ -87,11 +87,11 @@ fn expired_rows_are_absent_while_a_kafka_transaction_is_open() {
         node.append(&partition, &batch).unwrap();
 
         // By every clock they have expired, but by less than the skew that is allowed for.
-        world.wait_ms(LIFE_MS + 420);
+        world.wait_ms(TTL_MS + 420);
         for id in 1..=NODES {
             match read_by_key {
-                true => world.finish(id, expect_expired_by_key),
-                false => world.finish(id, expect_expired_by_scan),
+                true => world.run_client(id, expect_expired_by_key),
+                false => world.run_client(id, expect_expired_by_scan),
             }
         }
         let marker = Marker {
@@ -102,6 +102,6 @@ fn expired_rows_are_absent_while_a_kafka_transaction_is_open() {
         };
         node.append_marker(&partition, marker, false).unwrap();
         world.wait_ms(200);
-        (1..=NODES).for_each(|id| world.finish(id, expect_committed));
+        (1..=NODES).for_each(|id| world.run_client(id, expect_committed));
     }
 }

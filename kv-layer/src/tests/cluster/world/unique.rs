@@ -1,7 +1,7 @@
-//! A table of three partitions with a unique index. Writers, producers and transactions want the same few values, and let go of them.
+//! Writers, producers and transactions compete for a few unique values in a table with three partitions.
 //!
-//! In no step do two committed rows have the same, but while a transaction that moves it has written the one and not yet the other. Once all
-//! is calm every value can be had again.
+//! Two committed rows may share a value only while a transaction that moves it has written one row and not yet the
+//! other. After the faults stop, every value must be available again.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,7 +19,7 @@ use storage::journal::GroupId;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch, Records};
 use uuid::Uuid;
 
-use super::{NODES, Parcel, STEP_MS, World};
+use super::{Message, NODES, STEP_MS, World};
 use crate::store::for_each_batch;
 use crate::tests::cluster::clients::Client;
 use crate::{COMMIT_HEADER, Layout, Route, Topic, UniqueState, commit_all};
@@ -29,73 +29,73 @@ const USERS_ID: Uuid = Uuid::from_u128(2_000);
 const PARTITIONS: i32 = 3;
 const KEYS: u8 = 9;
 const EMAILS: u8 = 4;
-/// Steps in which things go wrong.
+/// The number of steps with fault injection.
 const STEPS: u64 = 1_200;
-/// So many clients wait at a node at most.
-const AT_ONCE: usize = 3;
+/// The maximum number of concurrent clients per node.
+const MAX_CLIENTS: usize = 3;
 
-/// What is committed of a row.
+/// The committed state of a row.
 #[derive(Clone, Default)]
 struct Row {
     value: Option<Bytes>,
-    /// The transaction that has given it that value.
-    given_by: Option<Bytes>,
-    /// It shares its value with rows that have got it from these transactions: so its next record is of one of them.
-    owed_to: Vec<Bytes>,
+    /// The transaction that wrote the value.
+    written_by: Option<Bytes>,
+    /// The transactions that gave this row's value to other rows. The row's next record must come from them.
+    moved_by: Vec<Bytes>,
 }
 
-/// The table as far as anybody has committed it.
+/// The table's committed state, across all nodes.
 #[derive(Default)]
 struct Committed {
     ends: [i64; PARTITIONS as usize],
     rows: BTreeMap<Bytes, Row>,
-    /// How often a row has got a value.
-    given: u64,
+    /// How often a row was assigned a new value.
+    assigned: u64,
 }
 
 impl Committed {
-    fn enter(&mut self, key: Bytes, value: Option<Bytes>, mark: Option<Bytes>) {
+    fn apply(&mut self, key: Bytes, value: Option<Bytes>, txn_id: Option<Bytes>) {
         let row = self.rows.entry(key.clone()).or_default();
-        for owed in row.owed_to.drain(..) {
+        for owed in row.moved_by.drain(..) {
             assert!(
-                Some(owed) == mark && value != row.value,
+                Some(owed) == txn_id && value != row.value,
                 "{key:?} and another row share the value {:?}",
                 row.value
             );
         }
         if row.value != value {
-            self.given += u64::from(value.is_some());
-            (row.value, row.given_by) = (value, mark);
+            self.assigned += u64::from(value.is_some());
+            (row.value, row.written_by) = (value, txn_id);
         }
     }
 
-    /// After a step in which these rows have got their values.
+    /// Checks the rows that got new values in the last step for duplicates.
     fn check(&mut self, new: &[Bytes]) {
         for key in new {
             let row = self.rows[key].clone();
             let others = self.rows.iter_mut().filter(|(other, _)| *other != key);
             for (other, same) in others.filter(|(_, other)| row.value.is_some() && other.value == row.value) {
-                let mark = row.given_by.clone();
-                let mark = mark.unwrap_or_else(|| panic!("{key:?} and {other:?} share the value {:?}", row.value));
-                same.owed_to.push(mark);
+                let txn_id = row.written_by.clone();
+                let txn_id = txn_id.unwrap_or_else(|| panic!("{key:?} and {other:?} share the value {:?}", row.value));
+                same.moved_by.push(txn_id);
             }
         }
     }
 }
 
 impl World {
-    /// Answers how often a value was given or refused, whichever was rarer.
+    /// Returns the number of assignments or of rejections, whichever is lower.
     pub(in crate::tests::cluster) fn run_unique(mut self) -> u64 {
         let mut committed = Committed::default();
         self.make_users();
-        // At the controller, where the topic for decisions can be made.
-        self.bring_about(&mut committed, Client::delete_users);
+        // Run it on the controller, which can create the decision log.
+        self.run_checked_client(&mut committed, Client::delete_users);
         self.is_faulty = true;
         let mut muted = (1, 0);
         for _ in 0..STEPS {
             let id = self.random.random_range(1..=NODES);
-            if Rc::strong_count(&self.waiting[id as usize - 1]) <= AT_ONCE {
-                self.begin(id, Client::act_on_users);
+            if Rc::strong_count(&self.waiting[id as usize - 1]) <= MAX_CLIENTS {
+                self.start_client(id, Client::act_on_users);
             }
             if self.random.random_bool(0.01) {
                 let group = GroupId {
@@ -107,66 +107,66 @@ impl World {
             if self.random.random_bool(0.02) {
                 muted = (id, self.step + self.random.random_range(5..40));
             }
-            self.fault();
-            self.go_on();
+            self.inject_fault();
+            self.advance();
             if self.step < muted.1 {
-                // It answers other tables, and what it appends is not committed.
+                // Drop only Raft frames: the node still responds to table requests, but cannot commit.
                 let is_lost =
-                    |(from, _, parcel): &(i32, i32, Parcel)| *from == muted.0 && matches!(parcel, Parcel::Frames(_));
-                self.under_way
+                    |(from, _, parcel): &(i32, i32, Message)| *from == muted.0 && matches!(parcel, Message::Frames(_));
+                self.in_flight
                     .values_mut()
                     .for_each(|parcels| parcels.retain(|it| !is_lost(it)));
             }
             self.read_users(&mut committed);
         }
         self.is_faulty = false;
-        self.watch_until(&mut committed, "all is calm", |world| {
-            let serve = world.away.is_none() && world.processes().all(|it| it.tables().is_some());
+        self.run_checked_until(&mut committed, "all is calm", |world| {
+            let serve = world.outage.is_none() && world.processes().all(|it| it.tables().is_some());
             serve && world.waiting.iter().all(|it| Rc::strong_count(it) == 1)
         });
-        self.bring_about(&mut committed, Client::delete_users);
-        self.bring_about(&mut committed, Client::give_all_emails);
+        self.run_checked_client(&mut committed, Client::delete_users);
+        self.run_checked_client(&mut committed, Client::assign_all_emails);
         for (key, row) in &committed.rows {
             assert!(
-                row.owed_to.is_empty(),
+                row.moved_by.is_empty(),
                 "{key:?} and another row share the value {:?}",
                 row.value
             );
         }
-        let is_ready = self.begin_at_all(Client::find_ready);
-        self.watch_until(&mut committed, "the index is ready", |_| is_ready());
-        committed.given.min(self.known.refused.borrow().len() as u64)
+        let is_ready = self.start_on_all_nodes(Client::await_index_ready);
+        self.run_checked_until(&mut committed, "the index is ready", |_| is_ready());
+        committed.assigned.min(self.observed.refused.borrow().len() as u64)
     }
 
-    /// Answers who can tell whether one of them has done it.
-    fn begin_at_all<F: Future<Output = Result<()>> + 'static>(
+    /// Starts a client on every node. The returned function says whether any has succeeded.
+    fn start_on_all_nodes<F: Future<Output = Result<()>> + 'static>(
         &mut self,
         act: fn(Client) -> F,
     ) -> Box<dyn Fn() -> bool> {
-        let done: Vec<_> = (1..=NODES).map(|id| self.begin(id, act)).collect();
+        let done: Vec<_> = (1..=NODES).map(|id| self.start_client(id, act)).collect();
         Box::new(move || done.iter().any(|it| it.get() == Some(true)))
     }
 
-    fn bring_about<F: Future<Output = Result<()>> + 'static>(
+    fn run_checked_client<F: Future<Output = Result<()>> + 'static>(
         &mut self,
         committed: &mut Committed,
         act: fn(Client) -> F,
     ) {
-        let is_done = self.begin(1, act);
-        self.watch_until(committed, "a transaction is answered", |_| is_done.get().is_some());
+        let is_done = self.start_client(1, act);
+        self.run_checked_until(committed, "a transaction is answered", |_| is_done.get().is_some());
         assert_eq!(is_done.get(), Some(true), "rows or values stay held");
     }
 
-    fn watch_until(&mut self, committed: &mut Committed, what: &str, is_so: impl Fn(&World) -> bool) {
+    fn run_checked_until(&mut self, committed: &mut Committed, what: &str, is_done: impl Fn(&World) -> bool) {
         let last = self.step + super::MAX_STEPS;
-        while !is_so(self) {
+        while !is_done(self) {
             assert!(self.step < last, "it never comes about that {what}");
-            self.go_on();
+            self.advance();
             self.read_users(committed);
         }
     }
 
-    /// Notes what is committed, before any cleaner has it.
+    /// Copies newly committed records into the model, before compaction can remove them.
     fn read_users(&self, committed: &mut Committed) {
         let mut new = Vec::new();
         for index in 0..PARTITIONS {
@@ -180,18 +180,18 @@ impl World {
                     let slice = reader.read(committed.ends[place], end, 1 << 20).unwrap().unwrap();
                     let read = for_each_batch(&slice.read().unwrap().into(), |_, header, batch| {
                         for record in Records::new(batch, 1 << 20).unwrap().map(|record| record.unwrap()) {
-                            let mark = record.headers.iter().find(|header| header.key == COMMIT_HEADER);
-                            let (key, mark) = (record.key.unwrap(), mark.and_then(|header| header.value.clone()));
-                            if self.speaks {
+                            let txn_id = record.headers.iter().find(|header| header.key == COMMIT_HEADER);
+                            let (key, txn_id) = (record.key.unwrap(), txn_id.and_then(|header| header.value.clone()));
+                            if self.verbose {
                                 println!(
-                                    "step {}: {key:?} in {index} is {:?} by {mark:?}",
+                                    "step {}: {key:?} in {index} is {:?} by {txn_id:?}",
                                     self.step, record.value
                                 );
                             }
                             if committed.rows.get(&key).is_none_or(|row| row.value != record.value) {
                                 new.push(key.clone());
                             }
-                            committed.enter(key, record.value, mark);
+                            committed.apply(key, record.value, txn_id);
                         }
                         committed.ends[place] = header.next_offset();
                         Ok(())
@@ -226,7 +226,7 @@ impl World {
             records.push(Record::Partition(assignment.record(USERS_ID, index)));
         }
         self.node(1).propose(|_| Decision { records, response: () }).unwrap();
-        self.until("all nodes have the table", |world| {
+        self.run_until("all nodes have the table", |world| {
             world.processes().all(|it| it.node.image().topic(USERS).is_some())
         });
     }
@@ -256,9 +256,12 @@ impl Client {
         let [one, two] = [(); 2].map(|()| email(self.random.random_range(0..EMAILS)));
         let (users, key, soon) = (self.users(), key(number), End::After(Duration::from_millis(100)));
         let done = match self.random.random_range(0..100) {
-            0..4 => self.together(vec![write(key, Some(one)), write(other, None)]).await,
+            0..4 => {
+                self.commit_writes(vec![write(key, Some(one)), write(other, None)])
+                    .await
+            }
             4..6 => {
-                self.together(vec![write(key, Some(one)), write(other, Some(two))])
+                self.commit_writes(vec![write(key, Some(one)), write(other, Some(two))])
                     .await
             }
             _ if self.tables.written_at(USERS, &key)? != Route::Here => Ok(()),
@@ -269,12 +272,15 @@ impl Client {
             _ => users.delete(&key, Precondition::None).await.map(drop),
         };
         if matches!(done, Err(Error::Exists { .. })) {
-            self.known.refused.borrow_mut().insert(self.known.diary.value());
+            self.observed
+                .refused
+                .borrow_mut()
+                .insert(self.observed.recorder.new_value());
         }
         done
     }
 
-    /// As the broker does it, which tries again while a batch is held. Some give up.
+    /// Produces like the broker, which retries while the batch is held. Occasionally gives up.
     async fn produce_user(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let node = self.tables.node.clone();
         let index = Layout::of(&node.image(), USERS).partition(key);
@@ -293,17 +299,17 @@ impl Client {
     }
 
     async fn delete_users(self) -> Result<()> {
-        self.together((0..KEYS).map(|number| write(key(number), None)).collect())
+        self.commit_writes((0..KEYS).map(|number| write(key(number), None)).collect())
             .await
     }
 
-    async fn give_all_emails(self) -> Result<()> {
+    async fn assign_all_emails(self) -> Result<()> {
         let writes = (0..EMAILS).map(|number| write(key(number), Some(email(number))));
-        self.together(writes.collect()).await
+        self.commit_writes(writes.collect()).await
     }
 
-    /// Ends where the first partition is led, once no rows were found to share a value.
-    async fn find_ready(self) -> Result<()> {
+    /// Completes on the leader of partition 0, once the unique index is ready.
+    async fn await_index_ready(self) -> Result<()> {
         let users = self.users();
         users.len().await?;
         let is_ready = || matches!(users.unique_states()[..], [(_, UniqueState::Ready)]);
@@ -314,7 +320,7 @@ impl Client {
         Ok(())
     }
 
-    async fn together(&self, writes: Vec<RowWrite>) -> Result<()> {
+    async fn commit_writes(&self, writes: Vec<RowWrite>) -> Result<()> {
         let commit = Commit {
             writes,
             ..Commit::default()

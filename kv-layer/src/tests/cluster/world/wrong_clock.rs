@@ -33,8 +33,8 @@ async fn expect_rows<const COUNT: usize>(client: Client) -> Result<()> {
 }
 
 impl World {
-    fn lead_at(&mut self, id: i32, topic: &str) {
-        self.until("the node leads", |world| {
+    fn make_leader(&mut self, id: i32, topic: &str) {
+        self.run_until("the node leads", |world| {
             world.node(id).topics().partition(topic, 0).is_some_and(|partition| {
                 world.node(id).ask_hand_over(partition.id, id);
                 partition.is_writable() && world.processes().all(|it| it.tables().is_some())
@@ -53,8 +53,8 @@ impl World {
     fn set_wrong_clock(&mut self, skew_ms: i64, restarts: i32) {
         self.members[0].clock.set_skew(skew_ms);
         if restarts == 2 {
-            self.away = Some((3, u64::MAX));
-            self.under_way.clear();
+            self.outage = Some((3, u64::MAX));
+            self.in_flight.clear();
         }
         (1..=restarts).for_each(|id| self.restart(id));
     }
@@ -73,24 +73,24 @@ fn one_wrong_clock_expires_no_row_early() {
         .flat_map(|it| [(it, 0), (it, 1), (it, 2)])
     {
         let mut world = World::new(0, false);
-        world.lead_at(2, LEASES);
-        world.finish(2, write_row::<0, 3_600>);
-        world.finish(2, write_row::<1, 1>);
+        world.make_leader(2, LEASES);
+        world.run_client(2, write_row::<0, 3_600>);
+        world.run_client(2, write_row::<1, 1>);
         world.set_wrong_clock(skew_ms, restarts);
         world.wait_ms(11_000);
-        world.lead_at(1, LEASES);
-        world.finish(1, write_row::<2, 3_600>);
+        world.make_leader(1, LEASES);
+        world.run_client(1, write_row::<2, 3_600>);
         match restarts {
-            2 => world.finish(1, expect_rows::<3>),
-            _ => world.finish(1, expect_rows::<2>),
+            2 => world.run_client(1, expect_rows::<3>),
+            _ => world.run_client(1, expect_rows::<2>),
         }
         assert_eq!(world.node(2).clock_problem().is_some(), restarts == 2);
-        world.away = None;
+        world.outage = None;
         world.wait_ms(2_000);
         assert!((world.node(1).clock_skew_ms() - skew_ms).abs() < 3_000);
         for id in 1..=NODES {
-            world.lead_at(id, LEASES);
-            world.finish(id, expect_rows::<2>);
+            world.make_leader(id, LEASES);
+            world.run_client(id, expect_rows::<2>);
         }
     }
 }
@@ -106,7 +106,7 @@ fn retention_needs_the_clocks_of_a_majority() {
             Record::Partition(partition),
         ];
         world.node(1).propose(|_| Decision { records, response: () }).unwrap();
-        world.lead_at(1, EVENTS);
+        world.make_leader(1, EVENTS);
         let timestamp = if has_timestamp {
             world.members[0].clock.wall_ms()
         } else {
@@ -128,7 +128,7 @@ fn retention_needs_the_clocks_of_a_majority() {
             world.restart(1);
             world.wait_ms(4_000);
             // A jump counts after one check interval.
-            world.members.iter().for_each(|it| it.clock.pass(300_000));
+            world.members.iter().for_each(|it| it.clock.advance(300_000));
             assert_eq!(world.start_offset_after_retention(), 1);
         }
     }

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use futures_util::future::try_join_all;
 use model::Result;
 
-use super::survey_source::SurveySource;
+use super::survey_source::ScanSource;
 use crate::rpc::{SurveyReply, SurveyStep, unexpected};
 use crate::runtime::yield_now;
 use crate::store::{Blob, Constraint, UniqueState, ValueQuery, unavailable};
 use crate::table::{Table, value_range};
-use crate::write::unique::build::{Duplicates, LONG_PAUSE_MS, MAX_NAMED, PAUSE_MS};
+use crate::write::unique::build::{Duplicates, MAX_REPORTED, RESCAN_MS, RETRY_MS};
 
 const LOG_TARGET: &str = "tables::unique::wide::survey";
 
@@ -26,101 +26,106 @@ struct Entry {
 }
 
 impl Table {
-    /// How a rule stands; in the first of several partitions for all of them.
-    pub(crate) fn state_of(&self, rule: &Constraint) -> UniqueState {
-        let own = rule.state.borrow().clone();
-        match own == UniqueState::Ready && self.surveys() {
-            true => rule.survey.state.borrow().clone(),
+    /// The state of a constraint. Partition 0 reports it for the whole table.
+    pub(crate) fn constraint_state(&self, constraint: &Constraint) -> UniqueState {
+        let own = constraint.state.borrow().clone();
+        match own == UniqueState::Ready && self.runs_duplicate_scan() {
+            true => constraint.scan.state.borrow().clone(),
             false => own,
         }
     }
 
-    /// Begins those that are to be done. Not under the gate.
-    pub(crate) fn survey_if_due(self: &Arc<Self>) {
-        let rules = self.uniques.0.load_full();
-        for rule in rules.iter().filter(|rule| self.is_survey_due(rule)) {
-            if std::mem::replace(&mut rule.survey.turn.lock().is_busy, true) {
+    /// Starts the duplicate scans that are due. The caller must not hold the gate.
+    pub(crate) fn start_duplicate_scans(self: &Arc<Self>) {
+        let constraints = self.uniques.0.load_full();
+        for constraint in constraints.iter().filter(|constraint| self.is_scan_due(constraint)) {
+            if std::mem::replace(&mut constraint.scan.task.lock().is_busy, true) {
                 continue;
             }
-            let has_failed = matches!(*rule.survey.state.borrow(), UniqueState::Shared(_));
-            let must_recheck = has_failed && self.surveys_remotely();
+            let has_failed = matches!(*constraint.scan.state.borrow(), UniqueState::Shared(_));
+            let must_recheck = has_failed && self.scans_remotely();
             if has_failed && !must_recheck {
-                rule.survey.state.send_replace(UniqueState::Checked);
+                constraint.scan.state.send_replace(UniqueState::Checked);
             }
-            let (table, surveyed) = (self.clone(), rule.clone());
-            let survey = async move {
+            let (table, scanned) = (self.clone(), constraint.clone());
+            let scan = async move {
                 if must_recheck {
-                    // `is_survey_due` has seen only the partitions on this node.
-                    if table.has_known_duplicate(&surveyed).await != Ok(false) {
-                        surveyed.survey.turn.lock().is_busy = false;
+                    // `is_scan_due` has seen only the partitions on this node.
+                    if table.has_known_duplicate(&scanned).await != Ok(false) {
+                        scanned.scan.task.lock().is_busy = false;
                         return;
                     }
-                    surveyed.survey.state.send_replace(UniqueState::Checked);
+                    scanned.scan.state.send_replace(UniqueState::Checked);
                 }
-                table.note_surveyed(&surveyed, table.survey(&surveyed).await);
+                table.finish_scan(&scanned, table.scan_duplicates(&scanned).await);
             };
-            if let Err(error) = self.on_own_thread("weir-unique", Box::pin(survey)) {
-                self.note_surveyed(rule, Err(unavailable(error)));
+            if let Err(error) = self.spawn_long("weir-unique", Box::pin(scan)) {
+                self.finish_scan(constraint, Err(unavailable(error)));
             }
         }
     }
 
-    /// Waits until it is known what comes of one, if it is done here.
-    pub(crate) async fn survey_settled(&self, rule: &Constraint) {
-        if self.surveys() && rule.is_checked() {
-            if let Some(own) = self.siblings.get().and_then(|siblings| siblings.own.upgrade()) {
-                own.survey_if_due();
+    /// Waits for the result of a duplicate scan, if this table runs it.
+    pub(crate) async fn await_duplicate_scan(&self, constraint: &Constraint) {
+        if self.runs_duplicate_scan() && constraint.is_enforced() {
+            if let Some(own) = self.siblings.get().and_then(|siblings| siblings.this.upgrade()) {
+                own.start_duplicate_scans();
             }
-            if rule.survey.turn.lock().is_busy {
-                // It lives as long as its rule.
-                _ = rule.survey.state.subscribe().wait_for(UniqueState::is_settled).await;
+            if constraint.scan.task.lock().is_busy {
+                // Cannot fail: the sender lives as long as the constraint.
+                _ = constraint
+                    .scan
+                    .state
+                    .subscribe()
+                    .wait_for(UniqueState::is_finished)
+                    .await;
             }
         }
     }
 
-    fn surveys(&self) -> bool {
-        self.is_wide() && self.partition.id.partition == 0
+    fn runs_duplicate_scan(&self) -> bool {
+        self.is_partitioned() && self.partition.id.partition == 0
     }
 
-    fn is_survey_due(&self, rule: &Constraint) -> bool {
-        if !self.surveys() || !self.is_ready_leader() || *rule.state.borrow() != UniqueState::Ready {
+    fn is_scan_due(&self, constraint: &Constraint) -> bool {
+        if !self.runs_duplicate_scan() || !self.is_ready_leader() || *constraint.state.borrow() != UniqueState::Ready {
             return false;
         }
-        let (not_before, shared) = {
-            let turn = rule.survey.turn.lock();
-            (turn.not_before, turn.shared.clone())
+        let (not_before, duplicates) = {
+            let task = constraint.scan.task.lock();
+            (task.not_before, task.duplicates.clone())
         };
-        let is_shared = |value: &Vec<u8>| {
+        let is_duplicate = |value: &Vec<u8>| {
             let tables = self.open_siblings().into_iter();
-            let rows = tables.flat_map(|table| table.next_valued(&rule.over, value).0);
+            let rows = tables.flat_map(|table| table.next_entries(&constraint.kind, value).0);
             rows.filter(|row| row.value == *value).count() > 1
         };
-        let state = rule.survey.state.borrow().clone();
-        let is_open = match state {
+        let state = constraint.scan.state.borrow().clone();
+        let is_needed = match state {
             UniqueState::Ready | UniqueState::Failed(_) => false,
-            UniqueState::Shared(_) => !shared.iter().any(is_shared),
+            UniqueState::Shared(_) => !duplicates.iter().any(is_duplicate),
             UniqueState::Building { .. } | UniqueState::Checked => true,
         };
-        is_open && not_before <= self.node.clock().monotonic_ms()
+        is_needed && not_before <= self.node.clock().monotonic_ms()
     }
 
-    fn note_surveyed(&self, rule: &Constraint, found: Result<Duplicates>) {
-        let (mut turn, now_ms) = (rule.survey.turn.lock(), self.node.clock().monotonic_ms());
-        turn.is_busy = false;
-        rule.survey.state.send_replace(match found {
-            Ok(shared) if shared.said.is_empty() => UniqueState::Ready,
-            Ok(Duplicates { values, said }) => {
+    fn finish_scan(&self, constraint: &Constraint, found: Result<Duplicates>) {
+        let (mut task, now_ms) = (constraint.scan.task.lock(), self.node.clock().monotonic_ms());
+        task.is_busy = false;
+        constraint.scan.state.send_replace(match found {
+            Ok(duplicates) if duplicates.messages.is_empty() => UniqueState::Ready,
+            Ok(Duplicates { values, messages }) => {
                 if values.is_empty() {
-                    // Only a look at all rows can tell whether that is mended.
-                    turn.not_before = now_ms + LONG_PAUSE_MS;
+                    // Only a full scan can tell whether the cause is fixed.
+                    task.not_before = now_ms + RESCAN_MS;
                 }
-                turn.shared = values;
-                let said = said.join("; ");
-                tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %rule.name, said, "unique index failed: change or delete the rows with duplicate values");
+                task.duplicates = values;
+                let said = messages.join("; ");
+                tracing::warn!(target: LOG_TARGET, topic = %self.partition.topic, index = %constraint.name, said, "unique index failed: change or delete the rows with duplicate values");
                 UniqueState::Shared(said.into())
             }
             Err(error) => {
-                turn.not_before = now_ms + PAUSE_MS;
+                task.not_before = now_ms + RETRY_MS;
                 UniqueState::Building {
                     writes_wait: false,
                     problem: Some(error.to_string().into()),
@@ -129,29 +134,29 @@ impl Table {
         });
     }
 
-    async fn survey(&self, rule: &Constraint) -> Result<Duplicates> {
-        let sought = ValueQuery(vec![(rule.name.to_string(), Vec::new())]);
-        self.ask_others(&sought, None).await?;
-        let (mut sources, mut shared) = (Vec::new(), Duplicates::default());
+    async fn scan_duplicates(&self, constraint: &Constraint) -> Result<Duplicates> {
+        let query = ValueQuery(vec![(constraint.name.to_string(), Vec::new())]);
+        self.query_siblings(&query, None).await?;
+        let (mut sources, mut duplicates) = (Vec::new(), Duplicates::default());
         for id in self.partition_ids() {
-            let source = self.survey_source(id).await?;
-            let SurveyReply::Prepared(untold) = source.ask(rule, SurveyStep::Prepare).await? else {
+            let source = self.scan_source(id).await?;
+            let SurveyReply::Prepared(unindexable) = source.request(constraint, SurveyStep::Prepare).await? else {
                 return Err(unexpected());
             };
-            shared.said.extend(untold);
+            duplicates.messages.extend(unindexable);
             sources.push(source);
         }
         let mut rest = Some(value_range().start);
         while let Some(from) = rest.take()
-            && shared.said.len() < MAX_NAMED
+            && duplicates.messages.len() < MAX_REPORTED
         {
             let entries;
-            (entries, rest) = next_of_all(&sources, rule, &from).await?;
-            let of_values: Vec<_> = entries.chunk_by(|one, other| *one.value == *other.value).collect();
-            for same in of_values {
+            (entries, rest) = merge_entries(&sources, constraint, &from).await?;
+            let by_value: Vec<_> = entries.chunk_by(|one, other| *one.value == *other.value).collect();
+            for same in by_value {
                 if let [one, other, ..] = same
-                    && shared.said.len() < MAX_NAMED
-                    && !name_pair(&sources, rule, [one, other], &mut shared).await?
+                    && duplicates.messages.len() < MAX_REPORTED
+                    && !report_pair(&sources, constraint, [one, other], &mut duplicates).await?
                 {
                     rest = Some(one.value.to_vec());
                     break;
@@ -159,15 +164,15 @@ impl Table {
             }
             yield_now().await;
         }
-        Ok(shared)
+        Ok(duplicates)
     }
 
     /// Whether two rows still have a value that the last scan has reported.
-    async fn has_known_duplicate(&self, rule: &Constraint) -> Result<bool> {
-        let sources = try_join_all(self.partition_ids().map(|id| self.survey_source(id))).await?;
-        let values = rule.survey.turn.lock().shared.clone();
+    async fn has_known_duplicate(&self, constraint: &Constraint) -> Result<bool> {
+        let sources = try_join_all(self.partition_ids().map(|id| self.scan_source(id))).await?;
+        let values = constraint.scan.task.lock().duplicates.clone();
         for value in values {
-            let (entries, _) = next_of_all(&sources, rule, &value).await?;
+            let (entries, _) = merge_entries(&sources, constraint, &value).await?;
             if entries.iter().filter(|entry| *entry.value == *value).count() > 1 {
                 return Ok(true);
             }
@@ -176,16 +181,16 @@ impl Table {
     }
 }
 
-/// The next entries of all partitions by their values, as far as each has returned them, and where to continue.
-async fn next_of_all(
-    sources: &[SurveySource],
-    rule: &Constraint,
+/// Merges the partitions' next entries by value, up to the end of the shortest page. Also returns where to continue.
+async fn merge_entries(
+    sources: &[ScanSource],
+    constraint: &Constraint,
     from: &[u8],
 ) -> Result<(Vec<Entry>, Option<Vec<u8>>)> {
     let (mut entries, mut rest) = (Vec::new(), None::<Vec<u8>>);
     let pages = sources
         .iter()
-        .map(|source| source.ask(rule, SurveyStep::Entries(Blob::of(from))));
+        .map(|source| source.request(constraint, SurveyStep::Entries(Blob::of(from))));
     for (partition, page) in try_join_all(pages).await?.into_iter().enumerate() {
         let SurveyReply::Entries(found, next) = page else {
             return Err(unexpected());
@@ -202,17 +207,17 @@ async fn next_of_all(
     Ok((entries, rest))
 }
 
-/// Names two rows if they share a value. `false`: they were written meanwhile, and it may only have moved.
-async fn name_pair(
-    sources: &[SurveySource],
-    rule: &Constraint,
+/// Reports two rows if they share a value. `false` if one has changed meanwhile: the value may only have moved.
+async fn report_pair(
+    sources: &[ScanSource],
+    constraint: &Constraint,
     pair: [&Entry; 2],
-    shared: &mut Duplicates,
+    duplicates: &mut Duplicates,
 ) -> Result<bool> {
     let mut rows = Vec::new();
     for entry in pair {
         let step = SurveyStep::Verify(entry.value.clone(), entry.offset);
-        match sources[entry.partition].ask(rule, step).await? {
+        match sources[entry.partition].request(constraint, step).await? {
             SurveyReply::Changed => return Ok(false),
             SurveyReply::NoValue => return Ok(true),
             SurveyReply::Row(key, values) => rows.push((key, values)),
@@ -220,9 +225,9 @@ async fn name_pair(
         }
     }
     let ((one, both), (other, _)) = (&rows[0], &rows[1]);
-    shared
-        .said
+    duplicates
+        .messages
         .push(format!("rows '{one}' and '{other}' have the same {both}"));
-    shared.values.push(pair[0].value.to_vec());
+    duplicates.values.push(pair[0].value.to_vec());
     Ok(true)
 }

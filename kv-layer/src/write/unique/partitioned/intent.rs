@@ -1,4 +1,4 @@
-//! A writer wants values for rows of one partition: he says so there, and asks all others.
+//! A writer registers an intent for unique values in its own partition, then checks them with all others.
 
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
@@ -13,96 +13,106 @@ use crate::store::{
 };
 use crate::table::Table;
 
-/// Why not all partitions are heard.
+/// Why a check of the other partitions ended early.
 enum Stop {
-    GivesWay,
+    BackOff,
     Failed(Error),
 }
 
 impl Table {
-    /// Asks the other partitions for the unique values of rows that are about to be written, where there is anything to ask.
-    pub(crate) async fn clear(&self, writes: &[Write]) -> Result<Option<Arc<Clearance>>> {
-        match self.is_wide() && self.has_unique() {
-            // Apart, so that it takes no room in other writes.
-            true => Box::pin(self.clear_all(writes)).await,
+    /// Checks the new unique values of these writes with the other partitions, if necessary.
+    pub(crate) async fn get_clearance(&self, writes: &[Write]) -> Result<Option<Arc<Clearance>>> {
+        match self.is_partitioned() && self.has_unique() {
+            // Boxed, to keep the futures of ordinary writes small.
+            true => Box::pin(self.request_clearance(writes)).await,
             false => Ok(None),
         }
     }
 
-    /// Whether they were asked for all that these rows do not have already. Only under the gate.
-    pub(crate) fn is_cleared<'k>(&self, encoded: &UniqueKeys, keys: impl Iterator<Item = Option<&'k Bytes>>) -> bool {
-        if !self.is_wide() {
+    /// Whether the other partitions have checked all values that are new to these rows. The caller must hold the gate.
+    pub(crate) fn has_clearance<'k>(
+        &self,
+        encoded: &UniqueKeys,
+        keys: impl Iterator<Item = Option<&'k Bytes>>,
+    ) -> bool {
+        if !self.is_partitioned() {
             return true;
         }
-        let cleared = encoded
-            .cleared
+        let clearance = encoded
+            .clearance
             .as_ref()
             .filter(|it| it.write_epoch == self.write_epoch());
-        let was_asked =
-            |rule: &Arc<Constraint>, value: &[u8]| cleared.is_some_and(|it| it.place_of(rule, value).is_some());
-        let mut is_cleared = true;
-        self.each_value(encoded, keys, |place, key, value| {
-            let rule = &encoded.rules[place];
-            is_cleared &= was_asked(rule, value) || self.has_value(rule, key, value);
+        let was_checked = |constraint: &Arc<Constraint>, value: &[u8]| {
+            clearance.is_some_and(|it| it.position_of(constraint, value).is_some())
+        };
+        let mut has_clearance = true;
+        self.for_each_value(encoded, keys, |index, key, value| {
+            let constraint = &encoded.constraints[index];
+            has_clearance &= was_checked(constraint, value) || self.has_value(constraint, key, value);
         });
-        is_cleared
+        has_clearance
     }
 
-    async fn clear_all(&self, writes: &[Write]) -> Result<Option<Arc<Clearance>>> {
-        let rank = Priority(self.node.clock().wall_ms(), self.partition.id.partition);
+    async fn request_clearance(&self, writes: &[Write]) -> Result<Option<Arc<Clearance>>> {
+        let priority = Priority(self.node.clock().wall_ms(), self.partition.id.partition);
         let encoded = self.uniques.encode(Write::values(writes));
         loop {
-            let mut cleared = match self.announce(&encoded, writes, rank) {
-                Ok(Some(cleared)) => cleared,
+            let mut clearance = match self.register_intent(&encoded, writes, priority) {
+                Ok(Some(clearance)) => clearance,
                 Ok(None) => return Ok(None),
-                Err(put) => {
-                    self.wait_out(put).await?;
+                Err(blocked) => {
+                    self.await_retry(blocked).await?;
                     continue;
                 }
             };
-            let sought = cleared.sought();
-            if let Some(taken) = self.ask_others(&sought, Some(rank)).await? {
-                cleared.taken = taken;
-                return Ok(Some(Arc::new(cleared)));
+            let query = clearance.query();
+            if let Some(taken) = self.query_siblings(&query, Some(priority)).await? {
+                clearance.taken = taken;
+                return Ok(Some(Arc::new(clearance)));
             }
-            // Until the others are done he is in nobody's way.
-            drop(cleared);
-            self.ask_others(&sought, None).await?;
+            // Withdraw the intent while waiting for the competing writers.
+            drop(clearance);
+            self.query_siblings(&query, None).await?;
         }
     }
 
-    /// Makes the intent, unless the rows keep the values that they have.
-    fn announce(&self, encoded: &UniqueKeys, writes: &[Write], rank: Priority) -> Result<Option<Clearance>, Blocked> {
+    /// Registers the intent. `None` if the rows have no new values.
+    fn register_intent(
+        &self,
+        encoded: &UniqueKeys,
+        writes: &[Write],
+        priority: Priority,
+    ) -> Result<Option<Clearance>, Blocked> {
         let _gate = self.gate.lock();
-        self.lead_for_checks()?;
-        let encoded = self.uniques.current(encoded, Write::values(writes));
-        let mut new = vec![BTreeSet::new(); encoded.rules.len()];
+        self.check_leader_ready()?;
+        let encoded = self.uniques.refresh(encoded, Write::values(writes));
+        let mut new = vec![BTreeSet::new(); encoded.constraints.len()];
         let keys = writes.iter().map(|write| Some(&write.key));
-        self.each_value(&encoded, keys, |place, key, value| {
-            if !self.has_value(&encoded.rules[place], key, value) {
-                new[place].insert(Bytes::copy_from_slice(value));
+        self.for_each_value(&encoded, keys, |index, key, value| {
+            if !self.has_value(&encoded.constraints[index], key, value) {
+                new[index].insert(Bytes::copy_from_slice(value));
             }
         });
         let new = encoded
-            .rules
+            .constraints
             .iter()
             .cloned()
             .zip(new)
             .filter(|(_, new)| !new.is_empty());
-        let values: Vec<_> = new.map(|(rule, new)| (rule, Vec::from_iter(new))).collect();
+        let values: Vec<_> = new.map(|(constraint, new)| (constraint, Vec::from_iter(new))).collect();
         if values.is_empty() {
             return Ok(None);
         }
-        for (rule, values) in &values {
-            if let Some(hold) = values.iter().find_map(|value| self.transaction_on(rule, value)) {
-                return Err(Blocked::Lock(hold));
+        for (constraint, values) in &values {
+            if let Some(lock) = values.iter().find_map(|value| self.value_lock(constraint, value)) {
+                return Err(Blocked::Lock(lock));
             }
         }
-        let hold = Lock::new();
-        let intent = Arc::new(Intent { rank, hold });
-        for (rule, values) in &values {
-            let intents = &mut rule.claims.lock().intents;
-            values.iter().for_each(|value| intents.enter(value, &intent));
+        let lock = Lock::new();
+        let intent = Arc::new(Intent { priority, lock });
+        for (constraint, values) in &values {
+            let intents = &mut constraint.claims.lock().intents;
+            values.iter().for_each(|value| intents.insert(value, &intent));
         }
         Ok(Some(Clearance {
             intent,
@@ -112,63 +122,64 @@ impl Table {
         }))
     }
 
-    /// Tells of each value that is checked, with the place of its rule and the key of its row.
-    fn each_value<'k>(
+    /// Visits each enforced value, with the position of its constraint and the key of its row.
+    fn for_each_value<'k>(
         &self,
         encoded: &UniqueKeys,
         keys: impl Iterator<Item = Option<&'k Bytes>>,
-        mut tell: impl FnMut(usize, &[u8], &[u8]),
+        mut visit: impl FnMut(usize, &[u8], &[u8]),
     ) {
         for (row, key) in encoded.rows.iter().zip(keys) {
             let Some(key) = key else { continue };
-            for (place, values) in row.iter().enumerate() {
-                if encoded.rules[place].is_checked() {
-                    values.iter().for_each(|value| tell(place, key, value));
+            for (index, values) in row.iter().enumerate() {
+                if encoded.constraints[index].is_enforced() {
+                    values.iter().for_each(|value| visit(index, key, value));
                 }
             }
         }
     }
 
-    /// Whether a row has a value, with all that is appended. Only under the gate.
-    fn has_value(&self, rule: &Constraint, key: &[u8], value: &[u8]) -> bool {
+    /// Whether the row's newest version has this value. The caller must hold the gate.
+    fn has_value(&self, constraint: &Constraint, key: &[u8], value: &[u8]) -> bool {
         let hash = self.keydir.hash(key);
-        self.holders(rule, value).iter().any(|holder| holder.hash == hash)
+        self.owners(constraint, value).iter().any(|holder| holder.hash == hash)
     }
 
-    /// Those of the values that rows of other partitions have. `None`: who has this rank gives way. Who has none waits for everybody.
-    pub(super) async fn ask_others(
+    /// Returns the values that are taken in other partitions, or `None` if this writer must back off. Without a
+    /// priority it waits for all competitors.
+    pub(super) async fn query_siblings(
         &self,
-        sought: &ValueQuery,
-        rank: Option<Priority>,
+        query: &ValueQuery,
+        priority: Option<Priority>,
     ) -> Result<Option<HashSet<ValuePosition>>> {
         let others = self.partition_ids().filter(|id| *id != self.partition.id);
-        let asked = others.map(|id| async move {
-            let taken = self.ask_one(id, sought, rank).await;
-            taken.map_err(Stop::Failed)?.ok_or(Stop::GivesWay)
+        let lookups = others.map(|id| async move {
+            let taken = self.query_sibling(id, query, priority).await;
+            taken.map_err(Stop::Failed)?.ok_or(Stop::BackOff)
         });
-        match try_join_all(asked).await {
+        match try_join_all(lookups).await {
             Ok(taken) => Ok(Some(taken.into_iter().flatten().collect())),
-            Err(Stop::GivesWay) => Ok(None),
+            Err(Stop::BackOff) => Ok(None),
             Err(Stop::Failed(error)) => Err(error),
         }
     }
 
-    async fn ask_one(
+    async fn query_sibling(
         &self,
         id: GroupId,
-        sought: &ValueQuery,
-        rank: Option<Priority>,
+        query: &ValueQuery,
+        priority: Option<Priority>,
     ) -> Result<Option<Vec<ValuePosition>>> {
         if let Some(participant) = &self.participant {
-            return participant.cluster()?.ask_for_values(id, sought, rank).await;
+            return participant.cluster()?.query_values(id, query, priority).await;
         }
         let table = self.sibling(id).await?;
-        table.built_for(sought).await;
+        table.await_indexes(query).await;
         loop {
-            match table.look_for(sought).await? {
+            match table.lookup_values(query).await? {
                 (ValueStatus::Taken(taken), _) => return Ok(Some(taken)),
-                (ValueStatus::Wanted(by), _) if by < rank => return Ok(None),
-                (ValueStatus::Wanted(_), hold) => hold.expect("who wants a value has a hold").over().await?,
+                (ValueStatus::Wanted(by), _) if by < priority => return Ok(None),
+                (ValueStatus::Wanted(_), lock) => lock.expect("who wants a value has a hold").wait().await?,
             }
         }
     }

@@ -12,149 +12,157 @@ use crate::table::Table;
 
 /// The result of a lookup under the gate.
 enum LookupResult {
-    /// Rows have these values, in this office and with all up to there.
+    /// The taken values, with the leader epoch and log end at the time of the lookup.
     Taken(Vec<ValuePosition>, i64, BatchEnd),
     Wanted(Arc<Intent>),
 }
 
 impl Table {
-    /// Which of these values its rows have, or who wants one: then also what is over when he is done.
-    pub(crate) async fn look_for(&self, sought: &ValueQuery) -> Result<(ValueStatus, Option<Arc<Lock>>)> {
+    /// Returns which of these values are taken. If a writer wants one, also returns the lock to wait for.
+    pub(crate) async fn lookup_values(&self, query: &ValueQuery) -> Result<(ValueStatus, Option<Arc<Lock>>)> {
         let (taken, write_epoch, end) = loop {
-            match self.look_now(sought) {
+            match self.try_lookup(query) {
                 Ok(LookupResult::Taken(taken, write_epoch, end)) => break (taken, write_epoch, end),
                 Ok(LookupResult::Wanted(intent)) => {
-                    return Ok((ValueStatus::Wanted(Some(intent.rank)), Some(intent.hold.clone())));
+                    return Ok((ValueStatus::Wanted(Some(intent.priority)), Some(intent.lock.clone())));
                 }
-                Err(Blocked::Lock(hold)) => return Ok((ValueStatus::Wanted(None), Some(hold))),
-                Err(put) => self.wait_out(put).await.map_err(|error| self.cannot_tell(&error))?,
+                Err(Blocked::Lock(lock)) => return Ok((ValueStatus::Wanted(None), Some(lock))),
+                Err(blocked) => self
+                    .await_retry(blocked)
+                    .await
+                    .map_err(|error| self.lookup_error(&error))?,
             }
         };
         if !PlantedBug::FreedTooEarly.is_planted() {
-            let lost = |_| self.cannot_tell(&self.out_of_service());
+            let lost = |_| self.lookup_error(&self.out_of_service());
             if self.reader.high_watermark().offset < end.offset {
-                self.wait_for(end).await.map_err(lost)?;
+                self.await_commit(end).await.map_err(lost)?;
             }
-            self.synced_to(end.offset).await.map_err(lost)?;
+            self.await_sync(end.offset).await.map_err(lost)?;
             self.confirm_leadership(write_epoch).await.map_err(lost)?;
         }
         Ok((ValueStatus::Taken(taken), None))
     }
 
-    /// Waits until it has the indexes of these values, or cannot get them.
-    pub(crate) async fn built_for(&self, sought: &ValueQuery) {
-        for (name, _) in &sought.0 {
-            if let Some(rule) = self.rule_named(name) {
+    /// Waits until the indexes of this query are ready or have failed.
+    pub(crate) async fn await_indexes(&self, query: &ValueQuery) {
+        for (name, _) in &query.0 {
+            if let Some(constraint) = self.constraint(name) {
                 // The lookup that follows reports a lost leadership.
-                _ = self.wait_as_leader(&rule, UniqueState::is_settled).await;
+                _ = self.wait_as_leader(&constraint, UniqueState::is_finished).await;
             }
         }
     }
 
-    /// Builds a new index in the other partitions here, too: once this one checks its writes, they wait for those.
-    pub(crate) async fn build_beside(&self, rule: &Constraint) {
+    /// Builds a new index in the other local partitions too, because checked writes to this one wait for them.
+    pub(crate) async fn build_in_siblings(&self, constraint: &Constraint) {
         for table in self.open_siblings() {
-            // Each says itself what keeps it from that.
-            _ = table.build_index(&rule.over).await;
+            // Each partition reports its own failure.
+            _ = table.build_index(&constraint.kind).await;
         }
     }
 
-    fn look_now(&self, sought: &ValueQuery) -> Result<LookupResult, Blocked> {
+    fn try_lookup(&self, query: &ValueQuery) -> Result<LookupResult, Blocked> {
         let _gate = self.gate.lock();
-        self.lead_for_checks()?;
-        let rules = self.rules_of(sought)?;
-        if let Some(intent) = self.wanted(&rules, sought)? {
+        self.check_leader_ready()?;
+        let constraints = self.constraints_of(query)?;
+        if let Some(intent) = self.first_intent(&constraints, query)? {
             return Ok(LookupResult::Wanted(intent));
         }
-        let taken = self.taken(&rules, sought, &HashSet::new())?;
+        let taken = self.taken_values(&constraints, query, &HashSet::new())?;
         Ok(LookupResult::Taken(taken, self.write_epoch(), self.partition.end()))
     }
 
-    /// The rules that are named, if it can answer by them. Only under the gate.
-    pub(crate) fn rules_of(&self, sought: &ValueQuery) -> Result<Vec<Arc<Constraint>>, Blocked> {
+    /// The constraints that the query names, if all are enforced here. The caller must hold the gate.
+    pub(crate) fn constraints_of(&self, query: &ValueQuery) -> Result<Vec<Arc<Constraint>>, Blocked> {
         if !self.serves() || !self.is_open() {
             return Err(Blocked::Failed(
-                self.not_yet(format!("{} is temporarily unavailable", self.partition)),
+                self.retry_later(format!("{} is temporarily unavailable", self.partition)),
             ));
         }
-        let rule = |(name, _): &(String, _)| {
-            let rule = self.rule_named(name).filter(|rule| rule.is_checked());
-            rule.ok_or_else(|| self.being_built(name))
+        let constraint = |(name, _): &(String, _)| {
+            let constraint = self.constraint(name).filter(|constraint| constraint.is_enforced());
+            constraint.ok_or_else(|| self.still_building(name))
         };
-        let rules = sought.0.iter().map(rule).collect::<Result<_, _>>()?;
-        self.check_no_transaction().map(|()| rules)
+        let constraints = query.0.iter().map(constraint).collect::<Result<_, _>>()?;
+        self.check_no_transaction().map(|()| constraints)
     }
 
-    /// The first writer who wants one of the values; [`Blocked::Lock`] if a transaction does. Only under the gate.
-    pub(crate) fn wanted(
+    /// The earliest intent for any of the values, or a transaction's lock on one. The caller must hold the gate.
+    pub(crate) fn first_intent(
         &self,
-        rules: &[Arc<Constraint>],
-        sought: &ValueQuery,
+        constraints: &[Arc<Constraint>],
+        query: &ValueQuery,
     ) -> Result<Option<Arc<Intent>>, Blocked> {
         let mut first = None;
-        for (rule, (_, values)) in rules.iter().zip(&sought.0) {
+        for (constraint, (_, values)) in constraints.iter().zip(&query.0) {
             for value in values {
-                if let Some(hold) = self.transaction_on(rule, value) {
-                    return Err(Blocked::Lock(hold));
+                if let Some(lock) = self.value_lock(constraint, value) {
+                    return Err(Blocked::Lock(lock));
                 }
-                let claims = rule.claims.lock();
-                let intents = first.iter().chain(claims.intents.of(value));
-                first = intents.min_by_key(|intent: &&Arc<Intent>| intent.rank).cloned();
+                let claims = constraint.claims.lock();
+                let intents = first.iter().chain(claims.intents.get(value));
+                first = intents.min_by_key(|intent: &&Arc<Intent>| intent.priority).cloned();
             }
         }
-        Ok(first.filter(|_| !PlantedBug::IntentUnseen.is_planted()))
+        Ok(first.filter(|_| !PlantedBug::IntentIgnored.is_planted()))
     }
 
-    /// A transaction that is about to give a value to a row of any partition, or may take it from one here. Only under the gate.
-    pub(super) fn transaction_on(&self, rule: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
-        let coming = rule.claims.lock().held(value).cloned();
-        coming.or_else(|| {
-            let holders = self.holds.are_there().then(|| self.holders(rule, value))?;
-            holders
+    /// The lock of a transaction that may take this value anywhere, or free it here. The caller must hold the gate.
+    pub(super) fn value_lock(&self, constraint: &Constraint, value: &[u8]) -> Option<Arc<Lock>> {
+        let locked = constraint.claims.lock().lock_of(value).cloned();
+        locked.or_else(|| {
+            let owners = self.locks.any_locked().then(|| self.owners(constraint, value))?;
+            owners
                 .iter()
-                .find_map(|it| self.holds.of_any(std::iter::once(it.hash)))
+                .find_map(|it| self.locks.find_lock(std::iter::once(it.hash)))
         })
     }
 
-    /// The values that rows have, but for those that are `leaving`. Rows with one that have ended are deleted. Only under the gate.
-    pub(crate) fn taken(
+    /// The values that are taken, ignoring `overwritten` rows. Deletes expired owners. The caller must hold the gate.
+    pub(crate) fn taken_values(
         &self,
-        rules: &[Arc<Constraint>],
-        sought: &ValueQuery,
-        leaving: &HashSet<KeyHash>,
+        constraints: &[Arc<Constraint>],
+        query: &ValueQuery,
+        overwritten: &HashSet<KeyHash>,
     ) -> Result<Vec<ValuePosition>, Blocked> {
-        let (mut taken, mut ended, ends_now) = (Vec::new(), BTreeMap::new(), self.now_ms());
-        for (index, (rule, (_, values))) in rules.iter().zip(&sought.0).enumerate() {
-            for (place, value) in values.iter().enumerate() {
-                let holders = self.holders(rule, value);
-                for holder in holders.iter().filter(|holder| !leaving.contains(&holder.hash)) {
-                    match self.deletion_of(holder, ends_now) {
-                        Some(deletion) => _ = ended.insert(holder.offset, deletion),
-                        None => taken.push((index, place)),
+        let (mut taken, mut expired, now_ms) = (Vec::new(), BTreeMap::new(), self.now_ms());
+        for (index, (constraint, (_, values))) in constraints.iter().zip(&query.0).enumerate() {
+            for (position, value) in values.iter().enumerate() {
+                let owners = self.owners(constraint, value);
+                for owner in owners.iter().filter(|owner| !overwritten.contains(&owner.hash)) {
+                    match self.tombstone_if_expired(owner, now_ms) {
+                        Some(deletion) => _ = expired.insert(owner.offset, deletion),
+                        None => taken.push((index, position)),
                     }
                 }
             }
         }
-        if !ended.is_empty() {
-            self.delete_ended(ended.into_values().collect())?;
+        if !expired.is_empty() {
+            self.delete_expired(expired.into_values().collect())?;
         }
         Ok(taken)
     }
 
-    pub(crate) fn rule_named(&self, name: &str) -> Option<Arc<Constraint>> {
-        self.uniques.0.load().iter().find(|rule| *rule.name == *name).cloned()
+    pub(crate) fn constraint(&self, name: &str) -> Option<Arc<Constraint>> {
+        self.uniques
+            .0
+            .load()
+            .iter()
+            .find(|constraint| *constraint.name == *name)
+            .cloned()
     }
 
-    pub(crate) fn being_built(&self, name: &str) -> Blocked {
+    pub(crate) fn still_building(&self, name: &str) -> Blocked {
         let reason = format!(
             "unique index {name} of {} is being built: retry shortly",
             self.partition
         );
-        Blocked::Failed(self.not_yet(reason))
+        Blocked::Failed(self.retry_later(reason))
     }
 
-    fn cannot_tell(&self, why: &model::Error) -> model::Error {
-        self.not_yet(format!(
+    fn lookup_error(&self, why: &model::Error) -> model::Error {
+        self.retry_later(format!(
             "nothing was written, because {} cannot check unique values: {why}",
             self.partition
         ))

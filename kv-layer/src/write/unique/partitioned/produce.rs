@@ -14,88 +14,90 @@ use twox_hash::XxHash3_128;
 use crate::store::{Clearance, OnlyIf, Write};
 use crate::table::{Table, WaitingBatch};
 
-/// So long a batch is held, in milliseconds; then its producer is told to try again, and the asking goes on.
-const HELD_MS: u64 = 1_000;
-/// So long an answer waits for its batch, in milliseconds. Others who want its values wait, too.
-const KEPT_MS: u64 = 2_000;
-/// For so many batches of a partition it is asked at once.
+/// How long a batch waits before its producer gets a retriable error. The lookup continues.
+const MAX_WAIT_MS: u64 = 1_000;
+/// How long a result is kept for the retry of its batch. It blocks other writers of the same values.
+const RESULT_TTL_MS: u64 = 2_000;
+/// The maximum number of concurrent lookups per partition.
 const MAX_BATCHES: usize = 256;
 
-fn name_of(batch: &ProducedBatch) -> (u32, usize) {
+fn fingerprint(batch: &ProducedBatch) -> (u32, usize) {
     let checksum = match batch.header.attributes.timestamp_type() {
         TimestampType::CreateTime => batch.header.crc,
-        // Each try has another time in its header.
+        // The header's timestamp changes with each attempt.
         TimestampType::LogAppendTime => XxHash3_128::oneshot(&batch.bytes[HEADER_LEN..]) as u32,
     };
     (checksum, batch.bytes.len())
 }
 
 impl Table {
-    /// What the other partitions have said of a batch, if they were asked. An error while they are.
-    pub(crate) fn fetch_cleared(&self, batch: &ProducedBatch) -> Result<Option<Arc<Clearance>>, AppendError> {
-        let Some(siblings) = self.siblings.get().filter(|_| self.is_wide()) else {
+    /// Takes the result of a batch's lookup, if one was started. Fails while it is running.
+    pub(crate) fn take_clearance(&self, batch: &ProducedBatch) -> Result<Option<Arc<Clearance>>, AppendError> {
+        let Some(siblings) = self.siblings.get().filter(|_| self.is_partitioned()) else {
             return Ok(None);
         };
         if siblings.batches.lock().is_empty() {
             return Ok(None);
         }
-        let (name, mut batches) = (name_of(batch), siblings.batches.lock());
-        let Some(asking) = batches.get_mut(&name) else {
+        let (id, mut batches) = (fingerprint(batch), siblings.batches.lock());
+        let Some(waiting) = batches.get_mut(&id) else {
             return Ok(None);
         };
-        let Some(answer) = asking.answer.take() else {
-            return Err(match self.node.clock().monotonic_ms() < asking.since_ms + HELD_MS {
-                true => AppendError::Held,
-                false => self.still_asking(),
-            });
+        let Some(result) = waiting.result.take() else {
+            return Err(
+                match self.node.clock().monotonic_ms() < waiting.since_ms + MAX_WAIT_MS {
+                    true => AppendError::Held,
+                    false => self.lookup_pending(),
+                },
+            );
         };
-        batches.remove(&name);
-        answer.map_err(|error| AppendError::NotChecked(error.to_string()))
+        batches.remove(&id);
+        result.map_err(|error| AppendError::NotChecked(error.to_string()))
     }
 
-    /// Has them asked, and answers what the batch is told meanwhile.
-    pub(crate) fn begin_clearing(&self, batch: &ProducedBatch, records: &[Record]) -> AppendError {
-        let Some((siblings, table)) = self.siblings.get().and_then(|it| Some((it, it.own.upgrade()?))) else {
-            return self.still_asking();
+    /// Starts the lookup in the background, and returns the error for the batch's current attempt.
+    pub(crate) fn start_lookup(&self, batch: &ProducedBatch, records: &[Record]) -> AppendError {
+        let Some((siblings, table)) = self.siblings.get().and_then(|it| Some((it, it.this.upgrade()?))) else {
+            return self.lookup_pending();
         };
-        let (name, mut batches) = (name_of(batch), siblings.batches.lock());
-        if batches.contains_key(&name) {
+        let (id, mut batches) = (fingerprint(batch), siblings.batches.lock());
+        if batches.contains_key(&id) {
             return AppendError::Held;
         }
         if batches.len() == MAX_BATCHES {
-            return self.still_asking();
+            return self.lookup_pending();
         }
         let writes: Vec<_> = records.iter().filter_map(as_write).collect();
-        let ask = Box::pin(async move {
-            let answer = Some(table.clear(&writes).await);
+        let lookup = Box::pin(async move {
+            let result = Some(table.get_clearance(&writes).await);
             let since_ms = table.node.clock().monotonic_ms();
             if let Some(siblings) = table.siblings.get() {
-                siblings.batches.lock().insert(name, WaitingBatch { since_ms, answer });
+                siblings.batches.lock().insert(id, WaitingBatch { since_ms, result });
             }
-            table.holds.released.notify_waiters();
+            table.locks.released.notify_waiters();
         });
-        let begun = match &self.participant {
-            Some(participant) => participant.cluster().map(|cluster| cluster.network.spawn(ask)),
-            None => siblings.worker.begin(ask),
+        let started = match &self.participant {
+            Some(participant) => participant.cluster().map(|cluster| cluster.network.spawn(lookup)),
+            None => siblings.worker.spawn(lookup),
         };
-        if let Err(error) = begun {
+        if let Err(error) = started {
             return AppendError::NotChecked(error.to_string());
         }
         let since_ms = self.node.clock().monotonic_ms();
-        batches.insert(name, WaitingBatch { since_ms, answer: None });
+        batches.insert(id, WaitingBatch { since_ms, result: None });
         AppendError::Held
     }
 
-    /// Ends the intents of batches that have not come again. To be called now and then.
-    pub(crate) fn forget_unfetched(&self) {
+    /// Drops the intents of batches that were not retried. Call it periodically.
+    pub(crate) fn expire_clearances(&self) {
         if let Some(siblings) = self.siblings.get() {
             let now_ms = self.node.clock().monotonic_ms();
             let mut batches = siblings.batches.lock();
-            batches.retain(|_, asking| asking.answer.is_none() || now_ms < asking.since_ms + KEPT_MS);
+            batches.retain(|_, waiting| waiting.result.is_none() || now_ms < waiting.since_ms + RESULT_TTL_MS);
         }
     }
 
-    fn still_asking(&self) -> AppendError {
+    fn lookup_pending(&self) -> AppendError {
         AppendError::NotChecked(format!(
             "the unique index of {} is still being checked in its other partitions: retry shortly",
             self.partition.topic
@@ -114,16 +116,16 @@ mod tests {
 
     use super::*;
 
-    fn name(now_ms: i64, key: &[u8]) -> (u32, usize) {
+    fn fingerprint_at(now_ms: i64, key: &[u8]) -> (u32, usize) {
         let mut builder = BatchBuilder::new(Codec::None).log_append_time(now_ms);
         builder.push(0, Some(key), None, &[]);
         let bytes = builder.build();
-        name_of(&ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes))
+        fingerprint(&ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes))
     }
 
     #[test]
-    fn a_batch_is_known_again_with_another_time_of_its_append() {
-        assert_eq!(name(1, b"ana"), name(2, b"ana"));
-        assert_ne!(name(1, b"ana"), name(1, b"eva"));
+    fn fingerprint_ignores_log_append_time() {
+        assert_eq!(fingerprint_at(1, b"ana"), fingerprint_at(2, b"ana"));
+        assert_ne!(fingerprint_at(1, b"ana"), fingerprint_at(1, b"eva"));
     }
 }

@@ -11,18 +11,18 @@ use crate::store::{Blob, Constraint, key_text};
 use crate::table::{Cluster, Table};
 use crate::write::unique::build::Duplicates;
 
-pub(super) enum SurveySource {
+pub(super) enum ScanSource {
     Local(Arc<Table>),
     Leader(Arc<Cluster>, GroupId),
 }
 
-impl SurveySource {
-    pub(super) async fn ask(&self, rule: &Constraint, step: SurveyStep) -> Result<SurveyReply> {
+impl ScanSource {
+    pub(super) async fn request(&self, constraint: &Constraint, step: SurveyStep) -> Result<SurveyReply> {
         match self {
-            SurveySource::Local(table) => table.survey_step(rule, step).await,
-            SurveySource::Leader(cluster, id) => {
-                let request = Request::Survey((*id).into(), rule.name.to_string(), step);
-                match cluster.retry(|| cluster.ask_leader(*id, &request)).await? {
+            ScanSource::Local(table) => table.run_scan_step(constraint, step).await,
+            ScanSource::Leader(cluster, id) => {
+                let request = Request::Survey((*id).into(), constraint.name.to_string(), step);
+                match cluster.retry(|| cluster.call_leader(*id, &request)).await? {
                     Response::Survey(reply) => Ok(reply),
                     _ => Err(unexpected()),
                 }
@@ -33,7 +33,7 @@ impl SurveySource {
 
 impl Table {
     /// Whether the scan reads some partitions on other nodes.
-    pub(super) fn surveys_remotely(&self) -> bool {
+    pub(super) fn scans_remotely(&self) -> bool {
         self.partition_ids().any(|id| self.is_remote(id))
     }
 
@@ -44,36 +44,36 @@ impl Table {
             && here.is_none_or(|it| it.dir().why_offline().is_some())
     }
 
-    pub(super) async fn survey_source(&self, id: GroupId) -> Result<SurveySource> {
+    pub(super) async fn scan_source(&self, id: GroupId) -> Result<ScanSource> {
         match self.participant.as_ref().filter(|_| self.is_remote(id)) {
-            Some(participant) => Ok(SurveySource::Leader(participant.cluster()?, id)),
-            None => self.sibling(id).await.map(SurveySource::Local),
+            Some(participant) => Ok(ScanSource::Leader(participant.cluster()?, id)),
+            None => self.sibling(id).await.map(ScanSource::Local),
         }
     }
 
-    /// Answers another node. Once a leader checks its writes, its index has all rows that were written unchecked, so the scan can
-    /// continue after a change of leader.
-    pub(crate) async fn survey_as_leader(self: &Arc<Self>, index: &str, step: SurveyStep) -> Result<SurveyReply> {
+    /// Handles another node's request. Once a leader checks its writes, its index has all rows that were written
+    /// unchecked, so the scan can continue after a change of leader.
+    pub(crate) async fn handle_scan_step(self: &Arc<Self>, index: &str, step: SurveyStep) -> Result<SurveyReply> {
         match self
-            .rule_named(index)
-            .filter(|rule| self.is_ready_leader() && rule.is_checked())
+            .constraint(index)
+            .filter(|constraint| self.is_ready_leader() && constraint.is_enforced())
         {
-            Some(rule) => self.survey_step(&rule, step).await,
-            None => Err(self.not_yet(format!("unique index {index} of {} is being built", self.partition))),
+            Some(constraint) => self.run_scan_step(&constraint, step).await,
+            None => Err(self.retry_later(format!("unique index {index} of {} is being built", self.partition))),
         }
     }
 
-    async fn survey_step(self: &Arc<Self>, rule: &Constraint, step: SurveyStep) -> Result<SurveyReply> {
+    async fn run_scan_step(self: &Arc<Self>, constraint: &Constraint, step: SurveyStep) -> Result<SurveyReply> {
         match step {
             SurveyStep::Prepare => {
-                let mut untold = Duplicates::default();
-                self.build_index(&rule.over).await?;
-                self.have_all().await?;
-                self.name_untold(rule, &mut untold).await?;
-                Ok(SurveyReply::Prepared(untold.said))
+                let mut unindexable = Duplicates::default();
+                self.build_index(&constraint.kind).await?;
+                self.apply_acknowledged().await?;
+                self.report_unindexable(constraint, &mut unindexable).await?;
+                Ok(SurveyReply::Prepared(unindexable.messages))
             }
             SurveyStep::Entries(from) => {
-                let (entries, next) = self.next_valued(&rule.over, &from);
+                let (entries, next) = self.next_entries(&constraint.kind, &from);
                 let entries = entries
                     .into_iter()
                     .map(|entry| (Blob(entry.value.into()), entry.offset));
@@ -82,12 +82,12 @@ impl Table {
                     next.map(|next| Blob(next.into())),
                 ))
             }
-            SurveyStep::Verify(value, offset) => self.verify_entry(rule, &value, offset).await,
+            SurveyStep::Verify(value, offset) => self.verify_entry(constraint, &value, offset).await,
         }
     }
 
-    async fn verify_entry(&self, rule: &Constraint, value: &[u8], offset: i64) -> Result<SurveyReply> {
-        // Hashes differ between nodes.
+    async fn verify_entry(&self, constraint: &Constraint, value: &[u8], offset: i64) -> Result<SurveyReply> {
+        // The entry is identified by its offset, because key hashes differ between nodes.
         let Some(key) = self.record_at(offset)?.and_then(|record| record.key) else {
             return Ok(SurveyReply::Changed);
         };
@@ -98,26 +98,26 @@ impl Table {
         let Some(row) = unchanged()? else {
             return Ok(SurveyReply::Changed);
         };
-        if !rule
+        if !constraint
             .values(&row.value)
             .is_some_and(|values| values.iter().any(|it| it == value))
         {
             return Ok(SurveyReply::NoValue);
         }
-        self.have_all().await?;
+        self.apply_acknowledged().await?;
         if unchanged()?.is_none() {
             return Ok(SurveyReply::Changed);
         }
-        let row = self.shown(row);
+        let row = self.display(row);
         Ok(SurveyReply::Row(
             key_text(&row.key).to_string(),
-            rule.index.show(&row.value).to_string(),
+            constraint.index.show(&row.value).to_string(),
         ))
     }
 
     /// Applies every acknowledged write to this replica, including the other rows of its transactions.
-    async fn have_all(&self) -> Result<()> {
-        self.current(None).await?;
+    async fn apply_acknowledged(&self) -> Result<()> {
+        self.read_barrier(None).await?;
         self.all_released().await?;
         self.apply_to(self.reader.high_watermark().offset)
     }
