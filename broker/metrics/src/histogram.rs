@@ -1,7 +1,7 @@
-//! How long things took, by bucket.
+//! A latency histogram with fixed buckets.
 //!
-//! By hand, for the exporter's histogram keeps every duration until somebody scrapes; here each costs two relaxed additions and
-//! no memory.
+//! The exporter's histogram buffers every sample until the next scrape. This one costs two relaxed additions per sample
+//! and no memory.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -12,7 +12,6 @@ pub(super) const BOUNDS_MICROS: [u64; 16] = [
     30_000_000,
 ];
 
-/// How long something took.
 #[derive(Debug, Default)]
 pub struct Histogram {
     buckets: [AtomicU64; BOUNDS_MICROS.len() + 1],
@@ -36,7 +35,7 @@ impl Histogram {
         self.sum_micros.fetch_add(other.sum_micros.load(Relaxed), Relaxed);
     }
 
-    /// Durations in each bucket (not cumulative, the last one without a bound), and their sum in microseconds.
+    /// Returns the non-cumulative bucket counts, with `+Inf` last, and the sum in microseconds.
     pub(super) fn snapshot(&self) -> ([u64; BOUNDS_MICROS.len() + 1], u64) {
         (
             std::array::from_fn(|i| self.buckets[i].load(Relaxed)),
@@ -44,7 +43,7 @@ impl Histogram {
         )
     }
 
-    /// Durations counted.
+    /// The number of samples.
     pub fn count(&self) -> u64 {
         self.snapshot().0.iter().sum()
     }

@@ -1,8 +1,8 @@
-//! What Weir counts and measures, as Prometheus text.
+//! Weir's metrics, in the Prometheus text format.
 //!
-//! Invariant: a request costs a few atomic additions, each in a [shard](Sharded) of its thread; sums and text are made when somebody
-//! scrapes. What is counted as it happens has a handle of the crate `metrics` (`instruments`); whoever knows its figures
-//! anyway (logs, groups) is a [`Collector`] and is asked then.
+//! Invariant: a request costs a few atomic additions on per-thread [shards](Sharded); sums and text are computed at
+//! scrape time. Event counters use handles from the `metrics` crate (`instruments`). Components that already track
+//! their state (logs, groups) implement [`Collector`].
 //!
 //! Names are `weir_*`, in base units (seconds, bytes); counters end in `_total`.
 
@@ -28,20 +28,20 @@ pub use requests::RequestMetrics;
 pub use sharded::Sharded;
 pub use text::{Kind, TextWriter};
 
-/// Contributes metrics when somebody scrapes.
+/// Contributes metrics at scrape time.
 pub trait Collector: Send + Sync {
-    /// Writes the current values. Called from an I/O thread: takes no lock that requests wait for.
+    /// Writes the current values. Runs on an I/O thread, so it must not take a lock that requests wait for.
     fn collect(&self, out: &mut TextWriter);
 }
 
 /// All metrics of a node.
 #[derive(Default)]
 pub struct Metrics {
-    /// By API.
+    /// Request counts and latencies per API.
     pub requests: RequestMetrics,
     /// Connections and bytes.
     pub network: NetworkMetrics,
-    /// By limit; shared with the handlers.
+    /// Shared with the request handlers.
     pub limits: Arc<LimitCounters>,
     collectors: RwLock<Vec<Arc<dyn Collector>>>,
 }
@@ -55,7 +55,7 @@ impl std::fmt::Debug for Metrics {
 }
 
 impl Metrics {
-    /// Metrics that count limits where the handlers do.
+    /// Creates metrics that use existing limit counters.
     pub fn with_limits(limits: Arc<LimitCounters>) -> Self {
         Metrics {
             limits,
@@ -63,12 +63,12 @@ impl Metrics {
         }
     }
 
-    /// Adds a collector, which is asked at every scrape from now on. Two collectors must not write the same family.
+    /// Adds a collector to all future scrapes. Two collectors must not write the same family.
     pub fn register(&self, collector: Arc<dyn Collector>) {
         self.collectors.write().push(collector);
     }
 
-    /// Everything, in Prometheus' text format.
+    /// Renders all metrics in the Prometheus text format.
     pub fn render(&self) -> String {
         let mut out = TextWriter::default();
         out.families(&instruments::render(&[

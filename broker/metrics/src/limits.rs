@@ -1,7 +1,7 @@
 //! How often each limit was reached.
 //!
-//! Invariant: every limit at which something is refused, closed, cut or made to wait has a counter here, under its
-//! property's name, from the start. Fixed ones have a name of their own there.
+//! Invariant: every limit that rejects, closes, truncates or delays something has a counter from startup, labelled with
+//! its setting. Hard-coded limits are named `fixed.*`.
 
 use metrics::Counter;
 
@@ -13,17 +13,17 @@ const LABEL: &str = "limit";
 /// Declares the limits with the properties that set them.
 macro_rules! limits {
     ($($variant:ident $property:literal)*) => {
-        /// A limit, by the property that sets it.
+        /// A limit, identified by its setting.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         pub enum Limit {
             $(#[doc = concat!("`", $property, "`.")] $variant,)*
         }
 
         impl Limit {
-            /// Every limit, in the order of the README's table.
+            /// All limits, in declaration order.
             pub const ALL: &[Limit] = &[$(Limit::$variant),*];
 
-            /// The property that sets it.
+            /// The name of the limit's setting.
             pub fn property(self) -> &'static str {
                 match self {
                     $(Limit::$variant => $property,)*
@@ -99,26 +99,26 @@ impl Default for LimitCounters {
 }
 
 impl LimitCounters {
-    /// Counts that a limit was reached: something was refused, closed, cut or made to wait by it.
+    /// Records that a limit rejected, closed, truncated or delayed something.
     pub fn reached(&self, limit: Limit) {
         self.counters[limit as usize].increment(1);
     }
 
-    /// Counts what a refusal of the controller names: its message has the property.
+    /// Counts the limit whose setting is named in a controller's error message, if any.
     pub fn named_in(&self, message: Option<&str>) {
         let named = |limit: &Limit| message.is_some_and(|message| message.contains(limit.property()));
-        let of_controller = [
+        let controller_limits = [
             Limit::MaxPartitions,
             Limit::MaxConfigBytes,
             Limit::MaxClientMetricsSubscriptions,
             Limit::MaxAcls,
         ];
-        if let Some(limit) = of_controller.into_iter().find(named) {
+        if let Some(limit) = controller_limits.into_iter().find(named) {
             self.reached(limit);
         }
     }
 
-    /// How often it was.
+    /// How often the limit was reached.
     #[doc(hidden)]
     pub fn get(&self, limit: Limit) -> u64 {
         self.instruments.count(FAMILY, Some((LABEL, limit.property())))

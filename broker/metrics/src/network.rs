@@ -4,16 +4,13 @@ use metrics::{Counter, Gauge};
 
 use super::instruments::Instruments;
 
-/// Of all Kafka listeners together.
+/// Totals across all Kafka listeners.
 #[derive(Debug)]
 pub struct NetworkMetrics {
-    /// Bytes read.
     pub bytes_in: Counter,
-    /// Bytes written.
     pub bytes_out: Counter,
     /// Open connections.
     pub connections: Gauge,
-    /// Connections accepted.
     pub accepted: Counter,
     /// Connections closed at once because their address had `max.connections.per.ip` already.
     pub refused_per_ip: Counter,

@@ -1,12 +1,12 @@
-//! The process, from `/proc/self`: memory by names of our own, and what Prometheus' client libraries tell of each process, by
-//! their names, which dashboards and alerts look for.
+//! Process metrics from `/proc/self`: Weir's memory gauges, and the standard Prometheus `process_*` metrics that
+//! dashboards and alerts expect.
 
 use std::fs;
 use std::sync::OnceLock;
 
 use super::text::{Kind, TextWriter};
 
-/// Parts of a second in which `/proc` counts time, on all of Linux' architectures that Weir runs on.
+/// `USER_HZ`, the time unit of `/proc`, on all architectures that Weir supports.
 const TICKS_PER_SECOND: f64 = 100.0;
 
 pub(super) fn collect(out: &mut TextWriter) {
@@ -28,7 +28,7 @@ pub(super) fn collect(out: &mut TextWriter) {
         collect_stat(out, &stat);
     }
     if let Ok(open) = fs::read_dir("/proc/self/fd") {
-        // Without the one that reads the directory.
+        // Exclude the descriptor used to list the directory.
         let open = open.count().saturating_sub(1) as u64;
         out.gauge("process_open_fds", "Open file descriptors.", open);
     }
@@ -75,7 +75,7 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     let help = "Total user and system CPU time.";
     out.counter("process_cpu_seconds_total", help, cpu);
     out.gauge("process_threads", "Threads in the process.", stat.threads);
-    // Once, so that it does not move when the clock is set.
+    // Cached, so that clock adjustments do not change it.
     static STARTED: OnceLock<Option<f64>> = OnceLock::new();
     let started = STARTED.get_or_init(|| {
         let boot = boot_time(&fs::read_to_string("/proc/stat").ok()?)?;
@@ -87,18 +87,18 @@ fn collect_stat(out: &mut TextWriter, stat: &Stat) {
     }
 }
 
-/// What is told of `/proc/self/stat`.
+/// The fields used from `/proc/self/stat`.
 #[derive(Debug, PartialEq, Eq)]
 struct Stat {
     cpu_ticks: u64,
     threads: u64,
-    /// Since the machine's start.
+    /// Process start time since boot.
     start_ticks: u64,
 }
 
 impl Stat {
     fn parse(text: &str) -> Option<Self> {
-        // The process's name may hold anything; what follows its last parenthesis is the third field.
+        // The process name may contain any character. Field 3 follows its last parenthesis.
         let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
         let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
         Some(Stat {
@@ -118,7 +118,7 @@ fn boot_time(stat: &str) -> Option<u64> {
         .ok()
 }
 
-/// The soft limit of `/proc/self/limits` with this name; −1 where there is none, as client libraries tell it.
+/// A soft limit from `/proc/self/limits`; −1 if unlimited, as in Prometheus client libraries.
 fn soft_limit(limits: &str, name: &str) -> f64 {
     let soft = limits
         .lines()
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_files_of_proc_are_read() {
+    fn parses_proc_files() {
         let stat = "1 (a ) b) S 0 1 1 0 -1 4194560 1 2 3 4 250 50 7 8 20 0 12 0 4242 99 1";
         let read = Stat {
             cpu_ticks: 300,

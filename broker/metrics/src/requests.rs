@@ -1,4 +1,5 @@
-//! Requests by API: how many, how many failed, how long from their last byte to their answer's first.
+//! Request counts, errors and latency per API. Latency runs from a request's last byte until its response is queued for
+//! sending.
 
 use std::time::Duration;
 
@@ -10,10 +11,9 @@ use super::sharded::Sharded;
 use super::text::{Kind, TextWriter};
 use weir_wire::versions::{API_COUNT, APIS, ApiSpec};
 
-/// Of all APIs that are served.
 #[derive(Debug)]
 pub struct RequestMetrics {
-    /// By position in [`APIS`], as are the errors.
+    /// Both arrays are indexed like [`APIS`].
     latencies: Sharded<[Histogram; API_COUNT]>,
     errors: [Counter; API_COUNT],
     pub(super) instruments: Instruments,
@@ -38,7 +38,7 @@ impl Default for RequestMetrics {
 }
 
 impl RequestMetrics {
-    /// Counts one answered request of the API at this position of [`APIS`].
+    /// Records a completed request. `api` is an index into [`APIS`].
     pub fn answered(&self, api: usize, failed: bool, took: Duration) {
         let Some(latency) = self.latencies.local().get(api) else {
             return;
@@ -62,7 +62,7 @@ impl RequestMetrics {
         }
         let help = "Request latency, from the last byte of the request to its response.";
         out.family("weir_request_duration_seconds", Kind::Histogram, help);
-        // An API that nobody has called yet would add eighteen lines of zeroes.
+        // Skip unused APIs, which would each add a whole histogram of zeroes.
         for (name, latency) in named().filter(|(_, latency)| latency.count() > 0) {
             out.histogram(&[("api", name)], latency);
         }

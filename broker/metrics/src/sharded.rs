@@ -4,9 +4,8 @@ use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// The most shards of one value.
 const MAX_SHARDS: usize = 64;
-/// The fewest shards of a per-thread value: a broker has at least that many connection threads.
+/// A broker has at least this many connection threads.
 const MIN_SHARDS: usize = 4;
 
 static PER_THREAD: LazyLock<usize> = LazyLock::new(|| {
@@ -37,7 +36,7 @@ impl<T> Sharded<T> {
         Self::with_count(*PER_THREAD, make)
     }
 
-    /// The same with at most `max` shards, and at least one. `make` is given their number.
+    /// Like [`Self::per_thread`], with between 1 and `max` shards. `make` receives the shard count.
     pub fn per_thread_up_to(max: usize, mut make: impl FnMut(usize) -> T) -> Self {
         let count = max.clamp(1, *PER_THREAD);
         Self::with_count(count, || make(count))

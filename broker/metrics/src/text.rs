@@ -1,20 +1,17 @@
-//! Prometheus' text format, version 0.0.4, for what is asked at each scrape.
+//! Writes the Prometheus text format, version 0.0.4, for collectors.
 //!
-//! By hand, for the exporter's counters have no fractions, and it writes labels that differ in a backslash as the same: two
-//! clients could get one series.
+//! The exporter crate is not used here: its counters are integers only, and it merges labels that differ only by a
+//! backslash, so two clients could share a series.
 
 use std::fmt::{Display, Write};
 
 use super::histogram::{BOUNDS_MICROS, Histogram};
 
-/// The type of a family.
+/// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// Only grows.
     Counter,
-    /// Goes up and down.
     Gauge,
-    /// Durations by bucket.
     Histogram,
 }
 
@@ -26,7 +23,7 @@ pub struct TextWriter {
 }
 
 impl TextWriter {
-    /// Begins a family of samples of one name, which must not have been begun before.
+    /// Starts a metric family. Each name may be used only once.
     pub fn family(&mut self, name: &'static str, kind: Kind, help: &str) {
         let kind = match kind {
             Kind::Counter => "counter",
@@ -60,7 +57,7 @@ impl TextWriter {
         self.single(name, Kind::Gauge, help, value);
     }
 
-    /// Whole families, written already.
+    /// Appends already formatted families.
     pub(super) fn families(&mut self, text: &str) {
         self.text.push_str(text);
     }
@@ -87,7 +84,6 @@ impl TextWriter {
         }
     }
 
-    /// The text.
     pub fn finish(self) -> String {
         self.text
     }

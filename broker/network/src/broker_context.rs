@@ -18,9 +18,7 @@ pub trait BrokerContext: Send + Sync {
     fn config(&self) -> Arc<BrokerConfig>;
     /// The authorizer.
     fn access(&self) -> &Arc<Access>;
-    /// The audit log.
     fn audit(&self) -> &Arc<Audit>;
-    /// The client quotas.
     fn quotas(&self) -> &Arc<Quotas>;
     /// The tables, between the start of the gateways and shutdown.
     fn tables(&self) -> Option<Arc<Tables>>;

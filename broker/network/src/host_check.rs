@@ -9,22 +9,22 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 
-/// Endings of names that belong to no stranger: they are given within a machine, a cluster or a house.
-const INNER: [&str; 4] = [".localhost", ".svc", ".cluster.local", ".internal"];
-/// How long a browser may remember that a page is let in, in seconds.
-const REMEMBERED: HeaderValue = HeaderValue::from_static("600");
+/// Domain suffixes that an outsider cannot register: they resolve only within a machine, cluster or private network.
+const PRIVATE_SUFFIXES: [&str; 4] = [".localhost", ".svc", ".cluster.local", ".internal"];
+/// How long a browser may cache a CORS preflight, in seconds.
+const PREFLIGHT_MAX_AGE: HeaderValue = HeaderValue::from_static("600");
 
-/// Names and pages that are let in.
+/// The allowed host names and origins.
 #[derive(Debug, Clone, Default)]
 pub struct Guard {
-    /// Names of this server: its own, and those of `weir.http.allowed.hosts`; `*` is any.
+    /// This server's names plus `weir.http.allowed.hosts`; `*` allows all.
     pub hosts: Vec<String>,
-    /// `weir.http.allowed.origins`, as `https://example.org`; `*` is any.
+    /// `weir.http.allowed.origins`, such as `https://example.org`; `*` allows all.
     pub origins: Vec<String>,
 }
 
 impl Guard {
-    /// Looks at a request's headers. Answers the origin of the page that has sent it, if one has; or what is wrong.
+    /// Validates `Host` and `Origin`. Returns the origin, if the request has one.
     pub fn check(&self, headers: &HeaderMap) -> Result<Option<HeaderValue>, String> {
         self.check_host(headers)?;
         let Some(origin) = headers.get(header::ORIGIN) else {
@@ -41,11 +41,11 @@ impl Guard {
         Ok(Some(origin.clone()))
     }
 
-    /// Refuses a request that calls this server by a name that may be a stranger's.
+    /// Rejects a `Host` that an outsider could control.
     pub fn check_host(&self, headers: &HeaderMap) -> Result<(), String> {
         if let Some(host) = headers.get(header::HOST) {
             let host = String::from_utf8_lossy(host.as_bytes());
-            if !self.is_own(without_port(&host)) {
+            if !self.is_allowed_host(without_port(&host)) {
                 return Err(format!(
                     "host '{host}' is not allowed: add it to weir.http.allowed.hosts"
                 ));
@@ -54,17 +54,17 @@ impl Guard {
         Ok(())
     }
 
-    fn is_own(&self, host: &str) -> bool {
+    fn is_allowed_host(&self, host: &str) -> bool {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        // A name without a dot is one of this network.
+        // A name without a dot belongs to the local network.
         is_address
             || !host.contains('.')
-            || INNER.iter().any(|ending| host.ends_with(ending))
+            || PRIVATE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix))
             || self
                 .hosts
                 .iter()
-                .any(|own| own == "*" || own.eq_ignore_ascii_case(&host))
+                .any(|allowed| allowed == "*" || allowed.eq_ignore_ascii_case(&host))
     }
 }
 
@@ -75,7 +75,7 @@ fn without_port(host: &str) -> &str {
     }
 }
 
-/// Answers a browser that asks whether a page may send a request.
+/// Responds to a CORS preflight request.
 pub fn preflight(origin: Option<&HeaderValue>) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = StatusCode::NO_CONTENT;
@@ -94,12 +94,12 @@ pub fn preflight(origin: Option<&HeaderValue>) -> Response {
             "authorization, content-type, if-match, if-none-match, idempotency-key, weir-sequence, weir-age-ms",
         ),
     );
-    headers.insert(header::ACCESS_CONTROL_MAX_AGE, REMEMBERED);
+    headers.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_MAX_AGE);
     allow(&mut response, origin.cloned());
     response
 }
 
-/// Lets the page read the answer that has asked.
+/// Adds the CORS headers that let `origin` read the response.
 pub fn allow(response: &mut Response, origin: Option<HeaderValue>) {
     let Some(origin) = origin else { return };
     let headers = response.headers_mut();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_that_no_stranger_has_are_own() {
+    fn allows_only_private_or_configured_hosts() {
         let guard = Guard {
             hosts: vec!["Kafka.example.org".into()],
             origins: Vec::new(),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_let_in_by_their_origin() {
+    fn allows_only_configured_origins() {
         let guard = Guard {
             hosts: Vec::new(),
             origins: vec!["https://app.example.org".into()],

@@ -1,7 +1,7 @@
 //! The broker as a client of its own cluster, for gateways that read or write data on any node.
 //!
-//! Invariant: these connections are a node's, to which everything is allowed. Who uses one for a visitor asks
-//! the ACLs first, and tells the caller nothing of a topic or group that it may not see.
+//! Invariant: these connections have a node's identity and bypass ACLs. Code that uses one on behalf of a client must
+//! check the ACLs first, and reveal nothing about topics or groups that the client may not see.
 
 use std::net::Ipv4Addr;
 use std::pin::Pin;
@@ -16,47 +16,51 @@ use weir_config::HostPort;
 
 use crate::peers::Cluster;
 
-// Released names.
+// Alias that keeps the released API compatible.
 pub use self::InternalClient as Inside;
 
 /// Opens client connections to this node and the others, for Kafka's protocol or an enabled gateway.
 pub struct InternalClient {
     node_id: i32,
     cluster: Option<Arc<Cluster>>,
-    door: Box<dyn Fn(std::net::TcpStream) + Send + Sync>,
+    accept: Box<dyn Fn(std::net::TcpStream) + Send + Sync>,
 }
 
 #[derive(Debug)]
 struct BootstrapAt(Arc<InternalClient>, i32);
 
 impl InternalClient {
-    /// `door` takes a connection as one of a node.
+    /// `accept` serves a local connection with a node's identity.
     pub fn new(
         node_id: i32,
         cluster: Option<Arc<Cluster>>,
-        door: impl Fn(std::net::TcpStream) + Send + Sync + 'static,
+        accept: impl Fn(std::net::TcpStream) + Send + Sync + 'static,
     ) -> Arc<Self> {
-        let door = Box::new(door);
-        Arc::new(InternalClient { node_id, cluster, door })
+        let accept = Box::new(accept);
+        Arc::new(InternalClient {
+            node_id,
+            cluster,
+            accept,
+        })
     }
 
-    /// A Kafka client of its own, which has `timeout` for each question.
+    /// Creates a Kafka client with this client id and request timeout.
     pub async fn kafka(self: &Arc<Self>, name: &str, timeout: Duration) -> Result<Arc<client::Cluster>, ClientError> {
         client::Cluster::connect_by(options(name, timeout), Some(self.clone())).await
     }
 
-    /// The same, but what any broker can answer is asked of this one, not of this node.
+    /// Like [`Self::kafka`], but bootstraps from `broker` instead of this node.
     pub async fn kafka_at(
         self: &Arc<Self>,
         broker: i32,
         name: &str,
         timeout: Duration,
     ) -> Result<Arc<client::Cluster>, ClientError> {
-        let way = Arc::new(BootstrapAt(self.clone(), broker));
-        client::Cluster::connect_by(options(name, timeout), Some(way)).await
+        let connector = Arc::new(BootstrapAt(self.clone(), broker));
+        client::Cluster::connect_by(options(name, timeout), Some(connector)).await
     }
 
-    /// Returns when a connection that has just been made to another node is to be closed, because the link hangs.
+    /// Completes when the link to a node has stalled, so that a connection just opened to it must be closed.
     #[doc(hidden)]
     pub async fn stalled(&self, node_id: i32) -> io::Error {
         match &self.cluster {
@@ -65,21 +69,21 @@ impl InternalClient {
         }
     }
 
-    /// A connection to this node.
+    /// Opens a loopback connection to this node.
     pub async fn here(&self) -> io::Result<Stream> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let near = TcpStream::connect(listener.local_addr()?).await?;
-        let own = near.local_addr()?;
-        // Whoever else has found the port in this moment is hung up on.
-        let far = loop {
+        let client = TcpStream::connect(listener.local_addr()?).await?;
+        let client_address = client.local_addr()?;
+        // Drop connections from any other process that found the temporary port.
+        let server = loop {
             match listener.accept().await? {
-                (far, peer) if peer == own => break far,
+                (server, peer) if peer == client_address => break server,
                 _ => {}
             }
         };
-        near.set_nodelay(true)?;
-        (self.door)(far.into_std()?);
-        Ok(Stream::Plain(near))
+        client.set_nodelay(true)?;
+        (self.accept)(server.into_std()?);
+        Ok(Stream::Plain(client))
     }
 }
 

@@ -1,62 +1,63 @@
 //! Rate limiter for the log cleaner and for file transfers between nodes: I/O adds a debt that is repaid at the configured rate.
 //!
-//! Invariant: no rate makes it panic, and none makes anybody wait for longer than a moment at a time: then the rate may be
-//! another. One that is no rate (zero, below, not a number) lets nothing be paid off, as in Kafka.
+//! Invariant: no rate causes a panic, and each wait is short so that rate changes take effect. With a zero, negative or
+//! NaN rate the debt is never repaid, as in Kafka.
 
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};
 
-/// The longest wait before the rate is looked at again.
+/// The maximum wait before the rate is checked again.
 pub const LOOK: Duration = Duration::from_secs(1);
-/// Bytes that are read and written before it is looked whether to go on.
+/// Maximum bytes of I/O between rate checks.
 const MAX_STEP: f64 = (4 << 20) as f64;
-/// Into how many steps a second's bytes are cut, where they are bounded.
+/// Rate checks per second while I/O is throttled.
 const STEPS_PER_SECOND: f64 = 10.0;
 
 /// The byte debt of all threads together.
 #[derive(Debug)]
 pub struct RateLimiter {
-    /// As of when.
-    at: Instant,
-    /// Bytes, not below zero: what was not used is not saved up.
-    owed: f64,
+    updated_at: Instant,
+    /// In bytes. Never negative, so unused capacity does not accumulate.
+    debt: f64,
 }
 
 impl RateLimiter {
-    /// Nothing is owed.
     pub fn new(now: Instant) -> Self {
-        RateLimiter { at: now, owed: 0.0 }
+        RateLimiter {
+            updated_at: now,
+            debt: 0.0,
+        }
     }
 
-    /// The bytes of a step at `rate` bytes a second; at least one.
+    /// Bytes of I/O to do between checks at `rate` bytes per second; at least one.
     pub fn step(rate: f64) -> u64 {
         let bytes = rate / STEPS_PER_SECOND;
-        // Not a number is not more than one.
+        // NaN takes the else branch.
         if bytes > 1.0 { bytes.min(MAX_STEP) as u64 } else { 1 }
     }
 
-    /// So many bytes more were read and written.
+    /// Adds completed I/O to the debt.
     pub fn add(&mut self, bytes: u64) {
-        self.owed += bytes as f64;
+        self.debt += bytes as f64;
     }
 
-    /// How long to wait now, at `rate` bytes a second, before it is asked again; `None` where nothing is owed.
+    /// Returns how long to wait before calling again at `rate` bytes per second, or `None` if there is no debt.
     pub fn wait(&mut self, now: Instant, rate: f64) -> Option<Duration> {
-        let elapsed = now.saturating_duration_since(self.at).as_secs_f64();
-        self.at = now;
-        let is_rate = rate > 0.0;
-        if is_rate {
-            // Not a number is less than zero here: an infinite rate, and no time.
-            self.owed = (self.owed - elapsed * rate).max(0.0);
+        let elapsed = now.saturating_duration_since(self.updated_at).as_secs_f64();
+        self.updated_at = now;
+        let is_positive = rate > 0.0;
+        if is_positive {
+            // An infinite rate times zero elapsed time is NaN, which `max` turns into 0.
+            self.debt = (self.debt - elapsed * rate).max(0.0);
         }
-        if self.owed == 0.0 {
+        if self.debt == 0.0 {
             return None;
         }
-        let seconds = self.owed / rate;
-        let is_soon = is_rate && seconds < LOOK.as_secs_f64();
-        // Not at once: a wait of nothing would not let anything be paid off.
+        let seconds = self.debt / rate;
+        let is_soon = is_positive && seconds < LOOK.as_secs_f64();
+        // Never wait for zero time, which would repay nothing.
         let wait = if is_soon {
             Duration::from_secs_f64(seconds)
         } else {

@@ -17,9 +17,9 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::internal_client::InternalClient;
 
-/// The time for reading whole topics, which leaves room in an admin client's default timeout of 30 s.
+/// Time limit for scanning whole topics; well within an admin client's default timeout of 30 s.
 const SCAN_TIME: Duration = Duration::from_secs(10);
-/// This many of each partition's last offsets are read in any case.
+/// The last offsets of each partition are always checked, even after the time limit.
 const TAIL_OFFSETS: i64 = 100;
 /// The scan ends after finding this many keys.
 const MAX_KEYS: usize = 100_000;

@@ -17,7 +17,7 @@ pub fn new(tls: Option<ClientConfig>) -> io::Result<Client> {
     with_timeouts(tls, None, None)
 }
 
-/// The same, with limits on connecting and on each wait for data.
+/// Like [`new`], with connect and read timeouts.
 pub(crate) fn with_timeouts(
     tls: Option<ClientConfig>,
     connect: Option<Duration>,

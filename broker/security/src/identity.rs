@@ -1,23 +1,22 @@
-//! Who somebody is, and how they have shown it.
+//! Principals and authentication methods.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// Whom rules name, as Kafka writes it: `User:alice`.
+/// A Kafka principal, such as `User:alice`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Principal {
-    /// What stands before the colon; `User` for everybody who connects.
+    /// The principal type; `User` for all clients.
     pub kind: String,
-    /// What stands behind it.
     pub name: String,
 }
 
 impl Principal {
-    /// The kind of everybody who connects.
+    /// The principal type of all clients.
     pub const USER: &str = "User";
 
-    /// The user of this name.
+    /// The principal `User:name`.
     pub fn user(name: impl Into<String>) -> Self {
         Principal {
             kind: Self::USER.to_owned(),
@@ -25,12 +24,12 @@ impl Principal {
         }
     }
 
-    /// Who was not asked for a name.
+    /// The principal of unauthenticated clients.
     pub fn anonymous() -> Self {
         Self::user("ANONYMOUS")
     }
 
-    /// Reads `KIND:NAME`.
+    /// Parses `TYPE:NAME`.
     pub fn parse(text: &str) -> Option<Self> {
         let (kind, name) = text.split_once(':')?;
         Some(Principal {
@@ -46,34 +45,32 @@ impl fmt::Display for Principal {
     }
 }
 
-/// How somebody has shown who they are.
+/// The authentication method.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Proof {
-    /// Not at all.
+    /// Not authenticated.
     Nothing,
-    /// By a client's certificate.
+    /// A TLS client certificate.
     Certificate,
-    /// By PLAIN or SCRAM.
+    /// PLAIN or SCRAM.
     Password,
-    /// By a signed token of an identity provider.
+    /// A token signed by an identity provider.
     Bearer,
-    /// By a delegation token, whose owner is the principal.
+    /// A delegation token, whose owner is the principal.
     DelegationToken,
-    /// It is a node of this cluster, or this broker itself: no rule and no quota is for it.
+    /// A peer node or this broker itself; exempt from ACLs and quotas.
     Node,
 }
 
-/// Who is at the other end.
+/// A connection's principal and how it authenticated.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Identity {
-    /// Whom rules name.
     pub principal: Principal,
-    /// How that is known.
     pub proof: Proof,
 }
 
 impl Identity {
-    /// Who was not asked for a name.
+    /// The identity of unauthenticated clients.
     pub fn anonymous() -> Self {
         Identity {
             principal: Principal::anonymous(),
@@ -81,7 +78,7 @@ impl Identity {
         }
     }
 
-    /// A node of this cluster.
+    /// The identity of cluster nodes.
     pub fn node() -> Self {
         Identity {
             principal: Principal {

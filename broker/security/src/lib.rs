@@ -1,7 +1,7 @@
-//! Who is at the other end of a connection, and what they may do.
+//! Authentication and authorization: TLS, SASL, ACLs and quotas.
 //!
-//! Both ends use it: the broker, its tools, and programs that ask a broker for rows. Settings have Kafka's names, and come as
-//! [`Properties`]. Invariant: no secret is in an error, a log line, or what `Debug` prints.
+//! Used by the broker, its tools and table clients. Settings have Kafka's names and are passed as [`Properties`].
+//! Invariant: secrets never appear in errors, logs or `Debug` output.
 
 // `tls::x509` is the one exception.
 #![deny(unsafe_code)]

@@ -1,42 +1,42 @@
-//! Settings by Kafka's names, as text.
+//! Kafka-style string properties.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// What was set for one end of a connection. Defaults are not among it. `Debug` prints the names alone.
+/// The explicit settings of a listener or client, without defaults. `Debug` prints only the names.
 #[derive(Clone, Default)]
 pub struct Properties {
     values: BTreeMap<String, String>,
     sources: BTreeMap<String, ValueSource>,
 }
 
-/// Reads a property's value again from where it came, such as a config provider's file, or says why it cannot.
+/// Re-reads a property's value from its source, such as a config provider's file.
 pub type ValueSource = Arc<dyn Fn() -> Result<String, String> + Send + Sync>;
 
 impl Properties {
-    /// The value of a name, without space around it; `None` where it is not set, or empty.
+    /// The trimmed value, or `None` if it is unset or empty.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.exact(name).map(str::trim).filter(|value| !value.is_empty())
     }
 
-    /// The value as it was set: to be empty means something for some names.
+    /// The raw value, for properties where an empty string is meaningful.
     pub fn exact(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
     }
 
-    /// Whether a property is set to `true`, in any case.
+    /// Whether a property is `true`, ignoring case.
     pub(crate) fn is_true(&self, name: &str) -> bool {
         self.get(name).is_some_and(|value| value.eq_ignore_ascii_case("true"))
     }
 
-    /// The elements of a value that is a list.
+    /// Splits a comma-separated value.
     pub fn list(&self, name: &str) -> Vec<&str> {
         let elements = self.get(name).unwrap_or_default().split(',').map(str::trim);
         elements.filter(|element| !element.is_empty()).collect()
     }
 
-    /// Sets a name, in the place of what it had.
+    /// Sets a property, replacing its previous value and source.
     pub fn set(&mut self, name: impl Into<String>, value: impl Into<String>) {
         let name = name.into();
         self.sources.remove(&name);

@@ -2,30 +2,30 @@
 
 use std::fmt;
 
-/// What a listener speaks before Kafka's requests.
+/// A listener's `security.protocol`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Protocol {
-    /// Nothing.
+    /// Neither TLS nor SASL.
     #[default]
     Plaintext = 0,
-    /// TLS.
+    /// TLS without SASL.
     Ssl = 1,
-    /// SASL.
+    /// SASL without TLS.
     SaslPlaintext = 2,
     /// SASL within TLS.
     SaslSsl = 3,
 }
 
 impl Protocol {
-    /// All, in the order of their numbers.
+    /// All protocols, ordered by id.
     pub const ALL: [Protocol; 4] = [Self::Plaintext, Self::Ssl, Self::SaslPlaintext, Self::SaslSsl];
 
-    /// The one of this name, in any case.
+    /// Parses a protocol name, ignoring case.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name))
     }
 
-    /// As settings write it.
+    /// The name used in settings.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plaintext => "PLAINTEXT",
@@ -35,7 +35,7 @@ impl Protocol {
         }
     }
 
-    /// Its number in the metadata.
+    /// The id in metadata records.
     pub fn id(self) -> i16 {
         self as i16
     }
@@ -45,7 +45,7 @@ impl Protocol {
         matches!(self, Self::Ssl | Self::SaslSsl)
     }
 
-    /// Whether clients log in.
+    /// Whether clients authenticate with SASL.
     pub fn has_sasl(self) -> bool {
         matches!(self, Self::SaslPlaintext | Self::SaslSsl)
     }

@@ -1,7 +1,7 @@
-//! Frames Fetch responses, versions 4 to 18, around records that stay where they are.
+//! Encodes Fetch responses, versions 4 to 18, without copying the records.
 //!
-//! Invariant: the records of a partition are never null (librdkafka fails on length −1), and no byte of them is copied
-//! here: the frame alternates between one buffer of header bytes and the parts that hold records.
+//! Invariant: a partition's records are never null (librdkafka fails on length −1). The frame alternates between slices
+//! of one header buffer and the parts that hold records.
 
 use bytes::BytesMut;
 use kafka_protocol::protocol::StrBytes;
@@ -11,18 +11,17 @@ use super::header::RequestHeader;
 use super::response::{EncodeError, Part, Response, set_size};
 use super::writer::Writer;
 
-/// A Fetch response. What a version lacks is left out.
+/// A Fetch response. Fields that the request's version lacks are not encoded.
 #[derive(Debug, Default)]
 pub struct FetchResponse {
-    /// Milliseconds.
     pub throttle_time_ms: i32,
-    /// Of the request as a whole (fetch session errors); version 7 on.
+    /// The top-level error, used for fetch sessions; version 7+.
     pub error_code: i16,
-    /// 0 where there is no session; version 7 on.
+    /// 0 if there is no fetch session; version 7+.
     pub session_id: i32,
     /// Topics in the order of the response.
     pub topics: Vec<FetchTopic>,
-    /// Where the leaders named in partitions are; version 16 on (KIP-951).
+    /// Endpoints of the leaders in `current_leader`; version 16+ (KIP-951).
     pub node_endpoints: Vec<NodeEndpoint>,
 }
 
@@ -40,9 +39,7 @@ pub struct FetchTopic {
 /// One partition of a Fetch response.
 #[derive(Debug)]
 pub struct FetchPartition {
-    /// The partition.
     pub index: i32,
-    /// 0 or an error.
     pub error_code: i16,
     /// −1 with an error.
     pub high_watermark: i64,
@@ -54,7 +51,7 @@ pub struct FetchPartition {
     pub diverging_epoch: Option<EpochEndOffset>,
     /// The leader, for a client that asked the wrong broker; version 12 on.
     pub current_leader: Option<LeaderIdAndEpoch>,
-    /// `None` for read_uncommitted, and where nothing was read; not for a partition that does not exist.
+    /// `None` for read_uncommitted or if nothing was read. A partition that does not exist has an empty list.
     pub aborted_transactions: Option<Vec<AbortedTransaction>>,
     /// −1 for none; version 11 on.
     pub preferred_read_replica: i32,
@@ -63,7 +60,7 @@ pub struct FetchPartition {
 }
 
 impl FetchPartition {
-    /// A partition that has nothing but an error.
+    /// A partition response with only an error code.
     pub fn error(index: i32, error_code: i16) -> Self {
         Self {
             index,
@@ -80,48 +77,41 @@ impl FetchPartition {
     }
 }
 
-/// An epoch and where it ends.
+/// A leader epoch and its end offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct EpochEndOffset {
-    /// Leader epoch.
     pub epoch: i32,
-    /// Offset after its last record.
+    /// The offset after the epoch's last record.
     pub end_offset: i64,
 }
 
 /// A leader and its epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaderIdAndEpoch {
-    /// Broker id.
     pub leader_id: i32,
-    /// Leader epoch.
     pub leader_epoch: i32,
 }
 
 /// A transaction that was aborted within the records sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Its producer.
     pub producer_id: i64,
-    /// Its first offset in the partition.
+    /// The transaction's first offset in the partition.
     pub first_offset: i64,
 }
 
-/// Where a broker is.
+/// A broker's advertised endpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeEndpoint {
-    /// Broker id.
     pub node_id: i32,
-    /// Host name.
     pub host: StrBytes,
-    /// Port.
     pub port: i32,
     /// `broker.rack`.
     pub rack: Option<StrBytes>,
 }
 
 impl FetchResponse {
-    /// The frame that answers the request with this header.
+    /// Encodes the response in the request's version.
     pub fn into_response(self, header: &RequestHeader) -> Result<Response, EncodeError> {
         let version = header.api_version;
         let failed = self.error_code != 0
@@ -132,7 +122,7 @@ impl FetchResponse {
                 .any(|partition| partition.error_code != 0);
         let mut frame = Frame {
             writer: Writer::new(Response::begin(header), version >= 12),
-            cuts: Vec::new(),
+            splices: Vec::new(),
             len: 0,
         };
         frame.writer.i32(self.throttle_time_ms);
@@ -162,10 +152,10 @@ impl FetchResponse {
     }
 }
 
-/// Header bytes, and where records stand between them.
+/// The encoded header bytes, and the positions at which records are inserted.
 struct Frame {
     writer: Writer,
-    cuts: Vec<(usize, Vec<Part>)>,
+    splices: Vec<(usize, Vec<Part>)>,
     len: u64,
 }
 
@@ -200,7 +190,7 @@ impl Frame {
         }
         writer.length(len as usize);
         if len > 0 {
-            self.cuts.push((writer.bytes.len(), partition.records));
+            self.splices.push((writer.bytes.len(), partition.records));
         }
         if version >= 12 {
             writer.unsigned_varint(
@@ -245,10 +235,10 @@ impl Frame {
         let mut bytes = self.writer.bytes;
         set_size(&mut bytes, self.len)?;
         let bytes = bytes.freeze();
-        let mut from = self.cuts.first().map_or(bytes.len(), |(cut, _)| *cut);
+        let mut from = self.splices.first().map_or(bytes.len(), |(cut, _)| *cut);
         let head = bytes.slice(..from);
-        let mut rest = Vec::with_capacity(self.cuts.len() * 2);
-        for (cut, records) in self.cuts {
+        let mut rest = Vec::with_capacity(self.splices.len() * 2);
+        for (cut, records) in self.splices {
             if cut > from {
                 rest.push(Part::Bytes(bytes.slice(from..cut)));
             }

@@ -1,8 +1,8 @@
 //! Request and response headers.
 //!
-//! Invariant: any bytes decode to a header or an error, never to a panic. A request header is version 2 (tagged fields)
-//! where the request is flexible, else 1; the client id is never compact. A response header is version 1 where the
-//! response is flexible, else 0, and always 0 for ApiVersions, whose client does not know yet what we speak (KIP-511).
+//! Invariant: decoding never panics. A request header is version 2 (tagged fields) if the request is flexible,
+//! otherwise 1; the client id is never compact. A response header is version 1 if the response is flexible,
+//! otherwise 0. It is always 0 for ApiVersions, whose client does not know our versions yet (KIP-511).
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::ApiKey;
@@ -11,49 +11,38 @@ use kafka_protocol::protocol::StrBytes;
 use super::reader::{DecodeError, Reader};
 use super::versions::{self, ApiSpec};
 
-/// What a request says before its body.
 #[derive(Debug, Clone)]
 pub struct RequestHeader {
-    /// The API, from our own table.
     pub api: &'static ApiSpec,
-    /// The version of request and response. Served by `api`, except for ApiVersions, where it may be any.
+    /// Always a supported version, except for ApiVersions.
     pub api_version: i16,
-    /// Repeated in the response.
+    /// Echoed in the response.
     pub correlation_id: i32,
-    /// `client.id`; a slice of the frame: copy it where it is kept.
+    /// A slice of the frame; copy it to keep it beyond the request.
     pub client_id: Option<StrBytes>,
 }
 
-/// Why a frame does not begin with a header that we can answer. The connection is closed on each, as Kafka does.
+/// An invalid or unsupported request header. Each closes the connection, as in Kafka.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum HeaderError {
     /// An API key that this release does not have.
     #[error("unknown API key {key} (version {version})")]
-    UnknownApi {
-        /// As sent.
-        key: i16,
-        /// As sent.
-        version: i16,
-    },
+    UnknownApi { key: i16, version: i16 },
     /// A version that we do not serve.
     #[error("{api} version {version} is not supported (supported: {min} to {max})")]
     UnsupportedVersion {
         /// Kafka's name of the API.
         api: &'static str,
-        /// As sent.
         version: i16,
-        /// Lowest served.
         min: i16,
-        /// Highest served.
         max: i16,
     },
-    /// The bytes are not a header.
     #[error("malformed request header: {0}")]
     Malformed(#[from] DecodeError),
 }
 
 impl RequestHeader {
-    /// Takes the header off the front of a frame (without the frame's size); what is left is the body.
+    /// Consumes the header from a frame without its size prefix, leaving the body.
     pub fn decode(frame: &mut Bytes) -> Result<Self, HeaderError> {
         if frame.len() < 8 {
             return Err(DecodeError::Truncated {
@@ -83,7 +72,7 @@ impl RequestHeader {
         })
     }
 
-    /// Appends the header as it came.
+    /// Appends the encoded request header, without its tagged fields.
     pub fn encode(&self, bytes: &mut BytesMut) {
         bytes.put_i16(self.api.key);
         bytes.put_i16(self.api_version);

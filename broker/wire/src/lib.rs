@@ -1,10 +1,9 @@
-//! Bytes of the Kafka protocol: the versions that we serve, headers, decoding, and responses as parts.
+//! The Kafka wire protocol: supported versions, headers, request decoding and multi-part responses.
 //!
-//! Invariant: no bytes from the network panic here, or make more memory resident than a bounded multiple of the frame
-//! that carried them. Messages are the `kafka-protocol` crate's, except where a request is on the hot path
-//! ([`produce`]), a response stands around file ranges ([`fetch_response`]) or the crate stops short of Kafka 4.4
-//! ([`codec_gaps`], [`client::streams`]). Its decoder reserves whatever element count a message claims before it reads the elements, so every
-//! message that it gets has passed [`schema`].
+//! Invariant: network input never causes a panic, or uses more memory than a bounded multiple of its frame. Messages
+//! come from the `kafka-protocol` crate, except on the hot path ([`produce`]), for responses with file ranges
+//! ([`fetch_response`]), and for versions of Kafka 4.4 that it lacks ([`codec_gaps`], [`client::streams`]). Its decoder
+//! preallocates whatever element count a message declares, so [`schema`] validates every message first.
 
 #![forbid(unsafe_code)]
 

@@ -14,21 +14,20 @@ use super::header::RequestHeader;
 use super::reader::{DecodeError, Reader};
 use super::response::{EncodeError, Response};
 
-/// Most partitions (and most topics) in one Produce request. A client sends at most one batch for each partition that
-/// the broker leads; at this bound the decoded request takes some 10 MB beside its frame.
+/// Maximum partitions (and topics) in one Produce request. A client sends at most one batch per partition that the
+/// broker leads. At this limit the decoded request takes about 10 MB in addition to its frame.
 pub const MAX_PARTITIONS: usize = 100_000;
 
-/// Most of them without a batch. No client sends any, and their answers are larger than themselves.
+/// Maximum partitions without a batch. Real clients send none, and their responses are larger than the request entries.
 pub const MAX_WITHOUT_BATCH: usize = 1_000;
 
-/// A Produce request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProduceRequest {
     /// Set by transactional producers.
     pub transactional_id: Option<StrBytes>,
     /// 0, 1 or −1 (all); not checked here.
     pub acks: i16,
-    /// How long to wait for the acknowledgement of replicas, milliseconds.
+    /// How long to wait for replication.
     pub timeout_ms: i32,
     /// In the order of the request.
     pub topics: Vec<ProduceTopic>,
@@ -48,7 +47,6 @@ pub struct ProduceTopic {
 /// The batch for one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducePartition {
-    /// The partition.
     pub index: i32,
     /// Unchecked; a slice of the frame.
     pub records: Option<Bytes>,
@@ -62,16 +60,16 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
     let transactional_id = reader.nullable_string()?;
     let acks = reader.i16()?;
     let timeout_ms = reader.i32()?;
-    // The least an element takes: a topic its name or id, a count and the tags; a partition index, length and tags.
-    let least_topic = if version >= 13 {
+    // Minimum encoded sizes. A topic has a name or id, a count and tags; a partition has an index, a length and tags.
+    let min_topic_len = if version >= 13 {
         18
     } else if flexible {
         3
     } else {
         6
     };
-    let least_partition = if flexible { 6 } else { 8 };
-    let count = bounded(reader.count(least_topic)?, MAX_PARTITIONS)?;
+    let min_partition_len = if flexible { 6 } else { 8 };
+    let count = bounded(reader.count(min_topic_len)?, MAX_PARTITIONS)?;
     let (mut left, mut without_batch) = (MAX_PARTITIONS, 0);
     let mut topics = Vec::with_capacity(count);
     for _ in 0..count {
@@ -80,7 +78,7 @@ pub fn decode(body: &Bytes, version: i16) -> Result<ProduceRequest, DecodeError>
         } else {
             (reader.string()?, Uuid::nil())
         };
-        let count = bounded(reader.count(least_partition)?, left)?;
+        let count = bounded(reader.count(min_partition_len)?, left)?;
         left -= count;
         let mut partitions = Vec::with_capacity(count);
         for _ in 0..count {

@@ -3,8 +3,8 @@
 //! Bytes after the last field are ignored, as Kafka ignores them. Decoded strings and bytes are slices of the frame and
 //! hold the buffer that it was read into: copy what is kept longer than the request.
 //!
-//! The codec reserves what a message claims, so [`schema`] looks at it first. An empty string takes one byte of a frame and
-//! 32 or more when decoded, so fields are counted, too: a request may have [`MAX_FIELDS`].
+//! The codec preallocates the counts that a message declares, so [`schema`] validates it first. An empty string takes
+//! one byte on the wire but 32 or more when decoded, so the number of fields is also limited to [`MAX_FIELDS`].
 
 use bytes::Bytes;
 use kafka_protocol::protocol::Request;
@@ -12,7 +12,7 @@ use kafka_protocol::protocol::Request;
 use super::reader::DecodeError;
 use super::schema;
 
-/// Fields of one request, a length and what follows it apart. A decoded request takes at most some 60 bytes for each.
+/// Maximum fields per request; a length and its content count separately. Each takes up to about 60 bytes when decoded.
 pub const MAX_FIELDS: usize = 1 << 20;
 
 /// Decodes a body. For OffsetCommit, OffsetFetch and ListOffsets use [`super::codec_gaps`], for Produce
@@ -40,7 +40,7 @@ mod tests {
     }
 
     #[test]
-    fn many_tiny_fields_are_refused() {
+    fn rejects_too_many_fields() {
         assert_eq!(
             decode::<DescribeGroupsRequest>(&groups(100_000), 5)
                 .unwrap()

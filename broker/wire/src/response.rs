@@ -1,7 +1,7 @@
 //! A response as parts: bytes in memory and ranges of files.
 //!
-//! Invariant: the parts of a [`Response`] together are one whole frame, its 4-byte size included, so a connection only
-//! moves them.
+//! Invariant: the parts of a [`Response`] form one complete frame, including its 4-byte size, so a connection only has
+//! to write them.
 
 use std::sync::Arc;
 
@@ -12,25 +12,22 @@ use storage::disk::DiskFile;
 use super::header::RequestHeader;
 use super::writer::Writer;
 
-/// Room for the size in front of a frame.
+/// Length of a frame's size prefix.
 pub(super) const SIZE_LEN: usize = 4;
 
-/// What most responses fit into.
-const USUAL_LEN: usize = 240;
+/// Enough for most responses.
+const INITIAL_CAPACITY: usize = 240;
 
 /// A piece of a response.
 #[derive(Debug, Clone)]
 pub enum Part {
     /// Bytes in memory.
     Bytes(Bytes),
-    /// A range of a file, which goes out without passing through our memory. The range must stay readable and unchanged
-    /// until the response is written or dropped.
+    /// A file range, sent without copying. It must stay readable and unchanged until the response is written or
+    /// dropped.
     File {
-        /// The file.
         file: Arc<dyn DiskFile>,
-        /// Where the range begins.
         position: u64,
-        /// Its bytes.
         len: u64,
     },
 }
@@ -50,25 +47,19 @@ impl Part {
     }
 }
 
-/// Why there is no response.
 #[derive(Debug, thiserror::Error)]
 pub enum EncodeError {
-    /// The codec refuses a value: a field that the version lacks is set.
+    /// The codec rejected a value, such as a field that the version lacks.
     #[error("cannot encode the {api} version {version} response: {reason}")]
     Codec {
         /// Kafka's name of the API.
         api: &'static str,
-        /// Of the response.
         version: i16,
-        /// The codec's words.
         reason: String,
     },
-    /// A frame's size is a signed 32-bit integer.
+    /// The response exceeds the frame's signed 32-bit size.
     #[error("a response of {len} bytes does not fit into a frame")]
-    TooLarge {
-        /// Bytes of the response.
-        len: u64,
-    },
+    TooLarge { len: u64 },
 }
 
 /// A whole response frame.
@@ -82,25 +73,25 @@ pub struct Response {
 }
 
 impl Response {
-    /// Encodes a codec message as the answer to the request with this header.
+    /// Encodes `body` as the response to the request with this header.
     pub fn encode(header: &RequestHeader, body: &impl Encodable) -> Result<Self, EncodeError> {
         Self::encode_as(header, body, header.api_version)
     }
 
-    /// As [`Response::encode`], with the body at another version than the request's (ApiVersions; a version that the
-    /// codec lacks and that equals one it has).
+    /// Like [`Response::encode`], with an explicit body version. Used for ApiVersions, and for versions unknown to the
+    /// codec that have the layout of an older one.
     pub fn encode_as(header: &RequestHeader, body: &impl Encodable, version: i16) -> Result<Self, EncodeError> {
         let mut bytes = Self::begin(header);
         encode_into(&mut bytes, header, body, version)?;
         Self::finish(bytes, Vec::new())
     }
 
-    /// A frame of the response header and these parts of a body.
+    /// Builds a frame from the response header and these body parts.
     pub fn from_parts(header: &RequestHeader, body: Vec<Part>) -> Result<Self, EncodeError> {
         Self::finish(Self::begin(header), body)
     }
 
-    /// A frame that is whole already, with its size: another broker has made it.
+    /// Wraps a complete frame, including its size, such as one encoded by another broker.
     pub fn whole(frame: Bytes) -> Self {
         Self {
             head: frame,
@@ -109,15 +100,15 @@ impl Response {
         }
     }
 
-    /// Room for the size, and the response header.
+    /// Starts a frame with a size placeholder and the response header.
     pub(super) fn begin(header: &RequestHeader) -> BytesMut {
-        let mut bytes = BytesMut::with_capacity(USUAL_LEN);
+        let mut bytes = BytesMut::with_capacity(INITIAL_CAPACITY);
         bytes.put_i32(0);
         header.put_response_header(&mut bytes);
         bytes
     }
 
-    /// Sets the size at the front of `head`, counting `rest` in.
+    /// Fills in the frame's size, which includes `rest`.
     pub(super) fn finish(mut head: BytesMut, rest: Vec<Part>) -> Result<Self, EncodeError> {
         set_size(&mut head, rest.iter().map(Part::len).sum())?;
         Ok(Self {
@@ -134,7 +125,7 @@ impl Response {
         self
     }
 
-    /// Whether it carries an error code at some level.
+    /// Whether the response has an error code at any level.
     pub fn has_failed(&self) -> bool {
         self.failed
     }
@@ -144,7 +135,7 @@ impl Response {
         self.head.len() as u64 + self.rest.iter().map(Part::len).sum::<u64>()
     }
 
-    /// Never: a frame has a size and a header.
+    /// Always false, because a frame has a size and a header.
     pub fn is_empty(&self) -> bool {
         false
     }
@@ -155,21 +146,21 @@ impl Response {
     }
 }
 
-/// A body that is written piece by piece, for answers of many large items: what an item is made of takes far more than
-/// its bytes, and need not outlive them.
+/// Encodes a response with many large items incrementally. An item's structure takes far more memory than its encoding,
+/// and can be dropped after it is written.
 #[derive(Debug)]
 pub struct BodyWriter<'a> {
     header: &'a RequestHeader,
-    /// Whole pieces.
+    /// Completed chunks.
     parts: Vec<Part>,
     last: Writer,
 }
 
-/// Bytes after which a piece is whole, so that no large buffer grows.
-const PIECE_LEN: usize = 64 * 1024;
+/// A new chunk starts after this many bytes, to avoid reallocating a large buffer.
+const CHUNK_LEN: usize = 64 * 1024;
 
 impl<'a> BodyWriter<'a> {
-    /// An empty body for the answer to this request. `flexible`: whether its version has compact types.
+    /// Starts an empty response body. `flexible` selects the compact encoding.
     pub fn new(header: &'a RequestHeader, flexible: bool) -> Self {
         Self {
             header,
@@ -183,18 +174,18 @@ impl<'a> BodyWriter<'a> {
         &mut self.last
     }
 
-    /// Writes an item. Its bytes.
+    /// Writes an item and returns its encoded size.
     pub fn item(&mut self, item: &impl Encodable) -> Result<usize, EncodeError> {
         let before = self.last.bytes.len();
         encode_into(&mut self.last.bytes, self.header, item, self.header.api_version)?;
         let len = self.last.bytes.len() - before;
-        if self.last.bytes.len() >= PIECE_LEN {
+        if self.last.bytes.len() >= CHUNK_LEN {
             self.parts.push(Part::Bytes(self.last.bytes.split().freeze()));
         }
         Ok(len)
     }
 
-    /// The answer.
+    /// Completes the response.
     pub fn finish(mut self) -> Result<Response, EncodeError> {
         self.parts.push(Part::Bytes(self.last.bytes.freeze()));
         Response::from_parts(self.header, self.parts)
@@ -212,13 +203,13 @@ fn encode_into(
         version,
         reason,
     };
-    // A large buffer that grows is held twice meanwhile, and ends with room for as much again.
+    // Reserve once: growing a large buffer briefly holds two copies, and doubles its capacity.
     let len = body.compute_size(version).map_err(|error| codec(error.to_string()))?;
     bytes.reserve(len);
     body.encode(bytes, version).map_err(|error| codec(error.to_string()))
 }
 
-/// Writes the frame's size over the first four bytes of `head`, of which `more` bytes follow.
+/// Writes the frame's size into the first four bytes of `head`. `more` is the length of the remaining parts.
 pub(super) fn set_size(head: &mut BytesMut, more: u64) -> Result<(), EncodeError> {
     let len = (head.len() - SIZE_LEN) as u64 + more;
     let size = i32::try_from(len).map_err(|_| EncodeError::TooLarge { len })?;

@@ -1,8 +1,7 @@
 //! The APIs that Weir serves, and at which versions.
 //!
-//! Invariant: what is advertised is fully served, at every version in its range, with one exception that clients need:
-//! Produce is advertised from version 0 (librdkafka before 2.11.1 otherwise stops compressing, KAFKA-18659) and served
-//! from 3, as Kafka does.
+//! Invariant: every advertised version is fully supported, with one exception: as in Kafka, Produce is advertised from
+//! version 0 but supported from 3. Otherwise librdkafka before 2.11.1 stops compressing (KAFKA-18659).
 //!
 //! Floors are Apache Kafka 4's (KIP-896); ceilings the newest stable versions of Kafka 4.4 (schemas in
 //! `clients/src/main/resources/common/message`).
@@ -13,9 +12,9 @@ use kafka_protocol::messages::ApiKey;
 /// One API: its key, versions, and from which version on its messages are flexible (KIP-482).
 #[derive(Debug, Clone, Copy)]
 pub struct ApiSpec {
-    /// The API key. A number, for the codec does not know all.
+    /// A plain number, because the codec's `ApiKey` lacks some APIs.
     pub key: i16,
-    /// Kafka's name for the API, as it stands in metrics.
+    /// Kafka's name for the API, used as a metric label.
     pub name: &'static str,
     /// Lowest version in ApiVersions responses.
     pub advertised_min: i16,
@@ -34,10 +33,10 @@ pub const UNREGISTER_CONTROLLER: i16 = 94;
 const NEVER: i16 = i16::MAX;
 
 const fn api(key: ApiKey, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
-    numbered(key as i16, name, min, max, flexible_from)
+    api_with_key(key as i16, name, min, max, flexible_from)
 }
 
-const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
+const fn api_with_key(key: i16, name: &'static str, min: i16, max: i16, flexible_from: i16) -> ApiSpec {
     ApiSpec {
         key,
         name,
@@ -48,8 +47,8 @@ const fn numbered(key: i16, name: &'static str, min: i16, max: i16, flexible_fro
     }
 }
 
-/// How many APIs there are in [`APIS`]. A number of its own: where the length of [`APIS`] stands in a type, rustc 1.95
-/// finds a cycle when it optimises.
+/// The length of [`APIS`]. A separate constant, because `APIS.len()` in a type makes rustc 1.95 report a cycle in
+/// optimized builds.
 pub const API_COUNT: usize = 79;
 
 /// Every API of this release, ordered by key.
@@ -155,19 +154,19 @@ pub const APIS: [ApiSpec; API_COUNT] = [
         1,
         0,
     ),
-    numbered(STREAMS_GROUP_HEARTBEAT, "StreamsGroupHeartbeat", 0, 1, 0),
-    numbered(STREAMS_GROUP_DESCRIBE, "StreamsGroupDescribe", 0, 1, 0),
+    api_with_key(STREAMS_GROUP_HEARTBEAT, "StreamsGroupHeartbeat", 0, 1, 0),
+    api_with_key(STREAMS_GROUP_DESCRIBE, "StreamsGroupDescribe", 0, 1, 0),
     api(ApiKey::DescribeShareGroupOffsets, "DescribeShareGroupOffsets", 0, 1, 0),
     api(ApiKey::AlterShareGroupOffsets, "AlterShareGroupOffsets", 0, 0, 0),
     api(ApiKey::DeleteShareGroupOffsets, "DeleteShareGroupOffsets", 0, 0, 0),
-    numbered(
+    api_with_key(
         STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE,
         "StreamsGroupTopologyDescriptionUpdate",
         0,
         0,
         0,
     ),
-    numbered(UNREGISTER_CONTROLLER, "UnregisterController", 0, 0, 0),
+    api_with_key(UNREGISTER_CONTROLLER, "UnregisterController", 0, 0, 0),
 ];
 
 /// One more than the largest key of [`APIS`].
@@ -184,7 +183,7 @@ const POSITIONS: [u8; KEY_SLOTS] = {
     positions
 };
 
-/// Where a key stands in [`APIS`]; `None` for one that this release does not have.
+/// The index of an API key in [`APIS`], or `None` if it is unsupported.
 pub fn position(key: i16) -> Option<usize> {
     let position = *POSITIONS.get(usize::try_from(key).ok()?)?;
     (position != u8::MAX).then_some(usize::from(position))
@@ -196,7 +195,6 @@ pub fn by_key(key: i16) -> Option<&'static ApiSpec> {
 }
 
 impl ApiSpec {
-    /// Whether it is this one.
     pub fn is(&self, key: ApiKey) -> bool {
         self.key == key as i16
     }
@@ -220,7 +218,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ordered_and_found_by_key() {
+    fn apis_are_sorted_and_found_by_key() {
         assert!(APIS.windows(2).all(|pair| pair[0].key < pair[1].key));
         for (i, spec) in APIS.iter().enumerate() {
             assert_eq!(position(spec.key), Some(i));

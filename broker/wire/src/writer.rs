@@ -6,7 +6,6 @@ use uuid::Uuid;
 /// Appends fields to a message.
 #[derive(Debug)]
 pub struct Writer {
-    /// What has been written.
     pub bytes: BytesMut,
     flexible: bool,
 }
@@ -56,7 +55,7 @@ impl Writer {
         }
     }
 
-    /// The count of an array that is null.
+    /// Writes a null array.
     pub fn null_array(&mut self) {
         if self.flexible {
             self.bytes.put_u8(0);
@@ -65,7 +64,7 @@ impl Writer {
         }
     }
 
-    /// A string; bytes beyond what the format can say (32,767) are cut at a character.
+    /// Writes a string, truncated at a character boundary to the protocol's maximum of 32,767 bytes.
     pub fn string(&mut self, value: &str) {
         let end = value.floor_char_boundary(i16::MAX as usize);
         if self.flexible {
@@ -85,7 +84,7 @@ impl Writer {
         }
     }
 
-    /// The end of a structure; nothing where the version is not flexible.
+    /// Writes a structure's tagged fields, if the version is flexible.
     pub fn tagged_fields(&mut self, fields: &std::collections::BTreeMap<i32, bytes::Bytes>) {
         if !self.flexible {
             return;
@@ -98,7 +97,7 @@ impl Writer {
         }
     }
 
-    /// The end of a structure without tagged fields; nothing where the version is not flexible.
+    /// Writes an empty tagged field section, if the version is flexible.
     pub fn no_tagged_fields(&mut self) {
         if self.flexible {
             self.bytes.put_u8(0);

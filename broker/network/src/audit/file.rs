@@ -6,26 +6,23 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A file that is made is for its owner alone.
+/// Only the owner can access a newly created file.
 const MODE: u32 = 0o600;
 
-/// Opens it, or makes it.
-///
-/// # Errors
-/// The system's.
+/// Opens the file for appending, and creates it if missing.
 pub fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(MODE).open(path)
 }
 
-/// Appends lines, and syncs them. That orders nothing: an act is answered before its line is written.
+/// Appends and syncs lines. Nothing waits for the sync: an operation is acknowledged before its line is written.
 ///
 /// # Errors
-/// The system's. No part of them stays then, so that they can be written again.
+/// After an I/O error the partial write is truncated, so the caller can retry.
 pub fn append(path: &Path, lines: &[Arc<str>]) -> io::Result<()> {
     let mut file = open(path)?;
     let before = file.metadata()?;
     let text: String = lines.iter().flat_map(|line| [&**line, "\n"]).collect();
-    // It may be a pipe, or a terminal.
+    // A pipe or terminal cannot be synced or truncated.
     if !before.is_file() {
         return file.write_all(text.as_bytes());
     }

@@ -1,17 +1,17 @@
-//! One line.
+//! Formats an audit event as a JSON line.
 //!
-//! Invariant: whatever a client has chosen stays within its string, and nothing in it moves a terminal's cursor, ends a line or turns
-//! the direction of writing.
+//! Invariant: client-supplied text is escaped, so it cannot break out of its string, move a terminal's cursor, end the
+//! line or change the text direction.
 
 use std::fmt::Write;
 use std::sync::Arc;
 
 use jiff::Timestamp;
 
-/// Of each text so much is kept.
+/// Longer string values are truncated.
 const MAX_CHARACTERS: usize = 600;
 
-/// An object of JSON that is being written.
+/// A JSON object under construction.
 pub(super) struct Line(String);
 
 impl Line {
@@ -40,7 +40,7 @@ impl Line {
         self.0.push('"');
     }
 
-    pub(super) fn maybe(&mut self, name: &'static str, text: Option<&str>) {
+    pub(super) fn optional_text(&mut self, name: &'static str, text: Option<&str>) {
         if let Some(text) = text {
             self.text(name, text);
         }

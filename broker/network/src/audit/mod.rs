@@ -1,7 +1,8 @@
-//! The audit log: who has changed what, and who was refused. A line of JSON for each.
+//! The audit log: one JSON line for each admin operation, ACL denial and failed login.
 //!
-//! Invariants: who notes something never waits for a disk or a topic. Each [`Kind`] of line has its own rate and its own room, so a flood
-//! of one pushes out no other; what is left out is counted, and the count is written. Nothing that is secret is handed in.
+//! Invariants: recording an event never waits for a disk or a topic. Each [`Kind`] has its own rate limit and queue
+//! capacity, so a flood of one kind cannot displace another. Dropped events are counted, and the count is logged.
+//! Callers pass no secrets.
 
 pub mod file;
 mod line;
@@ -24,44 +25,42 @@ use queue::Queue;
 
 pub use queue::Kind;
 
-/// Takes what is to be noted, and keeps it until it is written.
+/// Buffers audit events until they are written.
 pub struct Audit {
     target: Option<AuditTarget>,
     queue: Mutex<Queue>,
     clock: Arc<dyn Clock>,
 }
 
-/// One thing that an admin has asked for.
+/// An admin operation to record.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Act<'a> {
-    /// The API, or the like of another door.
+    /// The Kafka API, or the equivalent operation of another protocol.
     pub what: &'a str,
-    /// `Topic:orders`.
+    /// Resource type and name, such as `Topic:orders`.
     pub resource: &'a str,
-    /// What was to become of it.
+    /// The requested change.
     pub detail: Option<&'a str>,
-    /// What the client calls itself.
     pub client_id: Option<&'a str>,
-    /// What came of it.
+    /// The outcome of the operation.
     pub ending: Ending<'a>,
 }
 
-/// What came of an act.
+/// The outcome of an admin operation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Ending<'a> {
-    /// It was done.
+    /// The operation succeeded.
     #[default]
     Done,
-    /// A part of it was done, and another answered with this error.
+    /// The operation partly succeeded; the rest failed with this error.
     Partly(&'a str),
-    /// It was answered with this error.
+    /// The operation failed with this error.
     Failed(&'a str),
-    /// Its client went, or its time ended, before that was known. It may have been done.
+    /// The client disconnected or the request timed out first. The operation may have succeeded.
     Unknown,
 }
 
 impl Audit {
-    /// One that goes where this says.
     pub fn new(config: &AccessConfig, clock: Arc<dyn Clock>) -> Self {
         Audit {
             target: config.audit_to.clone(),
@@ -70,20 +69,20 @@ impl Audit {
         }
     }
 
-    /// Where it goes; `None`: nothing is noted.
+    /// The destination of the audit log, or `None` if auditing is disabled.
     pub fn target(&self) -> Option<&AuditTarget> {
         self.target.as_ref()
     }
 
-    /// Somebody could not log in, who has given this name.
+    /// Records a failed login. `user` is the name that the client claimed.
     pub fn login_refused(&self, connection: &ConnectionInfo, user: Option<&str>, reason: &str) {
-        self.note(Kind::Login, connection, |line| {
-            line.maybe("user", user);
+        self.record(Kind::Login, connection, |line| {
+            line.optional_text("user", user);
             line.text("reason", reason);
         });
     }
 
-    /// The client of a connection has asked for this. One that was done counts as of this kind.
+    /// Records an admin operation. `kind` applies only if the operation succeeded, fully or partly.
     pub fn act_as(&self, kind: Kind, connection: &ConnectionInfo, act: Act<'_>) {
         let (kind, outcome, error) = match act.ending {
             Ending::Done => (kind, "done", None),
@@ -91,17 +90,17 @@ impl Audit {
             Ending::Failed(error) => (Kind::Failure, "failed", Some(error)),
             Ending::Unknown => (Kind::Unfinished, "unknown", None),
         };
-        self.note(kind, connection, |line| {
-            line.maybe("client_id", act.client_id);
+        self.record(kind, connection, |line| {
+            line.optional_text("client_id", act.client_id);
             line.text("what", act.what);
             line.text("resource", act.resource);
-            line.maybe("detail", act.detail);
+            line.optional_text("detail", act.detail);
             line.text("outcome", outcome);
-            line.maybe("error", error);
+            line.optional_text("error", error);
         });
     }
 
-    /// The rules have refused something.
+    /// Records an ACL denial.
     pub fn refused(
         &self,
         connection: &ConnectionInfo,
@@ -110,41 +109,41 @@ impl Audit {
         name: &str,
         verdict: Verdict<'_>,
     ) {
-        self.note(Kind::Refusal, connection, |line| {
-            line.maybe("what", api);
+        self.record(Kind::Refusal, connection, |line| {
+            line.optional_text("what", api);
             line.text("operation", operation.name());
             line.text("resource", &format!("{resource}:{name}"));
             line.text("reason", &verdict.to_string());
         });
     }
 
-    /// The oldest lines that are not written yet, as many as are written at once. Among them is how many were left out: once a second,
-    /// and `at_once`.
-    pub fn waiting(&self, at_once: bool) -> Vec<Arc<str>> {
+    /// Returns the next batch of unwritten lines. Adds drop reports once a second, or now if `force` is set.
+    pub fn waiting(&self, force: bool) -> Vec<Arc<str>> {
         let mut queue = self.queue.lock();
-        for (kind, count) in queue.take_left_out(self.clock.monotonic_ms(), at_once) {
+        for (kind, count) in queue.take_drop_counts(self.clock.monotonic_ms(), force) {
             let mut line = Line::new(self.clock.wall_ms(), "left_out");
             line.text("kind", kind.name());
             line.number("count", count);
             queue.push(None, line.finish());
         }
-        queue.oldest()
+        queue.next_batch()
     }
 
-    /// So many of them are written.
+    /// Removes the oldest `count` lines after they have been written.
     pub fn written(&self, count: usize) {
         self.queue.lock().remove(count);
     }
 
-    /// An attempt to write has failed.
+    /// Counts a failed write.
     pub fn not_written(&self) {
         self.queue.lock().failures += 1;
     }
 
-    /// A line is only made once it is known to be wanted: a flood costs a counter.
-    fn note(&self, kind: Kind, connection: &ConnectionInfo, fill_in: impl FnOnce(&mut Line)) {
+    /// Formats the line only after the rate limit admits the event, so a flood only increments a counter.
+    fn record(&self, kind: Kind, connection: &ConnectionInfo, fill_in: impl FnOnce(&mut Line)) {
         let identity = connection.identity();
-        if self.target.is_none() || identity.is_node() || !self.queue.lock().admits(kind, self.clock.monotonic_ms()) {
+        if self.target.is_none() || identity.is_node() || !self.queue.lock().try_admit(kind, self.clock.monotonic_ms())
+        {
             return;
         }
         let mut line = Line::new(self.clock.wall_ms(), kind.event());
@@ -165,13 +164,13 @@ impl Collector for Audit {
         let counter = weir_metrics::Kind::Counter;
         let help = "Audit events by kind, whether or not they were written.";
         out.family("weir_audit_events_total", counter, help);
-        for (kind, (all, _)) in counts {
-            out.sample(&[("kind", kind.name())], all);
+        for (kind, (total, _)) in counts {
+            out.sample(&[("kind", kind.name())], total);
         }
         let help = "Audit events dropped because of the rate limit or a write failure.";
         out.family("weir_audit_left_out_total", counter, help);
-        for (kind, (_, left_out)) in counts {
-            out.sample(&[("kind", kind.name())], left_out);
+        for (kind, (_, dropped)) in counts {
+            out.sample(&[("kind", kind.name())], dropped);
         }
         let help = "Failed writes to the audit log.";
         out.single("weir_audit_write_failures_total", counter, help, failures);

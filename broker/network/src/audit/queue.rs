@@ -1,34 +1,33 @@
-//! The lines that wait to be written, and how many of each kind are taken. Pure.
+//! The queue of unwritten audit lines, rate-limited per event kind. No I/O.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Bytes that are written at once, about: less than a topic takes as one batch.
+/// Approximate size of one write; below a topic's maximum batch size.
 const BATCH_BYTES: usize = 256 << 10;
-/// The least time between two tellings of what was left out.
-const TOLD_EACH_MS: u64 = 1_000;
-/// What a line costs of a lane's credit, which grows by the rate each millisecond.
-const COST: u64 = 1_000;
+/// Minimum interval between reports of dropped events.
+const DROP_REPORT_INTERVAL_MS: u64 = 1_000;
+/// A bucket regains `lines_per_second` tokens per millisecond.
+const TOKENS_PER_LINE: u64 = 1_000;
 
-/// Lines that share a rate.
+/// An event category with its own rate limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
-    /// An admin's act that was done.
+    /// A successful admin operation.
     Act,
-    /// Offsets that were set from outside a group. Consumers that choose their own partitions do so, too, and all the time.
+    /// An offset commit from outside a group. Consumers with manually assigned partitions send these constantly.
     Commit,
-    /// An act that has failed.
+    /// A failed admin operation.
     Failure,
-    /// An act of which it is not known.
+    /// An admin operation with an unknown outcome.
     Unfinished,
-    /// What the rules have refused.
+    /// An ACL denial.
     Refusal,
-    /// A login that was refused.
+    /// A failed login.
     Login,
 }
 
 impl Kind {
-    /// Each.
     pub const ALL: [Kind; 6] = [
         Kind::Act,
         Kind::Commit,
@@ -38,12 +37,12 @@ impl Kind {
         Kind::Login,
     ];
 
-    /// As counts name it.
+    /// The label in metrics and drop reports.
     pub fn name(self) -> &'static str {
         ["act", "commit", "failure", "unfinished", "refusal", "login"][self as usize]
     }
 
-    /// As its lines name it.
+    /// The value of a line's `event` field.
     pub(super) fn event(self) -> &'static str {
         match self {
             Kind::Act | Kind::Commit | Kind::Failure | Kind::Unfinished => "act",
@@ -52,34 +51,30 @@ impl Kind {
         }
     }
 
-    /// So many may come at once, and so many may wait. One request makes at most 10,000 records of the metadata.
-    pub(super) fn room(self) -> u64 {
+    /// Maximum burst and queue length. One request creates at most 10,000 metadata records.
+    pub(super) fn capacity(self) -> u64 {
         if self == Kind::Act { 10_000 } else { 1_000 }
     }
 }
 
 #[derive(Debug, Default)]
-struct Lane {
-    /// How much of its credit was used, at that time.
-    used: u64,
-    at_ms: u64,
-    waiting: u64,
-    all: u64,
-    left_out: u64,
-    /// How many of those are told.
-    told: u64,
+struct Bucket {
+    used_tokens: u64,
+    refilled_at_ms: u64,
+    queued: u64,
+    total: u64,
+    dropped: u64,
+    reported_drops: u64,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     lines_per_second: u64,
-    lanes: [Lane; Kind::ALL.len()],
-    /// Those without a kind tell what was left out.
+    buckets: [Bucket; Kind::ALL.len()],
+    /// Lines without a kind are reports of dropped events.
     lines: VecDeque<(Option<Kind>, Arc<str>)>,
-    /// How many such ones wait.
-    tellings: usize,
-    tell_from_ms: u64,
+    queued_reports: usize,
+    next_report_ms: u64,
     pub(super) failures: u64,
 }
 
@@ -91,38 +86,45 @@ impl Queue {
         }
     }
 
-    /// Counts an event, and says whether it gets a line. That has to be pushed then.
-    pub(super) fn admits(&mut self, kind: Kind, now_ms: u64) -> bool {
-        let lane = &mut self.lanes[kind as usize];
-        let earned = now_ms.saturating_sub(lane.at_ms).saturating_mul(self.lines_per_second);
-        (lane.used, lane.at_ms) = (lane.used.saturating_sub(earned), lane.at_ms.max(now_ms));
-        lane.all += 1;
-        if lane.used + COST > kind.room() * COST || lane.waiting >= kind.room() {
-            lane.left_out += 1;
+    /// Counts an event and applies the rate limit. If it returns true, the caller must push the event's line.
+    pub(super) fn try_admit(&mut self, kind: Kind, now_ms: u64) -> bool {
+        let bucket = &mut self.buckets[kind as usize];
+        let refill = now_ms
+            .saturating_sub(bucket.refilled_at_ms)
+            .saturating_mul(self.lines_per_second);
+        (bucket.used_tokens, bucket.refilled_at_ms) = (
+            bucket.used_tokens.saturating_sub(refill),
+            bucket.refilled_at_ms.max(now_ms),
+        );
+        bucket.total += 1;
+        if bucket.used_tokens + TOKENS_PER_LINE > kind.capacity() * TOKENS_PER_LINE || bucket.queued >= kind.capacity()
+        {
+            bucket.dropped += 1;
             return false;
         }
-        lane.used += COST;
-        lane.waiting += 1;
+        bucket.used_tokens += TOKENS_PER_LINE;
+        bucket.queued += 1;
         true
     }
 
     pub(super) fn push(&mut self, kind: Option<Kind>, line: Arc<str>) {
-        self.tellings += usize::from(kind.is_none());
+        self.queued_reports += usize::from(kind.is_none());
         self.lines.push_back((kind, line));
     }
 
-    /// How many were left out since that was last told. Nothing while that still waits, unless it has to be `at_once`.
-    pub(super) fn take_left_out(&mut self, now_ms: u64, at_once: bool) -> Vec<(Kind, u64)> {
-        if !at_once && (self.tellings > 0 || now_ms < self.tell_from_ms) {
+    /// Drops per kind since the last report. Unless forced, empty while a report is queued or not yet due.
+    pub(super) fn take_drop_counts(&mut self, now_ms: u64, force: bool) -> Vec<(Kind, u64)> {
+        if !force && (self.queued_reports > 0 || now_ms < self.next_report_ms) {
             return Vec::new();
         }
-        self.tell_from_ms = now_ms + TOLD_EACH_MS;
-        let untold = |lane: &mut Lane| lane.left_out - std::mem::replace(&mut lane.told, lane.left_out);
-        let counts = Kind::ALL.into_iter().zip(self.lanes.iter_mut().map(untold));
+        self.next_report_ms = now_ms + DROP_REPORT_INTERVAL_MS;
+        let unreported =
+            |bucket: &mut Bucket| bucket.dropped - std::mem::replace(&mut bucket.reported_drops, bucket.dropped);
+        let counts = Kind::ALL.into_iter().zip(self.buckets.iter_mut().map(unreported));
         counts.filter(|(_, count)| *count > 0).collect()
     }
 
-    pub(super) fn oldest(&self) -> Vec<Arc<str>> {
+    pub(super) fn next_batch(&self) -> Vec<Arc<str>> {
         let mut bytes = 0;
         let fitting = self.lines.iter().take_while(|(_, line)| {
             let has_room = bytes < BATCH_BYTES;
@@ -135,15 +137,15 @@ impl Queue {
     pub(super) fn remove(&mut self, count: usize) {
         for (kind, _) in self.lines.drain(..count.min(self.lines.len())) {
             match kind {
-                Some(kind) => self.lanes[kind as usize].waiting -= 1,
-                None => self.tellings -= 1,
+                Some(kind) => self.buckets[kind as usize].queued -= 1,
+                None => self.queued_reports -= 1,
             }
         }
     }
 
-    /// The events of a kind, and how many of them were left out.
+    /// Returns the total and dropped event counts.
     pub(super) fn counts(&self, kind: Kind) -> (u64, u64) {
-        let lane = &self.lanes[kind as usize];
-        (lane.all, lane.left_out)
+        let bucket = &self.buckets[kind as usize];
+        (bucket.total, bucket.dropped)
     }
 }

@@ -38,7 +38,7 @@ fn take_all(audit: &Audit) -> Vec<Value> {
 }
 
 #[test]
-fn a_flood_of_refusals_pushes_out_no_act_and_is_counted() {
+fn denial_flood_is_counted_and_does_not_displace_admin_events() {
     let (audit, client) = (audit(Some(AuditTarget::Log)), connection(Identity::anonymous()));
     let failed = Act {
         ending: Ending::Failed("no"),
@@ -63,11 +63,11 @@ fn a_flood_of_refusals_pushes_out_no_act_and_is_counted() {
         [&act["resource"], &act["outcome"], &act["address"]],
         ["Topic:orders", "done", "127.0.0.1"]
     );
-    let left_out = lines[3_001..]
+    let dropped = lines[3_001..]
         .iter()
         .map(|line| (line["kind"].as_str().unwrap(), line["count"].as_u64().unwrap()));
     assert_eq!(
-        left_out.collect::<Vec<_>>(),
+        dropped.collect::<Vec<_>>(),
         [("failure", 4_000), ("refusal", 4_000), ("login", 4_000)]
     );
     let mut out = TextWriter::default();
@@ -79,7 +79,7 @@ fn a_flood_of_refusals_pushes_out_no_act_and_is_counted() {
 }
 
 #[test]
-fn nothing_is_noted_of_nodes_nor_without_a_target() {
+fn records_nothing_for_nodes_or_when_disabled() {
     for (target, identity) in [
         (Some(AuditTarget::Log), Identity::node()),
         (None, Identity::anonymous()),
@@ -91,10 +91,10 @@ fn nothing_is_noted_of_nodes_nor_without_a_target() {
 }
 
 #[test]
-fn lines_come_at_their_rate_and_wait_within_their_room() {
+fn queue_enforces_rate_and_capacity() {
     let mut queue = Queue::new(100);
     let offer = |queue: &mut Queue, now_ms| {
-        let admitted = (0..2_000).filter(|_| queue.admits(Kind::Login, now_ms)).count();
+        let admitted = (0..2_000).filter(|_| queue.try_admit(Kind::Login, now_ms)).count();
         (0..admitted).for_each(|_| queue.push(Some(Kind::Login), "{}".into()));
         admitted
     };
@@ -103,11 +103,11 @@ fn lines_come_at_their_rate_and_wait_within_their_room() {
     queue.remove(1_000);
     assert_eq!(offer(&mut queue, 500), 50);
     assert_eq!(offer(&mut queue, 1_500), 100);
-    assert_eq!(queue.take_left_out(1_500, false), [(Kind::Login, 8_000 - 1_150)]);
+    assert_eq!(queue.take_drop_counts(1_500, false), [(Kind::Login, 8_000 - 1_150)]);
 }
 
 #[test]
-fn a_file_is_made_anew_after_it_was_moved() {
+fn recreates_file_after_rotation() {
     let dir = tempfile::tempdir().unwrap();
     let (path, moved) = (dir.path().join("audit"), dir.path().join("audit.1"));
     file::append(&path, &["a".into()]).unwrap();
@@ -122,7 +122,7 @@ fn a_file_is_made_anew_after_it_was_moved() {
 
 proptest! {
     #[test]
-    fn text_stays_text(text in "(?s)[\\x00-\\xa0\"\\\\\u{2028}\u{202e}😀]{0,40}") {
+    fn escaped_text_round_trips_as_json(text in "(?s)[\\x00-\\xa0\"\\\\\u{2028}\u{202e}😀]{0,40}") {
         let mut line = Line::new(0, "act");
         line.text("user", &text);
         let line = line.finish();

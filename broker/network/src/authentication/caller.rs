@@ -11,7 +11,6 @@ use security::sasl::Refusal;
 use super::{IncomingConnection, now_ms};
 use crate::connection::ConnectionInfo;
 
-/// What somebody logs in with.
 pub enum Credential {
     /// A user's name and password.
     Password(String, String),
@@ -20,7 +19,7 @@ pub enum Credential {
 }
 
 impl Credential {
-    /// What HTTP's header `Authorization` has.
+    /// Parses an HTTP `Authorization` header.
     pub fn of_header(value: &[u8]) -> Option<Self> {
         let (scheme, rest) = str::from_utf8(value).ok()?.trim().split_once(' ')?;
         if scheme.eq_ignore_ascii_case("bearer") {
@@ -39,65 +38,67 @@ impl Credential {
 #[derive(Debug, Clone)]
 pub struct Caller {
     info: Arc<ConnectionInfo>,
-    ends: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
 impl Caller {
-    /// The connection, with the identity that it has now.
+    /// The connection, with the caller's identity.
     pub fn info(&self) -> &ConnectionInfo {
         &self.info
     }
 
-    /// Whether it has shown who it is.
+    /// Whether the caller authenticated with a credential or certificate.
     pub fn has_logged_in(&self) -> bool {
         !matches!(self.info.identity().proof, Proof::Nothing | Proof::Node)
     }
 
-    /// Whether the login has not run out.
+    /// Whether the session has not expired.
     pub fn holds(&self) -> bool {
-        self.ends.is_none_or(|ends| Instant::now() < ends)
+        self.expires_at.is_none_or(|ends| Instant::now() < ends)
     }
 }
 
 impl IncomingConnection {
-    /// Who it is without a login; `None` where the listener asks for one.
+    /// The caller's identity without a login, or `None` if the listener requires SASL.
     pub fn as_it_comes(&self) -> Option<Caller> {
         (!self.asks_for_login()).then(|| Caller {
             info: self.info().clone(),
-            ends: None,
+            expires_at: None,
         })
     }
 
-    /// Who it is by a credential, if that is right. A listener without SASL does not look at it.
+    /// Authenticates with a credential; `None` if it is invalid. A listener without SASL ignores the credential.
     pub async fn log_in(&self, credential: Credential) -> Option<Caller> {
-        let Some(logins) = self.entrance.logins().map(|logins| logins.load_full()) else {
+        let Some(logins) = self.authenticator.sasl_state().map(|logins| logins.load_full()) else {
             return self.as_it_comes();
         };
-        let (hall, came) = (self.hall(), self.info());
+        let (pre_auth, original) = (self.pre_auth(), self.info());
         let check = move || -> Result<_, Refusal> {
             let login = match &credential {
                 Credential::Password(user, password) => logins.sasl.check_password(user, password, now_ms())?,
                 Credential::Bearer(token) => logins.sasl.check_bearer(token, now_ms())?,
             };
-            // It holds no longer than by any mechanism that would take it.
+            // Use the shortest session lifetime among the mechanisms that accept this type of credential.
             let is_bearer = matches!(credential, Credential::Bearer(_));
             let mechanisms = logins.sasl.mechanisms().into_iter();
-            let taking = mechanisms.filter(|mechanism| (*mechanism == "OAUTHBEARER") == is_bearer);
-            let lifetime = taking.filter_map(|mechanism| logins.lifetime(mechanism, &login)).min();
+            let matching = mechanisms.filter(|mechanism| (*mechanism == "OAUTHBEARER") == is_bearer);
+            let lifetime = matching
+                .filter_map(|mechanism| logins.session_lifetime(mechanism, &login))
+                .min();
             Ok((lifetime, login.identity))
         };
-        match hall.check(self, check).await {
+        match pre_auth.check_credentials(self, check).await {
             Ok((lifetime, identity)) => {
-                hall.logged_in();
-                self.become_known();
-                let info = ConnectionInfo::new(came.id, came.peer, came.local, came.listener.clone());
+                pre_auth.record_login();
+                self.mark_authenticated();
+                let info = ConnectionInfo::new(original.id, original.peer, original.local, original.listener.clone());
                 Some(Caller {
                     info: Arc::new(info.of(identity)),
-                    ends: lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)),
+                    expires_at: lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime)),
                 })
             }
             Err(refusal) => {
-                hall.refused(came, &refusal).await;
+                pre_auth.login_failed(original, &refusal).await;
                 None
             }
         }

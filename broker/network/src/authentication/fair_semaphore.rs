@@ -1,7 +1,7 @@
-//! A semaphore that serves client networks in turn.
+//! A semaphore that is fair across client networks.
 //!
-//! Invariant: a network waits in the common queue with no more than its share, however many connections it has. So who comes from another
-//! waits for one share of each network, and not for all that a flood has asked.
+//! Invariant: a network queues for at most its share of the permits, however many connections it has. A client
+//! therefore waits behind at most one share per other network, even during a flood.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -12,13 +12,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::unauthenticated::network_of;
 
-/// With so many networks known, those are forgotten that have and await nothing.
-const SWEPT_FROM: usize = 64;
+/// Idle networks are removed once the map has this many entries.
+const SWEEP_THRESHOLD: usize = 64;
 
 pub(super) struct FairSemaphore {
-    all: Arc<Semaphore>,
+    total: Arc<Semaphore>,
     share: u32,
-    /// Each network's share, and how many there may be before the next sweep.
+    /// A semaphore per network, and the map size that triggers the next sweep.
     networks: Mutex<(HashMap<IpAddr, Weak<Semaphore>>, usize)>,
 }
 
@@ -28,40 +28,40 @@ pub struct FairPermit {
 }
 
 impl FairSemaphore {
-    /// So much in all, of which one network has a share at a time.
-    pub(super) fn new(all: u32, share: u32) -> Self {
-        assert!((1..=all).contains(&share));
+    /// Creates `total` permits, of which one network can hold `share`.
+    pub(super) fn new(total: u32, share: u32) -> Self {
+        assert!((1..=total).contains(&share));
         FairSemaphore {
-            all: Arc::new(Semaphore::new(all as usize)),
+            total: Arc::new(Semaphore::new(total as usize)),
             share,
-            networks: Mutex::new((HashMap::new(), SWEPT_FROM)),
+            networks: Mutex::new((HashMap::new(), SWEEP_THRESHOLD)),
         }
     }
 
-    /// Waits for so much, or for a whole share where that is less.
-    pub(super) async fn take(&self, address: IpAddr, amount: u32) -> FairPermit {
-        let take = async |of: Arc<Semaphore>| {
-            let taken = of.acquire_many_owned(amount.min(self.share)).await;
+    /// Acquires `amount` permits, capped at one network's share.
+    pub(super) async fn acquire(&self, address: IpAddr, amount: u32) -> FairPermit {
+        let acquire = async |semaphore: Arc<Semaphore>| {
+            let taken = semaphore.acquire_many_owned(amount.min(self.share)).await;
             taken.expect("it is never closed")
         };
-        let own = take(self.lane(network_of(address))).await;
+        let network_permit = acquire(self.semaphore(network_of(address))).await;
         FairPermit {
-            _permits: [own, take(self.all.clone()).await],
+            _permits: [network_permit, acquire(self.total.clone()).await],
         }
     }
 
-    fn lane(&self, network: IpAddr) -> Arc<Semaphore> {
-        let (networks, most) = &mut *self.networks.lock();
-        if let Some(lane) = networks.get(&network).and_then(Weak::upgrade) {
-            return lane;
+    fn semaphore(&self, network: IpAddr) -> Arc<Semaphore> {
+        let (networks, threshold) = &mut *self.networks.lock();
+        if let Some(semaphore) = networks.get(&network).and_then(Weak::upgrade) {
+            return semaphore;
         }
-        if networks.len() >= *most {
-            networks.retain(|_, lane| lane.strong_count() > 0);
-            *most = SWEPT_FROM.max(2 * networks.len());
+        if networks.len() >= *threshold {
+            networks.retain(|_, semaphore| semaphore.strong_count() > 0);
+            *threshold = SWEEP_THRESHOLD.max(2 * networks.len());
         }
-        let lane = Arc::new(Semaphore::new(self.share as usize));
-        networks.insert(network, Arc::downgrade(&lane));
-        lane
+        let semaphore = Arc::new(Semaphore::new(self.share as usize));
+        networks.insert(network, Arc::downgrade(&semaphore));
+        semaphore
     }
 }
 
@@ -72,9 +72,9 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn who_comes_behind_a_flood_is_next() {
-        let lanes = FairSemaphore::new(1, 1);
-        let take = |last: u8| Box::pin(lanes.take([10, 0, 0, last].into(), 1));
+    async fn flood_does_not_starve_other_networks() {
+        let semaphore = FairSemaphore::new(1, 1);
+        let take = |last: u8| Box::pin(semaphore.acquire([10, 0, 0, last].into(), 1));
         let first = take(1).await;
         let mut flood: Vec<_> = (0..20).map(|_| take(1)).collect();
         assert!(flood.iter_mut().all(|waiting| waiting.now_or_never().is_none()));
@@ -86,11 +86,11 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn networks_that_are_gone_are_forgotten() {
-        let lanes = FairSemaphore::new(4, 2);
+    async fn removes_idle_networks() {
+        let semaphore = FairSemaphore::new(4, 2);
         for number in 0..1_000_u32 {
-            lanes.take(number.to_be_bytes().into(), 9).await;
+            semaphore.acquire(number.to_be_bytes().into(), 9).await;
         }
-        assert!(lanes.networks.lock().0.len() <= SWEPT_FROM);
+        assert!(semaphore.networks.lock().0.len() <= SWEEP_THRESHOLD);
     }
 }

@@ -1,10 +1,11 @@
 //! Authentication on a listener: TLS and SASL.
 //!
-//! Invariant: until a client has shown who it is, it is a *stranger*. Strangers have a number, a time, memory and processors of their own
-//! ([`PreAuthLimits`]), so that those who are let in do not feel them.
+//! Invariant: unauthenticated connections have separate limits on count, time, memory and CPU ([`PreAuthLimits`]), so
+//! they cannot slow down authenticated clients.
 //!
-//! An [`Authenticator`] is a listener's security, and a [`IncomingConnection`] one connection to it. Kafka's clients log in by a [`Session`]; those of the
-//! other protocols become a [`Caller`]. [`reload`] keeps certificates and settings up to date.
+//! An [`Authenticator`] holds a listener's security settings, and an [`IncomingConnection`] is one connection to it.
+//! Kafka clients authenticate through a [`Session`], other clients as a [`Caller`]. [`reload`] keeps certificates and
+//! settings up to date.
 
 mod caller;
 mod fair_semaphore;
@@ -28,16 +29,16 @@ pub use incoming::{ConnectionRejected, IncomingConnection};
 pub use pre_auth_limits::{Port, PreAuthLimits};
 pub use session::Session;
 
-// Released names.
+// Aliases that keep the released API compatible.
 pub use self::{
     Authenticator as Entrance, AuthenticatorError as EntranceError, Caller as Visitor,
     ConnectionRejected as TurnedAway, IncomingConnection as Guest, PreAuthLimits as Hall, reload as renew,
 };
 
-/// How long a login holds at most.
+/// The setting that limits the lifetime of a SASL session.
 const MAX_REAUTH: &str = "connections.max.reauth.ms";
 
-/// Why a listener cannot be what its settings say.
+/// A listener's security settings cannot be applied.
 #[derive(Debug, thiserror::Error)]
 #[error("the listener {listener}: {problem}")]
 pub struct AuthenticatorError {
@@ -57,30 +58,30 @@ impl AuthenticatorError {
 /// The TLS and SASL requirements of a listener.
 pub struct Authenticator {
     name: Arc<str>,
-    /// `None` where that is nothing.
-    checks: Option<Checks>,
+    /// `None` if the listener has neither TLS nor SASL.
+    security: Option<ListenerSecurity>,
 }
 
-struct Checks {
-    hall: Arc<PreAuthLimits>,
+struct ListenerSecurity {
+    pre_auth: Arc<PreAuthLimits>,
     tls: Option<tls::Server>,
-    logins: Option<ArcSwap<Logins>>,
-    /// What requests had set before this start is not in force yet, and may ask more than the file does: nobody is let in.
-    is_shut: AtomicBool,
+    sasl_state: Option<ArcSwap<SaslState>>,
+    /// Rejects all connections until the stored dynamic settings, which may be stricter, can be applied.
+    is_disabled: AtomicBool,
 }
 
-/// How clients log in.
-struct Logins {
+/// A listener's SASL server and the settings it was built from.
+struct SaslState {
     sasl: sasl::Server,
     properties: Properties,
 }
 
 impl Authenticator {
-    /// One that asks nothing. Without a name it is for the other nodes, which have shown elsewhere that they are.
+    /// An authenticator without TLS or SASL. An empty name is for peer connections, which are authenticated elsewhere.
     pub fn open(name: &str) -> Arc<Self> {
         Arc::new(Authenticator {
             name: name.into(),
-            checks: None,
+            security: None,
         })
     }
 
@@ -91,24 +92,27 @@ impl Authenticator {
         listener.protocol.has_tls().then(read).transpose()
     }
 
-    /// That of a listener, with what [`Authenticator::tls_of`] has read for it.
+    /// Creates a listener's authenticator. `tls` comes from [`Authenticator::tls_of`].
     pub fn new(
         listener: &Listener,
         tls: Option<tls::Server>,
         credentials: &Arc<dyn Credentials>,
-        hall: &Arc<PreAuthLimits>,
+        pre_auth: &Arc<PreAuthLimits>,
     ) -> Result<Arc<Self>, AuthenticatorError> {
         assert_eq!(tls.is_some(), listener.protocol.has_tls(), "{}", listener.name);
-        let logins = listener.protocol.has_sasl().then(|| Logins::new(listener, credentials));
-        let logins = logins.transpose()?.map(ArcSwap::from_pointee);
-        let hall = hall.clone();
+        let sasl_state = listener
+            .protocol
+            .has_sasl()
+            .then(|| SaslState::new(listener, credentials));
+        let sasl_state = sasl_state.transpose()?.map(ArcSwap::from_pointee);
+        let pre_auth = pre_auth.clone();
         Ok(Arc::new(Authenticator {
             name: listener.name.as_str().into(),
-            checks: (tls.is_some() || logins.is_some()).then_some(Checks {
-                hall,
+            security: (tls.is_some() || sasl_state.is_some()).then_some(ListenerSecurity {
+                pre_auth,
                 tls,
-                logins,
-                is_shut: AtomicBool::new(false),
+                sasl_state,
+                is_disabled: AtomicBool::new(false),
             }),
         }))
     }
@@ -118,38 +122,44 @@ impl Authenticator {
         &self.name
     }
 
-    /// Whether it has SASL, and there is nobody who could log in.
+    /// Whether the listener requires SASL but has no credentials that a client could log in with.
     pub fn admits_nobody(&self) -> bool {
-        self.logins().is_some_and(|logins| !logins.load().sasl.admits_anybody())
+        self.sasl_state()
+            .is_some_and(|logins| !logins.load().sasl.admits_anybody())
     }
 
     fn tls(&self) -> Option<&tls::Server> {
-        self.checks.as_ref()?.tls.as_ref()
+        self.security.as_ref()?.tls.as_ref()
     }
 
-    fn logins(&self) -> Option<&ArcSwap<Logins>> {
-        self.checks.as_ref()?.logins.as_ref()
+    fn sasl_state(&self) -> Option<&ArcSwap<SaslState>> {
+        self.security.as_ref()?.sasl_state.as_ref()
     }
 }
 
-impl Logins {
+impl SaslState {
     fn new(listener: &Listener, credentials: &Arc<dyn Credentials>) -> Result<Self, AuthenticatorError> {
         let sasl = sasl::Server::new(&listener.security, credentials.clone());
-        Ok(Logins {
+        Ok(SaslState {
             sasl: sasl.map_err(|error| AuthenticatorError::new(&listener.name, error))?,
             properties: listener.security.clone(),
         })
     }
 
-    /// How long a login by a mechanism holds that was made now, if not for ever.
-    fn lifetime(&self, mechanism: &str, login: &sasl::Login) -> Option<Duration> {
-        let own = format!("{}.{MAX_REAUTH}", mechanism.to_ascii_lowercase());
-        let most = self.properties.get(&own).or_else(|| self.properties.get(MAX_REAUTH));
-        let most = most.and_then(|most| most.parse::<i64>().ok()).filter(|most| *most > 0);
-        let left = login.expires_ms.map(|expires| expires.saturating_sub(now_ms()));
-        // A client reads 0 as "for ever".
-        let lifetime = most.into_iter().chain(left).min()?.max(1);
-        Some(Duration::from_millis(lifetime.unsigned_abs()))
+    /// The lifetime of a session that starts now, or `None` if it never expires.
+    fn session_lifetime(&self, mechanism: &str, login: &sasl::Login) -> Option<Duration> {
+        let mechanism_key = format!("{}.{MAX_REAUTH}", mechanism.to_ascii_lowercase());
+        let max_ms = self
+            .properties
+            .get(&mechanism_key)
+            .or_else(|| self.properties.get(MAX_REAUTH));
+        let max_ms = max_ms
+            .and_then(|max_ms| max_ms.parse::<i64>().ok())
+            .filter(|max_ms| *max_ms > 0);
+        let remaining = login.expires_ms.map(|expires| expires.saturating_sub(now_ms()));
+        // Clients interpret 0 as no expiry.
+        let session_lifetime = max_ms.into_iter().chain(remaining).min()?.max(1);
+        Some(Duration::from_millis(session_lifetime.unsigned_abs()))
     }
 }
 

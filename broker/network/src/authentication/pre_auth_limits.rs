@@ -21,31 +21,29 @@ use crate::connection::ConnectionInfo;
 
 const LOG_TARGET: &str = "broker::entrance::hall";
 
-/// Bytes of all large frames of strangers together, and of those of one network.
-const LARGE_FRAMES: (u32, u32) = (16 << 20, 2 << 20);
-/// Strangers at the admin listener. They have places of their own, so that no flood of the others fails a probe.
-const AT_ADMIN: usize = 256;
+/// Memory for large frames of unauthenticated connections: (total, per network).
+const LARGE_FRAME_BYTES: (u32, u32) = (16 << 20, 2 << 20);
+/// The admin listener has separate slots, so a flood on client listeners cannot fail a health probe.
+const MAX_ADMIN_HANDSHAKES: usize = 256;
 
-/// Where somebody has come.
+/// The type of listener that accepted a connection.
 #[derive(Debug, Clone, Copy)]
 pub enum Port {
-    /// To a listener for clients.
     Clients,
-    /// To the admin listener.
     Admin,
 }
 
 /// The limits that all secured listeners share.
 pub struct PreAuthLimits {
     pub(super) config: HandshakeConfig,
-    /// By [`Port`].
-    strangers: [Mutex<PreAuthTable<watch::Sender<HandshakeOutcome>>>; 2],
+    /// Indexed by [`Port`].
+    slots: [Mutex<PreAuthTable<watch::Sender<HandshakeOutcome>>>; 2],
     large_frames: FairSemaphore,
-    /// Turns at signing handshakes and checking passwords: for strangers, and for those who log in again.
-    turns: [FairSemaphore; 2],
+    /// Limits concurrent handshake signing and password checks: first logins, and re-authentications.
+    cpu_permits: [FairSemaphore; 2],
     audit: Arc<Audit>,
     pub(super) limits: Arc<LimitCounters>,
-    repeats: Mutex<LogLimiter>,
+    log_limiter: Mutex<LogLimiter>,
     logins: AtomicU64,
     refused_logins: AtomicU64,
     failed_handshakes: AtomicU64,
@@ -54,91 +52,91 @@ pub struct PreAuthLimits {
 /// How the unauthenticated phase of a connection ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum HandshakeOutcome {
-    Open,
-    Known,
-    PutOut,
+    Pending,
+    Authenticated,
+    Evicted,
 }
 
 /// Holds a slot for an unauthenticated connection; released on drop.
 pub(super) struct PreAuthPermit {
-    hall: Arc<PreAuthLimits>,
+    pre_auth: Arc<PreAuthLimits>,
     port: Port,
-    place: PreAuthSlot,
-    pub(super) fate: watch::Sender<HandshakeOutcome>,
+    slot: PreAuthSlot,
+    pub(super) outcome: watch::Sender<HandshakeOutcome>,
 }
 
 impl PreAuthLimits {
-    /// Without strangers. Their handshakes and passwords take half of the processors at most.
+    /// Handshakes and password checks of unauthenticated connections use at most half of the CPUs.
     pub fn new(config: HandshakeConfig, audit: Arc<Audit>, limits: Arc<LimitCounters>) -> Arc<Self> {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Arc::new(PreAuthLimits {
-            strangers: [config.max_handshakes, AT_ADMIN].map(|most| Mutex::new(PreAuthTable::new(most))),
+            slots: [config.max_handshakes, MAX_ADMIN_HANDSHAKES].map(|max| Mutex::new(PreAuthTable::new(max))),
             config,
-            large_frames: FairSemaphore::new(LARGE_FRAMES.0, LARGE_FRAMES.1),
-            turns: [2, 4]
-                .map(|part| (processors / part).max(1) as u32)
-                .map(|turns| FairSemaphore::new(turns, turns)),
+            large_frames: FairSemaphore::new(LARGE_FRAME_BYTES.0, LARGE_FRAME_BYTES.1),
+            cpu_permits: [2, 4]
+                .map(|divisor| (processors / divisor).max(1) as u32)
+                .map(|permits| FairSemaphore::new(permits, permits)),
             audit,
             limits,
-            repeats: Mutex::default(),
+            log_limiter: Mutex::default(),
             logins: AtomicU64::new(0),
             refused_logins: AtomicU64::new(0),
             failed_handshakes: AtomicU64::new(0),
         })
     }
 
-    /// A place for one more, if there is one.
-    pub(super) fn enter(self: &Arc<Self>, port: Port, peer: SocketAddr) -> Option<PreAuthPermit> {
-        let fate = watch::Sender::new(HandshakeOutcome::Open);
-        let entered = self.strangers[port as usize]
+    /// Takes a slot for a new connection, possibly by evicting another. Returns `None` if no slot is available.
+    pub(super) fn admit(self: &Arc<Self>, port: Port, peer: SocketAddr) -> Option<PreAuthPermit> {
+        let outcome = watch::Sender::new(HandshakeOutcome::Pending);
+        let admitted = self.slots[port as usize]
             .lock()
-            .enter(peer.ip(), fate.clone(), Instant::now());
-        if !matches!(entered, Some((_, None))) {
+            .insert(peer.ip(), outcome.clone(), Instant::now());
+        if !matches!(admitted, Some((_, None))) {
             self.limits.reached(Limit::MaxHandshakes);
         }
-        let (place, put_out) = entered?;
-        if let Some(put_out) = put_out {
-            put_out.send_replace(HandshakeOutcome::PutOut);
+        let (slot, evicted) = admitted?;
+        if let Some(evicted) = evicted {
+            evicted.send_replace(HandshakeOutcome::Evicted);
         }
-        let hall = self.clone();
+        let pre_auth = self.clone();
         Some(PreAuthPermit {
-            hall,
+            pre_auth,
             port,
-            place,
-            fate,
+            slot,
+            outcome,
         })
     }
 
-    /// Waits until a stranger may send a large frame.
-    pub(super) async fn room_for(&self, peer: SocketAddr, size: usize) -> FairPermit {
+    /// Waits for memory for a large frame of an unauthenticated connection.
+    pub(super) async fn reserve_frame(&self, peer: SocketAddr, size: usize) -> FairPermit {
         self.large_frames
-            .take(peer.ip(), u32::try_from(size).unwrap_or(u32::MAX))
+            .acquire(peer.ip(), u32::try_from(size).unwrap_or(u32::MAX))
             .await
     }
 
-    /// Computes for a guest in its turn, on a thread that may take its time.
-    pub(super) async fn compute<T: Send + 'static>(
+    /// Runs CPU-heavy work on a blocking thread after acquiring a CPU permit.
+    pub(super) async fn run_blocking<T: Send + 'static>(
         &self,
-        guest: &IncomingConnection,
+        incoming: &IncomingConnection,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
-        let turn = self.turns[usize::from(guest.is_known())]
-            .take(guest.info().peer.ip(), 1)
+        let permit = self.cpu_permits[usize::from(incoming.is_authenticated())]
+            .acquire(incoming.info().peer.ip(), 1)
             .await;
         let done = tokio::task::spawn_blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             work()
         });
         done.await
     }
 
-    /// Checks a password or a token so.
-    pub(super) async fn check<T: Send + 'static>(
+    /// Runs a password or token check on a blocking thread.
+    pub(super) async fn check_credentials<T: Send + 'static>(
         &self,
-        guest: &IncomingConnection,
+        incoming: &IncomingConnection,
         work: impl FnOnce() -> Result<T, Refusal> + Send + 'static,
     ) -> Result<T, Refusal> {
-        let done = self.compute(guest, work);
+        let done = self.run_blocking(incoming, work);
         done.await.unwrap_or_else(|error| {
             Err(Refusal {
                 told: "Authentication failed: see the broker's log".to_owned(),
@@ -148,40 +146,38 @@ impl PreAuthLimits {
         })
     }
 
-    pub(super) fn logged_in(&self) {
+    pub(super) fn record_login(&self) {
         self.logins.fetch_add(1, Relaxed);
     }
 
-    /// Notes that a login has failed, and lets the client wait before it hears so: guessing is to be slow.
-    pub(super) async fn refused(&self, info: &ConnectionInfo, refusal: &Refusal) {
+    /// Records a failed login, and delays the response to slow down password guessing.
+    pub(super) async fn login_failed(&self, info: &ConnectionInfo, refusal: &Refusal) {
         self.refused_logins.fetch_add(1, Relaxed);
         let (user, reason) = (refusal.user.as_deref(), refusal.reason.as_str());
         self.audit.login_refused(info, user, reason);
-        if let Some(repeated) = self.may_say(info, "login") {
+        if let Some(repeated) = self.rate_limit_log(info, "login") {
             let (peer, listener) = (info.peer, &*info.listener);
             tracing::warn!(target: LOG_TARGET, %peer, listener, user, reason, repeated, "login refused");
         }
         tokio::time::sleep(self.config.failure_delay).await;
     }
 
-    /// Notes that a handshake of TLS has failed.
-    pub(super) fn failed(&self, info: &ConnectionInfo, reason: &str) {
+    pub(super) fn record_tls_failure(&self, info: &ConnectionInfo, reason: &str) {
         self.failed_handshakes.fetch_add(1, Relaxed);
         self.audit.login_refused(info, None, reason);
-        self.closed(info, reason);
+        self.log_close(info, reason);
     }
 
-    /// Says why a stranger's connection is closed.
-    pub(super) fn closed(&self, info: &ConnectionInfo, reason: &str) {
-        if let Some(repeated) = self.may_say(info, reason) {
+    pub(super) fn log_close(&self, info: &ConnectionInfo, reason: &str) {
+        if let Some(repeated) = self.rate_limit_log(info, reason) {
             let (peer, listener) = (info.peer, &*info.listener);
             tracing::warn!(target: LOG_TARGET, %peer, listener, reason, repeated, "connection closed");
         }
     }
 
-    fn may_say(&self, info: &ConnectionInfo, what: &str) -> Option<Option<u64>> {
+    fn rate_limit_log(&self, info: &ConnectionInfo, reason: &str) -> Option<Option<u64>> {
         let address = info.peer.ip().to_canonical();
-        self.repeats.lock().say(address, what, Instant::now())
+        self.log_limiter.lock().say(address, reason, Instant::now())
     }
 }
 
@@ -191,7 +187,7 @@ impl Collector for PreAuthLimits {
         out.gauge(
             "weir_handshakes",
             help,
-            self.strangers[Port::Clients as usize].lock().count(),
+            self.slots[Port::Clients as usize].lock().count(),
         );
         let (name, help) = ("weir_tls_handshakes_failed_total", "Failed TLS handshakes.");
         out.counter(name, help, self.failed_handshakes.load(Relaxed));
@@ -202,24 +198,24 @@ impl Collector for PreAuthLimits {
 }
 
 impl PreAuthPermit {
-    /// It has shown who it is, and needs its place no longer.
-    pub(super) fn become_known(&self) {
-        if self.hall.strangers[self.port as usize]
+    /// Releases the slot after the connection has authenticated.
+    pub(super) fn mark_authenticated(&self) {
+        if self.pre_auth.slots[self.port as usize]
             .lock()
-            .leave(self.place)
+            .remove(self.slot)
             .is_some()
         {
-            self.fate.send_replace(HandshakeOutcome::Known);
+            self.outcome.send_replace(HandshakeOutcome::Authenticated);
         }
     }
 
-    pub(super) fn is_known(&self) -> bool {
-        *self.fate.borrow() == HandshakeOutcome::Known
+    pub(super) fn is_authenticated(&self) -> bool {
+        *self.outcome.borrow() == HandshakeOutcome::Authenticated
     }
 }
 
 impl Drop for PreAuthPermit {
     fn drop(&mut self) {
-        self.hall.strangers[self.port as usize].lock().leave(self.place);
+        self.pre_auth.slots[self.port as usize].lock().remove(self.slot);
     }
 }

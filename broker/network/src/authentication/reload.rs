@@ -1,6 +1,7 @@
 //! Reloads the listeners' certificate files, dynamic settings and identity provider keys.
 //!
-//! Invariant: what cannot be put in force changes nothing, and is said once; at a start it keeps its listener shut. Open connections keep what they began with.
+//! Invariant: settings that cannot be applied change nothing and are logged once; at startup they keep the listener
+//! disabled. Open connections keep their original settings.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -13,101 +14,100 @@ use tokio::task::JoinHandle;
 use weir_config::{BrokerConfig, Listener};
 use weir_metrics::{Collector, Kind, TextWriter};
 
-use super::{Authenticator, AuthenticatorError, Logins};
+use super::{Authenticator, AuthenticatorError, SaslState};
 use crate::peers::PEER_LISTENER;
 
-// Released names.
+// Alias that keeps the released API compatible.
 pub use self::Authenticators as Entrances;
 
 const LOG_TARGET: &str = "broker::entrance::renew";
 
-/// So often files and settings are looked at.
-const INTERVAL: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The authenticators of all listeners.
 pub struct Authenticators {
     all: Vec<Arc<Authenticator>>,
-    /// The TLS between nodes, which the cluster keeps up to date.
-    of_nodes: Option<Arc<tls::Server>>,
+    /// TLS for peer connections. The cluster code reloads it.
+    peer_tls: Option<Arc<tls::Server>>,
     credentials: Arc<dyn Credentials>,
 }
 
-/// What is remembered about a listener between two checks.
+/// A listener's state between reloads.
 struct ReloadState {
-    entrance: Arc<Authenticator>,
-    /// What is in force.
+    authenticator: Arc<Authenticator>,
+    /// The settings in effect.
     properties: Properties,
-    /// What was wrong the last time.
-    problem: Option<String>,
-    /// Fetches the keys of tokens.
-    fetching: Option<JoinHandle<()>>,
-    /// It has the settings of the start still, without those that are stored.
-    is_first: bool,
+    /// The previous reload's error, kept so that it is logged only once.
+    last_error: Option<String>,
+    /// The task that refreshes the token signing keys.
+    key_refresh: Option<JoinHandle<()>>,
+    /// The stored dynamic settings have not been applied since startup.
+    is_initial: bool,
 }
 
 impl Authenticators {
-    /// These, in the order of the listeners.
+    /// `all` must be in the order of the configured listeners.
     pub fn new(
         all: Vec<Arc<Authenticator>>,
-        of_nodes: Option<Arc<tls::Server>>,
+        peer_tls: Option<Arc<tls::Server>>,
         credentials: Arc<dyn Credentials>,
     ) -> Arc<Self> {
         Arc::new(Authenticators {
             all,
-            of_nodes,
+            peer_tls,
             credentials,
         })
     }
 
-    /// That of a listener.
+    /// Returns the authenticator of the named listener.
     pub fn of(&self, name: &str) -> Option<&Arc<Authenticator>> {
-        self.all.iter().find(|entrance| &*entrance.name == name)
+        self.all.iter().find(|authenticator| &*authenticator.name == name)
     }
 
-    /// Whether the listeners could be what `wanted` says in the place of `now`. It reads files.
-    pub fn check(&self, now: &BrokerConfig, wanted: &BrokerConfig) -> Result<(), AuthenticatorError> {
-        let changed = wanted.listeners.all();
-        for listener in changed.filter(|listener| now.listeners.all().all(|it| it != *listener)) {
-            let Some(entrance) = self.of(&listener.name) else {
+    /// Validates a change of the listeners' settings without applying it. Reads files.
+    pub fn check(&self, current: &BrokerConfig, proposed: &BrokerConfig) -> Result<(), AuthenticatorError> {
+        let changed = proposed.listeners.all();
+        for listener in changed.filter(|listener| current.listeners.all().all(|it| it != *listener)) {
+            let Some(authenticator) = self.of(&listener.name) else {
                 continue;
             };
-            if let Some(Err(error)) = entrance.tls().map(|tls| tls.check(&listener.security)) {
+            if let Some(Err(error)) = authenticator.tls().map(|tls| tls.check(&listener.security)) {
                 return Err(AuthenticatorError::new(&listener.name, error));
             }
-            if entrance.logins().is_some() {
-                Logins::new(listener, &self.credentials)?;
+            if authenticator.sasl_state().is_some() {
+                SaslState::new(listener, &self.credentials)?;
             }
         }
-        let [now, wanted] = [now, wanted].map(|config| config.cluster.as_ref()?.tls.as_ref());
-        if let Some((tls, wanted)) = self.of_nodes.as_ref().zip(wanted.filter(|_| wanted != now)) {
-            tls.check(&wanted.properties)
-                .map_err(|error| AuthenticatorError::new(&wanted.listener, error))?;
+        let [current, proposed] = [current, proposed].map(|config| config.cluster.as_ref()?.tls.as_ref());
+        if let Some((tls, proposed)) = self.peer_tls.as_ref().zip(proposed.filter(|_| proposed != current)) {
+            tls.check(&proposed.properties)
+                .map_err(|error| AuthenticatorError::new(&proposed.listener, error))?;
         }
         Ok(())
     }
 
-    /// Puts in force what `config` says beyond `first`, of which the entrances were made, and goes on doing so in a task.
-    pub async fn follow(self: &Arc<Self>, first: &BrokerConfig, config: Arc<ArcSwap<BrokerConfig>>) {
-        let pairs = self.all.iter().zip(first.listeners.all());
-        for (entrance, listener) in pairs.filter(|(entrance, _)| entrance.checks.is_some()) {
-            let mut kept = ReloadState {
-                entrance: entrance.clone(),
+    /// Applies `config` over `initial`, the startup settings, and spawns tasks that keep reloading it.
+    pub async fn follow(self: &Arc<Self>, initial: &BrokerConfig, config: Arc<ArcSwap<BrokerConfig>>) {
+        let pairs = self.all.iter().zip(initial.listeners.all());
+        for (authenticator, listener) in pairs.filter(|(authenticator, _)| authenticator.security.is_some()) {
+            let mut state = ReloadState {
+                authenticator: authenticator.clone(),
                 properties: listener.security.clone(),
-                problem: None,
-                fetching: None,
-                is_first: true,
+                last_error: None,
+                key_refresh: None,
+                is_initial: true,
             };
-            kept.fetch_keys();
+            state.restart_key_refresh();
             let (credentials, config) = (self.credentials.clone(), config.clone());
-            let look = move |kept: ReloadState| {
+            let reload = move |state: ReloadState| {
                 let (credentials, config) = (credentials.clone(), config.load_full());
-                tokio::task::spawn_blocking(move || kept.look(&config, &credentials))
+                tokio::task::spawn_blocking(move || state.reload(&config, &credentials))
             };
-            let mut kept = look(kept).await;
+            let mut state = reload(state).await;
             tokio::spawn(async move {
-                while let Ok(before) = kept {
-                    tokio::time::sleep(INTERVAL).await;
-                    kept = look(before).await;
+                while let Ok(before) = state {
+                    tokio::time::sleep(RELOAD_INTERVAL).await;
+                    state = reload(before).await;
                 }
             });
         }
@@ -115,15 +115,15 @@ impl Authenticators {
 }
 
 impl ReloadState {
-    fn look(mut self, config: &BrokerConfig, credentials: &Arc<dyn Credentials>) -> Self {
-        let name = self.entrance.name.clone();
+    fn reload(mut self, config: &BrokerConfig, credentials: &Arc<dyn Credentials>) -> Self {
+        let name = self.authenticator.name.clone();
         let mut listeners = config.listeners.all();
         let changed = listeners.find(|listener| listener.name == *name && listener.security != self.properties);
-        let problem = changed.and_then(|listener| self.change(listener, credentials).err());
-        self.is_first &= problem.is_some();
-        let checks = self.entrance.checks.as_ref();
-        checks.inspect(|checks| checks.is_shut.store(self.is_first, Relaxed));
-        let unread = match self.entrance.tls().map(|tls| tls.reload()) {
+        let problem = changed.and_then(|listener| self.reconfigure(listener, credentials).err());
+        self.is_initial &= problem.is_some();
+        let security = self.authenticator.security.as_ref();
+        security.inspect(|security| security.is_disabled.store(self.is_initial, Relaxed));
+        let read_error = match self.authenticator.tls().map(|tls| tls.reload()) {
             Some(Ok(true)) => {
                 tracing::info!(target: LOG_TARGET, listener = &*name, "reloaded certificates and keys");
                 None
@@ -131,9 +131,9 @@ impl ReloadState {
             Some(Err(error)) => Some(AuthenticatorError::new(&name, error)),
             _ => None,
         };
-        let problem = problem.or(unread).map(|problem| problem.to_string());
-        if let Some(problem) = problem.as_ref().filter(|_| problem != self.problem) {
-            match self.is_first {
+        let problem = problem.or(read_error).map(|problem| problem.to_string());
+        if let Some(problem) = problem.as_ref().filter(|_| problem != self.last_error) {
+            match self.is_initial {
                 true => tracing::error!(
                     target: LOG_TARGET,
                     "{problem}; the listener rejects all connections until this is fixed or reverted with `weir config set --unset`"
@@ -141,35 +141,40 @@ impl ReloadState {
                 false => tracing::error!(target: LOG_TARGET, "{problem}; the previous configuration stays in effect"),
             }
         }
-        self.problem = problem;
+        self.last_error = problem;
         self
     }
 
-    fn change(&mut self, listener: &Listener, credentials: &Arc<dyn Credentials>) -> Result<(), AuthenticatorError> {
-        let of_logins = |properties: &Properties| -> Properties {
+    fn reconfigure(
+        &mut self,
+        listener: &Listener,
+        credentials: &Arc<dyn Credentials>,
+    ) -> Result<(), AuthenticatorError> {
+        let sasl_settings = |properties: &Properties| -> Properties {
             properties
                 .iter()
                 .filter(|(name, _)| !name.starts_with("ssl."))
                 .collect()
         };
-        let differ = self.entrance.logins().is_some() && of_logins(&self.properties) != of_logins(&listener.security);
-        let logins = differ.then(|| Logins::new(listener, credentials)).transpose()?;
-        if let Some(Err(error)) = self.entrance.tls().map(|tls| tls.reconfigure(&listener.security)) {
+        let differ = self.authenticator.sasl_state().is_some()
+            && sasl_settings(&self.properties) != sasl_settings(&listener.security);
+        let logins = differ.then(|| SaslState::new(listener, credentials)).transpose()?;
+        if let Some(Err(error)) = self.authenticator.tls().map(|tls| tls.reconfigure(&listener.security)) {
             return Err(AuthenticatorError::new(&listener.name, error));
         }
-        if let Some((in_force, logins)) = self.entrance.logins().zip(logins) {
-            in_force.store(Arc::new(logins));
-            self.fetch_keys();
+        if let Some((current, logins)) = self.authenticator.sasl_state().zip(logins) {
+            current.store(Arc::new(logins));
+            self.restart_key_refresh();
         }
         self.properties = listener.security.clone();
         tracing::info!(target: LOG_TARGET, listener = listener.name, "applied the listener's new settings");
         Ok(())
     }
 
-    fn fetch_keys(&mut self) {
-        let logins = self.entrance.logins().map(|logins| logins.load_full());
-        let fetching = logins.map(|logins| tokio::spawn(async move { logins.sasl.keep_fresh().await }));
-        if let Some(before) = std::mem::replace(&mut self.fetching, fetching) {
+    fn restart_key_refresh(&mut self) {
+        let logins = self.authenticator.sasl_state().map(|logins| logins.load_full());
+        let key_refresh = logins.map(|logins| tokio::spawn(async move { logins.sasl.keep_fresh().await }));
+        if let Some(before) = std::mem::replace(&mut self.key_refresh, key_refresh) {
             before.abort();
         }
     }
@@ -179,12 +184,12 @@ impl Collector for Authenticators {
     fn collect(&self, out: &mut TextWriter) {
         let help = "Expiry time of a listener's certificate in seconds since the Unix epoch.";
         out.family("weir_tls_certificate_expiry_timestamp_seconds", Kind::Gauge, help);
-        for entrance in &self.all {
-            if let Some(tls) = entrance.tls() {
-                out.sample(&[("listener", &entrance.name)], tls.expires_at() / 1000);
+        for authenticator in &self.all {
+            if let Some(tls) = authenticator.tls() {
+                out.sample(&[("listener", &authenticator.name)], tls.expires_at() / 1000);
             }
         }
-        if let Some(tls) = &self.of_nodes {
+        if let Some(tls) = &self.peer_tls {
             out.sample(&[("listener", PEER_LISTENER)], tls.expires_at() / 1000);
         }
     }

@@ -1,7 +1,7 @@
-//! The login of a Kafka client: SaslHandshake and SaslAuthenticate, at first and again before it has run out (KIP-368).
+//! SASL for Kafka clients: SaslHandshake, SaslAuthenticate and re-authentication (KIP-368).
 //!
-//! Invariants: no other request passes unless a login holds; a connection's principal never changes; after a failure nothing passes any
-//! more. A step is answered before the next request is looked at.
+//! Invariants: other requests need an unexpired session; a connection's principal never changes; no request is accepted
+//! after a failure. Each SASL step completes before the next request is handled.
 
 use std::mem;
 use std::sync::Arc;
@@ -17,120 +17,117 @@ use parking_lot::Mutex;
 use security::sasl::{Exchange, Login, Refusal, Step};
 use weir_wire::{RequestHeader, Response};
 
-use super::{IncomingConnection, Logins, now_ms};
+use super::{IncomingConnection, SaslState, now_ms};
 use crate::connection::{Outcome, Request};
 
-/// Of a SaslAuthenticate, which has one: a stranger's tagged fields would keep the connection's thread busy.
+/// SaslAuthenticate has one field. Unlimited tagged fields would let an unauthenticated client stall the thread.
 const MAX_FIELDS: usize = 64;
 
-/// A client logs in again no more often than this.
-const AGAIN_AFTER: Duration = Duration::from_secs(1);
+const MIN_REAUTH_INTERVAL: Duration = Duration::from_secs(1);
 const ILLEGAL_STATE: i16 = ResponseError::IllegalSaslState.code();
 
-/// The login of one connection.
+/// The SASL state of one connection.
 pub struct Session {
-    guest: IncomingConnection,
+    incoming: IncomingConnection,
     state: Mutex<State>,
 }
 
 struct State {
     stage: Stage,
-    /// Of the first login, and so of all.
+    /// Fixed by the first login.
     mechanism: &'static str,
-    /// When the login runs out.
-    ends: Option<Instant>,
-    /// When the client last began to log in again.
-    renewed: Option<Instant>,
+    expires_at: Option<Instant>,
+    last_reauth: Option<Instant>,
 }
 
 enum Stage {
     New,
-    /// The mechanism's messages go to and fro; bare, after version 0 of SaslHandshake.
-    Talking {
+    /// SASL tokens are being exchanged. After SaslHandshake v0 they are raw, without Kafka request headers.
+    Exchanging {
         exchange: Exchange,
-        is_bare: bool,
+        is_raw: bool,
     },
-    /// One of them is being checked.
-    Checking,
+    /// A client token is being verified.
+    Verifying,
     LoggedIn,
     Failed,
 }
 
 /// The response to one message of a SASL mechanism.
 pub struct SaslStep {
-    /// The mechanism's next one.
+    /// The server's next SASL token.
     pub reply: Vec<u8>,
-    /// How long the login holds, if this was its last step and that is not for ever.
+    /// The session lifetime, if this was the final step and the session expires.
     lifetime: Option<Duration>,
 }
 
 impl Session {
-    /// That of a new connection, where the listener has SASL.
-    pub fn of(guest: &IncomingConnection) -> Option<Arc<Self>> {
-        guest.asks_for_login().then(|| {
+    /// Creates a session if the listener has SASL.
+    pub fn of(incoming: &IncomingConnection) -> Option<Arc<Self>> {
+        incoming.asks_for_login().then(|| {
             Arc::new(Session {
-                guest: guest.clone(),
+                incoming: incoming.clone(),
                 state: Mutex::new(State {
                     stage: Stage::New,
                     mechanism: "",
-                    ends: None,
-                    renewed: None,
+                    expires_at: None,
+                    last_reauth: None,
                 }),
             })
         })
     }
 
-    /// Whether no mechanism has been named yet.
+    /// Whether the client has not chosen a mechanism yet.
     pub fn is_new(&self) -> bool {
         matches!(self.state.lock().stage, Stage::New)
     }
 
-    /// Whether the client is logged in, and not about to do so again.
+    /// Whether the client is authenticated and not re-authenticating.
     pub fn is_logged_in(&self) -> bool {
         matches!(self.state.lock().stage, Stage::LoggedIn)
     }
 
-    /// Whether the connection is to be closed once its answers are sent.
+    /// Whether the connection must close after its responses are sent.
     pub fn has_failed(&self) -> bool {
         matches!(self.state.lock().stage, Stage::Failed)
     }
 
-    /// Whether the next frame is no request, but for [`Session::step`].
+    /// Whether the next frame is a raw SASL token for [`Session::step`] instead of a request.
     pub fn takes_bare_tokens(&self) -> bool {
-        matches!(self.state.lock().stage, Stage::Talking { is_bare: true, .. })
+        matches!(self.state.lock().stage, Stage::Exchanging { is_raw: true, .. })
     }
 
-    /// What becomes of a request; `None` lets it pass.
+    /// Handles SASL requests, and rejects others without a valid session. `None` means: dispatch the request.
     pub fn take(self: &Arc<Self>, request: &Request) -> Option<Outcome> {
         let (api, now) = (request.header.api, request.received_at);
         let mut state = self.state.lock();
         let (is_handshake, is_step) = (api.is(ApiKey::SaslHandshake), api.is(ApiKey::SaslAuthenticate));
-        let may_renew = |state: &State| {
-            let has_rested = state
-                .renewed
-                .is_none_or(|at| now.saturating_duration_since(at) >= AGAIN_AFTER);
-            state.ends.is_some() && has_rested && request.header.api_version > 0
+        let may_reauth = |state: &State| {
+            let interval_passed = state
+                .last_reauth
+                .is_none_or(|at| now.saturating_duration_since(at) >= MIN_REAUTH_INTERVAL);
+            state.expires_at.is_some() && interval_passed && request.header.api_version > 0
         };
         Some(match state.stage {
-            Stage::LoggedIn if is_handshake && may_renew(&state) => {
-                state.renewed = Some(now);
-                self.begin(&mut state, request)
+            Stage::LoggedIn if is_handshake && may_reauth(&state) => {
+                state.last_reauth = Some(now);
+                self.handle_handshake(&mut state, request)
             }
-            Stage::LoggedIn if state.ends.is_some_and(|ends| now >= ends) => {
+            Stage::LoggedIn if state.expires_at.is_some_and(|expires_at| now >= expires_at) => {
                 let reason = "its login has run out, and the client has not renewed it (connections.max.reauth.ms, or its token's end)";
                 Outcome::Close(reason.into())
             }
-            Stage::LoggedIn if is_handshake => out_of_turn(&request.header),
+            Stage::LoggedIn if is_handshake => illegal_sasl_state(&request.header),
             Stage::LoggedIn if is_step => {
                 let response = SaslAuthenticateResponse::default()
                     .with_error_code(ILLEGAL_STATE)
                     .with_error_message(Some(StrBytes::from_static_str(
                         "This connection is already authenticated.",
                     )));
-                failure(&request.header, &response)
+                error_response(&request.header, &response)
             }
             Stage::LoggedIn => return None,
-            Stage::New if is_handshake => self.begin(&mut state, request),
+            Stage::New if is_handshake => self.handle_handshake(&mut state, request),
             Stage::New => {
                 let reason = format!(
                     "received {} before authentication: set the client's security.protocol=SASL_SSL or SASL_PLAINTEXT to match this \
@@ -139,32 +136,31 @@ impl Session {
                 );
                 Outcome::Close(reason.into())
             }
-            Stage::Talking { .. } if is_step => self.authenticate(request),
-            Stage::Talking { .. } if is_handshake => {
+            Stage::Exchanging { .. } if is_step => self.handle_authenticate(request),
+            Stage::Exchanging { .. } if is_handshake => {
                 state.stage = Stage::Failed;
-                out_of_turn(&request.header)
+                illegal_sasl_state(&request.header)
             }
-            Stage::Talking { .. } | Stage::Checking | Stage::Failed => {
+            Stage::Exchanging { .. } | Stage::Verifying | Stage::Failed => {
                 Outcome::Close(format!("received {} during authentication", api.name).into())
             }
         })
     }
 
-    /// SaslHandshake.
-    fn begin(self: &Arc<Self>, state: &mut State, request: &Request) -> Outcome {
-        let asked = match request.decode::<SaslHandshakeRequest>() {
+    fn handle_handshake(self: &Arc<Self>, state: &mut State, request: &Request) -> Outcome {
+        let requested = match request.decode::<SaslHandshakeRequest>() {
             Ok(body) => body.mechanism,
             Err(error) => return error.into(),
         };
-        let logins = self.logins();
+        let logins = self.sasl_state();
         let enabled = logins.sasl.mechanisms();
         let names = enabled.iter().map(|name| StrBytes::from_static_str(name));
         let response = SaslHandshakeResponse::default().with_mechanisms(names.collect());
-        let named = enabled.iter().copied().find(|name| *name == &*asked);
-        let (code, reason) = match named.zip(logins.sasl.begin(&asked)) {
+        let named = enabled.iter().copied().find(|name| *name == &*requested);
+        let (code, reason) = match named.zip(logins.sasl.begin(&requested)) {
             Some((name, exchange)) if state.mechanism.is_empty() || state.mechanism == name => {
-                let is_bare = request.header.api_version == 0;
-                (state.stage, state.mechanism) = (Stage::Talking { exchange, is_bare }, name);
+                let is_raw = request.header.api_version == 0;
+                (state.stage, state.mechanism) = (Stage::Exchanging { exchange, is_raw }, name);
                 return request.answer(&response);
             }
             Some((name, _)) => (
@@ -175,24 +171,23 @@ impl Session {
                 ),
             ),
             None => {
-                let asked: String = asked.chars().take(40).collect();
+                let requested: String = requested.chars().take(40).collect();
                 let reason = format!(
-                    "the client requested {asked}, but sasl.enabled.mechanisms has {}",
+                    "the client requested {requested}, but sasl.enabled.mechanisms has {}",
                     enabled.join(", ")
                 );
                 (ResponseError::UnsupportedSaslMechanism.code(), reason)
             }
         };
-        state.stage = Stage::Checking;
+        state.stage = Stage::Verifying;
         let (session, header) = (self.clone(), request.header.clone());
         Outcome::later(async move {
             session.fail(&refusal(reason, None)).await;
-            failure(&header, &response.with_error_code(code))
+            error_response(&header, &response.with_error_code(code))
         })
     }
 
-    /// SaslAuthenticate.
-    fn authenticate(self: &Arc<Self>, request: &Request) -> Outcome {
+    fn handle_authenticate(self: &Arc<Self>, request: &Request) -> Outcome {
         let (key, version) = (request.header.api.key, request.header.api_version);
         if let Err(error) = client::schema::check_request(key, version, &request.body, MAX_FIELDS) {
             return error.into();
@@ -201,7 +196,7 @@ impl Session {
             Ok(body) => body.auth_bytes,
             Err(error) => return error.into(),
         };
-        if token.len() > self.guest.most_login_bytes() {
+        if token.len() > self.incoming.most_login_bytes() {
             return Outcome::Close("a SASL message is larger than sasl.server.max.receive.size".into());
         }
         let (session, header) = (self.clone(), request.header.clone());
@@ -215,26 +210,26 @@ impl Session {
                         .with_session_lifetime_ms(i64::try_from(lifetime.as_millis()).unwrap_or(i64::MAX));
                     Response::encode(&header, &response).into()
                 }
-                Err(told) => {
+                Err(message) => {
                     let response = response
                         .with_error_code(ResponseError::SaslAuthenticationFailed.code())
-                        .with_error_message(Some(StrBytes::from_string(told)));
-                    failure(&header, &response)
+                        .with_error_message(Some(StrBytes::from_string(message)));
+                    error_response(&header, &response)
                 }
             }
         })
     }
 
-    /// Takes a message of the mechanism. The error is what the client is told.
+    /// Processes a SASL token. The error is the message for the client.
     pub async fn step(&self, token: Bytes) -> Result<SaslStep, String> {
-        let stage = mem::replace(&mut self.state.lock().stage, Stage::Checking);
-        let Stage::Talking { mut exchange, is_bare } = stage else {
+        let stage = mem::replace(&mut self.state.lock().stage, Stage::Verifying);
+        let Stage::Exchanging { mut exchange, is_raw } = stage else {
             unreachable!("a step is answered before the next request is looked at");
         };
         let work = move || exchange.step(&token, now_ms()).map(|step| (step, exchange));
-        let stepped = match self.guest.hall().check(&self.guest, work).await {
+        let stepped = match self.incoming.pre_auth().check_credentials(&self.incoming, work).await {
             Ok((Step::Challenge(reply), exchange)) => {
-                self.state.lock().stage = Stage::Talking { exchange, is_bare };
+                self.state.lock().stage = Stage::Exchanging { exchange, is_raw };
                 Ok(SaslStep { reply, lifetime: None })
             }
             Ok((Step::Done { reply, login }, _)) => self.accept(&login).map(|lifetime| SaslStep { reply, lifetime }),
@@ -246,9 +241,9 @@ impl Session {
         stepped.map_err(|refusal| refusal.told)
     }
 
-    /// Lets the client in, unless it has become somebody else; for how long.
+    /// Completes a login and returns the session lifetime. Fails if re-authentication changed the identity.
     fn accept(&self, login: &Login) -> Result<Option<Duration>, Refusal> {
-        let known = self.guest.info().shown.get_or_init(|| login.identity.clone());
+        let known = self.incoming.info().shown.get_or_init(|| login.identity.clone());
         if *known != login.identity {
             let (before, now) = (&known.principal, &login.identity.principal);
             let reason = format!(
@@ -257,22 +252,25 @@ impl Session {
             return Err(refusal(reason, Some(now.name.clone())));
         }
         let mut state = self.state.lock();
-        let lifetime = self.logins().lifetime(state.mechanism, login);
-        state.ends = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
+        let lifetime = self.sasl_state().session_lifetime(state.mechanism, login);
+        state.expires_at = lifetime.and_then(|lifetime| Instant::now().checked_add(lifetime));
         state.stage = Stage::LoggedIn;
-        self.guest.hall().logged_in();
-        self.guest.become_known();
+        self.incoming.pre_auth().record_login();
+        self.incoming.mark_authenticated();
         Ok(lifetime)
     }
 
     async fn fail(&self, refusal: &Refusal) {
-        self.guest.hall().refused(self.guest.info(), refusal).await;
+        self.incoming
+            .pre_auth()
+            .login_failed(self.incoming.info(), refusal)
+            .await;
         self.state.lock().stage = Stage::Failed;
     }
 
-    fn logins(&self) -> Arc<Logins> {
-        let logins = self.guest.entrance.logins();
-        logins.expect("there is no session without").load_full()
+    fn sasl_state(&self) -> Arc<SaslState> {
+        let sasl_state = self.incoming.authenticator.sasl_state();
+        sasl_state.expect("there is no session without").load_full()
     }
 }
 
@@ -281,11 +279,11 @@ fn refusal(reason: String, user: Option<String>) -> Refusal {
     Refusal { told, reason, user }
 }
 
-fn out_of_turn(header: &RequestHeader) -> Outcome {
-    failure(header, &SaslHandshakeResponse::default().with_error_code(ILLEGAL_STATE))
+fn illegal_sasl_state(header: &RequestHeader) -> Outcome {
+    error_response(header, &SaslHandshakeResponse::default().with_error_code(ILLEGAL_STATE))
 }
 
-fn failure(header: &RequestHeader, response: &impl Encodable) -> Outcome {
+fn error_response(header: &RequestHeader, response: &impl Encodable) -> Outcome {
     Response::encode(header, response)
         .map(|response| response.failed(true))
         .into()

@@ -1,14 +1,14 @@
 //! The table of connections that have not authenticated yet.
 //!
-//! Invariant: there are no more than a limit, and one network cannot keep another out. When all places are taken, the network that has most
-//! gives up its oldest; a crowd that is just arriving is left to finish, and who comes on top of it is turned away.
+//! Invariant: the table is bounded, and one network cannot lock out another. If it is full, the network with the most
+//! connections loses its oldest. If usage is even, recent connections may finish and the new one is rejected.
 
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
-/// So long a stranger is not put out for one of a network that has as many.
-const GRACE: Duration = Duration::from_secs(3);
+/// A younger connection is not evicted in favour of a network with about as many connections.
+const EVICTION_GRACE: Duration = Duration::from_secs(3);
 
 /// The slot of an unauthenticated connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,17 +20,17 @@ pub(super) struct PreAuthSlot {
 /// All slots, each with a `T` that evicts its connection.
 #[derive(Debug)]
 pub(super) struct PreAuthTable<T> {
-    most: usize,
+    capacity: usize,
     count: usize,
     next: u64,
-    /// None is empty; the oldest comes first.
+    /// Each network's slots, oldest first. No inner map is empty.
     by_network: HashMap<IpAddr, BTreeMap<u64, (Instant, T)>>,
 }
 
 impl<T> PreAuthTable<T> {
-    pub(super) fn new(most: usize) -> Self {
+    pub(super) fn new(capacity: usize) -> Self {
         PreAuthTable {
-            most: most.max(1),
+            capacity: capacity.max(1),
             count: 0,
             next: 0,
             by_network: HashMap::new(),
@@ -41,44 +41,45 @@ impl<T> PreAuthTable<T> {
         self.count
     }
 
-    /// A place for somebody from this address, and who has lost one for that; `None` where there is none.
-    pub(super) fn enter(&mut self, address: IpAddr, who: T, now: Instant) -> Option<(PreAuthSlot, Option<T>)> {
+    /// Returns a new slot and any entry evicted for it, or `None` if no slot can be freed.
+    pub(super) fn insert(&mut self, address: IpAddr, value: T, now: Instant) -> Option<(PreAuthSlot, Option<T>)> {
         let network = network_of(address);
-        let put_out = match self.count < self.most {
+        let evicted = match self.count < self.capacity {
             true => None,
-            false => self.leave(self.dispensable(network, now)?),
+            false => self.remove(self.eviction_victim(network, now)?),
         };
         let number = self.next;
         (self.next, self.count) = (number + 1, self.count + 1);
-        self.by_network.entry(network).or_default().insert(number, (now, who));
-        assert!(self.count <= self.most);
-        Some((PreAuthSlot { network, number }, put_out))
+        self.by_network.entry(network).or_default().insert(number, (now, value));
+        assert!(self.count <= self.capacity);
+        Some((PreAuthSlot { network, number }, evicted))
     }
 
-    /// Gives a place back, unless it is lost already.
-    pub(super) fn leave(&mut self, place: PreAuthSlot) -> Option<T> {
-        let of_network = self.by_network.get_mut(&place.network)?;
-        let (_, who) = of_network.remove(&place.number)?;
-        if of_network.is_empty() {
-            self.by_network.remove(&place.network);
+    /// Frees a slot. Returns `None` if it was already evicted.
+    pub(super) fn remove(&mut self, slot: PreAuthSlot) -> Option<T> {
+        let slots = self.by_network.get_mut(&slot.network)?;
+        let (_, value) = slots.remove(&slot.number)?;
+        if slots.is_empty() {
+            self.by_network.remove(&slot.network);
         }
         self.count -= 1;
-        Some(who)
+        Some(value)
     }
 
-    /// Who goes for one more of this network.
-    fn dispensable(&self, newcomers: IpAddr, now: Instant) -> Option<PreAuthSlot> {
+    /// Picks the slot to evict for a new connection from `new_network`.
+    fn eviction_victim(&self, new_network: IpAddr, now: Instant) -> Option<PreAuthSlot> {
         let oldest = self.by_network.iter().filter_map(|(network, all)| {
             let (number, (since, _)) = all.first_key_value()?;
             Some((all.len(), std::cmp::Reverse(*number), *since, *network))
         });
-        let (most, std::cmp::Reverse(number), since, network) = oldest.max()?;
-        let own = self.by_network.get(&newcomers).map_or(0, BTreeMap::len);
-        (most > own + 1 || now.saturating_duration_since(since) >= GRACE).then_some(PreAuthSlot { network, number })
+        let (largest, std::cmp::Reverse(number), since, network) = oldest.max()?;
+        let own = self.by_network.get(&new_network).map_or(0, BTreeMap::len);
+        (largest > own + 1 || now.saturating_duration_since(since) >= EVICTION_GRACE)
+            .then_some(PreAuthSlot { network, number })
     }
 }
 
-/// Who has an address of IPv6 has all that begin with the same 64 bits.
+/// Groups IPv6 addresses by /64 prefix, because one client controls the whole prefix.
 pub(super) fn network_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
@@ -95,29 +96,29 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_takes_the_places_of_its_own_network() {
-        let (mut strangers, now) = (PreAuthTable::new(10), Instant::now());
-        let (honest, _) = strangers.enter(address("10.0.0.1"), 0, now).unwrap();
+    fn evicts_from_flooding_network() {
+        let (mut table, now) = (PreAuthTable::new(10), Instant::now());
+        let (honest, _) = table.insert(address("10.0.0.1"), 0, now).unwrap();
         let flood = |number: u32| address(&format!("2001:db8::{number:x}"));
         for number in 1..10 {
-            assert_eq!(strangers.enter(flood(number), number, now).unwrap().1, None);
+            assert_eq!(table.insert(flood(number), number, now).unwrap().1, None);
         }
-        assert!(strangers.enter(flood(10), 10, now).is_none());
-        assert_eq!(strangers.enter(address("10.0.0.2"), 11, now).unwrap().1, Some(1));
-        assert_eq!(strangers.enter(flood(12), 12, now + GRACE).unwrap().1, Some(2));
-        assert_eq!((strangers.count(), strangers.leave(honest)), (10, Some(0)));
-        assert_eq!((strangers.leave(honest), strangers.count()), (None, 9));
+        assert!(table.insert(flood(10), 10, now).is_none());
+        assert_eq!(table.insert(address("10.0.0.2"), 11, now).unwrap().1, Some(1));
+        assert_eq!(table.insert(flood(12), 12, now + EVICTION_GRACE).unwrap().1, Some(2));
+        assert_eq!((table.count(), table.remove(honest)), (10, Some(0)));
+        assert_eq!((table.remove(honest), table.count()), (None, 9));
     }
 
     #[test]
-    fn a_crowd_is_left_to_finish_and_then_the_oldest_goes() {
-        let (mut strangers, now) = (PreAuthTable::new(5), Instant::now());
+    fn evicts_oldest_only_after_grace_period() {
+        let (mut table, now) = (PreAuthTable::new(5), Instant::now());
         for number in 0..5 {
-            strangers.enter([10, 0, 0, number].into(), number, now).unwrap();
+            table.insert([10, 0, 0, number].into(), number, now).unwrap();
         }
-        assert!(strangers.enter([10, 0, 0, 9].into(), 9, now).is_none());
+        assert!(table.insert([10, 0, 0, 9].into(), 9, now).is_none());
         assert_eq!(
-            strangers.enter([10, 0, 0, 9].into(), 9, now + GRACE).unwrap().1,
+            table.insert([10, 0, 0, 9].into(), 9, now + EVICTION_GRACE).unwrap().1,
             Some(0)
         );
     }

@@ -1,8 +1,8 @@
 //! Authorization: the ACLs in effect on this node, for every protocol.
 //!
-//! Invariant: a question is decided by the rules of the metadata as this node has them at that moment: nobody has to be told of a
-//! change, and there is no time after a start in which they are not loaded. Without an authorizer, and for nodes, all is allowed.
-//! A node with stale metadata may have missed a revocation, and allows clients nothing.
+//! Invariant: each check uses the ACLs in this node's current metadata image, so changes need no notification and ACLs
+//! are never missing after startup. Everything is allowed without an authorizer, and for peer nodes. A node with stale
+//! metadata may have missed a revocation, so it denies all client requests.
 
 mod records;
 
@@ -20,46 +20,46 @@ use crate::connection::ConnectionInfo;
 pub use records::{record_of, rule_of};
 pub use security::acl::{CLUSTER, Operation, ResourceType};
 
-/// Why a client is refused if [`Access::is_stale_for`] it.
+/// The error message for clients if [`Access::is_stale_for`] is true.
 pub const STALE_ACLS: &str = "this node cannot reach the controller, so its ACLs may be out of date: use another node";
 
-/// Says who may do what.
+/// Authorizes operations against the ACLs.
 pub struct Access {
     /// `None` without an authorizer.
-    in_force: Option<Shards>,
+    loaded: Option<Shards>,
     node: Arc<Node>,
     audit: Arc<Audit>,
 }
 
-/// A read lock for each thread, all over the same rules, so that readers write no common cache line. A change takes every lock, in
-/// order, and empties them meanwhile.
-type Shards = Sharded<RwLock<Option<Arc<InForce>>>>;
+/// One read lock per thread over the same ACLs, so that readers share no cache line. An update takes every lock in
+/// order and empties the shards while it runs.
+type Shards = Sharded<RwLock<Option<Arc<LoadedAcls>>>>;
 
-struct InForce {
+struct LoadedAcls {
     authorizer: Authorizer,
-    /// The rules that it has.
+    /// The ACL records loaded into `authorizer`.
     source: Arc<Acls>,
 }
 
 impl Access {
-    /// With this policy, or without an authorizer.
+    /// Authorization is disabled if `policy` is `None`.
     pub fn new(node: Arc<Node>, policy: Option<Policy>, audit: Arc<Audit>) -> Self {
-        let in_force = policy.map(|policy| {
-            let mut in_force = InForce {
+        let loaded = policy.map(|policy| {
+            let mut loaded = LoadedAcls {
                 authorizer: Authorizer::new(policy),
                 source: Arc::default(),
             };
-            in_force.follow(node.image().acls());
-            let in_force = Arc::new(in_force);
-            Sharded::per_thread(|| RwLock::new(Some(in_force.clone())))
+            loaded.update(node.image().acls());
+            let loaded = Arc::new(loaded);
+            Sharded::per_thread(|| RwLock::new(Some(loaded.clone())))
         });
-        Access { in_force, node, audit }
+        Access { loaded, node, audit }
     }
 
     /// Whether there is an authorizer.
     #[inline]
     pub fn is_on(&self) -> bool {
-        self.in_force.is_some()
+        self.loaded.is_some()
     }
 
     /// Whether this client cannot be authorized here for now. Callers should report that as a retriable error, not as a denial.
@@ -70,7 +70,7 @@ impl Access {
         self.node.is_metadata_stale() && has_rules() && !connection.identity().is_node()
     }
 
-    /// Whether the client of a connection may do what it has asked for. A refusal goes into the audit log.
+    /// Authorizes an operation. A denial is recorded in the audit log.
     pub fn allows(
         &self,
         connection: &ConnectionInfo,
@@ -81,7 +81,7 @@ impl Access {
         self.allows_in(None, connection, (operation, resource), name)
     }
 
-    /// The same, where the audit log is to name the API.
+    /// Like [`Self::allows`], and names the API in the audit log.
     pub fn allows_in(
         &self,
         api: Option<&str>,
@@ -89,7 +89,7 @@ impl Access {
         (operation, resource): (Operation, ResourceType),
         name: &str,
     ) -> bool {
-        self.ask(connection, |authorizer, caller| {
+        self.authorize(connection, |authorizer, caller| {
             let verdict = authorizer.decide(caller, operation, resource, name);
             if !verdict.allows() {
                 self.audit
@@ -99,9 +99,9 @@ impl Access {
         })
     }
 
-    /// The same without the audit log: for what a client has not named, and is just not shown.
+    /// Like [`Self::allows`] without auditing, for filtering resources that the client did not request by name.
     pub fn may(&self, connection: &ConnectionInfo, operation: Operation, resource: ResourceType, name: &str) -> bool {
-        self.ask(connection, |authorizer, caller| {
+        self.authorize(connection, |authorizer, caller| {
             authorizer.decide(caller, operation, resource, name).allows()
         })
     }
@@ -109,27 +109,27 @@ impl Access {
     /// Whether a stored principal and address may read a topic. Invalid ones may not. The caller checks for stale metadata.
     #[doc(hidden)]
     pub fn may_read_as(&self, principal: &str, host: &str, topic: &str) -> bool {
-        let Some(in_force) = &self.in_force else {
+        let Some(loaded) = &self.loaded else {
             return true;
         };
         let (Some(principal), Ok(address)) = (&security::Principal::parse(principal), host.parse()) else {
             return false;
         };
-        let (in_force, caller) = (self.newest(in_force), Caller { principal, address });
-        in_force
+        let (loaded, caller) = (self.current_acls(loaded), Caller { principal, address });
+        loaded
             .authorizer
             .decide(caller, Operation::Read, ResourceType::Topic, topic)
             .allows()
     }
 
-    /// Whether it may do this with any resource of that type.
+    /// Whether the operation is allowed on at least one resource of this type.
     pub fn may_some(&self, connection: &ConnectionInfo, operation: Operation, resource: ResourceType) -> bool {
-        self.ask(connection, |authorizer, caller| {
+        self.authorize(connection, |authorizer, caller| {
             authorizer.allows_some(caller, operation, resource)
         })
     }
 
-    /// All that it may do with a resource, each operation a bit at its number.
+    /// The authorized operations on a resource, as a bit field indexed by operation code.
     pub fn operations(&self, connection: &ConnectionInfo, resource: ResourceType, name: &str) -> i32 {
         let allowed = resource
             .operations()
@@ -139,8 +139,8 @@ impl Access {
     }
 
     #[inline]
-    fn ask(&self, connection: &ConnectionInfo, question: impl FnOnce(&Authorizer, Caller<'_>) -> bool) -> bool {
-        let Some(in_force) = &self.in_force else {
+    fn authorize(&self, connection: &ConnectionInfo, check: impl FnOnce(&Authorizer, Caller<'_>) -> bool) -> bool {
+        let Some(loaded) = &self.loaded else {
             return true;
         };
         let identity = connection.identity();
@@ -148,48 +148,48 @@ impl Access {
             principal: &identity.principal,
             address: connection.peer.ip(),
         };
-        identity.is_node() || (!self.node.is_metadata_stale() && question(&self.newest(in_force).authorizer, caller))
+        identity.is_node() || (!self.node.is_metadata_stale() && check(&self.current_acls(loaded).authorizer, caller))
     }
 
-    fn newest<'a>(&self, shards: &'a Shards) -> MappedRwLockReadGuard<'a, InForce> {
+    fn current_acls<'a>(&self, shards: &'a Shards) -> MappedRwLockReadGuard<'a, LoadedAcls> {
         let read = || {
             RwLockReadGuard::map(shards.local().read(), |it| {
                 it.as_deref().expect("a change refills each shard")
             })
         };
-        let in_force = read();
-        if Arc::ptr_eq(&in_force.source, self.node.image().acls()) {
-            return in_force;
+        let loaded = read();
+        if Arc::ptr_eq(&loaded.source, self.node.image().acls()) {
+            return loaded;
         }
-        drop(in_force);
-        self.follow(shards);
+        drop(loaded);
+        self.refresh(shards);
         read()
     }
 
     #[cold]
-    fn follow(&self, shards: &Shards) {
+    fn refresh(&self, shards: &Shards) {
         let mut locked: Vec<_> = shards.iter().map(RwLock::write).collect();
         let taken = locked.iter_mut().filter_map(|shard| shard.take());
-        let mut in_force = taken.reduce(|first, _| first).expect("there is a shard");
-        let unshared = Arc::get_mut(&mut in_force).expect("only the shards refer to the rules");
+        let mut loaded = taken.reduce(|first, _| first).expect("there is a shard");
+        let unshared = Arc::get_mut(&mut loaded).expect("only the shards refer to the rules");
         // Read under the locks, so that older rules never replace newer ones.
-        unshared.follow(self.node.image().acls());
-        locked.iter_mut().for_each(|shard| **shard = Some(in_force.clone()));
+        unshared.update(self.node.image().acls());
+        locked.iter_mut().for_each(|shard| **shard = Some(loaded.clone()));
     }
 }
 
-impl InForce {
-    /// Takes what differs: to index all anew would hold up every client for each rule that is made.
-    fn follow(&mut self, acls: &Arc<Acls>) {
+impl LoadedAcls {
+    /// Applies only the difference: rebuilding the index for every new ACL would stall all clients.
+    fn update(&mut self, acls: &Arc<Acls>) {
         if Arc::ptr_eq(&self.source, acls) {
             return;
         }
         let source = std::mem::replace(&mut self.source, acls.clone());
-        // Both are ordered by id.
+        // Both ACL lists are sorted by id.
         let mut before = source.iter().peekable();
         for record in acls.iter() {
-            while let Some(gone) = before.next_if(|it| it.id <= record.id && !is_same(*it, record)) {
-                rule_of(gone).inspect(|rule| self.authorizer.remove(rule));
+            while let Some(removed) = before.next_if(|it| it.id <= record.id && !is_same(*it, record)) {
+                rule_of(removed).inspect(|rule| self.authorizer.remove(rule));
             }
             if before.next_if(|it| it.id == record.id).is_none()
                 && let Some(rule) = rule_of(record)
@@ -203,7 +203,7 @@ impl InForce {
     }
 }
 
-/// Images share the records that have not changed.
+/// Compares pointers first, because metadata images share unchanged records.
 fn is_same<T: PartialEq>(one: &T, other: &T) -> bool {
     std::ptr::eq(one, other) || one == other
 }

@@ -1,11 +1,11 @@
-//! Rules as the metadata holds them.
+//! Conversion between ACLs and metadata records.
 
 use security::acl::{Operation, Pattern, Permission, ResourceType, Rule};
 use uuid::Uuid;
 
 use node::metadata::record::AccessControlEntryRecord;
 
-/// The rule of a record. `None`: it has a number that this release does not know, and so is about nothing that is asked here.
+/// Decodes an ACL record. Returns `None` for a code unknown to this release, which no request here can match.
 pub fn rule_of(record: &AccessControlEntryRecord) -> Option<Rule> {
     Some(Rule {
         resource: ResourceType::from_code(record.resource_type)?,
@@ -18,7 +18,7 @@ pub fn rule_of(record: &AccessControlEntryRecord) -> Option<Rule> {
     })
 }
 
-/// The record that makes a rule.
+/// Encodes an ACL as a metadata record.
 pub fn record_of(id: Uuid, rule: Rule) -> AccessControlEntryRecord {
     AccessControlEntryRecord {
         id,

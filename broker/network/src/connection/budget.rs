@@ -1,15 +1,14 @@
-//! The bytes of requests that all connections together may hold (`queued.max.request.bytes`).
+//! The request memory budget shared by all connections (`queued.max.request.bytes`).
 //!
-//! Invariant: nobody is refused for want of bytes, and nothing that a client alone decides on holds all of them. So the
-//! budget is cut into [`Pool`]s: large frames cannot take what small ones need; of the pools of frames that are still
-//! arriving, one address gets half at most; and addresses take turns: what is given goes to the one whose last turn is
-//! longest ago, and there to who waits longest.
+//! Invariant: a request waits for memory instead of being rejected, and no single client can exhaust the budget. It is
+//! split into [`Pool`]s so that large frames cannot starve small ones. One address gets at most half of a pool for
+//! incomplete frames. Memory goes to the least recently served address, and within an address to the oldest waiter.
 //!
-//! A frame that holds bytes already while it waits for more could wait for another one in the same place, for ever: so
-//! one frame at a time may complete without further charge (the overdraft), if its pool and its address owe nothing. A
-//! frame larger than the share of an address has no other way. Whoever has the overdraft while others wait must hurry
-//! ([`super::limits::OVERDRAFT`]); a frame that waits for us is never late.
-//! Resident request bytes are therefore bounded by the total and one largest frame.
+//! Frames that hold memory while waiting for more could deadlock. So one frame at a time may complete without further
+//! charge (the *overdraft*), if its pool and its address are within their limits. A frame larger than an address's
+//! share always needs the overdraft. While others wait, its holder must keep a minimum rate
+//! ([`super::limits::OVERDRAFT`]); time spent waiting for the broker does not count. Request memory is therefore
+//! bounded by the total plus one maximum-size frame.
 
 mod other_protocols;
 
@@ -29,20 +28,19 @@ pub use other_protocols::Held;
 /// The smallest shard of the pool for Produce requests.
 const MIN_SHARD_BYTES: usize = 512 << 10;
 
-/// The budget, by what it is for.
+/// The request memory pools.
 #[derive(Debug)]
 pub struct Budget {
-    /// Small frames of which a part has arrived: an eighth.
+    /// Partially received small frames: 1/8 of the budget.
     pub(super) arriving: Arc<Pool>,
-    /// Small Produce requests that wait for their answers: an eighth, divided among the threads. If its shard is full, a request
-    /// takes from `large`.
+    /// Pending small Produce requests: 1/8, sharded by thread. A full shard overflows into `large`.
     pub(super) produce: Sharded<Arc<Pool>>,
-    /// Large frames, until they are answered: the rest.
+    /// Large frames, until their response is ready: the rest of the budget.
     pub(super) large: Arc<Pool>,
 }
 
 impl Budget {
-    /// A budget of so many bytes.
+    /// `total` is in bytes.
     pub fn new(total: usize) -> Arc<Self> {
         let part = total / 8;
         let large = total - 2 * part;
@@ -55,7 +53,7 @@ impl Budget {
         })
     }
 
-    /// Bytes taken at the moment.
+    /// Bytes currently reserved in all pools.
     pub fn in_use(&self) -> usize {
         let pools = self.produce.iter().chain([&self.arriving, &self.large]);
         pools.map(|pool| pool.in_use()).sum()
@@ -69,49 +67,48 @@ impl Collector for Budget {
     }
 }
 
-/// A part of the budget.
+/// A part of the memory budget with its own wait queue.
 #[derive(Debug)]
 #[repr(align(128))]
 pub(super) struct Pool {
     total: usize,
-    /// Of one address, at most. As much as the total where addresses are not told apart.
-    share: usize,
+    /// Maximum bytes per address. Equals `total` if the pool has no per-address limit.
+    address_limit: usize,
     state: Mutex<State>,
     /// Set if the pool [is low](Pool::is_low), so that a read from a socket usually takes no lock. Written under `state`.
     may_be_low: AtomicBool,
 }
 
-/// Turns are taken at bytes and at the overdraft apart.
+/// Indexes into `last_grant`: fairness is tracked separately for bytes and for the overdraft.
 const BYTES: usize = 0;
 const OVERDRAFT: usize = 1;
 
 #[derive(Debug, Default)]
 struct State {
-    /// May exceed the total by what an overdraft has brought in.
+    /// May exceed the pool's total after an overdraft.
     used: usize,
-    /// Addresses that hold anything against their share.
-    of_address: BTreeMap<IpAddr, usize>,
+    /// Bytes charged to each address; no zero entries.
+    by_address: BTreeMap<IpAddr, usize>,
     overdrawn: bool,
     next_ticket: u64,
     waiters: VecDeque<Waiter>,
-    /// When an address that holds something or waits was last given bytes, and the overdraft: counts of turns.
-    last_turn: BTreeMap<IpAddr, [u64; 2]>,
-    turns: u64,
+    /// For each active address, the value of `grant_count` when it last got bytes and when it last got the overdraft.
+    last_grant: BTreeMap<IpAddr, [u64; 2]>,
+    grant_count: u64,
 }
 
 #[derive(Debug)]
 struct Waiter {
     ticket: u64,
     address: IpAddr,
-    /// `None`: more than one frame is ever given, so it waits for the overdraft.
+    /// `None` if the frame is too large to reserve and needs the overdraft.
     bytes: Option<usize>,
-    /// Its frame holds bytes already: the overdraft is for such, too.
-    holds: bool,
+    /// The frame already holds memory, which makes it eligible for the overdraft.
+    holds_memory: bool,
     waker: Option<Waker>,
     granted: Option<Grant>,
 }
 
-/// What a waiter got.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Grant {
     Bytes(usize),
@@ -119,10 +116,10 @@ pub(super) enum Grant {
 }
 
 impl Pool {
-    pub(super) fn new(total: usize, share: usize) -> Arc<Self> {
+    pub(super) fn new(total: usize, address_limit: usize) -> Arc<Self> {
         Arc::new(Self {
             total,
-            share,
+            address_limit,
             state: Mutex::default(),
             may_be_low: AtomicBool::new(false),
         })
@@ -132,54 +129,54 @@ impl Pool {
         self.state.lock().used
     }
 
-    /// The most that a frame is charged while it arrives or is decoded, of which so much is to be charged in the end. One
-    /// that an address can never hold is charged little, and needs the overdraft for the rest.
-    pub(super) fn frame_cap(&self, whole: usize) -> usize {
-        if whole <= self.share {
-            whole
+    /// The maximum charge while a frame that needs `needed` bytes is received or decoded. A frame above the per-address
+    /// limit is charged only a little, and needs the overdraft for the rest.
+    pub(super) fn frame_cap(&self, needed: usize) -> usize {
+        if needed <= self.address_limit {
+            needed
         } else {
-            (self.total / 24).max(4 * FRAME_STEP).min(self.share)
+            (self.total / 24).max(4 * FRAME_STEP).min(self.address_limit)
         }
     }
 
-    /// The most that an arriving frame waits for at once.
-    pub(super) fn turn_bytes(&self) -> usize {
+    /// Maximum bytes that an incomplete frame requests at once.
+    pub(super) fn max_grant_bytes(&self) -> usize {
         self.total / 12
     }
 
-    /// Whether somebody waits.
+    /// Whether any request is waiting for memory.
     pub(super) fn is_contended(&self) -> bool {
         !self.state.lock().waiters.is_empty()
     }
 
-    /// Whether little is left, so that nothing is to be read ahead.
+    /// Whether the pool is nearly exhausted, in which case connections must not read ahead.
     pub(super) fn is_low(&self) -> bool {
-        self.may_be_low.load(Relaxed) && self.note_level(&self.state.lock())
+        self.may_be_low.load(Relaxed) && self.update_low_flag(&self.state.lock())
     }
 
     /// Call it after bytes are taken or a waiter is added. Returns whether the pool is low.
-    fn note_level(&self, state: &State) -> bool {
+    fn update_low_flag(&self, state: &State) -> bool {
         let is_low = !state.waiters.is_empty() || state.used > self.total - self.total / 4;
         self.may_be_low.store(is_low, Relaxed);
         is_low
     }
 
-    fn has_shares(&self) -> bool {
-        self.share < self.total
+    fn has_address_limit(&self) -> bool {
+        self.address_limit < self.total
     }
 
-    fn in_line(&self, state: &State) -> bool {
+    fn has_pending_waiters(&self, state: &State) -> bool {
         state.waiters.iter().any(|waiter| waiter.granted.is_none())
     }
 
-    /// Serves waiters by the turns of their addresses; one whose address has its share already holds up nobody.
+    /// Serves waiters, least recently served address first. An address at its limit does not block others.
     fn grant(&self, state: &mut State) {
         if state.waiters.is_empty() {
             return;
         }
-        while let Some(index) = state.next(BYTES, |waiter| {
+        while let Some(index) = state.next_waiter(BYTES, |waiter| {
             let bytes = waiter.bytes?;
-            (!self.has_shares() || state.held(waiter.address) + bytes <= self.share).then_some(())
+            (!self.has_address_limit() || state.held(waiter.address) + bytes <= self.address_limit).then_some(())
         }) {
             let waiter = &mut state.waiters[index];
             let (address, bytes) = (waiter.address, waiter.bytes.unwrap_or(0));
@@ -188,30 +185,30 @@ impl Pool {
             }
             waiter.grant(Grant::Bytes(bytes));
             state.used += bytes;
-            if self.has_shares() {
-                *state.of_address.entry(address).or_default() += bytes;
-                state.has_turn(BYTES, address);
+            if self.has_address_limit() {
+                *state.by_address.entry(address).or_default() += bytes;
+                state.record_grant(BYTES, address);
             }
         }
         if state.overdrawn || state.used > self.total {
             return;
         }
-        let next = state.next(OVERDRAFT, |waiter| {
-            let may = waiter.holds || waiter.bytes.is_none();
-            (may && state.held(waiter.address) <= self.share).then_some(())
+        let next = state.next_waiter(OVERDRAFT, |waiter| {
+            let eligible = waiter.holds_memory || waiter.bytes.is_none();
+            (eligible && state.held(waiter.address) <= self.address_limit).then_some(())
         });
         if let Some(index) = next {
             let waiter = &mut state.waiters[index];
             let address = waiter.address;
             waiter.grant(Grant::Overdraft);
             state.overdrawn = true;
-            if self.has_shares() {
-                state.has_turn(OVERDRAFT, address);
+            if self.has_address_limit() {
+                state.record_grant(OVERDRAFT, address);
             }
         }
     }
 
-    fn give(&self, state: &mut State, address: Option<IpAddr>, bytes: usize) {
+    fn release(&self, state: &mut State, address: Option<IpAddr>, bytes: usize) {
         assert!(
             bytes <= state.used,
             "{bytes} bytes of requests were given back, and {} are taken",
@@ -219,7 +216,7 @@ impl Pool {
         );
         state.used -= bytes;
         if let Some(address) = address {
-            state.give_share(address, bytes);
+            state.release_for_address(address, bytes);
         }
         self.grant(state);
     }
@@ -227,46 +224,46 @@ impl Pool {
 
 impl State {
     fn held(&self, address: IpAddr) -> usize {
-        self.of_address.get(&address).copied().unwrap_or(0)
+        self.by_address.get(&address).copied().unwrap_or(0)
     }
 
-    fn give_share(&mut self, address: IpAddr, bytes: usize) {
-        if let Some(held) = self.of_address.get_mut(&address) {
+    fn release_for_address(&mut self, address: IpAddr, bytes: usize) {
+        if let Some(held) = self.by_address.get_mut(&address) {
             *held -= bytes;
             if *held == 0 {
-                self.of_address.remove(&address);
+                self.by_address.remove(&address);
             }
         }
-        self.forget_turn(address);
+        self.forget_if_idle(address);
     }
 
-    /// The place in line of whoever is next among those that `may` be served.
-    fn next(&self, what: usize, may: impl Fn(&Waiter) -> Option<()>) -> Option<usize> {
+    /// Returns the queue index of the next eligible waiter.
+    fn next_waiter(&self, kind: usize, eligible: impl Fn(&Waiter) -> Option<()>) -> Option<usize> {
         let mut waiters = self.waiters.iter().enumerate();
-        let (mut best, mut best_turn) = (None, u64::MAX);
-        // The line is in the order of arrival.
-        while best_turn > 0
+        let (mut best, mut oldest) = (None, u64::MAX);
+        // The queue is in arrival order, so the oldest waiter wins a tie.
+        while oldest > 0
             && let Some((index, waiter)) = waiters.next()
         {
-            let turn = self.last_turn.get(&waiter.address).map_or(0, |turns| turns[what]);
-            if waiter.granted.is_none() && turn < best_turn && may(waiter).is_some() {
-                (best, best_turn) = (Some(index), turn);
+            let last = self.last_grant.get(&waiter.address).map_or(0, |grants| grants[kind]);
+            if waiter.granted.is_none() && last < oldest && eligible(waiter).is_some() {
+                (best, oldest) = (Some(index), last);
             }
         }
         best
     }
 
-    fn has_turn(&mut self, what: usize, address: IpAddr) {
-        self.turns += 1;
-        self.last_turn.entry(address).or_default()[what] = self.turns;
+    fn record_grant(&mut self, kind: usize, address: IpAddr) {
+        self.grant_count += 1;
+        self.last_grant.entry(address).or_default()[kind] = self.grant_count;
     }
 
-    /// An address that holds nothing and does not wait is like one that was never here.
-    fn forget_turn(&mut self, address: IpAddr) {
-        let is_here =
-            self.of_address.contains_key(&address) || self.waiters.iter().any(|waiter| waiter.address == address);
-        if !is_here {
-            self.last_turn.remove(&address);
+    /// Drops the fairness state of an address that neither holds nor awaits memory.
+    fn forget_if_idle(&mut self, address: IpAddr) {
+        let is_active =
+            self.by_address.contains_key(&address) || self.waiters.iter().any(|waiter| waiter.address == address);
+        if !is_active {
+            self.last_grant.remove(&address);
         }
     }
 }
@@ -280,24 +277,23 @@ impl Waiter {
     }
 }
 
-/// What one frame holds of a pool; returned when it is dropped.
+/// One frame's memory reservation; released on drop.
 #[derive(Debug)]
 pub(super) struct Charge {
     pool: Arc<Pool>,
     address: IpAddr,
-    /// Whether it counts against the share of its address.
-    shares: bool,
+    /// Whether the charge counts against the per-address limit.
+    per_address: bool,
     bytes: usize,
     overdrawn: bool,
 }
 
 impl Charge {
-    /// Nothing yet.
     pub(super) fn new(pool: &Arc<Pool>, address: IpAddr) -> Self {
         Self {
             pool: pool.clone(),
             address,
-            shares: pool.has_shares(),
+            per_address: pool.has_address_limit(),
             bytes: 0,
             overdrawn: false,
         }
@@ -311,28 +307,31 @@ impl Charge {
         self.bytes
     }
 
-    /// Whether the frame completes without further charge.
+    /// Whether the frame holds the overdraft and can complete without reserving more.
     pub(super) fn is_overdrawn(&self) -> bool {
         self.overdrawn
     }
 
-    /// Takes bytes if there are enough and nobody waits for them.
+    /// Reserves bytes if they are available and no other request is waiting.
     pub(super) fn try_take(&mut self, bytes: usize) -> bool {
         let mut state = self.pool.state.lock();
-        let held = if self.shares { state.held(self.address) } else { 0 };
-        if state.used + bytes > self.pool.total || held + bytes > self.pool.share || self.pool.in_line(&state) {
+        let held = if self.per_address { state.held(self.address) } else { 0 };
+        if state.used + bytes > self.pool.total
+            || held + bytes > self.pool.address_limit
+            || self.pool.has_pending_waiters(&state)
+        {
             return false;
         }
         state.used += bytes;
-        if self.shares {
-            *state.of_address.entry(self.address).or_default() += bytes;
+        if self.per_address {
+            *state.by_address.entry(self.address).or_default() += bytes;
         }
-        self.pool.note_level(&state);
+        self.pool.update_low_flag(&state);
         self.bytes += bytes;
         true
     }
 
-    /// Gets in line for bytes, or (`None`) for the overdraft; `None` if that was to be had at once.
+    /// Queues for `bytes`, or for the overdraft if that is `None`. Returns `None` if granted immediately.
     pub(super) fn wait(&mut self, bytes: Option<usize>) -> Option<Wait> {
         let pool = self.pool.clone();
         let mut state = pool.state.lock();
@@ -342,14 +341,14 @@ impl Charge {
             ticket,
             address: self.address,
             bytes,
-            holds: self.bytes > 0,
+            holds_memory: self.bytes > 0,
             waker: None,
             granted: None,
         });
-        pool.note_level(&state);
+        pool.update_low_flag(&state);
         pool.grant(&mut state);
         if let Some(grant) = state.waiters.pop_back_if(|waiter| waiter.granted.is_some()) {
-            self.receive(grant.granted?);
+            self.add_grant(grant.granted?);
             return None;
         }
         drop(state);
@@ -361,34 +360,34 @@ impl Charge {
         })
     }
 
-    /// Notes what a [`Wait`] brought.
-    pub(super) fn receive(&mut self, grant: Grant) {
+    /// Adds the grant from a completed [`Wait`].
+    pub(super) fn add_grant(&mut self, grant: Grant) {
         match grant {
             Grant::Bytes(bytes) => self.bytes += bytes,
             Grant::Overdraft => self.overdrawn = true,
         }
     }
 
-    /// The frame is handled: from now on it is charged its own length, whether that is there or not, and no longer
-    /// overdrawn. `shares`: still against its address.
-    pub(super) fn settle(&mut self, len: usize, shares: bool) {
-        let shares = shares && self.shares;
-        if (self.bytes, self.shares, self.overdrawn) == (len, shares, false) {
+    /// After dispatch, sets the charge to `len` even if that exceeds the pool, and releases the overdraft. With
+    /// `per_address`, it still counts against the address's limit.
+    pub(super) fn finalize(&mut self, len: usize, per_address: bool) {
+        let per_address = per_address && self.per_address;
+        if (self.bytes, self.per_address, self.overdrawn) == (len, per_address, false) {
             return;
         }
         let mut state = self.pool.state.lock();
-        if shares {
-            *state.of_address.entry(self.address).or_default() += len;
+        if per_address {
+            *state.by_address.entry(self.address).or_default() += len;
         }
-        if self.shares {
-            state.give_share(self.address, self.bytes);
+        if self.per_address {
+            state.release_for_address(self.address, self.bytes);
         }
         state.used = state.used - self.bytes + len;
         if self.overdrawn {
             state.overdrawn = false;
         }
-        (self.bytes, self.shares, self.overdrawn) = (len, shares, false);
-        self.pool.note_level(&state);
+        (self.bytes, self.per_address, self.overdrawn) = (len, per_address, false);
+        self.pool.update_low_flag(&state);
         self.pool.grant(&mut state);
     }
 }
@@ -403,11 +402,11 @@ impl Drop for Charge {
             state.overdrawn = false;
         }
         self.pool
-            .give(&mut state, self.shares.then_some(self.address), self.bytes);
+            .release(&mut state, self.per_address.then_some(self.address), self.bytes);
     }
 }
 
-/// A place in line; given up when it is dropped.
+/// An entry in a pool's wait queue; cancelled on drop.
 #[derive(Debug)]
 pub(super) struct Wait {
     pool: Arc<Pool>,
@@ -419,7 +418,7 @@ pub(super) struct Wait {
 impl Wait {
     pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Grant> {
         let mut state = self.pool.state.lock();
-        // Tickets stand in line in order.
+        // The queue is sorted by ticket.
         let found = state.waiters.binary_search_by_key(&self.ticket, |waiter| waiter.ticket);
         let index = found.expect("a waiter leaves the line only here and on drop");
         if let Some(grant) = state.waiters[index].granted {
@@ -450,9 +449,9 @@ impl Drop for Wait {
             }
             None => 0,
         };
-        let address = self.pool.has_shares().then_some(self.address);
-        // Forgets the turn as well, if that was all the address had here.
-        self.pool.give(&mut state, address, bytes);
+        let address = self.pool.has_address_limit().then_some(self.address);
+        // Also drops the address's fairness state if it is now idle.
+        self.pool.release(&mut state, address, bytes);
     }
 }
 

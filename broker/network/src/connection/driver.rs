@@ -1,9 +1,9 @@
-//! The task of one connection.
+//! The task that serves one connection.
 //!
-//! Each time it is woken it goes round: take requests that have arrived and call them, move answers that are ready to
-//! the output, write; until nothing moves any more. So all requests of one read are answered by one write, and a request
-//! whose answer is known at once costs no task, channel or wake-up. [`read_requests`] is the first part of a round, [`timer`] what
-//! ends a connection that nothing comes from. Where a listener has SASL, [`first_login`] comes before all of that.
+//! On each wake-up it loops until there is no progress: dispatch received requests, move completed responses to the
+//! output, write. All requests from one read thus share one write, and an immediate response needs no task, channel or
+//! wake-up. [`read_requests`] reads and dispatches, and [`timer`] enforces timeouts. On a SASL listener,
+//! [`first_login`] runs first.
 
 mod first_login;
 mod mute;
@@ -38,34 +38,31 @@ use super::stream::Stream;
 use crate::authentication::{IncomingConnection, Session};
 use crate::quotas::ByteThrottle;
 use crate::traces::Traces;
-use timer::tick;
+use timer::tick_interval;
 
 pub use mute::Muting;
 
-/// What all connections share.
+/// State shared by all connections.
 pub struct Shared<S> {
-    /// Answers requests.
     pub service: Arc<S>,
-    /// Of every connection.
     pub limits: Limits,
-    /// Bytes in flight.
+    /// Memory budget for requests in flight.
     pub budget: Arc<Budget>,
-    /// Answers that wait to be sent.
+    /// Memory budget for unsent responses.
     pub responses: Arc<ResponseMemory>,
-    /// Reads what `sendfile` would wait for.
+    /// Loads uncached file ranges so that `sendfile` does not block.
     pub fault_in: FaultIn,
-    /// Counted into.
     pub metrics: Arc<Metrics>,
-    /// The admin listener, for those who look for it here.
+    /// The admin listener's address, shown to HTTP clients that use the wrong port.
     pub admin: OnceLock<SocketAddr>,
-    /// Who serves other protocols.
+    /// Handlers for non-Kafka protocols.
     pub doors: ProtocolHandlers,
-    /// Who is told of slow requests, if anybody.
+    /// Records slow requests, if tracing is enabled.
     pub traces: OnceLock<Arc<Traces>>,
 }
 
 impl<S: Service> Shared<S> {
-    /// A service behind these limits. The budget's use becomes a metric.
+    /// Creates the memory budgets and registers their metrics.
     pub fn new(service: Arc<S>, limits: Limits, metrics: Arc<Metrics>) -> Self {
         let budget = Budget::new(limits.in_flight_bytes);
         metrics.register(budget.clone());
@@ -85,7 +82,7 @@ impl<S: Service> Shared<S> {
         }
     }
 
-    /// Has the service answer a request.
+    /// Dispatches a request to the service, with tracing if enabled.
     fn call(&self, request: Request) -> Outcome {
         match self.traces.get() {
             Some(traces) => traces.watch(request, |request| self.service.call(request)),
@@ -97,57 +94,56 @@ impl<S: Service> Shared<S> {
 /// Why a connection ended.
 #[derive(Debug, thiserror::Error)]
 pub enum Ended {
-    /// The client closed it.
     #[error("closed by the client")]
     ByClient,
-    /// The server stops; all requests taken were answered.
+    /// The server is stopping, and all dispatched requests got their responses.
     #[error("server stops")]
     Stopped,
-    /// The server stops, and its deadline has passed.
+    /// The shutdown deadline passed.
     #[error("the server is stopping; requests in flight were dropped")]
     Aborted,
-    /// `connections.max.idle.ms`.
+    /// `connections.max.idle.ms` elapsed.
     #[error("idle")]
     Idle,
-    /// `weir.max.response.bytes`.
+    /// The client was too slow to read while `weir.max.response.bytes` was exhausted.
     #[error("the client did not read its responses while response memory was exhausted")]
     Unread,
-    /// `weir.frame.timeout.ms`.
+    /// `weir.frame.timeout.ms` elapsed.
     #[error("timed out reading a frame")]
     FrameTimeout,
-    /// A request that cannot be answered.
+    /// A request was rejected without a response.
     #[error("{0}")]
     Refused(String),
-    /// It has not shown who it is, and the log has been told.
+    /// Authentication failed. The reason has been logged.
     #[error("the client did not authenticate")]
     NotLetIn,
-    /// It goes on at this door, as [`Connection::hand_over`] gives it.
+    /// The client uses another protocol. Pass the result of [`Connection::hand_over`] to this handler.
     #[error("the client uses another protocol")]
     Elsewhere(Arc<dyn ProtocolHandler>),
-    /// The socket, or a file that was being sent.
+    /// An I/O error on the socket or on a file being sent.
     #[error("{0}")]
     Io(#[from] io::Error),
 }
 
-/// After so long a connection lets others have the thread, though there is more to do.
-const TURN: Duration = Duration::from_millis(2);
+/// A busy connection yields the thread after this long.
+const TIME_SLICE: Duration = Duration::from_millis(2);
 
 const RUN: u8 = 0;
 const DRAIN: u8 = 1;
 const ABORT: u8 = 2;
 
-/// What somebody outside wants of a connection.
+/// The shutdown state requested through [`Control`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Order {
-    /// Nothing.
+    /// Keep running.
     GoOn,
-    /// No more requests; those taken are answered.
+    /// Stop reading requests, and finish those in flight.
     Drain,
-    /// Its end.
+    /// Close immediately.
     Abort,
 }
 
-/// Ends a connection from outside.
+/// A handle for closing a connection from another task.
 #[derive(Debug, Default)]
 pub struct Control {
     state: AtomicU8,
@@ -155,7 +151,7 @@ pub struct Control {
 }
 
 impl Control {
-    /// What is wanted now; the task is woken when that changes.
+    /// Returns the requested state, and registers the task to be woken when it changes.
     pub fn order(&self, cx: &mut Context<'_>) -> Order {
         self.waker.register(cx.waker());
         match self.state.load(SeqCst) {
@@ -173,105 +169,103 @@ impl Control {
         })
     }
 
-    /// Takes no more requests, answers those taken, then closes.
+    /// Stops reading requests, finishes those in flight, then closes the connection.
     pub fn drain(&self) {
         self.state.fetch_max(DRAIN, SeqCst);
         self.waker.wake();
     }
 
-    /// Closes at once.
+    /// Closes the connection immediately.
     pub fn abort(&self) {
         self.state.store(ABORT, SeqCst);
         self.waker.wake();
     }
 }
 
-/// A request that was called and is not answered yet.
+/// A dispatched request whose response is not in the output yet.
 struct Pending {
     outcome: Outcome,
-    /// Position in the table of APIs; `usize::MAX` where there is no request behind it.
+    /// Index into the API table; `usize::MAX` if the frame was not a valid request.
     api: usize,
     received_at: Instant,
-    /// What its frame is charged until it is answered.
+    /// The frame's memory reservation, held until the response is ready.
     charge: Option<Charge>,
     is_produce: bool,
-    /// Nothing overtakes it.
-    is_large: bool,
-    /// Bytes of a small request that is not charged.
-    waits: usize,
-    /// Bytes in memory of an answer that is ready.
-    memory: u64,
+    /// No later request is dispatched until this one completes.
+    is_barrier: bool,
+    /// Size of a small request that is not charged to the budget.
+    uncharged_bytes: usize,
+    /// In-memory size of the response, if it is ready.
+    response_bytes: u64,
 }
 
-/// One connection.
+/// The state of one Kafka client connection.
 pub struct Connection<S> {
     stream: Stream,
-    guest: IncomingConnection,
-    /// Its login, where the listener has SASL.
+    incoming: IncomingConnection,
+    /// `None` unless the listener has SASL.
     session: Option<Arc<Session>>,
     shared: Arc<Shared<S>>,
     info: Arc<ConnectionInfo>,
     control: Arc<Control>,
     frames: FrameReader,
     address: IpAddr,
-    /// Of the frame that is arriving, or whole and waiting for the rest of its charge.
+    /// The reservation for the current frame, which is incomplete or waiting for more memory.
     charge: Option<Charge>,
-    whole: Option<Bytes>,
-    wait: Option<Wait>,
+    parked_frame: Option<Bytes>,
+    budget_wait: Option<Wait>,
     wait_since: Instant,
-    /// Why the connection is not read, when it was last looked at.
-    held_back: Option<Limit>,
-    /// Since when all connections' answers are too much while this one's are not read, and what was sent until then.
-    unread: Option<(Instant, u64)>,
-    /// Bytes sent.
-    sent: u64,
+    /// The limit that paused reading, as of the last check.
+    paused_by: Option<Limit>,
+    /// When this client began to stall while response memory was exhausted, and `bytes_sent` at that time.
+    stalled_since: Option<(Instant, u64)>,
+    bytes_sent: u64,
     pending: VecDeque<Pending>,
-    /// Bytes in memory of answers that are ready behind one that is not.
+    /// In-memory size of completed responses queued behind an incomplete one.
     ready_memory: u64,
-    /// Bytes of small requests that wait.
-    waiting: usize,
+    /// Total size of pending small requests that are not charged to the budget.
+    uncharged_bytes: usize,
     responses: ResponseShare,
     output: Output,
     eof: bool,
-    /// Set once a request is refused: nothing more is taken.
+    /// Set after a request is rejected; no further requests are read.
     refused: bool,
-    /// The refusal, once all answers before it are in the output.
-    refusal: Option<String>,
-    /// What is written before the connection is closed for a refusal.
-    farewell: Option<Bytes>,
+    /// Set after all responses before the rejected request are in the output.
+    close_reason: Option<String>,
+    /// Written before closing, to tell the client that it uses the wrong protocol.
+    close_message: Option<Bytes>,
     timer: Pin<Box<Sleep>>,
-    /// Ends when the client is read again, after it was above a quota.
+    /// Fires when a quota throttle ends and reading resumes.
     muted: Option<Pin<Box<Sleep>>>,
-    /// Of the last read or write.
+    /// Time of the last read or write.
     active_at: Instant,
-    /// Since when a frame, or a step of one, is awaited.
-    frame_since: Option<Instant>,
-    /// When the frame began, later by what we did not read.
-    frame_begun: Instant,
-    /// Where the step ends.
+    /// When the wait for the current frame, or its current [`FRAME_STEP`](super::limits::FRAME_STEP), began.
+    step_started: Option<Instant>,
+    /// When the frame began to arrive, shifted forward by any time that reading was paused.
+    frame_started: Instant,
+    /// Position in the frame at which the current step ends.
     step_end: usize,
-    /// Since when a frame that has the overdraft was found to keep others waiting, and what had arrived of it then.
-    hurried: Option<(Instant, usize)>,
-    /// Whether the last read found that there is no more yet.
+    /// When this frame was first seen blocking others while holding the overdraft, and the bytes received by then.
+    overdraft_since: Option<(Instant, usize)>,
+    /// Whether the last read would have blocked.
     has_read_all: bool,
     ticked_at: Instant,
-    turn_ends: Instant,
-    /// Of the last read.
+    yield_at: Instant,
+    /// Time of the last read.
     received_at: Instant,
 }
 
 impl<S: Service> Connection<S> {
-    /// A connection over a socket that was just accepted.
-    pub fn new(stream: Stream, shared: Arc<Shared<S>>, guest: IncomingConnection, control: Arc<Control>) -> Self {
-        let info = guest.info().clone();
+    pub fn new(stream: Stream, shared: Arc<Shared<S>>, incoming: IncomingConnection, control: Arc<Control>) -> Self {
+        let info = incoming.info().clone();
         let now = Instant::now();
         let limits = &shared.limits;
-        let first_tick = tick(limits, 1);
+        let first_tick = tick_interval(limits, 1);
         let address = info.peer.ip().to_canonical();
         Self {
             stream,
-            session: Session::of(&guest),
-            guest,
+            session: Session::of(&incoming),
+            incoming,
             frames: FrameReader::new(limits.max_frame_bytes, limits.max_request_bytes),
             address,
             responses: ResponseShare::new(shared.responses.clone(), address),
@@ -280,51 +274,51 @@ impl<S: Service> Connection<S> {
             info,
             control,
             charge: None,
-            whole: None,
-            wait: None,
+            parked_frame: None,
+            budget_wait: None,
             wait_since: now,
-            held_back: None,
-            unread: None,
-            sent: 0,
+            paused_by: None,
+            stalled_since: None,
+            bytes_sent: 0,
             pending: VecDeque::new(),
             ready_memory: 0,
-            waiting: 0,
+            uncharged_bytes: 0,
             output: Output::default(),
             eof: false,
             refused: false,
-            refusal: None,
-            farewell: None,
+            close_reason: None,
+            close_message: None,
             active_at: now,
-            frame_since: None,
-            frame_begun: now,
+            step_started: None,
+            frame_started: now,
             step_end: 0,
-            hurried: None,
+            overdraft_since: None,
             muted: None,
             has_read_all: false,
             ticked_at: now,
-            turn_ends: now,
+            yield_at: now,
             received_at: now,
         }
     }
 
-    /// The connection for who serves its protocol, after [`Ended::Elsewhere`].
+    /// Converts the connection for another protocol's handler, after [`Ended::Elsewhere`].
     pub fn hand_over(self) -> HandedOver {
-        let (shared, read) = (self.shared, self.frames.into_read());
+        let (shared, buffered) = (self.shared, self.frames.into_buffer());
         let network = &shared.metrics.network;
         HandedOver {
-            toll: Arc::new(ByteThrottle::new(shared.doors.quotas.get().cloned(), read.len())),
-            guest: self.guest,
+            toll: Arc::new(ByteThrottle::new(shared.doors.quotas.get().cloned(), buffered.len())),
+            guest: self.incoming,
             address: self.address,
             memory: SharedMemory {
                 requests: shared.budget.clone(),
                 answers: shared.responses.clone(),
             },
             limits: shared.limits.clone(),
-            read,
+            buffered,
             stream: self.stream,
             bytes_in: network.bytes_in.clone(),
             bytes_out: network.bytes_out.clone(),
-            unread: None,
+            write_timeout: None,
         }
     }
 
@@ -339,7 +333,7 @@ impl<S: Service> Connection<S> {
             Err(ended) => ended,
         };
         if !matches!(ended, Ended::Elsewhere(_)) {
-            self.stream.take_leave();
+            self.stream.try_close_notify();
         }
         let (network, limits) = (&self.shared.metrics.network, &self.shared.metrics.limits);
         match &ended {
@@ -368,19 +362,19 @@ impl<S: Service> Connection<S> {
 
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Ended> {
         self.control.waker.register(cx.waker());
-        self.turn_ends = Instant::now() + TURN;
+        self.yield_at = Instant::now() + TIME_SLICE;
         loop {
-            let moved = match self.round(cx) {
-                Ok(moved) => moved,
+            let progressed = match self.poll_once(cx) {
+                Ok(progressed) => progressed,
                 Err(ended) => return Poll::Ready(ended),
             };
-            if let Some(ended) = self.ended() {
+            if let Some(ended) = self.end_reason() {
                 return Poll::Ready(ended);
             }
-            if !moved {
+            if !progressed {
                 break;
             }
-            if Instant::now() >= self.turn_ends {
+            if Instant::now() >= self.yield_at {
                 cx.waker().wake_by_ref();
                 break;
             }
@@ -388,10 +382,10 @@ impl<S: Service> Connection<S> {
         self.poll_timer(cx).map_or(Poll::Pending, Poll::Ready)
     }
 
-    /// One round; whether anything moved.
-    fn round(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
-        let taken = self.take_requests(cx)?;
-        let answered = self.collect_answers(cx);
+    /// Reads, dispatches and writes once. Returns whether there was progress.
+    fn poll_once(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
+        let dispatched = self.dispatch_requests(cx)?;
+        let completed = self.collect_responses(cx);
         let network = &self.shared.metrics.network;
         let wrote = self
             .output
@@ -399,19 +393,19 @@ impl<S: Service> Connection<S> {
         let written = self.output.take_written();
         if written > 0 {
             network.bytes_out.increment(written);
-            self.sent += written;
+            self.bytes_sent += written;
             self.active_at = Instant::now();
         }
         self.responses.set(self.output.memory() + self.ready_memory);
         match wrote {
             Poll::Ready(result) => result?,
-            Poll::Pending if self.responses.must_drain() => self.tick_while_unread(),
+            Poll::Pending if self.responses.must_drain() => self.watch_slow_reader(),
             Poll::Pending => {}
         }
-        Ok(taken || answered || written > 0)
+        Ok(dispatched || completed || written > 0)
     }
 
-    fn ended(&mut self) -> Option<Ended> {
+    fn end_reason(&mut self) -> Option<Ended> {
         let state = self.control.state.load(SeqCst);
         if state == ABORT {
             return Some(Ended::Aborted);
@@ -419,35 +413,35 @@ impl<S: Service> Connection<S> {
         if !self.output.is_empty() {
             return None;
         }
-        if let Some(reason) = self.refusal.take() {
+        if let Some(reason) = self.close_reason.take() {
             return Some(Ended::Refused(reason));
         }
         if self.pending.is_empty() && self.session.as_ref().is_some_and(|session| session.has_failed()) {
             return Some(Ended::NotLetIn);
         }
-        // What is still pending is not ready, and nobody is there to read it.
+        // The client is gone, so do not wait for pending responses.
         if self.eof {
             return Some(Ended::ByClient);
         }
         (state == DRAIN && self.pending.is_empty()).then_some(Ended::Stopped)
     }
 
-    fn may_take(&self) -> bool {
+    fn may_read(&self) -> bool {
         !self.eof
             && !self.refused
             && self.muted.is_none()
             && self.control.state.load(SeqCst) == RUN
-            && self.full().is_none()
+            && self.blocking_limit().is_none()
     }
 
-    /// Moves answers from the front to the output, as far as they are there.
-    fn collect_answers(&mut self, cx: &mut Context<'_>) -> bool {
+    /// Moves completed responses to the output, in request order.
+    fn collect_responses(&mut self, cx: &mut Context<'_>) -> bool {
         let mut now = None;
         while let Some(front) = self.pending.front_mut() {
             if let Outcome::Large(_) = front.outcome {
-                // What was to come later turns out to be large.
+                // A deferred outcome resolved to a large response.
                 let outcome = std::mem::replace(&mut front.outcome, Outcome::Silent);
-                front.outcome = in_turn(outcome, &self.responses);
+                front.outcome = defer_if_large(outcome, &self.responses);
             }
             if let Outcome::Later(future) | Outcome::Detached(future) = &mut front.outcome {
                 match future.as_mut().poll(cx) {
@@ -458,8 +452,8 @@ impl<S: Service> Connection<S> {
             }
             let Some(front) = self.pending.pop_front() else { break };
             let now = *now.get_or_insert_with(Instant::now);
-            self.ready_memory -= front.memory;
-            self.waiting -= front.waits;
+            self.ready_memory -= front.response_bytes;
+            self.uncharged_bytes -= front.uncharged_bytes;
             drop(front.charge);
             let mut failed = false;
             match front.outcome {
@@ -470,29 +464,29 @@ impl<S: Service> Connection<S> {
                 Outcome::Close(reason) => {
                     failed = true;
                     self.refused = true;
-                    self.refusal = Some(reason.into_owned());
-                    if let Some(farewell) = self.farewell.take() {
+                    self.close_reason = Some(reason.into_owned());
+                    if let Some(farewell) = self.close_message.take() {
                         self.output.push_bytes(farewell);
                     }
                     self.pending.clear();
-                    (self.ready_memory, self.waiting) = (0, 0);
+                    (self.ready_memory, self.uncharged_bytes) = (0, 0);
                 }
                 Outcome::Silent | Outcome::Later(_) | Outcome::Detached(_) | Outcome::Large(_) => {}
             }
             let requests = &self.shared.metrics.requests;
             requests.answered(front.api, failed, now.duration_since(front.received_at));
         }
-        let settled = self.settle_produces(cx);
-        now.is_some() || settled
+        let released = self.release_completed_produces(cx);
+        now.is_some() || released
     }
 
-    /// Behind a request that waits as long as its client likes, produces give their frames back when they are done.
-    /// Whether one did.
-    fn settle_produces(&mut self, cx: &mut Context<'_>) -> bool {
-        let mut settled = false;
+    /// Releases the memory of completed produces that are queued behind a long poll, whose duration the client
+    /// controls. Returns whether any completed.
+    fn release_completed_produces(&mut self, cx: &mut Context<'_>) -> bool {
+        let mut released = false;
         let mut pending = self.pending.iter_mut();
         if pending.next().is_none_or(|front| front.is_produce) {
-            return settled;
+            return released;
         }
         for produce in pending.filter(|pending| pending.is_produce && pending.charge.is_some()) {
             if let Outcome::Later(future) = &mut produce.outcome
@@ -500,17 +494,17 @@ impl<S: Service> Connection<S> {
             {
                 produce.outcome = outcome;
                 produce.charge = None;
-                produce.memory = ready_bytes(&produce.outcome);
-                self.ready_memory += produce.memory;
-                settled = true;
+                produce.response_bytes = ready_bytes(&produce.outcome);
+                self.ready_memory += produce.response_bytes;
+                released = true;
             }
         }
-        settled
+        released
     }
 }
 
-/// The outcome, if it is large to be built in its turn.
-fn in_turn(outcome: Outcome, responses: &ResponseShare) -> Outcome {
+/// Queues an [`Outcome::Large`] to be built when memory is available. Other outcomes are unchanged.
+fn defer_if_large(outcome: Outcome, responses: &ResponseShare) -> Outcome {
     match outcome {
         Outcome::Large(build) => Outcome::later(responses.room().build(build)),
         other => other,
@@ -519,12 +513,12 @@ fn in_turn(outcome: Outcome, responses: &ResponseShare) -> Outcome {
 
 fn ready_bytes(outcome: &Outcome) -> u64 {
     match outcome {
-        Outcome::Ready(response) => in_memory(response),
+        Outcome::Ready(response) => memory_size(response),
         _ => 0,
     }
 }
 
-fn in_memory(response: &Response) -> u64 {
+fn memory_size(response: &Response) -> u64 {
     let bytes = |part: &Part| if matches!(part, Part::Bytes(_)) { part.len() } else { 0 };
     response.head.len() as u64 + response.rest.iter().map(bytes).sum::<u64>()
 }

@@ -1,41 +1,35 @@
-//! Other protocols, known by their first bytes: what came, and what to do about it.
+//! Detects other protocols by their first bytes, and describes the mismatch.
 //!
-//! Read as the size of a frame, each of these beginnings is larger than any frame, or negative. So they are looked for only
-//! where a size is refused anyway. PostgreSQL's is the exception: see [`postgres`](super::postgres).
+//! Read as a frame size, each of these prefixes is too large or negative, so detection runs only after a size was
+//! rejected. PostgreSQL is the exception: see [`postgres`](super::postgres).
 
 use std::net::SocketAddr;
 
-/// What speaks to a port that it is not for.
+/// A protocol other than the port's primary one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Foreign {
     /// The ClientHello of a TLS connection.
     Tls,
     /// HTTP/1.
     Http,
-    /// HTTP/2 with prior knowledge, as gRPC has it.
+    /// HTTP/2 with prior knowledge, as used by gRPC.
     Http2,
     /// The PROXY protocol's header, of this version.
     Proxy(u8),
-    /// Kafka's own, where something else is expected.
+    /// The Kafka protocol, on a port that expects another one.
     Kafka,
-    /// SSH.
     Ssh,
-    /// Redis' protocol.
     Redis,
-    /// PostgreSQL's protocol.
     Postgres,
-    /// AMQP.
     Amqp,
-    /// MQTT.
     Mqtt,
-    /// ZooKeeper's commands of four letters.
+    /// ZooKeeper's four-letter commands.
     ZooKeeper,
-    /// Letters, and no protocol that is known here.
+    /// Printable text of an unknown protocol.
     Text,
 }
 
-/// Beginnings that are always the same.
-const BEGINNINGS: &[(&[u8], Foreign)] = &[
+const PREFIXES: &[(&[u8], Foreign)] = &[
     (b"GET ", Foreign::Http),
     (b"POST", Foreign::Http),
     (b"PUT ", Foreign::Http),
@@ -58,13 +52,13 @@ const BEGINNINGS: &[(&[u8], Foreign)] = &[
 ];
 
 impl Foreign {
-    /// What a connection's first bytes are of, where four or more are there.
+    /// Detects the protocol from a connection's first bytes. Needs at least four.
     pub fn of(bytes: &[u8]) -> Option<Self> {
-        let known = BEGINNINGS.iter().find(|(beginning, _)| bytes.starts_with(beginning));
+        let known = PREFIXES.iter().find(|(prefix, _)| bytes.starts_with(prefix));
         if let Some((_, foreign)) = known {
             return Some(*foreign);
         }
-        // An MQTT CONNECT has a length of one or two bytes before its name.
+        // An MQTT CONNECT has a one- or two-byte length before the protocol name.
         let is_mqtt = || {
             [2, 3]
                 .iter()
@@ -83,7 +77,7 @@ impl Foreign {
         }
     }
 
-    /// What came to a port of Kafka's protocol, and what to do.
+    /// The log message, with a suggested fix, for this protocol on a Kafka port.
     pub fn at_kafka_port(self) -> String {
         match self {
             Foreign::Tls => "the client speaks TLS (security.protocol=SSL or SASL_SSL), this listener is PLAINTEXT: \
@@ -111,7 +105,7 @@ impl Foreign {
         }
     }
 
-    /// What came to a port of plain HTTP, and what to do.
+    /// The log message, with a suggested fix, for this protocol on a plain HTTP port.
     pub fn at_http_port(self) -> String {
         match self {
             Foreign::Tls => {
@@ -150,19 +144,19 @@ impl Foreign {
         }
     }
 
-    /// An answer that the client understands, where there is one. `admin`: the admin listener.
+    /// An error response that points to the admin listener. Only HTTP clients get one.
     pub fn answer(self, admin: Option<SocketAddr>) -> Option<String> {
         if self != Foreign::Http {
             return None;
         }
-        let elsewhere = match admin {
+        let hint = match admin {
             Some(address) if address.ip().is_unspecified() => {
                 format!("Metrics and health are served over HTTP at port {}", address.port())
             }
             Some(address) => format!("Metrics and health are served over HTTP at {address}"),
             None => "This broker serves no HTTP".to_owned(),
         };
-        let text = format!("This port speaks Kafka's protocol. {elsewhere}.\n");
+        let text = format!("This port speaks Kafka's protocol. {hint}.\n");
         let length = text.len();
         Some(format!(
             "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{text}"
@@ -175,9 +169,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn protocols_are_known_by_their_first_bytes() {
+    fn detects_protocols_by_first_bytes() {
         let of = |bytes: &[u8]| Foreign::of(bytes);
-        // The first record of a ClientHello, as TLS 1.2 and 1.3 have it.
+        // The start of a TLS 1.2 or 1.3 ClientHello.
         assert_eq!(of(&[0x16, 3, 1, 2, 0, 1, 0, 1]), Some(Foreign::Tls));
         assert_eq!(of(b"GET / HTTP/1.1\r\n"), Some(Foreign::Http));
         assert_eq!(of(b"PRI * HTTP/2.0\r\n"), Some(Foreign::Http2));
@@ -198,14 +192,14 @@ mod tests {
         assert_eq!(of(b"GE"), None);
     }
 
-    /// So that looking for them costs nothing where a frame is accepted.
+    /// This is why valid frames can skip protocol detection.
     #[test]
-    fn each_is_too_large_for_a_frame() {
-        let all = BEGINNINGS.iter().map(|(beginning, _)| *beginning);
+    fn prefixes_are_invalid_frame_sizes() {
+        let all = PREFIXES.iter().map(|(prefix, _)| *prefix);
         let others: [&[u8]; 4] = [&[0x16, 3, 0, 0], b"*1\r\n", &[0x10, 0, 0, 4], b"    "];
-        for beginning in all.chain(others) {
-            let size = i32::from_be_bytes(*beginning.first_chunk().unwrap());
-            assert!(size > 200 << 20, "{beginning:?}");
+        for prefix in all.chain(others) {
+            let size = i32::from_be_bytes(*prefix.first_chunk().unwrap());
+            assert!(size > 200 << 20, "{prefix:?}");
         }
     }
 }

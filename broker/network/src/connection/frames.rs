@@ -1,7 +1,7 @@
-//! Cuts what arrives on a socket into frames.
+//! Splits a socket's input into size-prefixed frames.
 //!
-//! Invariant: memory is taken as bytes arrive, not as a size claims (for a frame above [`EAGER`] the buffer doubles; for
-//! one up to it only address space is reserved ahead), and frames are slices of the buffer they were read into.
+//! Invariant: memory grows with the bytes received, not with the declared size. Up to [`MAX_PREALLOCATION`] only
+//! address space is reserved; above it the buffer doubles. Frames are slices of the read buffer.
 
 use std::pin::pin;
 use std::task::{Context, Poll};
@@ -15,59 +15,46 @@ use super::foreign::Foreign;
 use super::limits::{FREE_BYTES, SMALL_FRAME};
 use super::postgres::Opening;
 
-/// Smallest and largest read while no large frame is under way.
+/// Minimum and maximum read size outside a large frame.
 const READ_SIZES: (usize, usize) = (4 * 1024, SMALL_FRAME);
 
 /// Largest frame for which the whole buffer is reserved at once.
-const EAGER: usize = 4 * 1024 * 1024;
+const MAX_PREALLOCATION: usize = 4 * 1024 * 1024;
 
-/// Largest buffer that a connection keeps while nothing arrives.
-const KEPT: usize = 32 * 1024;
+const MAX_IDLE_BUFFER: usize = 32 * 1024;
 
-/// A frame that is not accepted.
+/// Why a frame was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
-    /// It is none, but the beginning of another protocol.
+    /// The bytes belong to another protocol.
     #[error("{}", .0.at_kafka_port())]
     Foreign(Foreign),
-    /// Its size is negative, or beyond the limit of all frames.
+    /// The size is negative or above the maximum frame size.
     #[error("frame size {size} is outside the range 0 to {limit} (socket.request.max.bytes)")]
-    Size {
-        /// As sent.
-        size: i32,
-        /// The limit, in bytes.
-        limit: usize,
-    },
-    /// It is beyond the limit of every API but Produce.
+    Size { size: i32, limit: usize },
+    /// A request other than Produce exceeds its size limit.
     #[error("a request of {size} bytes for API key {key} is larger than {limit} (weir.max.request.bytes)")]
-    Request {
-        /// As sent.
-        key: i16,
-        /// As sent, in bytes.
-        size: usize,
-        /// The limit, in bytes.
-        limit: usize,
-    },
+    Request { key: i16, size: usize, limit: usize },
 }
 
-/// The input of one connection.
+/// The read buffer of one connection.
 #[derive(Debug)]
 pub struct FrameReader {
     buffer: BytesMut,
-    /// No frame has come yet: it may be another protocol.
+    /// No frame has been received yet, so the client may be using another protocol.
     is_new: bool,
     max_frame: usize,
     max_request: usize,
     read_size: usize,
     short_reads: u8,
-    /// Size of the last frame when that was a large one: the next one is expected to be like it.
+    /// Size of the previous frame if it was large; used to preallocate for the next.
     last_large: usize,
-    /// At least the size of the allocation that the buffer is a part of.
+    /// Upper bound on the size of the allocation behind `buffer`.
     allocated: usize,
 }
 
 impl FrameReader {
-    /// Nothing has arrived yet. Limits in bytes: of every frame, and of those that are no Produce.
+    /// `max_frame` limits all frames and `max_request` those other than Produce, in bytes.
     pub fn new(max_frame: usize, max_request: usize) -> Self {
         let read_size = READ_SIZES.0;
         Self {
@@ -82,24 +69,28 @@ impl FrameReader {
         }
     }
 
-    /// From now on these are the limits, as in [`FrameReader::new`].
+    /// Replaces the limits given to [`FrameReader::new`].
     pub(super) fn set_limits(&mut self, max_frame: usize, max_request: usize) {
         (self.max_frame, self.max_request) = (max_frame, max_request);
     }
 
-    /// The next frame without its size, if it has arrived whole.
+    /// Returns the next complete frame, without its size prefix.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let Some(size) = self.declared()? else { return Ok(None) };
         if self.buffer.len() < 4 + size {
             return Ok(None);
         }
-        self.last_large = if size > SMALL_FRAME { size.min(EAGER) } else { 0 };
+        self.last_large = if size > SMALL_FRAME {
+            size.min(MAX_PREALLOCATION)
+        } else {
+            0
+        };
         self.is_new = false;
         self.buffer.advance(4);
         Ok(Some(self.buffer.split_to(size).freeze()))
     }
 
-    /// The size of the frame that is arriving, once it is known.
+    /// The current frame's declared size, once its prefix has arrived.
     pub fn declared(&self) -> Result<Option<usize>, FrameError> {
         let Some((size, rest)) = self.buffer.split_first_chunk() else {
             return Ok(None);
@@ -128,19 +119,19 @@ impl FrameReader {
         Ok(Some(len))
     }
 
-    /// What is wrong with the first bytes of a connection is told best by the protocol that they are of.
+    /// Replaces `error` with the detected protocol if this is the first frame, which gives a more useful message.
     fn foreign_or(&self, error: FrameError) -> FrameError {
         let foreign = self.is_new.then(|| Foreign::of(&self.buffer)).flatten();
         foreign.map_or(error, FrameError::Foreign)
     }
 
-    /// Bytes that have arrived of a frame that is not whole yet, its size included.
+    /// Bytes received of the incomplete frame, including its size prefix.
     pub fn buffered(&self) -> usize {
         self.buffer.len()
     }
 
-    /// Reads once, at most `limit` bytes; 0 at the end of the stream. `declared` is what [`FrameReader::declared`] says;
-    /// `exactly`: no room beyond the frame that is arriving.
+    /// Reads at most `limit` bytes; returns 0 at EOF. `declared` comes from [`FrameReader::declared`]. With `exactly`,
+    /// the buffer does not grow beyond the current frame.
     pub fn poll_read<S: AsyncRead + Unpin>(
         &mut self,
         stream: &mut S,
@@ -149,24 +140,28 @@ impl FrameReader {
         limit: usize,
         exactly: bool,
     ) -> Poll<io::Result<usize>> {
-        self.make_room(declared, exactly);
-        let room = self.buffer.capacity() - self.buffer.len();
-        let mut spare = (&mut self.buffer).limit(limit.min(room));
+        self.reserve(declared, exactly);
+        let available = self.buffer.capacity() - self.buffer.len();
+        let mut spare = (&mut self.buffer).limit(limit.min(available));
         let result = pin!(stream.read_buf(&mut spare)).poll(cx);
         match &result {
-            Poll::Pending if self.allocated > KEPT && declared.is_none_or(|size| size <= SMALL_FRAME) => self.shrink(),
-            Poll::Ready(Ok(n)) if declared.is_none_or(|size| size <= SMALL_FRAME) => self.adapt(*n, room),
+            Poll::Pending if self.allocated > MAX_IDLE_BUFFER && declared.is_none_or(|size| size <= SMALL_FRAME) => {
+                self.shrink()
+            }
+            Poll::Ready(Ok(n)) if declared.is_none_or(|size| size <= SMALL_FRAME) => {
+                self.adapt_read_size(*n, available)
+            }
             _ => {}
         }
         result
     }
 
-    /// What was read and is no frame yet.
-    pub(super) fn into_read(self) -> BytesMut {
+    /// Returns the bytes that were read but not consumed.
+    pub(super) fn into_buffer(self) -> BytesMut {
         self.buffer
     }
 
-    /// Gives the buffer back while it is empty.
+    /// Frees the buffer if it is empty.
     pub(super) fn release(&mut self) {
         if self.buffer.is_empty() {
             drop(mem::take(&mut self.buffer));
@@ -174,7 +169,7 @@ impl FrameReader {
         }
     }
 
-    /// Gives a large buffer back that holds little: frames that were cut out of it may hold it, too, or it alone does.
+    /// Replaces a large, nearly empty buffer with a small one. Frames sliced from it may keep the old allocation alive.
     fn shrink(&mut self) {
         if self.buffer.len() <= FREE_BYTES {
             self.buffer = BytesMut::from(&self.buffer[..]);
@@ -182,32 +177,32 @@ impl FrameReader {
         }
     }
 
-    fn make_room(&mut self, declared: Option<usize>, exactly: bool) {
-        let have = self.buffer.len();
+    fn reserve(&mut self, declared: Option<usize>, exactly: bool) {
+        let buffered = self.buffer.len();
         let target = match declared {
             Some(size) if exactly && size <= SMALL_FRAME => 4 + size,
             Some(size) if size > SMALL_FRAME => {
-                let whole = 4 + size;
-                if whole <= EAGER {
-                    whole
+                let frame_len = 4 + size;
+                if frame_len <= MAX_PREALLOCATION {
+                    frame_len
                 } else {
-                    (2 * have).clamp(EAGER, whole)
+                    (2 * buffered).clamp(MAX_PREALLOCATION, frame_len)
                 }
             }
             None if self.last_large > 0 => 4 + self.last_large,
-            // Room for a good part of a read will do; more is found by reclaiming the front of the buffer, or anew.
-            _ if self.buffer.capacity() - have >= self.read_size / 2 => return,
-            _ => have + self.read_size,
+            // Space for half a read is enough. Otherwise `reserve` reclaims the front of the buffer or reallocates.
+            _ if self.buffer.capacity() - buffered >= self.read_size / 2 => return,
+            _ => buffered + self.read_size,
         };
         if self.buffer.capacity() < target {
-            self.buffer.reserve(target - have);
+            self.buffer.reserve(target - buffered);
             self.allocated = self.allocated.max(self.buffer.capacity());
         }
     }
 
-    /// Reads that fill the room make the next one larger; several that leave most of it empty, smaller.
-    fn adapt(&mut self, n: usize, room: usize) {
-        if n >= room {
+    /// Doubles the read size after a read fills the buffer, and halves it after several short reads.
+    fn adapt_read_size(&mut self, n: usize, available: usize) {
+        if n >= available {
             self.read_size = (2 * self.read_size).min(READ_SIZES.1);
             self.short_reads = 0;
         } else if n < self.read_size / 4 {

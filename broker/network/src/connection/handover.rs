@@ -1,7 +1,6 @@
-//! Connections that turn out to speak another protocol, which this port serves as well.
+//! Hands connections over to the other protocols served on the Kafka port.
 //!
-//! What they hold is counted against the limits of Kafka's connections: places, bytes of requests and of answers, the time that
-//! a client may take to read.
+//! They share the limits of Kafka connections: connection count, request and response memory, and the write timeout.
 
 use std::net::IpAddr;
 use std::pin::Pin;
@@ -23,12 +22,12 @@ use super::stream::Stream;
 use crate::authentication::IncomingConnection;
 use crate::quotas::{ByteThrottle, Quotas};
 
-// Released names.
+// Aliases that keep the released API compatible.
 pub use self::{ProtocolHandler as Door, ProtocolHandlers as Doors};
 
 /// Serves connections of another protocol.
 pub trait ProtocolHandler: Send + Sync + 'static {
-    /// Serves one until it ends, or `control` ends it.
+    /// Serves a connection until it closes or `control` stops it.
     fn serve(&self, stream: HandedOver, control: Arc<Control>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 }
 
@@ -41,28 +40,29 @@ impl fmt::Debug for dyn ProtocolHandler {
 /// The handlers of the other enabled protocols.
 #[derive(Default)]
 pub struct ProtocolHandlers {
-    /// Those of clients.
     pub quotas: OnceLock<Arc<Quotas>>,
-    /// HTTP.
     pub http: OnceLock<Arc<dyn ProtocolHandler>>,
-    /// HTTP for the other nodes alone, which pass calls of gRPC on by it.
+    /// HTTP for peer nodes only, which use it to forward gRPC calls.
     pub http_of_nodes: OnceLock<Arc<dyn ProtocolHandler>>,
-    /// gRPC.
     pub grpc: OnceLock<Arc<dyn ProtocolHandler>>,
-    /// Redis' protocol.
     pub redis: OnceLock<Arc<dyn ProtocolHandler>>,
-    /// PostgreSQL's.
     pub postgres: OnceLock<Arc<dyn ProtocolHandler>>,
-    /// The name of the controller listener, which serves none of these.
+    /// The controller listener's name. It serves none of these protocols.
     pub controller_listener: OnceLock<Arc<str>>,
 }
 
 impl ProtocolHandlers {
-    /// Who serves what a connection begins with.
-    pub(super) fn of(&self, foreign: Foreign, guest: &IncomingConnection) -> Option<Arc<dyn ProtocolHandler>> {
+    /// Returns the handler for a detected protocol, if enabled on this listener.
+    pub(super) fn handler_for(
+        &self,
+        foreign: Foreign,
+        incoming: &IncomingConnection,
+    ) -> Option<Arc<dyn ProtocolHandler>> {
         match foreign {
-            _ if self.controller_listener.get() == Some(&guest.info().listener) => None,
-            Foreign::Http if guest.info().identity().is_node() => self.http.get().or(self.http_of_nodes.get()).cloned(),
+            _ if self.controller_listener.get() == Some(&incoming.info().listener) => None,
+            Foreign::Http if incoming.info().identity().is_node() => {
+                self.http.get().or(self.http_of_nodes.get()).cloned()
+            }
             Foreign::Http => self.http.get().cloned(),
             Foreign::Http2 => self.grpc.get().cloned(),
             Foreign::Redis => self.redis.get().cloned(),
@@ -72,64 +72,61 @@ impl ProtocolHandlers {
     }
 }
 
-/// A connection, with what was read of it.
+/// A connection passed to another protocol, with the bytes already read.
 pub struct HandedOver {
-    /// Who it is, or how that is found out: a door lets nobody in who has not logged in where the listener asks for that.
+    /// The authentication state. The handler must require a login if the listener does.
     pub guest: IncomingConnection,
-    /// Where it comes from.
+    /// The client's IP address.
     pub address: IpAddr,
-    /// What all connections may hold together.
     pub memory: SharedMemory,
-    /// The limits of each.
     pub limits: Limits,
-    /// Counts its bytes for quotas: a door has it paid before each request.
+    /// Counts bytes for quotas. The handler applies the throttle before each request.
     pub toll: Arc<ByteThrottle>,
-    pub(super) read: BytesMut,
+    pub(super) buffered: BytesMut,
     pub(super) stream: Stream,
     pub(super) bytes_in: Counter,
     pub(super) bytes_out: Counter,
-    /// Runs while the client does not read.
-    pub(super) unread: Option<Pin<Box<Sleep>>>,
+    /// Runs while a write is blocked because the client does not read.
+    pub(super) write_timeout: Option<Pin<Box<Sleep>>>,
 }
 
-/// What all connections may hold together.
+/// The memory budgets shared by all connections.
 #[derive(Clone)]
 pub struct SharedMemory {
-    /// Of requests.
     pub requests: Arc<Budget>,
-    /// Of answers.
+    /// Memory for unsent responses.
     pub answers: Arc<ResponseMemory>,
 }
 
 impl HandedOver {
-    /// Ends a wait for the client to read that has taken too long.
-    fn in_time<T>(&mut self, polled: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+    /// Fails a write that has been blocked for longer than the frame timeout.
+    fn with_timeout<T>(&mut self, polled: Poll<io::Result<T>>, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         if polled.is_ready() {
-            self.unread = None;
+            self.write_timeout = None;
             return polled;
         }
-        let end = Instant::now() + self.limits.frame_timeout;
-        let unread = self
-            .unread
-            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(end)));
-        unread.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+        let deadline = Instant::now() + self.limits.frame_timeout;
+        let timeout = self
+            .write_timeout
+            .get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
+        timeout.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 }
 
 impl AsyncRead for HandedOver {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if !self.read.is_empty() {
-            let length = self.read.len().min(buffer.remaining());
-            buffer.put_slice(&self.read[..length]);
-            self.read.advance(length);
+        if !self.buffered.is_empty() {
+            let length = self.buffered.len().min(buffer.remaining());
+            buffer.put_slice(&self.buffered[..length]);
+            self.buffered.advance(length);
             return Poll::Ready(Ok(()));
         }
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buffer);
-        let came = buffer.filled().len() - before;
-        if came > 0 {
-            self.bytes_in.increment(came as u64);
-            self.toll.came(came);
+        let received = buffer.filled().len() - before;
+        if received > 0 {
+            self.bytes_in.increment(received as u64);
+            self.toll.came(received);
         }
         polled
     }
@@ -142,18 +139,18 @@ impl AsyncWrite for HandedOver {
             self.bytes_out.increment(written as u64);
             self.toll.went(written);
         }
-        self.in_time(polled, cx)
+        self.with_timeout(polled, cx)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match Pin::new(&mut self.stream).poll_flush(cx) {
-            Poll::Pending => self.in_time(Poll::Pending, cx),
+            Poll::Pending => self.with_timeout(Poll::Pending, cx),
             flushed => flushed,
         }
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.stream).poll_shutdown(cx);
-        self.in_time(polled, cx)
+        self.with_timeout(polled, cx)
     }
 }

@@ -1,67 +1,62 @@
-//! What one connection, and all together, may hold.
+//! Memory and time limits for connections.
 
 use std::time::Duration;
 
-/// Bytes of a large frame that are charged to the budget at a time, while they arrive; also how much of a frame must
-/// arrive within [`Limits::frame_timeout`].
+/// Large frames are charged in steps of this size. Each step must arrive within [`Limits::frame_timeout`].
 pub const FRAME_STEP: usize = 256 * 1024;
 
-/// Frames up to this size have a part of the budget to themselves, and their requests are not charged while they wait.
+/// Frames up to this size use separate pools. Except for Produce, they are not charged while awaiting their responses.
 pub const SMALL_FRAME: usize = 64 * 1024;
 
-/// Requests above this size, in bytes, whose answers may be larger still are handled in their turn.
+/// Requests above this size that may have large responses are handled one at a time.
 pub const LARGE_REQUEST: usize = 16 * 1024;
 
-/// Of a frame that is arriving, so much is not charged.
+/// An incomplete frame up to this size is not charged.
 pub const FREE_BYTES: usize = 4 * 1024;
 
-/// What a decoded request takes at most, as a multiple of its frame. Charged for large ones while they are decoded;
-/// Produce, which stays in its frame, at 1.
+/// Maximum size of a decoded request relative to its frame. Large requests are charged this multiple during decoding,
+/// except Produce, which is not copied.
 pub const DECODED_MULTIPLE: usize = 8;
 
-/// Bytes of one connection's small requests, other than Produce, that wait for their answers: beyond it the connection
-/// is not read.
+/// Reading pauses once a connection's pending small requests, other than Produce, total this many bytes.
 pub const WAITING_BYTES: usize = SMALL_FRAME;
 
-/// A frame has its timeout, and a second more for so many bytes that have arrived.
+/// Minimum transfer rate: each time this many bytes arrive, the frame's timeout grows by one second.
 pub const SLOWEST_BYTES_PER_SECOND: usize = 256 * 1024;
 
-/// While others wait for what a frame holds, it has the timeout divided by this for its next byte, and for the whole a
-/// second more for so many bytes.
+/// (Frame timeout divisor, minimum bytes per second) for a frame whose memory other connections are waiting for.
 pub const CONTENDED: (u32, usize) = (6, 1024 * 1024);
 
-/// A frame that completes without further charge, one at a time, while others wait for memory: it has the timeout
-/// divided by this, and a second more for so many bytes that arrive in that time.
+/// Like [`CONTENDED`], for the one frame that may exceed the budget.
 pub const OVERDRAFT: (u32, usize) = (30, 8 * 1024 * 1024);
 
-/// Of answers in memory that are too much, a connection that holds as many bytes must have so many read within the frame
-/// timeout divided as for [`CONTENDED`].
+/// While response memory is exhausted, a client with at least this many unsent bytes must read as many within each
+/// [`CONTENDED`] timeout.
 pub const LEAST_READ: u64 = 64 * 1024;
 
-/// The limits of connections. Defaults are those of the properties named.
+/// Connection limits. The defaults match those of the named settings.
 #[derive(Debug, Clone)]
 pub struct Limits {
     /// `socket.request.max.bytes`: largest frame.
     pub max_frame_bytes: usize,
     /// `weir.max.request.bytes`: largest frame of any API but Produce.
     pub max_request_bytes: usize,
-    /// `queued.max.request.bytes`: frames in flight, of all connections together. A frame that has begun to arrive when
-    /// nothing is left may still complete, one at a time.
+    /// `queued.max.request.bytes`: total size of frames in flight on all connections. If it is exhausted, partially
+    /// received frames may still complete, one at a time.
     pub in_flight_bytes: usize,
-    /// `weir.max.pipelined.requests`: requests of one connection that wait for their answers; beyond it the
-    /// connection is not read.
+    /// `weir.max.pipelined.requests`: pending requests per connection before reading pauses.
     pub max_pipelined: usize,
-    /// `weir.max.connection.response.bytes`: bytes in memory that wait for a slow reader; beyond it the connection is
-    /// not read.
+    /// `weir.max.connection.response.bytes`: unsent response bytes in memory per connection before reading pauses.
     pub max_connection_response_bytes: u64,
-    /// `weir.max.response.bytes`: the same of all connections together; beyond it only those are read that hold none.
+    /// `weir.max.response.bytes`: unsent response bytes in memory on all connections. Above it, only connections
+    /// without unsent responses are read.
     pub max_response_bytes: u64,
-    /// `connections.max.idle.ms`: without a byte in or out for this long, and with nothing in the works. `None`: for ever.
+    /// `connections.max.idle.ms`: closes a connection without traffic or pending requests. `None` disables it.
     pub idle_timeout: Option<Duration>,
-    /// `weir.frame.timeout.ms`: for each step of a frame that has begun, and, with the time that its bytes are worth, for
-    /// the whole. Time that we do not read does not count.
+    /// `weir.frame.timeout.ms`: applies to each step of a frame and, extended in proportion to its size, to the whole
+    /// frame. Time during which the broker pauses reading does not count.
     pub frame_timeout: Duration,
-    /// `weir.max.cold.reads`: file ranges that are read in at the same time because they are not in memory.
+    /// `weir.max.cold.reads`: concurrent disk reads of ranges that are not in the page cache.
     pub cold_reads: usize,
 }
 

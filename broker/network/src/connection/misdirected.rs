@@ -1,8 +1,8 @@
 //! Detects clients that keep producing to or fetching from this broker after being told that another one leads.
 //!
-//! librdkafka can end up at a broker that it does not take for the leader itself, when answers name two leaders within a moment
-//! (its issue 4976). It then stays there for as long as every answer names the true leader. So a connection that is refused on and
-//! on is told once that nobody leads: the client lets go of its broker, and follows the next answer.
+//! librdkafka can get stuck on a non-leader if responses name two leaders in quick succession (its issue 4976), and
+//! stays there while all further responses name the true leader. So a connection that is rejected repeatedly is told
+//! once that there is no leader. The client then drops its broker and follows the next response.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,57 +11,58 @@ use std::time::{Duration, Instant};
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use super::MAX_NOTED;
+use super::MAX_TRACKED_PARTITIONS;
 
-/// Who is refused for so long has not only had requests on their way.
-const STUBBORN: Duration = Duration::from_secs(1);
-/// Who is not refused for so long has gone on.
-const FORGOTTEN: Duration = Duration::from_secs(5);
+/// Rejections that last this long cannot be explained by requests already in flight.
+const STUCK_AFTER: Duration = Duration::from_secs(1);
+/// A client with no rejection for this long has moved to the leader.
+const FORGET_AFTER: Duration = Duration::from_secs(5);
 
 /// The partitions for which a connection was redirected to another broker.
 #[derive(Debug, Default)]
-pub struct MisdirectedRequests(Mutex<BTreeMap<GroupId, Refusals>>);
+pub struct MisdirectedRequests(Mutex<BTreeMap<GroupId, Rejections>>);
 
 #[derive(Debug)]
-struct Refusals {
-    /// The leader's.
-    epoch: i32,
+struct Rejections {
+    leader_epoch: i32,
     first: Instant,
     last: Instant,
 }
 
 impl MisdirectedRequests {
-    /// A request was refused, for another broker leads in this epoch. Whether that has gone on for long.
-    pub fn note(&self, partition: GroupId, epoch: i32, now: Instant) -> bool {
-        let mut all = self.refusals();
-        if all.len() >= MAX_NOTED && !all.contains_key(&partition) {
-            all.clear();
+    /// Records a rejection because another broker leads in `epoch`. Returns whether the client appears stuck.
+    pub fn note(&self, partition: GroupId, leader_epoch: i32, now: Instant) -> bool {
+        let mut rejections = self.rejections();
+        if rejections.len() >= MAX_TRACKED_PARTITIONS && !rejections.contains_key(&partition) {
+            rejections.clear();
         }
-        let going_on = all
+        let ongoing = rejections
             .get(&partition)
-            .filter(|it| it.epoch == epoch && now < it.last + FORGOTTEN);
-        let first = going_on.map_or(now, |it| it.first);
-        all.insert(
+            .filter(|it| it.leader_epoch == leader_epoch && now < it.last + FORGET_AFTER);
+        let first = ongoing.map_or(now, |it| it.first);
+        rejections.insert(
             partition,
-            Refusals {
-                epoch,
+            Rejections {
+                leader_epoch,
                 first,
                 last: now,
             },
         );
-        now >= first + STUBBORN
+        now >= first + STUCK_AFTER
     }
 
-    /// The partitions of a topic of which the client is to be told now that nobody leads them.
+    /// Takes the topic's partitions that must now be reported to this client as leaderless.
     pub fn take(&self, topic_id: Uuid, now: Instant) -> Vec<i32> {
         let of_topic = |partition| GroupId { topic_id, partition };
-        let mut all = self.refusals();
-        let long = all.extract_if(of_topic(0)..=of_topic(i32::MAX), |_, it| it.last >= it.first + STUBBORN);
-        let going_on = long.filter(|(_, it)| now < it.last + FORGOTTEN);
-        going_on.map(|(id, _)| id.partition).collect()
+        let mut rejections = self.rejections();
+        let stuck = rejections.extract_if(of_topic(0)..=of_topic(i32::MAX), |_, it| {
+            it.last >= it.first + STUCK_AFTER
+        });
+        let ongoing = stuck.filter(|(_, it)| now < it.last + FORGET_AFTER);
+        ongoing.map(|(id, _)| id.partition).collect()
     }
 
-    fn refusals(&self) -> MutexGuard<'_, BTreeMap<GroupId, Refusals>> {
+    fn rejections(&self) -> MutexGuard<'_, BTreeMap<GroupId, Rejections>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -70,29 +71,37 @@ impl MisdirectedRequests {
 mod tests {
     use super::*;
 
-    /// What is taken at this time, after refusals at those. The epoch changes at ten seconds.
-    fn taken(refused_ms: &[u64], at_ms: u64) -> Vec<i32> {
-        let (astray, begun, topic_id) = (MisdirectedRequests::default(), Instant::now(), Uuid::from_u128(7));
-        let at = |ms| begun + Duration::from_millis(ms);
+    /// The stuck partitions at `at_ms`, after rejections at `refused_ms`. The epoch changes at ten seconds.
+    fn stuck_partitions(refused_ms: &[u64], at_ms: u64) -> Vec<i32> {
+        let (misdirected, start, topic_id) = (MisdirectedRequests::default(), Instant::now(), Uuid::from_u128(7));
+        let at = |ms| start + Duration::from_millis(ms);
         for ms in refused_ms {
-            astray.note(GroupId { topic_id, partition: 3 }, (*ms >= 10_000).into(), at(*ms));
+            misdirected.note(GroupId { topic_id, partition: 3 }, (*ms >= 10_000).into(), at(*ms));
         }
-        assert_eq!(astray.take(Uuid::from_u128(8), at(at_ms)), [0; 0]);
-        let taken = astray.take(topic_id, at(at_ms));
-        assert_eq!(astray.take(topic_id, at(at_ms)), [0; 0], "it is told once");
-        taken
+        assert_eq!(misdirected.take(Uuid::from_u128(8), at(at_ms)), [0; 0]);
+        let stuck_partitions = misdirected.take(topic_id, at(at_ms));
+        assert_eq!(misdirected.take(topic_id, at(at_ms)), [0; 0], "it is told once");
+        stuck_partitions
     }
 
     #[test]
-    fn only_who_is_refused_on_and_on_is_told() {
-        assert_eq!(taken(&[0, 500, 1_000], 1_000), [3]);
-        assert_eq!(taken(&[0, 1, 2, 900], 2_000), [0; 0], "they were on their way");
+    fn reports_only_persistently_rejected_partitions() {
+        assert_eq!(stuck_partitions(&[0, 500, 1_000], 1_000), [3]);
         assert_eq!(
-            taken(&[0, 6_000], 6_000),
+            stuck_partitions(&[0, 1, 2, 900], 2_000),
+            [0; 0],
+            "they were on their way"
+        );
+        assert_eq!(
+            stuck_partitions(&[0, 6_000], 6_000),
             [0; 0],
             "it has come back after another election"
         );
-        assert_eq!(taken(&[8_000, 10_000], 10_000), [0; 0], "another leads by now");
-        assert_eq!(taken(&[0, 1_000], 7_000), [0; 0], "it has found its way");
+        assert_eq!(
+            stuck_partitions(&[8_000, 10_000], 10_000),
+            [0; 0],
+            "another leads by now"
+        );
+        assert_eq!(stuck_partitions(&[0, 1_000], 7_000), [0; 0], "it has found its way");
     }
 }

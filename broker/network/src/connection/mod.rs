@@ -1,12 +1,12 @@
-//! One client connection: frames in, requests called in order, responses out in the same order.
+//! One client connection: reads frames, dispatches requests in order and sends responses in the same order.
 //!
-//! Invariant: one task per connection does everything, so requests are called in the order of arrival and answered in
-//! it, and every byte and element that a client can make us hold is counted against a named limit ([`Limits`]). The
-//! task never blocks: file ranges that are not in memory are read in elsewhere ([`fault_in`]) before `sendfile`.
+//! Invariant: a single task per connection does all the work, which preserves that order. All memory that a client can
+//! tie up counts against a named limit ([`Limits`]). The task never blocks: other threads load uncached file ranges
+//! ([`fault_in`]) before `sendfile`.
 //!
-//! Reading order: [`service`] is the seam to the handlers, [`driver`] the task, [`frames`] its input, [`output`] its
-//! output, [`budget`] and [`response_memory`] what all connections together may hold. [`handover`] is for connections that turn out
-//! to speak another protocol, which this port serves, too. Who may come in is decided by [`crate::authentication`].
+//! Reading order: [`service`] is the interface to the handlers, [`driver`] the task, [`frames`] its input, [`output`]
+//! its output, [`budget`] and [`response_memory`] the broker-wide memory limits. [`handover`] passes connections to the
+//! other protocols on the same port. [`crate::authentication`] admits connections.
 
 pub mod budget;
 pub mod driver;
@@ -30,11 +30,11 @@ pub use misdirected::MisdirectedRequests;
 pub use sequence::Sequence;
 pub use service::{ClientSoftware, ConnectionInfo, Outcome, Request, Service};
 
-// Released names.
+// Alias that keeps the released API compatible.
 pub use self::MisdirectedRequests as Astray;
 
-/// Partitions of which something is noted for one connection, at most.
-const MAX_NOTED: usize = 10_000;
+/// Bounds the per-partition state of one connection.
+const MAX_TRACKED_PARTITIONS: usize = 10_000;
 
 #[cfg(test)]
 mod test_file;

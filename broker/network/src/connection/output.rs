@@ -1,7 +1,7 @@
 //! Writes responses: bytes gathered into few system calls, file ranges by `sendfile` unless they are small or encrypted.
 //!
-//! Invariant: parts leave in the order in which they were pushed, each whole; when that is impossible (a file cannot be
-//! read, or has become shorter) the connection must end, because a frame's size has been promised already.
+//! Invariant: parts are written completely and in order. If a file is unreadable or was truncated, the connection must
+//! close, because the frame's size has already been sent.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -19,29 +19,29 @@ use tokio::net::TcpStream;
 use weir_metrics::NetworkMetrics;
 use weir_wire::{Part, Response};
 
-use super::fault_in::{FaultIn, Reading};
-use super::send_syscalls::{send_file, send_some};
-use super::stream::{BATCH, Encrypted, Stream};
+use super::fault_in::{FaultIn, PendingRead};
+use super::send_syscalls::{send_file, send_more};
+use super::stream::{Encrypted, Stream, WRITE_BATCH};
 
-/// Parts that one write gathers.
-const GATHERED: usize = 64;
+/// Maximum parts per vectored write.
+const MAX_IO_SLICES: usize = 64;
 
-/// Bytes of a file that are checked to be in memory, and then sent, at a time.
+/// A file is checked for page cache residency, and sent, in chunks of this size.
 const FILE_STEP: u64 = 512 * 1024;
 
 /// Bytes copied at a time from a file that has no descriptor.
 const COPY_STEP: u64 = 64 * 1024;
 
-/// A range up to this size is copied, and leaves in one write with its neighbors. Each `sendfile` sends a packet of its own.
+/// Ranges up to this size are copied into a shared write, because each `sendfile` sends its own packet.
 const SMALL_RANGE: u64 = 8 * 1024;
 
-/// So far into its buffer a file is read that is to be encrypted. TLS copies it behind a head of five bytes, in blocks that begin with
-/// a page, as that buffer does; and AMD's processors copy many times slower to a place in a page that lies just behind the source's.
-const SHIFT: usize = 2048;
+/// File data for TLS is read at this offset. TLS copies it after a 5-byte header into page-aligned blocks, and AMD CPUs
+/// copy many times slower if the destination's page offset is slightly above the source's.
+const READ_OFFSET: usize = 2048;
 
 thread_local! {
-    /// What is read of a file to be encrypted.
-    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; SHIFT + BATCH]);
+    /// Scratch buffer for file data to be encrypted.
+    static READ: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_OFFSET + WRITE_BATCH]);
 }
 
 #[derive(Default)]
@@ -49,14 +49,14 @@ pub(super) struct Output {
     parts: VecDeque<Part>,
     /// Bytes in memory among `parts`.
     memory: u64,
-    /// Up to which position the file at the front is in memory.
-    warm_to: u64,
-    /// The descriptor of the file at the front, once asked for; `None` in it where there is none.
+    /// The first part's file is in the page cache up to this position.
+    cached_to: u64,
+    /// The cached descriptor of the first part's file; `Some(None)` if it has none.
     descriptor: Option<Option<Arc<OwnedFd>>>,
-    reading: Option<Reading>,
+    reading: Option<PendingRead>,
     written: u64,
-    /// The stream has some of it still.
-    is_unsent: bool,
+    /// The TLS stream still buffers unsent bytes.
+    has_unsent: bool,
 }
 
 impl Output {
@@ -70,7 +70,7 @@ impl Output {
         }
     }
 
-    /// `None` also if the range cannot be read: sending it reports that.
+    /// Copies a small, cached file range. A read error returns `None`; sending the range reports it later.
     fn copy_if_small(&self, part: &Part) -> Option<Bytes> {
         let Part::File { file, position, len } = part else {
             return None;
@@ -82,14 +82,14 @@ impl Output {
         Some(bytes.into())
     }
 
-    /// Bytes that are no frame.
+    /// Queues raw bytes that are not a Kafka frame.
     pub(super) fn push_bytes(&mut self, bytes: Bytes) {
         self.memory += bytes.len() as u64;
         self.parts.push_back(Part::Bytes(bytes));
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.parts.is_empty() && !self.is_unsent
+        self.parts.is_empty() && !self.has_unsent
     }
 
     /// Bytes in memory that wait to be written.
@@ -97,12 +97,12 @@ impl Output {
         self.memory
     }
 
-    /// Bytes written since this was last asked.
+    /// Returns the bytes written since the previous call.
     pub(super) fn take_written(&mut self) -> u64 {
         std::mem::take(&mut self.written)
     }
 
-    /// Writes until nothing is left (`Ready`), or the socket or a device has to be waited for.
+    /// Writes until the queue is empty (`Ready`), or the socket or disk would block.
     pub(super) fn poll_write(
         &mut self,
         stream: &mut Stream,
@@ -116,7 +116,7 @@ impl Output {
         {
             wrote = Poll::Pending;
         }
-        self.is_unsent = !stream.has_sent_all();
+        self.has_unsent = !stream.is_flushed();
         wrote.map(Ok)
     }
 
@@ -136,8 +136,8 @@ impl Output {
                 }
                 Some(Part::File { file, position, len }) => {
                     let (file, position, len) = (file.clone(), *position, *len);
-                    ready!(self.poll_warm(&file, position, len, fault_in, metrics, cx))?;
-                    let step = len.min(self.warm_to - position);
+                    ready!(self.poll_cached(&file, position, len, fault_in, metrics, cx))?;
+                    let step = len.min(self.cached_to - position);
                     ready!(match stream {
                         Stream::Plain(socket) => self.poll_write_file(socket, file, position, step, cx),
                         Stream::Encrypted(encrypted) => self.poll_encrypt_file(encrypted, &*file, position, step, cx),
@@ -148,7 +148,7 @@ impl Output {
     }
 
     fn poll_write_bytes(&self, stream: &mut Stream, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut slices = [IoSlice::new(&[]); GATHERED];
+        let mut slices = [IoSlice::new(&[]); MAX_IO_SLICES];
         let mut count = 0;
         for (slice, part) in slices.iter_mut().zip(&self.parts) {
             let Part::Bytes(bytes) = part else { break };
@@ -158,10 +158,10 @@ impl Output {
         let slices = &slices[..count];
         match stream {
             Stream::Plain(socket) if self.parts.len() == count => Pin::new(socket).poll_write_vectored(cx, slices),
-            Stream::Plain(socket) => poll_io(socket, cx, |socket| Ok(send_some(socket, slices)?)),
+            Stream::Plain(socket) => poll_io(socket, cx, |socket| Ok(send_more(socket, slices)?)),
             Stream::Encrypted(encrypted) => {
-                ready!(encrypted.poll_room(cx))?;
-                Poll::Ready(encrypted.put(slices))
+                ready!(encrypted.poll_writable(cx))?;
+                Poll::Ready(encrypted.encrypt(slices))
             }
         }
     }
@@ -182,8 +182,8 @@ impl Output {
         }
     }
 
-    /// Sees to it that the next step of the file at the front is in memory.
-    fn poll_warm(
+    /// Loads the next chunk of the first part's file into the page cache.
+    fn poll_cached(
         &mut self,
         file: &Arc<dyn DiskFile>,
         position: u64,
@@ -195,9 +195,9 @@ impl Output {
         if let Some(reading) = &mut self.reading {
             ready!(reading.as_mut().poll(cx))?;
             self.reading = None;
-        } else if self.warm_to <= position {
+        } else if self.cached_to <= position {
             let step = len.min(FILE_STEP);
-            self.warm_to = position + step;
+            self.cached_to = position + step;
             if !file.is_resident(position, step as usize).unwrap_or(false) {
                 metrics.cold_reads.increment(1);
                 let mut reading = fault_in.read(file.clone(), position, step);
@@ -223,12 +223,12 @@ impl Output {
             self.descriptor = Some(file.descriptor()?);
         }
         let Some(descriptor) = self.descriptor.clone().flatten() else {
-            return Poll::Ready(self.copy_in(&*file, position, step));
+            return Poll::Ready(self.copy_file_chunk(&*file, position, step));
         };
         let mut offset = position;
         let sent = ready!(poll_io(stream, cx, |stream| {
             match send_file(stream, &descriptor, &mut offset, step as usize) {
-                // A filesystem that cannot: copied instead.
+                // The filesystem does not support `sendfile`: fall back to copying.
                 Err(Errno::INVAL | Errno::NOSYS) => Ok(None),
                 result => Ok(Some(result?)),
             }
@@ -244,7 +244,7 @@ impl Output {
         Poll::Ready(Ok(()))
     }
 
-    /// Encrypts the next bytes of the file at the front, which are in memory.
+    /// Encrypts the next chunk of the first part's file, which is in the page cache.
     fn poll_encrypt_file(
         &mut self,
         encrypted: &mut Encrypted,
@@ -253,12 +253,12 @@ impl Output {
         step: u64,
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<()>> {
-        ready!(encrypted.poll_room(cx))?;
+        ready!(encrypted.poll_writable(cx))?;
         let taken = READ.with_borrow_mut(|buffer| {
-            let buffer = &mut buffer[SHIFT..][..BATCH.min(step as usize)];
+            let buffer = &mut buffer[READ_OFFSET..][..WRITE_BATCH.min(step as usize)];
             match file.read_at(buffer, position)? {
                 0 => Err(io::ErrorKind::UnexpectedEof.into()),
-                read => encrypted.put(&[IoSlice::new(&buffer[..read])]),
+                read => encrypted.encrypt(&[IoSlice::new(&buffer[..read])]),
             }
         })?;
         self.written += taken as u64;
@@ -266,8 +266,8 @@ impl Output {
         Poll::Ready(Ok(()))
     }
 
-    /// Puts the next bytes of the file at the front, which are in memory, before it as a part of their own.
-    fn copy_in(&mut self, file: &dyn DiskFile, position: u64, step: u64) -> io::Result<()> {
+    /// Copies the next cached chunk of the first part's file, and queues it at the front.
+    fn copy_file_chunk(&mut self, file: &dyn DiskFile, position: u64, step: u64) -> io::Result<()> {
         let mut buffer = vec![0; step.min(COPY_STEP) as usize];
         let n = file.read_at(&mut buffer, position)?;
         if n == 0 {
@@ -280,7 +280,7 @@ impl Output {
         Ok(())
     }
 
-    /// Takes sent bytes off the file at the front.
+    /// Advances the first part's file range by `n` bytes.
     fn advance_file(&mut self, n: u64) {
         let Some(Part::File { position, len, .. }) = self.parts.front_mut() else {
             return;
@@ -289,13 +289,13 @@ impl Output {
         *len -= n;
         if *len == 0 {
             self.parts.pop_front();
-            self.warm_to = 0;
+            self.cached_to = 0;
             self.descriptor = None;
         }
     }
 }
 
-/// Tries an operation on the socket until it works, fails, or the socket has to be waited for.
+/// Retries a socket write until it succeeds, fails or would block.
 fn poll_io<T>(
     stream: &TcpStream,
     cx: &mut Context<'_>,

@@ -1,33 +1,33 @@
-//! How a client of PostgreSQL's protocol begins.
+//! PostgreSQL's startup messages.
 //!
-//! Its first message has a length before it, as Kafka's have, and version 3.0 reads as a Metadata request of version 0. So it is known only
-//! when all of it is there: names and values as text, with a user among them.
+//! They are length-prefixed like Kafka frames, and protocol 3.0 looks like a Metadata v0 request. So a StartupMessage
+//! is recognized only when complete: text parameters that include `user`.
 
-/// Of a message before the login, as in PostgreSQL.
+/// Maximum message size before authentication, as in PostgreSQL.
 pub const MAX_BYTES: usize = 10_000;
-// Released name.
+// Alias that keeps the released API compatible.
 pub use MAX_BYTES as MOST_BYTES;
 
-/// A first message.
+/// A PostgreSQL client's first message.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// May it go on with TLS?
+    /// SSLRequest.
     Tls,
-    /// Or with GSSAPI?
+    /// GSSENCRequest.
     Gss,
-    /// The query of the session with this key is called off.
+    /// CancelRequest, with the key of the target session.
     Cancel([u8; 8]),
-    /// A session begins.
+    /// StartupMessage.
     Start {
-        /// Of version 3.
+        /// Minor version of protocol 3.
         minor: u16,
-        /// The user, the database, and others.
+        /// Startup parameters such as `user` and `database`.
         settings: Vec<(String, String)>,
     },
 }
 
 impl Opening {
-    /// The one that these bytes begin with.
+    /// Parses the message at the start of `bytes`.
     pub fn of(bytes: &[u8]) -> Option<Self> {
         let length = u32::from_be_bytes(*bytes.first_chunk()?) as usize;
         match bytes.get(4..length).filter(|_| length <= MAX_BYTES)? {
@@ -37,8 +37,8 @@ impl Opening {
             [0, 3, high, low, texts @ .., 0, 0] if texts.first().is_some_and(u8::is_ascii_graphic) => {
                 let texts: Vec<_> = texts.split(|byte| *byte == 0).map(String::from_utf8_lossy).collect();
                 let (pairs, rest) = texts.as_chunks::<2>();
-                let is_whole = rest.is_empty() && pairs.iter().all(|[name, _]| !name.is_empty());
-                (is_whole && pairs.iter().any(|[name, _]| name == "user")).then(|| Opening::Start {
+                let is_valid = rest.is_empty() && pairs.iter().all(|[name, _]| !name.is_empty());
+                (is_valid && pairs.iter().any(|[name, _]| name == "user")).then(|| Opening::Start {
                     minor: u16::from_be_bytes([*high, *low]),
                     settings: pairs
                         .iter()
@@ -51,12 +51,12 @@ impl Opening {
     }
 }
 
-/// A message of a server.
-pub fn message(letter: u8, fields: &[u8]) -> Vec<u8> {
-    [&[letter][..], &(4 + fields.len() as u32).to_be_bytes(), fields].concat()
+/// Encodes a backend message.
+pub fn message(tag: u8, fields: &[u8]) -> Vec<u8> {
+    [&[tag][..], &(4 + fields.len() as u32).to_be_bytes(), fields].concat()
 }
 
-/// The one that says why a connection ends, with this SQLSTATE.
+/// Encodes a FATAL ErrorResponse with this SQLSTATE.
 pub fn fatal(code: &str, reason: &str) -> Vec<u8> {
     message(b'E', format!("SFATAL\0VFATAL\0C{code}\0M{reason}\0\0").as_bytes())
 }
@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_start_is_known_when_it_is_whole_and_kafkas_requests_are_none() {
+    fn detects_complete_startup_message_but_not_kafka_requests() {
         let start = &message(0, b"\0\x03\0\0user\0ana\0options\0\0\0")[1..];
         let settings = vec![("user".into(), "ana".into()), ("options".into(), String::new())];
         assert_eq!(Opening::of(start), Some(Opening::Start { minor: 0, settings }));

@@ -1,11 +1,11 @@
-//! The bytes of answers in memory that all connections together hold (`weir.max.response.bytes`).
+//! The response memory budget shared by all connections (`weir.max.response.bytes`).
 //!
-//! Invariant: at the limit a connection that holds an answer is not read, and a request whose answer may be far larger
-//! than itself ([`may_be_large`]) is called only for an address that holds none. So the bytes are bounded by the limit,
-//! one large answer of each address, and small ones; each address goes on by its own answers' leaving, and who does not
-//! read them is closed soon, so nobody waits long for another.
+//! Invariant: at the limit, a connection with unsent responses is not read, and a request that may have a large
+//! response ([`may_be_large`]) is dispatched only if its address has none unsent. Memory is thus bounded by the limit,
+//! plus one large response per address, plus small responses. An address resumes when its own responses are sent, and
+//! slow readers are closed soon, so no client waits long for another.
 //!
-//! Large answers are built one at a time ([`ResponseReservation::build`]), since what one is built of takes far more than itself.
+//! Large responses are built one at a time, because building takes far more memory than the result.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,41 +20,41 @@ use weir_metrics::{Collector, TextWriter};
 
 use super::service::{Build, Outcome};
 
-/// How often it is looked whether there is memory for a large answer again: nobody tells.
-pub(super) const POLL: Duration = Duration::from_millis(20);
+/// Waiters poll, because releasing response memory sends no notification.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A share is counted in whole steps, so that small answers write no shared cache line. A step is this part of the limit, and at most
-/// [`MAX_STEP`] bytes.
+/// Usage is counted in whole steps, so that small responses write no shared cache line. A step is the limit divided by
+/// this, and at most [`MAX_STEP`] bytes.
 const STEPS: u64 = 1 << 16;
 const MAX_STEP: u64 = 1024;
 
-/// The sum of all connections.
+/// Tracks the unsent response bytes of all connections.
 #[derive(Debug)]
 pub struct ResponseMemory {
     limit: u64,
     bytes: AtomicU64,
     /// The addresses that have connections.
-    addresses: Mutex<BTreeMap<IpAddr, Arc<OfAddress>>>,
-    /// Who has it builds a large answer.
-    turn: Arc<Semaphore>,
+    addresses: Mutex<BTreeMap<IpAddr, Arc<AddressUsage>>>,
+    /// Held while a large response is built.
+    build_lock: Arc<Semaphore>,
 }
 
-/// What the connections of an address hold together.
+/// Response memory used by the connections of one address.
 #[derive(Debug)]
-struct OfAddress {
+struct AddressUsage {
     bytes: AtomicU64,
-    /// Who has it waits for the turn of all: so each address is in line once.
-    turn: Arc<Semaphore>,
+    /// Acquired before the global `build_lock`, so that each address queues there only once.
+    build_lock: Arc<Semaphore>,
 }
 
 impl ResponseMemory {
-    /// Full from so many bytes on.
+    /// `limit` is in bytes.
     pub fn new(limit: u64) -> Arc<Self> {
         Arc::new(Self {
             limit,
             bytes: AtomicU64::new(0),
             addresses: Mutex::default(),
-            turn: Arc::new(Semaphore::new(1)),
+            build_lock: Arc::new(Semaphore::new(1)),
         })
     }
 
@@ -70,37 +70,32 @@ impl Collector for ResponseMemory {
     }
 }
 
-/// One connection's part; given back when it is dropped.
+/// One connection's use of response memory; released on drop.
 #[derive(Debug)]
 pub struct ResponseShare {
-    room: ResponseReservation,
+    reservation: ResponseReservation,
     bytes: u64,
 }
 
 impl ResponseShare {
     /// The share of a new connection from `address`.
-    pub fn new(all: Arc<ResponseMemory>, address: IpAddr) -> Self {
+    pub fn new(global: Arc<ResponseMemory>, address: IpAddr) -> Self {
         let new = || {
-            Arc::new(OfAddress {
+            Arc::new(AddressUsage {
                 bytes: AtomicU64::new(0),
-                turn: Arc::new(Semaphore::new(1)),
+                build_lock: Arc::new(Semaphore::new(1)),
             })
         };
-        let of_address = all.addresses.lock().entry(address).or_insert_with(new).clone();
-        ResponseReservation(Arc::new(Handles {
-            all,
-            address,
-            of_address,
-        }))
-        .new_share()
+        let usage = global.addresses.lock().entry(address).or_insert_with(new).clone();
+        ResponseReservation(Arc::new(Handles { global, address, usage })).new_share()
     }
 
-    /// The connection now holds so many bytes.
+    /// Updates the connection's unsent bytes.
     pub fn set(&mut self, bytes: u64) {
-        let Handles { all, of_address, .. } = &*self.room.0;
-        let step = (all.limit / STEPS).clamp(1, MAX_STEP);
+        let Handles { global, usage, .. } = &*self.reservation.0;
+        let step = (global.limit / STEPS).clamp(1, MAX_STEP);
         let [before, now] = [self.bytes, bytes].map(|bytes| bytes - bytes % step);
-        for sum in [&all.bytes, &of_address.bytes] {
+        for sum in [&global.bytes, &usage.bytes] {
             if now > before {
                 sum.fetch_add(now - before, Relaxed);
             } else if now < before {
@@ -110,14 +105,14 @@ impl ResponseShare {
         self.bytes = bytes;
     }
 
-    /// Whether this connection has to send something before it gets more.
+    /// Whether this connection must send responses before it may read more requests.
     pub(super) fn must_drain(&self) -> bool {
-        self.bytes > 0 && self.room.0.all.is_full()
+        self.bytes > 0 && self.reservation.0.global.is_full()
     }
 
-    /// What its address has left for an answer that may be large.
+    /// Returns a handle for waiting until this address may build a large response.
     pub fn room(&self) -> ResponseReservation {
-        self.room.clone()
+        self.reservation.clone()
     }
 }
 
@@ -129,9 +124,9 @@ impl Drop for ResponseShare {
 
 impl Drop for Handles {
     fn drop(&mut self) {
-        let mut addresses = self.all.addresses.lock();
-        // The map's own, and ours: no other connection of the address is left, and none comes while we hold the lock.
-        if Arc::strong_count(&self.of_address) == 2 {
+        let mut addresses = self.global.addresses.lock();
+        // Only the map and this handle remain, so this was the address's last connection. The lock keeps new ones out.
+        if Arc::strong_count(&self.usage) == 2 {
             addresses.remove(&self.address);
         }
     }
@@ -141,47 +136,47 @@ impl Drop for Handles {
 #[derive(Debug, Clone)]
 pub struct ResponseReservation(Arc<Handles>);
 
-/// One for each connection, so that its requests change no shared reference count.
+/// Allocated per connection, so that requests do not touch a shared reference count.
 #[derive(Debug)]
 struct Handles {
-    all: Arc<ResponseMemory>,
+    global: Arc<ResponseMemory>,
     address: IpAddr,
-    of_address: Arc<OfAddress>,
+    usage: Arc<AddressUsage>,
 }
 
 impl ResponseReservation {
-    /// A further share of the same connection.
+    /// Creates another share for the same connection.
     pub fn new_share(&self) -> ResponseShare {
         ResponseShare {
-            room: self.clone(),
+            reservation: self.clone(),
             bytes: 0,
         }
     }
 
-    /// Whether the address need not send something first.
-    pub(super) fn is_there(&self) -> bool {
-        !self.0.all.is_full() || self.0.of_address.bytes.load(Relaxed) == 0
+    /// Whether memory is below the limit or this address holds none.
+    pub(super) fn is_available(&self) -> bool {
+        !self.0.global.is_full() || self.0.usage.bytes.load(Relaxed) == 0
     }
 
-    /// Waits until there is.
+    /// Waits until memory is available to this address.
     pub async fn free(&self) {
-        while !self.is_there() {
-            tokio::time::sleep(POLL).await;
+        while !self.is_available() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    /// Builds a large answer on a thread of its own, when there is room for it and its turn has come.
+    /// Builds a large response on a blocking thread, after memory and the build lock are available.
     pub(super) async fn build(self, build: Build) -> Outcome {
-        let of_address = self.0.of_address.turn.clone().acquire_owned().await;
-        let turn = loop {
+        let address_permit = self.0.usage.build_lock.clone().acquire_owned().await;
+        let permit = loop {
             self.free().await;
-            let turn = self.0.all.turn.clone().acquire_owned().await;
-            if self.is_there() {
-                break turn;
+            let permit = self.0.global.build_lock.clone().acquire_owned().await;
+            if self.is_available() {
+                break permit;
             }
         };
         let built = tokio::task::spawn_blocking(move || {
-            let _turns = (of_address, turn);
+            let _permits = (address_permit, permit);
             let mut outcome = build();
             while let Outcome::Large(build) = outcome {
                 outcome = build();
@@ -195,9 +190,9 @@ impl ResponseReservation {
     }
 }
 
-/// Whether the answer to a request of this API key may be far larger than the request. Of a key that is not known: yes.
+/// Whether this API's response may be far larger than its request. True for unknown keys.
 pub(super) fn may_be_large(key: i16) -> bool {
-    const IN_PROPORTION: [ApiKey; 16] = [
+    const BOUNDED_APIS: [ApiKey; 16] = [
         ApiKey::Produce,
         ApiKey::Fetch,
         ApiKey::ListOffsets,
@@ -215,7 +210,7 @@ pub(super) fn may_be_large(key: i16) -> bool {
         ApiKey::WriteTxnMarkers,
         ApiKey::TxnOffsetCommit,
     ];
-    !IN_PROPORTION.iter().any(|known| *known as i16 == key)
+    !BOUNDED_APIS.iter().any(|known| *known as i16 == key)
 }
 
 #[cfg(test)]
@@ -223,35 +218,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_that_holds_nothing_is_not_kept_waiting_by_others() {
-        let all = ResponseMemory::new(100);
+    fn full_memory_blocks_only_addresses_that_hold_some() {
+        let global = ResponseMemory::new(100);
         let address = |last: u8| IpAddr::from([127, 0, 0, last]);
-        let mut greedy = ResponseShare::new(all.clone(), address(2));
-        let beside = ResponseShare::new(all.clone(), address(2));
-        let good = ResponseShare::new(all.clone(), address(1));
+        let mut greedy = ResponseShare::new(global.clone(), address(2));
+        let neighbor = ResponseShare::new(global.clone(), address(2));
+        let good = ResponseShare::new(global.clone(), address(1));
         greedy.set(99);
-        assert!(!greedy.must_drain() && beside.room().is_there());
+        assert!(!greedy.must_drain() && neighbor.room().is_available());
         greedy.set(100);
-        assert!(greedy.must_drain() && !beside.room().is_there());
-        assert!(!beside.must_drain() && good.room().is_there());
+        assert!(greedy.must_drain() && !neighbor.room().is_available());
+        assert!(!neighbor.must_drain() && good.room().is_available());
         drop(greedy);
-        assert!(beside.room().is_there());
-        drop((beside, good));
-        assert!(all.addresses.lock().is_empty());
+        assert!(neighbor.room().is_available());
+        drop((neighbor, good));
+        assert!(global.addresses.lock().is_empty());
     }
 
     #[test]
-    fn a_share_is_counted_in_whole_steps_and_keeps_its_address() {
-        let all = ResponseMemory::new(64 << 20);
-        let mut share = ResponseShare::new(all.clone(), IpAddr::from([127, 0, 0, 1]))
+    fn share_rounds_to_steps_and_keeps_address_entry_alive() {
+        let global = ResponseMemory::new(64 << 20);
+        let mut share = ResponseShare::new(global.clone(), IpAddr::from([127, 0, 0, 1]))
             .room()
             .new_share();
         for (bytes, counted) in [(1_023, 0), (1_024, 1_024), (5_000, 4_096), (100, 0), (3_000, 2_048)] {
             share.set(bytes);
-            assert_eq!(all.bytes.load(Relaxed), counted);
+            assert_eq!(global.bytes.load(Relaxed), counted);
         }
-        assert_eq!(all.addresses.lock().len(), 1);
+        assert_eq!(global.addresses.lock().len(), 1);
         drop(share);
-        assert_eq!((all.bytes.load(Relaxed), all.addresses.lock().len()), (0, 0));
+        assert_eq!((global.bytes.load(Relaxed), global.addresses.lock().len()), (0, 0));
     }
 }

@@ -9,18 +9,18 @@ use rustix::io::Errno;
 use rustix::net::{SendAncillaryBuffer, SendFlags, sendmsg};
 use tokio::net::TcpStream;
 
-/// Says that more follows: what is short of a packet waits for it.
+/// `MSG_MORE` delays a partial packet until the following data is written.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 const MORE: SendFlags = SendFlags::MORE.union(SendFlags::NOSIGNAL);
 #[cfg(not(all(target_os = "linux", not(weir_portable))))]
 const MORE: SendFlags = SendFlags::empty();
 
-/// Sends bytes behind which others follow.
-pub(super) fn send_some(stream: &TcpStream, slices: &[IoSlice<'_>]) -> Result<usize, Errno> {
+/// Sends bytes with a hint that more will follow.
+pub(super) fn send_more(stream: &TcpStream, slices: &[IoSlice<'_>]) -> Result<usize, Errno> {
     sendmsg(stream, slices, &mut SendAncillaryBuffer::default(), MORE)
 }
 
-/// Sends bytes of a file from `offset` on, which moves, without copying them; `NOSYS` where that cannot be.
+/// Calls `sendfile` and advances `offset`. Returns `NOSYS` on unsupported platforms.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 pub(super) fn send_file(stream: &TcpStream, file: &OwnedFd, offset: &mut u64, len: usize) -> Result<usize, Errno> {
     rustix::fs::sendfile(stream, file, Some(offset), len)

@@ -1,4 +1,4 @@
-//! The seam between connections and the handlers of requests.
+//! The interface between connections and request handlers.
 
 use std::borrow::Cow;
 use std::net::SocketAddr;
@@ -13,28 +13,26 @@ use weir_wire::{DecodeError, EncodeError, RequestHeader, Response};
 
 use super::{MisdirectedRequests, Muting, Sequence};
 
-/// What answers requests.
+/// Handles Kafka requests.
 pub trait Service: Send + Sync + 'static {
-    /// Handles one request. Calls of one connection come one after the other, in the order of arrival, from its task:
-    /// whatever must keep that order (an append) happens before this returns, and it must not block.
+    /// Handles one request without blocking. The connection's task calls this sequentially in arrival order, so
+    /// order-sensitive work such as an append must happen before it returns.
     fn call(&self, request: Request) -> Outcome;
 
-    /// The server stops: requests that wait for something to happen are to be answered as it is.
+    /// Called at shutdown: long polls should respond now.
     fn drain(&self) {}
 
-    /// Requests wait for memory: large ones that wait for something to happen are to be answered as it is.
+    /// Called under memory pressure: long polls with large requests should respond now.
     fn press(&self) {}
 }
 
-/// One request.
+/// A Kafka request with its header decoded.
 #[derive(Debug)]
 pub struct Request {
     /// API, version, correlation id, client id.
     pub header: RequestHeader,
-    /// What follows the header; a slice of the connection's buffer, which it keeps in memory: copy out what is kept
-    /// beyond the answer.
+    /// The bytes after the header. This slice keeps the read buffer alive, so copy anything that outlives the response.
     pub body: Bytes,
-    /// Where it came from.
     pub connection: Arc<ConnectionInfo>,
     /// When its last byte was read.
     pub received_at: Instant,
@@ -46,46 +44,45 @@ impl Request {
         weir_wire::request::decode(&self.body, self.header.api_version)
     }
 
-    /// Answers with a codec message.
+    /// Encodes `body` as the response.
     pub fn answer(&self, body: &impl Encodable) -> Outcome {
         Response::encode(&self.header, body).into()
     }
 }
 
-/// Builds an answer, or says what becomes of the request otherwise.
+/// Builds a large response.
 pub type Build = Box<dyn FnOnce() -> Outcome + Send>;
 
-/// What becomes of a request.
+/// The result of dispatching a request.
 pub enum Outcome {
-    /// The answer.
+    /// The response is ready.
     Ready(Response),
-    /// The answer comes later. Polled by the connection's task once all earlier requests are answered (a Produce's
-    /// sooner, if need be), while later requests are called already; dropped when the connection closes.
+    /// A deferred response. The connection's task polls it after all earlier requests have completed (a Produce
+    /// possibly sooner), and dispatches later requests meanwhile. Dropped when the connection closes.
     Later(Pin<Box<dyn Future<Output = Outcome> + Send>>),
-    /// As `Later`, with nothing kept of the request's frame: however long it takes, it is not charged.
+    /// Like `Later`, but holds no part of the request's frame, so it is not charged to the memory budget.
     Detached(Pin<Box<dyn Future<Output = Outcome> + Send>>),
-    /// The answer may be large, or takes long to build: this builds it, on a thread where it may, one at a time of all
-    /// connections and when there is memory for it. Nothing overtakes it on its connection.
+    /// A response that is large or slow to build. Built on a blocking thread, one at a time per broker, when memory is
+    /// available. Later requests on the connection wait for it.
     Large(Build),
-    /// There is no answer (Produce with acks=0).
+    /// No response (Produce with acks=0).
     Silent,
-    /// The connection is closed, for this reason, after the answers to earlier requests.
+    /// Closes the connection with this reason, after sending the earlier responses.
     Close(Cow<'static, str>),
 }
 
 impl Outcome {
-    /// An outcome that is known later.
+    /// Boxes a future as [`Outcome::Later`].
     pub fn later(future: impl Future<Output = Outcome> + Send + 'static) -> Self {
         Outcome::Later(Box::pin(future))
     }
 
-    /// An outcome that takes memory or time to build.
+    /// Boxes a closure as [`Outcome::Large`].
     pub fn large(build: impl FnOnce() -> Outcome + Send + 'static) -> Self {
         Outcome::Large(Box::new(build))
     }
 
-    /// An outcome that other clients may keep waiting: `future` holds copies, bounded elsewhere, and no slice of the
-    /// request.
+    /// For a request that waits on other clients. `future` may hold bounded copies, but no slice of the request.
     pub fn detached(future: impl Future<Output = Outcome> + Send + 'static) -> Self {
         Outcome::Detached(Box::pin(future))
     }
@@ -131,26 +128,24 @@ impl From<DecodeError> for Outcome {
 pub struct ConnectionInfo {
     /// Unique while the process runs.
     pub id: u64,
-    /// The client's address.
     pub peer: SocketAddr,
-    /// Our address.
+    /// The broker's end of the socket.
     pub local: SocketAddr,
-    /// Name of the listener that it came by: answers name the addresses that brokers have there.
+    /// The listener's name, which selects the broker addresses in responses.
     pub listener: Arc<str>,
-    /// Who it is, once it has shown that. Where a listener asks, no handler is called before.
+    /// The authenticated identity. If the listener requires authentication, it is set before handlers are called.
     pub shown: OnceLock<Identity>,
-    /// What the client calls itself, once it has said so.
+    /// Set by the client's ApiVersions request.
     pub software: OnceLock<ClientSoftware>,
-    /// What has become of its last batches.
+    /// The outcomes of recent idempotent batches.
     pub sequence: Sequence,
-    /// The partitions for which it was sent to another broker.
+    /// The partitions for which the client was redirected to another broker.
     pub astray: MisdirectedRequests,
-    /// The pause that its quotas ask for.
+    /// The pending quota throttle.
     pub muting: Muting,
 }
 
 impl ConnectionInfo {
-    /// One that nothing has come by yet.
     pub fn new(id: u64, peer: SocketAddr, local: SocketAddr, listener: Arc<str>) -> Self {
         ConnectionInfo {
             id,
@@ -165,20 +160,20 @@ impl ConnectionInfo {
         }
     }
 
-    /// The same, of somebody who is known from the beginning.
+    /// Sets the identity of a connection that is already authenticated.
     pub fn of(mut self, identity: Identity) -> Self {
         self.shown = OnceLock::from(identity);
         self
     }
 
-    /// Who it is.
+    /// The authenticated identity, or the anonymous one.
     pub fn identity(&self) -> &Identity {
         static ANONYMOUS: LazyLock<Identity> = LazyLock::new(Identity::anonymous);
         self.shown.get().unwrap_or(&ANONYMOUS)
     }
 }
 
-/// From ApiVersions 3 on (KIP-511).
+/// The client's software name and version, from ApiVersions v3+ (KIP-511).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientSoftware {
     /// Such as `apache-kafka-java`.

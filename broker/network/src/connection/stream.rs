@@ -1,7 +1,7 @@
-//! A client's socket, with TLS or without.
+//! A client socket, with or without TLS.
 //!
-//! Invariant: of an encrypted connection at most [`AHEAD`] bytes are read before they are asked for, and twice [`BATCH`] wait to be
-//! sent; neither is kept while nothing moves.
+//! Invariant: a TLS connection buffers at most [`READ_AHEAD`] bytes of input and twice [`WRITE_BATCH`] of output. Both
+//! buffers are freed when idle.
 
 use std::io::{self, IoSlice, Write};
 use std::pin::{Pin, pin};
@@ -12,28 +12,25 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 
-/// Bytes of one read below TLS, which by itself asks for 4 KiB at a time.
-const AHEAD: usize = 64 << 10;
-/// So many bytes are encrypted before they are sent.
-pub(super) const BATCH: usize = 128 << 10;
+/// Socket read size under TLS; rustls alone reads only 4 KiB at a time.
+const READ_AHEAD: usize = 64 << 10;
+/// Bytes to encrypt before flushing.
+pub(super) const WRITE_BATCH: usize = 128 << 10;
 
-/// What a connection reads and writes.
+/// A plaintext or TLS stream.
 pub enum Stream {
-    /// The socket itself.
     Plain(TcpStream),
-    /// TLS over it.
     Encrypted(Box<Encrypted>),
 }
 
-/// TLS, after its handshake.
+/// An established TLS stream.
 pub struct Encrypted {
     tls: TlsStream<ReadAhead>,
-    /// Bytes that were put in since all was sent.
+    /// Bytes buffered since the last complete flush.
     unsent: usize,
 }
 
 impl Stream {
-    /// The socket.
     pub(super) fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(socket) => socket,
@@ -41,13 +38,13 @@ impl Stream {
         }
     }
 
-    /// Whether all that was written has reached the socket.
-    pub(super) fn has_sent_all(&self) -> bool {
+    /// Whether all written bytes have reached the socket.
+    pub(super) fn is_flushed(&self) -> bool {
         !matches!(self, Stream::Encrypted(encrypted) if encrypted.unsent > 0)
     }
 
-    /// Tells a client with TLS that the end is meant, if that takes no wait.
-    pub(super) fn take_leave(&mut self) {
+    /// Sends TLS `close_notify` if that does not block.
+    pub(super) fn try_close_notify(&mut self) {
         if let Stream::Encrypted(encrypted) = self {
             let _ = Pin::new(&mut encrypted.tls).poll_shutdown(&mut Context::from_waker(Waker::noop()));
         }
@@ -56,29 +53,29 @@ impl Stream {
 
 impl From<TlsStream<ReadAhead>> for Stream {
     fn from(mut tls: TlsStream<ReadAhead>) -> Self {
-        tls.get_mut().1.set_buffer_limit(Some(2 * BATCH));
+        tls.get_mut().1.set_buffer_limit(Some(2 * WRITE_BATCH));
         Stream::Encrypted(Box::new(Encrypted { tls, unsent: 0 }))
     }
 }
 
 impl Encrypted {
-    /// Waits until more may be put in.
-    pub(super) fn poll_room(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.unsent < BATCH {
+    /// Flushes if the write buffer is full.
+    pub(super) fn poll_writable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self.unsent < WRITE_BATCH {
             true => Poll::Ready(Ok(())),
             false => self.poll_send(cx),
         }
     }
 
-    /// Encrypts some of these bytes, which leave with those that follow; how many.
-    pub(super) fn put(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+    /// Encrypts and buffers a prefix of `slices`. Returns its length.
+    pub(super) fn encrypt(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
         let taken = self.tls.get_mut().1.writer().write_vectored(slices)?;
-        // What TLS has to say itself may have taken the room.
-        self.unsent += if taken == 0 { BATCH } else { taken };
+        // TLS control messages may have filled the buffer; force a flush then.
+        self.unsent += if taken == 0 { WRITE_BATCH } else { taken };
         Ok(taken)
     }
 
-    /// Sends what was put in.
+    /// Flushes the buffered bytes.
     pub(super) fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.unsent > 0 {
             ready!(Pin::new(&mut self.tls).poll_flush(cx))?;
@@ -93,7 +90,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(socket) => Pin::new(socket).poll_read(cx, buffer),
             Stream::Encrypted(encrypted) => match ready!(Pin::new(&mut encrypted.tls).poll_read(cx, buffer)) {
-                // Most clients close without a word. Every protocol here says how long a request is, so none can be cut unnoticed.
+                // Most clients omit `close_notify`. Requests are delimited, so truncation is still detected.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 read => Poll::Ready(read),
             },
@@ -124,14 +121,13 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// A socket that is read in large pieces.
+/// A socket with a read-ahead buffer.
 pub struct ReadAhead {
     socket: TcpStream,
     read: BytesMut,
 }
 
 impl ReadAhead {
-    /// Nothing is read yet.
     pub fn new(socket: TcpStream) -> Self {
         ReadAhead {
             socket,
@@ -146,7 +142,7 @@ impl AsyncRead for ReadAhead {
         if read.is_empty() {
             let mut polled = socket.poll_read_ready(cx)?;
             if polled.is_ready() {
-                read.reserve(AHEAD);
+                read.reserve(READ_AHEAD);
                 polled = pin!(socket.read_buf(read)).poll(cx)?.map(drop);
             }
             if polled.is_pending() {

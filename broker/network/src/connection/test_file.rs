@@ -1,4 +1,4 @@
-//! A file for tests, over a temporary file: with a descriptor or without, warm or cold.
+//! A temporary file for tests that can simulate a missing descriptor, a cold page cache and read errors.
 
 use std::fs::File;
 use std::io::{self, IoSlice, Write};
@@ -71,7 +71,7 @@ impl DiskFile for TestFile {
             return Ok(None);
         }
         if self.broken.load(SeqCst) {
-            // The writing end of a pipe cannot be read either.
+            // Reading from the write end of a pipe fails, which makes `sendfile` fail too.
             return Ok(Some(Arc::new(io::pipe()?.1.into())));
         }
         Ok(Some(Arc::new(self.file.try_clone()?.into())))

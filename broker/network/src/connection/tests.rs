@@ -1,4 +1,4 @@
-//! Raw sockets against a server whose service does what the first byte of a request's body says.
+//! Tests over raw sockets. The first byte of a request's body selects the mock service's behaviour.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
@@ -24,23 +24,23 @@ mod limits;
 mod memory;
 mod quotas;
 
-/// Long enough for anything that does happen.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// How long to watch that something does not happen.
-const A_WHILE: Duration = Duration::from_millis(100);
+/// Upper bound on waiting for an expected event.
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// How long to wait to confirm that nothing happens.
+const QUIET_PERIOD: Duration = Duration::from_millis(100);
 
-struct Scripted {
+struct MockService {
     called: AtomicUsize,
-    pressed: AtomicUsize,
+    pressure_signals: AtomicUsize,
     draining: Notify,
-    /// A permit lets one `L`, `W` or `H` request be answered.
+    /// Each permit completes one `L`, `W` or `H` request.
     gate: Arc<Semaphore>,
-    /// `H` requests that are being built, and the most that were so together.
+    /// The current and peak number of `H` responses being built.
     building: Arc<(AtomicUsize, AtomicUsize)>,
     file: Mutex<Option<Arc<TestFile>>>,
 }
 
-impl Service for Scripted {
+impl Service for MockService {
     fn call(&self, request: Request) -> Outcome {
         self.called.fetch_add(1, SeqCst);
         let header = request.header.clone();
@@ -60,7 +60,7 @@ impl Service for Scripted {
                     Response::from_parts(&header, vec![echo]).into()
                 })
             }
-            // The same, of its own.
+            // Like `L`, but detached from the request's frame.
             Some(b'W') => {
                 let gate = self.gate.clone();
                 Outcome::detached(async move {
@@ -68,16 +68,16 @@ impl Service for Scripted {
                     Response::from_parts(&header, Vec::new()).into()
                 })
             }
-            // A large one.
+            // A large response.
             Some(b'H') => {
                 let (gate, building) = (self.gate.clone(), self.building.clone());
                 Outcome::large(move || {
-                    let (now, most) = &*building;
-                    most.fetch_max(now.fetch_add(1, SeqCst) + 1, SeqCst);
+                    let (current, peak) = &*building;
+                    peak.fetch_max(current.fetch_add(1, SeqCst) + 1, SeqCst);
                     while gate.try_acquire().map(|permit| permit.forget()).is_err() {
                         std::thread::sleep(Duration::from_millis(1));
                     }
-                    now.fetch_sub(1, SeqCst);
+                    current.fetch_sub(1, SeqCst);
                     Response::from_parts(&header, vec![echo]).into()
                 })
             }
@@ -85,7 +85,7 @@ impl Service for Scripted {
                 tokio::task::yield_now().await;
                 Response::from_parts(&header, vec![echo]).into()
             }),
-            // Twice the file, with bytes around.
+            // The file range twice, surrounded by in-memory parts.
             Some(b'F') => {
                 let file = self.file.lock().clone().unwrap();
                 let len = storage::disk::DiskFile::len(&*file).unwrap();
@@ -96,7 +96,7 @@ impl Service for Scripted {
                 };
                 Response::from_parts(&header, vec![echo.clone(), range.clone(), echo.clone(), range, echo]).into()
             }
-            // A megabyte.
+            // A 1 MiB response.
             Some(b'B') => Response::from_parts(&header, vec![Part::Bytes(vec![b'b'; 1 << 20].into())]).into(),
             Some(b'\x7f') => match request.decode::<MetadataRequest>() {
                 Ok(_) => Outcome::Silent,
@@ -107,7 +107,7 @@ impl Service for Scripted {
     }
 
     fn press(&self) {
-        self.pressed.fetch_add(1, SeqCst);
+        self.pressure_signals.fetch_add(1, SeqCst);
     }
 
     fn drain(&self) {
@@ -116,16 +116,16 @@ impl Service for Scripted {
 }
 
 struct Fixture {
-    server: Arc<Server<Scripted>>,
-    service: Arc<Scripted>,
+    server: Arc<Server<MockService>>,
+    service: Arc<MockService>,
     metrics: Arc<Metrics>,
     address: std::net::SocketAddr,
 }
 
 async fn start(limits: Limits, quotas: ConnectionQuotas) -> Fixture {
-    let service = Arc::new(Scripted {
+    let service = Arc::new(MockService {
         called: AtomicUsize::new(0),
-        pressed: AtomicUsize::new(0),
+        pressure_signals: AtomicUsize::new(0),
         draining: Notify::new(),
         gate: Arc::new(Semaphore::new(0)),
         building: Arc::default(),
@@ -171,8 +171,8 @@ impl Fixture {
         }
     }
 
-    async fn until(&self, condition: impl Fn(&Self) -> bool) {
-        timeout(PATIENCE, async {
+    async fn wait_until(&self, condition: impl Fn(&Self) -> bool) {
+        timeout(TIMEOUT, async {
             while !condition(self) {
                 tokio::time::sleep(Duration::from_millis(2)).await;
             }
@@ -181,14 +181,14 @@ impl Fixture {
         .expect("the condition comes true");
     }
 
-    /// A connection releases its memory after it has called the service, and after it is no longer counted.
+    /// Polls, because memory is released only after the service call and after the connection count drops.
     async fn until_request_memory_is_released(&self) {
-        self.until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") == 0)
+        self.wait_until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") == 0)
             .await;
     }
 
     async fn until_limit_is_reached(&self, limit: Limit) {
-        self.until(|fixture| fixture.metrics.limits.get(limit) > 0).await;
+        self.wait_until(|fixture| fixture.metrics.limits.get(limit) > 0).await;
     }
 
     fn called(&self) -> usize {
@@ -196,7 +196,7 @@ impl Fixture {
     }
 }
 
-/// A request frame: Metadata 1, or Produce 3.
+/// A request frame. Tests mostly use Metadata v1 (3, 1) and Produce v3 (0, 3).
 fn frame_of(key: i16, version: i16, correlation_id: i32, body: &[u8]) -> Bytes {
     let mut frame = BytesMut::new();
     frame.put_i32(body.len() as i32 + 10);
@@ -222,7 +222,7 @@ impl Client {
     }
 
     async fn receive(&mut self) -> (i32, Vec<u8>) {
-        timeout(PATIENCE, async {
+        timeout(TIMEOUT, async {
             let size = self.stream.read_i32().await.unwrap();
             let correlation_id = self.stream.read_i32().await.unwrap();
             let mut body = vec![0; size as usize - 4];
@@ -233,17 +233,17 @@ impl Client {
         .expect("a response")
     }
 
-    async fn nothing_comes(&mut self) {
+    async fn assert_no_response(&mut self) {
         assert!(
-            timeout(A_WHILE, self.stream.read_u8()).await.is_err(),
+            timeout(QUIET_PERIOD, self.stream.read_u8()).await.is_err(),
             "nothing was expected"
         );
     }
 
-    /// The server closes, without sending anything first.
-    async fn is_closed(&mut self) {
+    /// Asserts that the server closes the connection without sending anything.
+    async fn assert_closed(&mut self) {
         let mut rest = Vec::new();
-        match timeout(PATIENCE, self.stream.read_to_end(&mut rest))
+        match timeout(TIMEOUT, self.stream.read_to_end(&mut rest))
             .await
             .expect("the end")
         {
@@ -254,7 +254,7 @@ impl Client {
 }
 
 #[tokio::test]
-async fn answers_in_order_while_later_requests_are_called() {
+async fn pipelined_responses_keep_request_order() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     let all = [
@@ -266,12 +266,12 @@ async fn answers_in_order_while_later_requests_are_called() {
     ]
     .concat();
     client.send(&all).await;
-    fixture.until(|fixture| fixture.called() == 5).await;
-    client.nothing_comes().await;
+    fixture.wait_until(|fixture| fixture.called() == 5).await;
+    client.assert_no_response().await;
     fixture.service.gate.add_permits(1);
     assert_eq!(client.receive().await, (1, b"L1".to_vec()));
     assert_eq!(client.receive().await, (2, b"now".to_vec()));
-    client.nothing_comes().await;
+    client.assert_no_response().await;
     fixture.service.gate.add_permits(1);
     assert_eq!(client.receive().await, (4, b"L2".to_vec()));
     assert_eq!(client.receive().await, (5, b"end".to_vec()));
@@ -285,19 +285,19 @@ async fn answers_in_order_while_later_requests_are_called() {
 }
 
 #[tokio::test]
-async fn only_produces_are_called_while_a_produce_is_not_answered() {
+async fn only_produces_are_dispatched_while_a_produce_is_pending() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     client.send(&frame_of(0, 3, 1, b"L")).await;
     client.send(&frame_of(0, 3, 2, b"L")).await;
     client.send(&frame(3, b"now")).await;
     client.send(&frame_of(0, 3, 4, b"D")).await;
-    fixture.until(|fixture| fixture.called() == 2).await;
-    client.nothing_comes().await;
+    fixture.wait_until(|fixture| fixture.called() == 2).await;
+    client.assert_no_response().await;
     fixture.service.gate.add_permits(1);
     assert_eq!(client.receive().await.0, 1);
-    fixture.until(|fixture| fixture.called() >= 2).await;
-    client.nothing_comes().await;
+    fixture.wait_until(|fixture| fixture.called() >= 2).await;
+    client.assert_no_response().await;
     assert_eq!(fixture.called(), 2);
     fixture.service.gate.add_permits(1);
     for i in 2..=4 {
@@ -306,13 +306,13 @@ async fn only_produces_are_called_while_a_produce_is_not_answered() {
 }
 
 #[tokio::test]
-async fn what_waits_for_a_produce_behind_a_wait_is_called_when_that_is_done() {
+async fn produce_behind_long_poll_unblocks_later_requests() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     client.send(&frame(1, b"L")).await;
     client.send(&frame_of(0, 3, 2, b"D")).await;
     client.send(&frame(3, b"now")).await;
-    fixture.until(|fixture| fixture.called() == 3).await;
+    fixture.wait_until(|fixture| fixture.called() == 3).await;
     fixture.service.gate.add_permits(1);
     for i in 1..=3 {
         assert_eq!(client.receive().await.0, i);
@@ -320,7 +320,7 @@ async fn what_waits_for_a_produce_behind_a_wait_is_called_when_that_is_done() {
 }
 
 #[tokio::test]
-async fn frames_may_come_byte_by_byte_and_in_any_pieces() {
+async fn reassembles_fragmented_frames() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     client.stream.set_nodelay(true).unwrap();
@@ -329,7 +329,7 @@ async fn frames_may_come_byte_by_byte_and_in_any_pieces() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert_eq!(client.receive().await, (1, b"slow".to_vec()));
-    // Frames of all sizes, larger than every internal buffer among them, cut at odd places.
+    // Frames of many sizes, some larger than every internal buffer, split at odd positions.
     let sizes = [0, 1, 4090, 70_000, 3, 65_536, 1_000_000, 300_000, 65_530, 10, 5_000_000];
     let bodies: Vec<Vec<u8>> = sizes
         .iter()
@@ -351,19 +351,19 @@ async fn frames_may_come_byte_by_byte_and_in_any_pieces() {
     for (i, body) in bodies.iter().enumerate() {
         assert_eq!(read.read_i32().await.unwrap() as usize, body.len() + 4);
         assert_eq!(read.read_i32().await.unwrap(), i as i32);
-        let mut answer = vec![0; body.len()];
-        read.read_exact(&mut answer).await.unwrap();
-        assert!(answer == *body, "body {i}");
+        let mut response = vec![0; body.len()];
+        read.read_exact(&mut response).await.unwrap();
+        assert!(response == *body, "body {i}");
     }
     sender.await.unwrap();
 }
 
 #[tokio::test]
-async fn malformed_frames_close_their_connection_and_no_other() {
+async fn malformed_frame_closes_only_its_connection() {
     let fixture = start_default().await;
     let mut bystander = fixture.connect().await;
     let raw = |size: i32, rest: &[u8]| [&size.to_be_bytes()[..], rest].concat();
-    // A claim of two billion topics, in a request that the codec decodes.
+    // A request that declares two billion topics and reaches the decoder.
     let hostile = frame(9, b"\x7f\xff\xff\xff");
     let hostile_deeper = frame(9, b"\x7f\x00\x00\x00\x00\x00\x00\x00");
     let bad: Vec<Vec<u8>> = vec![
@@ -386,92 +386,92 @@ async fn malformed_frames_close_their_connection_and_no_other() {
     let count = bad.len();
     for (i, bytes) in bad.into_iter().enumerate() {
         let mut client = fixture.connect().await;
-        // What came before is answered.
+        // The preceding request still gets its response.
         client.send(&[&frame(i as i32, b"before")[..], &bytes].concat()).await;
         assert_eq!(client.receive().await, (i as i32, b"before".to_vec()), "{bytes:?}");
-        client.is_closed().await;
+        client.assert_closed().await;
         bystander.send(&frame(1, b"fine")).await;
         assert_eq!(bystander.receive().await, (1, b"fine".to_vec()));
     }
-    fixture.until(|fixture| fixture.server.connections() == 1).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 1).await;
     let text = fixture.metrics.render();
     assert!(
         text.contains(&format!("weir_connections_closed_malformed_total {count}\n")),
         "{text}"
     );
-    // Two are too large for any request (the third is no size), one for its API.
+    // Two exceed the maximum frame size (negative sizes do not count), and one the non-Produce limit.
     let limits = &fixture.metrics.limits;
     assert!(limits.get(Limit::SocketRequestMaxBytes) >= 2);
     assert_eq!(limits.get(Limit::MaxRequestBytes), 1);
 }
 
 #[tokio::test]
-async fn who_looks_for_http_is_told_where_it_is() {
+async fn http_client_gets_admin_listener_address() {
     let fixture = start_default().await;
     fixture.server.set_admin("127.0.0.1:9644".parse().unwrap());
     let mut client = fixture.connect().await;
     client.send(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n").await;
-    let mut answer = String::new();
-    let read = timeout(PATIENCE, client.stream.read_to_string(&mut answer));
+    let mut response = String::new();
+    let read = timeout(TIMEOUT, client.stream.read_to_string(&mut response));
     read.await.expect("the end").unwrap();
-    let (head, body) = answer.split_once("\r\n\r\n").expect("HTTP");
-    assert!(head.starts_with("HTTP/1.1 400 "), "{answer}");
+    let (head, body) = response.split_once("\r\n\r\n").expect("HTTP");
+    assert!(head.starts_with("HTTP/1.1 400 "), "{response}");
     assert!(
         head.contains(&format!("Content-Length: {}\r\n", body.len())),
-        "{answer}"
+        "{response}"
     );
-    assert!(body.contains(" 127.0.0.1:9644"), "{answer}");
+    assert!(body.contains(" 127.0.0.1:9644"), "{response}");
     let mut client = fixture.connect().await;
     client.send(&[0x16, 3, 1, 0, 200, 1, 0, 0]).await;
-    client.is_closed().await;
-    // It is no frame that was too large.
+    client.assert_closed().await;
+    // Another protocol does not count as an oversized frame.
     assert_eq!(fixture.metrics.limits.get(Limit::SocketRequestMaxBytes), 0);
 }
 
 #[tokio::test]
-async fn a_client_that_is_gone_frees_its_connection() {
+async fn disconnect_frees_connection_with_pending_request() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     client.send(&frame(1, b"L")).await;
-    fixture.until(|fixture| fixture.called() == 1).await;
+    fixture.wait_until(|fixture| fixture.called() == 1).await;
     drop(client);
-    fixture.until(|fixture| fixture.server.connections() == 0).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 0).await;
 }
 
 #[tokio::test]
-async fn a_stop_answers_what_is_in_flight() {
+async fn shutdown_completes_in_flight_requests() {
     let fixture = start_default().await;
     let mut waiting = fixture.connect().await;
     let mut idle = fixture.connect().await;
     waiting.send(&frame(1, b"L")).await;
     fixture
-        .until(|fixture| fixture.called() == 1 && fixture.server.connections() == 2)
+        .wait_until(|fixture| fixture.called() == 1 && fixture.server.connections() == 2)
         .await;
     let server = fixture.server.clone();
-    let stop = tokio::spawn(async move { server.stop(PATIENCE).await });
-    timeout(PATIENCE, fixture.service.draining.notified())
+    let stop = tokio::spawn(async move { server.stop(TIMEOUT).await });
+    timeout(TIMEOUT, fixture.service.draining.notified())
         .await
         .expect("the service is told");
-    idle.is_closed().await;
+    idle.assert_closed().await;
     waiting.send(&frame(2, b"too late")).await;
     fixture.service.gate.add_permits(1);
     assert_eq!(waiting.receive().await, (1, b"L".to_vec()));
-    waiting.is_closed().await;
+    waiting.assert_closed().await;
     assert_eq!(stop.await.unwrap(), 0);
     assert!(TcpStream::connect(fixture.address).await.is_err());
 }
 
 #[tokio::test]
-async fn a_stop_cuts_at_its_deadline() {
+async fn shutdown_aborts_connections_at_deadline() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     client.send(&frame(1, b"L")).await;
-    fixture.until(|fixture| fixture.called() == 1).await;
-    assert_eq!(fixture.server.stop(A_WHILE).await, 1);
-    client.is_closed().await;
+    fixture.wait_until(|fixture| fixture.called() == 1).await;
+    assert_eq!(fixture.server.stop(QUIET_PERIOD).await, 1);
+    client.assert_closed().await;
 }
 
-/// Bytes in flight and in memory by the metrics.
+/// Reads a gauge from the rendered metrics.
 fn gauge(fixture: &Fixture, name: &str) -> usize {
     let text = fixture.metrics.render();
     let value = text.lines().find_map(|line| line.strip_prefix(name)).expect("a gauge");

@@ -1,10 +1,10 @@
 //! Kafka's admin clients on the peer port, which is Kafka's controller listener.
 //!
-//! The first bytes tell them from nodes. Without TLS, a Kafka request begins with its size and a node's greeting with a letter. With TLS,
-//! nodes offer the application protocol [`ALPN`]. Earlier releases offer none, so below level 2 of `weir.version` every TLS connection is
-//! taken for a node's.
+//! The first bytes distinguish clients from nodes. Without TLS, a Kafka request starts with its size and a peer
+//! handshake with a letter. With TLS, nodes offer [`ALPN`]. Earlier releases do not, so below `weir.version` 2 every
+//! TLS connection is treated as a node's.
 //!
-//! Invariant: such a connection is handed on unread and unauthenticated, and gets none of a node's rights.
+//! Invariant: an admin connection is handed over unread and unauthenticated, and gets none of a node's privileges.
 
 use std::io;
 use std::net::TcpStream;
@@ -16,27 +16,26 @@ use rustls::server::Acceptor;
 
 use super::Cluster;
 
-/// What nodes offer in their TLS handshakes. It is never negotiated.
+/// The ALPN protocol that identifies a node's ClientHello. It is never negotiated.
 pub(super) const ALPN: &[u8] = b"weir-peer";
 
-/// How long the first bytes may take.
 const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two looks at an incomplete ClientHello.
-const POLL: Duration = Duration::from_millis(5);
+/// Interval between peeks at an incomplete ClientHello.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// One TLS record with its header.
 const MAX_HELLO_BYTES: usize = 5 + (16 << 10);
 /// The first byte of a Kafka request of less than 16 MiB.
-const KAFKA: u8 = 0;
+const KAFKA_FIRST_BYTE: u8 = 0;
 const TLS_HANDSHAKE: u8 = 0x16;
 
 const NOT_SERVED: &str = "a Kafka client connected, but this node does not serve admin requests on its peer port: see \
     docs/operating/controllers.md";
 
-/// Takes the connection of an admin client.
+/// Serves an admin client's connection.
 pub(super) type AdminHandler = Box<dyn Fn(TcpStream) + Send + Sync>;
 
 impl Cluster {
-    /// From now on, `handler` gets the connections of Kafka clients to the peer port.
+    /// Sets the handler for Kafka clients that connect to the peer port.
     pub fn serve_admin_clients(&self, handler: impl Fn(TcpStream) + Send + Sync + 'static) {
         _ = self.admin_clients.set(Box::new(handler));
     }
@@ -49,26 +48,28 @@ impl Cluster {
         if socket.peek(&mut first)? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        // The current settings count: a dynamic change may have secured the client listeners.
+        // Use the live settings: a dynamic change may have secured the client listeners.
         let config = self.live_config();
         let listener = config.as_ref().and_then(|config| config.listeners.controller.as_ref());
         let served = listener.zip(self.admin_clients.get());
         // Before level 2, nodes do not identify themselves by ALPN, and an upgrade alone must not open a port that only nodes could use.
         let is_level_2 = self.node().is_some_and(|node| has_level_2(&node.image()));
         match (first[0], served) {
-            (KAFKA, Some(_)) if !is_level_2 => Err(io::Error::new(io::ErrorKind::PermissionDenied, NEEDS_LEVEL_2)),
-            (KAFKA, Some((_, handler))) => Ok(Some(handler)),
-            (KAFKA, None) if config.is_none() => Err(io::Error::other("the node is still starting")),
-            (KAFKA, None) => Err(io::Error::new(io::ErrorKind::PermissionDenied, NOT_SERVED)),
+            (KAFKA_FIRST_BYTE, Some(_)) if !is_level_2 => {
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, NEEDS_LEVEL_2))
+            }
+            (KAFKA_FIRST_BYTE, Some((_, handler))) => Ok(Some(handler)),
+            (KAFKA_FIRST_BYTE, None) if config.is_none() => Err(io::Error::other("the node is still starting")),
+            (KAFKA_FIRST_BYTE, None) => Err(io::Error::new(io::ErrorKind::PermissionDenied, NOT_SERVED)),
             (TLS_HANDSHAKE, Some((listener, handler))) if listener.protocol.has_tls() => {
-                Ok((is_level_2 && !is_hello_of_node(socket, deadline)?).then_some(handler))
+                Ok((is_level_2 && !is_peer_hello(socket, deadline)?).then_some(handler))
             }
             _ => Ok(None),
         }
     }
 }
 
-fn is_hello_of_node(socket: &TcpStream, deadline: Instant) -> io::Result<bool> {
+fn is_peer_hello(socket: &TcpStream, deadline: Instant) -> io::Result<bool> {
     let mut bytes = vec![0; MAX_HELLO_BYTES];
     loop {
         let length = socket.peek(&mut bytes)?;
@@ -76,7 +77,7 @@ fn is_hello_of_node(socket: &TcpStream, deadline: Instant) -> io::Result<bool> {
             Some(is_node) => return Ok(is_node),
             None if length == bytes.len() => return Ok(false),
             None if Instant::now() >= deadline => return Err(io::ErrorKind::TimedOut.into()),
-            None => sleep(POLL),
+            None => sleep(POLL_INTERVAL),
         }
     }
 }
@@ -98,7 +99,7 @@ fn offers_alpn(mut bytes: &[u8]) -> Option<bool> {
                         .is_some_and(|mut all| all.any(|it| it == ALPN)),
                 );
             }
-            // The client listener explains what is wrong with it.
+            // Let the client listener report the invalid handshake.
             Err(_) => return Some(false),
         }
     }

@@ -1,7 +1,7 @@
-//! Kafka's requests from one broker to another, on connections for [clients](super::client_forwarding) that are kept.
+//! Inter-broker Kafka requests, over pooled [client connections](super::client_forwarding).
 //!
-//! A connection has one request at a time, for answers come in the order of the requests, and one may wait for what the next brings.
-//! One that is given up is reset: its request must not arrive minutes later, when the same producer has another transaction.
+//! Requests are not pipelined: responses come in order, and one request may depend on the next. An abandoned connection
+//! is reset, so that its request cannot arrive minutes later during the producer's next transaction.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,40 +15,40 @@ use tokio::sync::Semaphore;
 
 use super::Cluster;
 
-/// So many requests of a lane are under way to one node; others wait.
+/// Per node and [`Lane`]; further requests wait.
 const MAX_CONNECTIONS: usize = 64;
-/// The longest answer. None is much longer than its request.
-const MAX_ANSWER_BYTES: u32 = 64 << 20;
+/// No response is much larger than its request.
+const MAX_RESPONSE_BYTES: u32 = 64 << 20;
 
-/// Requests that do not take each other's connections.
+/// A class of requests with its own connection pool.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// To a transaction's coordinator, which may wait for markers.
+    /// Requests to a transaction coordinator, which may wait for markers.
     Coordinator,
-    /// Markers.
+    /// Transaction markers.
     Markers,
-    /// To a share coordinator.
+    /// Requests to a share coordinator.
     Shares,
-    /// What a client would ask of a partition.
+    /// Ordinary client requests to a partition.
     Partitions,
 }
 
-/// The connections to all other nodes.
+/// The connection pools for all other nodes.
 #[derive(Debug, Default)]
-pub(super) struct Brokers(Mutex<BTreeMap<(i32, Lane), Arc<Pool>>>);
+pub(super) struct BrokerPools(Mutex<BTreeMap<(i32, Lane), Arc<Pool>>>);
 
 #[derive(Debug)]
 struct Pool {
-    places: Semaphore,
+    permits: Semaphore,
     idle: Mutex<Vec<BufReader<Stream>>>,
 }
 
 impl Cluster {
-    /// Sends a request and reads its answer, both without their size. It may arrive twice.
+    /// Sends a request and returns the response, both without size prefix. The request may be delivered twice.
     pub async fn ask_broker(self: &Arc<Self>, node_id: i32, lane: Lane, request: &[u8]) -> io::Result<Bytes> {
         let new_pool = || {
             Arc::new(Pool {
-                places: Semaphore::new(MAX_CONNECTIONS),
+                permits: Semaphore::new(MAX_CONNECTIONS),
                 idle: Mutex::default(),
             })
         };
@@ -59,13 +59,13 @@ impl Cluster {
             .entry((node_id, lane))
             .or_insert_with(new_pool)
             .clone();
-        let _place = pool.places.acquire().await.map_err(io::Error::other)?;
+        let _permit = pool.permits.acquire().await.map_err(io::Error::other)?;
         let frame = [&(request.len() as u32).to_be_bytes()[..], request].concat();
-        let kept = pool.idle.lock().pop();
-        if let Some(stream) = kept {
+        let pooled = pool.idle.lock().pop();
+        if let Some(stream) = pooled {
             match pool.exchange(stream, &frame).await {
-                Ok(answer) => return Ok(answer),
-                // The other node has closed it, and so those that were idle for longer.
+                Ok(response) => return Ok(response),
+                // If the peer closed this connection, it also closed those that were idle for longer.
                 Err(_) => pool.idle.lock().clear(),
             }
         }
@@ -75,7 +75,7 @@ impl Cluster {
     }
 }
 
-impl Brokers {
+impl BrokerPools {
     pub(super) fn close_idle(&self, node_id: i32) {
         for (_, pool) in self.0.lock().iter().filter(|((id, _), _)| *id == node_id) {
             pool.idle.lock().clear();
@@ -88,12 +88,12 @@ impl Pool {
         stream.write_all(frame).await?;
         stream.flush().await?;
         let size = stream.read_u32().await?;
-        if size > MAX_ANSWER_BYTES {
+        if size > MAX_RESPONSE_BYTES {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "response too large"));
         }
-        let mut answer = vec![0; size as usize];
-        stream.read_exact(&mut answer).await?;
+        let mut response = vec![0; size as usize];
+        stream.read_exact(&mut response).await?;
         self.idle.lock().push(stream);
-        Ok(answer.into())
+        Ok(response.into())
     }
 }

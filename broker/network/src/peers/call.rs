@@ -1,7 +1,7 @@
 //! Requests and responses between nodes, one per connection.
 //!
 //! ```text
-//! length u32 | question or answer as JSON | length u32 | bytes that belong to it
+//! length u32 | request or response as JSON | length u32 | payload
 //! ```
 
 use std::io::{self, Read, Write};
@@ -14,71 +14,71 @@ use uuid::Uuid;
 
 use super::cluster::DeclaredSettings;
 use super::handshake::Identity;
-use super::socket::Wire;
+use super::socket::PeerSocket;
 use crate::connection::ConnectionInfo;
 
-/// The most bytes of a part.
-const MAX_PART: usize = 128 << 20;
+/// Maximum size of the JSON part or the payload.
+const MAX_PART_BYTES: usize = 128 << 20;
 
 /// A request from one node to another.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum PeerRequest {
-    /// Whether it belongs to a cluster, and which list it was given.
+    /// Returns the node's cluster id and bootstrap list.
     State,
-    /// To be admitted.
+    /// Admits a node to the cluster.
     Join { node_id: i32, directory: Uuid },
-    /// To be registered, with the addresses for clients.
+    /// Registers a broker and its client endpoints.
     Register {
         node_id: i32,
         directory: (Uuid, u32),
         life: Uuid,
         endpoints: Vec<Endpoint>,
         rack: Option<String>,
-        /// Releases before do not say, and have none.
+        /// Number of additional log directories. Earlier releases omit it and have none.
         #[serde(default)]
         further_dirs: u32,
         /// Earlier releases neither send nor read it.
         #[serde(default)]
         settings: Option<DeclaredSettings>,
     },
-    /// Another request, which an earlier release must not carry out. It hangs up on this one.
+    /// Wraps a request that an earlier release must not execute: it cannot parse this and disconnects.
     OfLevel2(Box<PeerRequest>),
-    /// To allocate a block of producer ids for a broker, as the controller. Level 2 of `weir.version`.
+    /// Asks the controller for a block of producer ids. Needs `weir.version` 2.
     AllocateProducerIds { node_id: i32 },
-    /// To give up a part of its reserve of producer ids. Level 2 of `weir.version`.
+    /// Asks a broker for some of its reserved producer ids. Needs `weir.version` 2.
     ShareProducerIds,
-    /// The files of a partition that the node leads.
+    /// Downloads a partition's files from its leader.
     Files { topic_id: Uuid, partition: i32 },
-    /// A client's request, which follows: its frame without the size.
+    /// A forwarded client request. The payload is its frame without the size prefix.
     Request(RequestOrigin),
-    /// To change a topic that is a table, or becomes one.
+    /// Creates or alters a table.
     Table { topic: String, change: TableChange },
-    /// To answer once it has applied the metadata below this offset.
+    /// Waits until the node has applied the metadata below this offset.
     Applied { until: i64 },
-    /// Its [disk usage](node::metadata::rebalance::DiskUsage), which follows the response as JSON. Needs level 2 of `weir.version`.
+    /// Returns the node's [disk usage](node::metadata::rebalance::DiskUsage) as a JSON payload. Needs `weir.version` 2.
     DiskUsage,
-    /// What a third node leads, which who asks does not hear.
+    /// Returns the partitions led by a third node that the sender cannot reach.
     LedBy { node_id: i32 },
-    /// To [relay](super::relay) this connection to a third node. Earlier releases hang up.
+    /// [Relays](super::relay) this connection to a third node. Earlier releases disconnect.
     Relay { node_id: i32 },
-    /// To note that this process of the node that asks is stopping in order. Earlier releases hang up.
+    /// Announces a graceful shutdown of the sender's incarnation `life`. Earlier releases disconnect.
     Stopping { node_id: i32, life: Uuid },
 }
 
 /// The client on whose behalf a request is forwarded.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct RequestOrigin {
-    /// The listener that it came by; empty for a broker's own, as by default.
+    /// The listener that the client used; empty (the default) for a broker's own request.
     pub listener: String,
     /// The client's address.
     pub client: String,
-    /// Who the client is. Releases that knew nobody do not say it.
+    /// Omitted by releases without authentication.
     #[serde(default)]
     identity: Option<security::Identity>,
 }
 
 impl RequestOrigin {
-    /// The client of a connection.
+    /// Describes the client of `connection`.
     pub fn on(connection: &ConnectionInfo) -> Self {
         RequestOrigin {
             listener: connection.listener.to_string(),
@@ -87,7 +87,7 @@ impl RequestOrigin {
         }
     }
 
-    /// Who it is.
+    /// The client's identity. If none was sent: a node for internal requests, otherwise anonymous.
     pub fn identity(&self) -> security::Identity {
         match &self.identity {
             Some(identity) => identity.clone(),
@@ -99,30 +99,29 @@ impl RequestOrigin {
 
 /// A partition that a node leads: see [`Led`](node::peers::Led).
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Lead {
+pub(super) struct LedPartition {
     pub(super) partition: (Uuid, i32),
     pub(super) epoch: i32,
     pub(super) in_sync: Box<[i32]>,
     pub(super) indispensable: Box<[i32]>,
 }
 
-/// What is made of such a topic, as its settings say it.
+/// A table change, in the text format of topic settings.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum TableChange {
-    /// It is a table, with these indexes among its own.
+    /// Makes the topic a table that has at least these indexes.
     Define {
         keys: String,
         values: String,
         indexes: String,
         is_given: bool,
     },
-    /// It has other settings.
+    /// Changes settings.
     Alter(Vec<(String, String)>),
-    /// It lacks an index.
     DropIndex(String),
 }
 
-/// An address for clients.
+/// An advertised listener.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) struct Endpoint {
     pub(super) name: String,
@@ -140,54 +139,53 @@ pub(super) enum PeerResponse {
         list: String,
         life: Uuid,
     },
-    /// Who asked has a place in the cluster now.
+    /// The sender was admitted. `first` and `own` are the Raft member ids of the bootstrap node and the sender.
     Joined { cluster_id: String, first: u64, own: u64 },
-    /// It is done, and stands in the metadata below this offset. The answer to a request follows; to [`PeerRequest::Table`] it is a byte, and 0
-    /// where there was no such index.
+    /// Success; the change is in the metadata below `applied`. The payload is the response to a forwarded request or,
+    /// for [`PeerRequest::Table`], one byte that is 0 if the index did not exist.
     Done { applied: i64 },
-    /// These producer ids now belong to the broker that asked.
+    /// The producer ids allocated to the requesting broker.
     ProducerIds(Range<i64>),
-    /// That node is heard here, and leads these.
-    Leads(Vec<Lead>),
-    /// Another node decides, this one if it is known.
+    /// The third node is reachable from here and leads these partitions.
+    Leads(Vec<LedPartition>),
+    /// This node is not the controller. Names the controller if known.
     NotController {
         controller: Option<i32>,
-        /// Its peer address. Earlier releases do not send it.
+        /// The controller's peer address. Earlier releases do not send it.
         #[serde(default)]
         address: Option<String>,
     },
-    /// It cannot be, and will not be.
+    /// A permanent error.
     Refused(String),
-    /// Not now.
+    /// A retriable error.
     Later(String),
 }
 
-/// Asks on a new connection for a call, and waits for the answer.
-pub(super) fn ask(
-    dialled: io::Result<(Wire, Identity)>,
-    (question, body): (&PeerRequest, &[u8]),
-    patience: Duration,
+/// Sends a request on a newly dialled connection and waits for the response.
+pub(super) fn call_peer(
+    dialled: io::Result<(PeerSocket, Identity)>,
+    (request, body): (&PeerRequest, &[u8]),
+    timeout: Duration,
 ) -> Result<(PeerResponse, Bytes), CallError> {
-    let (mut stream, _) = dialled.map_err(CallError::NotAsked)?;
+    let (mut stream, _) = dialled.map_err(CallError::NotSent)?;
     stream
         .socket()
-        .set_read_timeout(Some(patience))
-        .map_err(CallError::NotAsked)?;
-    write(&mut stream, question, body).map_err(CallError::NotAnswered)?;
-    read(&mut stream).map_err(CallError::NotAnswered)
+        .set_read_timeout(Some(timeout))
+        .map_err(CallError::NotSent)?;
+    write(&mut stream, request, body).map_err(CallError::NoResponse)?;
+    read(&mut stream).map_err(CallError::NoResponse)
 }
 
-/// Why there is no answer.
 #[derive(Debug)]
 pub(super) enum CallError {
-    /// The question has surely not arrived.
-    NotAsked(io::Error),
-    /// It may have.
-    NotAnswered(io::Error),
+    /// The request was definitely not delivered.
+    NotSent(io::Error),
+    /// The request may have been executed.
+    NoResponse(io::Error),
 }
 
-pub(super) fn write(stream: &mut Wire, what: &impl Serialize, body: &[u8]) -> io::Result<()> {
-    let json = serde_json::to_vec(what)?;
+pub(super) fn write(stream: &mut PeerSocket, message: &impl Serialize, body: &[u8]) -> io::Result<()> {
+    let json = serde_json::to_vec(message)?;
     let mut bytes = Vec::with_capacity(8 + json.len() + body.len());
     for part in [&json[..], body] {
         bytes.extend_from_slice(&(part.len() as u32).to_be_bytes());
@@ -196,19 +194,19 @@ pub(super) fn write(stream: &mut Wire, what: &impl Serialize, body: &[u8]) -> io
     stream.write_all(&bytes)
 }
 
-pub(super) fn read<T: for<'de> Deserialize<'de>>(stream: &mut Wire) -> io::Result<(T, Bytes)> {
+pub(super) fn read<T: for<'de> Deserialize<'de>>(stream: &mut PeerSocket) -> io::Result<(T, Bytes)> {
     let json = read_part(stream)?;
     Ok((serde_json::from_slice(&json)?, read_part(stream)?))
 }
 
-fn read_part(stream: &mut Wire) -> io::Result<Bytes> {
+fn read_part(stream: &mut PeerSocket) -> io::Result<Bytes> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
-    if length > MAX_PART {
+    if length > MAX_PART_BYTES {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "message part too large"));
     }
-    // It grows with what arrives, not with what is claimed.
+    // Allocate as bytes arrive instead of trusting the declared length.
     let mut part = Vec::new();
     stream.take(length as u64).read_to_end(&mut part)?;
     match part.len() == length {

@@ -1,6 +1,6 @@
 //! Forwards client requests to the node that has to read or write their rows, over connections that only nodes can open.
 //!
-//! On them the nodes speak as clients do, HTTP or Redis' protocol. Topics are changed by the node that decides on the metadata.
+//! These connections use the client protocols, HTTP or Redis. Topic changes go to the controller.
 
 use std::net::TcpStream;
 use std::pin::Pin;
@@ -16,91 +16,91 @@ use super::Cluster;
 use super::call::TableChange;
 use super::credentials::Session;
 use super::handshake::Purpose;
-use super::socket::Wire;
-use super::table_rpc::{GREETING, TableRpc};
+use super::socket::PeerSocket;
+use super::table_rpc::{MAGIC, TableRpc};
 
-/// A node connects when it has something to ask.
-const SPEAKS_WITHIN: Duration = Duration::from_secs(30);
+/// A node connects only when it has a request to send.
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What this node serves to clients.
+/// The services that handle requests forwarded by other nodes.
 #[derive(Default)]
-pub(super) struct Served {
+pub(super) struct PeerServices {
     pub(super) tables: OnceLock<Arc<Tables>>,
-    pub(super) between: OnceLock<Arc<TableRpc>>,
+    pub(super) table_rpc: OnceLock<Arc<TableRpc>>,
     pub(super) views: super::view_rpc::ViewRpc,
-    door: OnceLock<PeerHandler>,
+    handler: OnceLock<PeerHandler>,
 }
 
 type PeerHandler = Box<dyn Fn(TcpStream, Option<Session>) + Send + Sync>;
 
-impl fmt::Debug for Served {
+impl fmt::Debug for PeerServices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Served")
     }
 }
 
 impl Cluster {
-    /// From now on other nodes can pass on what their clients ask of tables. `door` takes connections as clients make them.
+    /// Starts accepting forwarded table requests. `handler` serves connections that use a client protocol.
     pub fn serve_tables(
         &self,
         tables: &Arc<Tables>,
-        door: impl Fn(TcpStream, Option<Session>) + Send + Sync + 'static,
+        handler: impl Fn(TcpStream, Option<Session>) + Send + Sync + 'static,
     ) {
-        _ = self.served.tables.set(tables.clone());
-        _ = self.served.door.set(Box::new(door));
+        _ = self.services.tables.set(tables.clone());
+        _ = self.services.handler.set(Box::new(handler));
     }
 
-    pub(super) fn take_client(&self, mut wire: Wire) -> io::Result<()> {
-        let door = self.served.door.get();
-        let door = door.ok_or_else(|| io::Error::other("the node is not ready for clients yet"))?;
-        wire.socket().set_read_timeout(Some(SPEAKS_WITHIN))?;
+    pub(super) fn accept_forwarded(&self, mut wire: PeerSocket) -> io::Result<()> {
+        let handler = self.services.handler.get();
+        let handler = handler.ok_or_else(|| io::Error::other("the node is not ready for clients yet"))?;
+        wire.socket().set_read_timeout(Some(FIRST_BYTE_TIMEOUT))?;
         let first = wire.peek()?;
-        let (stream, session) = self.keys.hand_over(wire);
+        let (stream, session) = self.auth.split_accepted(wire);
         stream.set_read_timeout(None)?;
-        match (first, self.served.between.get(), self.served.tables.get()) {
-            (Some(GREETING), Some(between), Some(tables)) => {
-                miss_silent(&stream)?;
-                between.serve(stream, session, tables.clone());
+        match (first, self.services.table_rpc.get(), self.services.tables.get()) {
+            (Some(MAGIC), Some(table_rpc), Some(tables)) => {
+                enable_keepalive(&stream)?;
+                table_rpc.serve(stream, session, tables.clone());
             }
-            (Some(super::view_rpc::GREETING), ..) => self.served.views.serve(stream, session)?,
-            _ => door(stream, session),
+            (Some(super::view_rpc::MAGIC), ..) => self.services.views.serve(stream, session)?,
+            _ => handler(stream, session),
         }
         Ok(())
     }
 
-    /// Connects to another node as a client does.
+    /// Opens a connection to another node for a client protocol.
     pub async fn reach(self: &Arc<Self>, node_id: i32) -> io::Result<Stream> {
         let cluster = self.clone();
         let dialled = tokio::task::spawn_blocking(move || cluster.dial_for_clients(node_id)).await;
-        self.keys.for_task(dialled.map_err(io::Error::other)??).await
+        self.auth.make_async(dialled.map_err(io::Error::other)??).await
     }
 
-    fn dial_for_clients(&self, node_id: i32) -> io::Result<Wire> {
-        let (stream, there) = self.dial(node_id, Purpose::Client)?;
-        if there.node_id != node_id || there.cluster_id != self.cluster_id() {
-            return Err(io::Error::other(format!("node {} responded instead", there.node_id)));
+    fn dial_for_clients(&self, node_id: i32) -> io::Result<PeerSocket> {
+        let (stream, peer) = self.dial(node_id, Purpose::Client)?;
+        if peer.node_id != node_id || peer.cluster_id != self.cluster_id() {
+            return Err(io::Error::other(format!("node {} responded instead", peer.node_id)));
         }
-        miss_silent(stream.socket())?;
+        enable_keepalive(stream.socket())?;
         Ok(stream)
     }
 }
 
-/// Has a connection end when the other node has vanished without a word: who watches a table there waits without a limit, and sends nothing.
-pub(super) fn miss_silent(stream: &TcpStream) -> io::Result<()> {
+/// Detects a peer that disappears silently. A table watch sends nothing and would otherwise wait forever.
+pub(super) fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
     use rustix::net::sockopt;
 
-    // After 5 s of silence it is asked three times, 2 s apart.
+    // After 5 s idle, send three probes 2 s apart.
     sockopt::set_socket_keepalive(stream, true)?;
     sockopt::set_tcp_keepidle(stream, Duration::from_secs(5))?;
     sockopt::set_tcp_keepintvl(stream, Duration::from_secs(2))?;
     sockopt::set_tcp_keepcnt(stream, 3)?;
-    // The same for what was sent. With a limit on that, Linux goes by it in place of the count.
+    // The same limit for unacknowledged data. Linux uses it instead of the probe count.
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     sockopt::set_tcp_user_timeout(stream, 11_000)?;
     Ok(())
 }
 
-/// Has whichever node decides on the metadata change a topic.
+/// Forwards table changes to the current controller.
 pub struct ByCluster(pub Arc<Cluster>);
 
 impl Controller for ByCluster {
@@ -116,18 +116,18 @@ impl Controller for ByCluster {
 impl TableChange {
     pub(super) fn of(change: &Definition) -> Self {
         match change {
-            Definition::Define(made) => TableChange::Define {
-                keys: made.keys.to_string(),
-                values: made.values.to_string(),
-                indexes: model::Index::text(&made.indexes),
-                is_given: made.is_given,
+            Definition::Define(spec) => TableChange::Define {
+                keys: spec.keys.to_string(),
+                values: spec.values.to_string(),
+                indexes: model::Index::text(&spec.indexes),
+                is_given: spec.is_given,
             },
             Definition::Alter(settings) => TableChange::Alter(settings.clone()),
             Definition::DropIndex(index) => TableChange::DropIndex(index.to_string()),
         }
     }
 
-    pub(super) fn read(self) -> Result<Definition> {
+    pub(super) fn into_definition(self) -> Result<Definition> {
         Ok(match self {
             TableChange::Define {
                 keys,
@@ -153,22 +153,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_arrives_as_it_was_asked_for() {
+    fn table_change_round_trips() {
         let index = "city+age".parse::<model::Index>().unwrap();
-        let made = TableSpec {
+        let spec = TableSpec {
             keys: "string/int".parse().unwrap(),
             indexes: vec![index.clone(), "email:unique".parse().unwrap()],
             ..TableSpec::of(Values::Json)
         };
         let settings = vec![("write.caching".to_owned(), "true".to_owned())];
         for change in [
-            Definition::Define(made),
+            Definition::Define(spec),
             Definition::Alter(settings),
             Definition::DropIndex(index),
         ] {
             let sent = serde_json::to_vec(&TableChange::of(&change)).unwrap();
             let read: TableChange = serde_json::from_slice(&sent).unwrap();
-            assert_eq!(format!("{:?}", read.read().unwrap()), format!("{change:?}"));
+            assert_eq!(format!("{:?}", read.into_definition().unwrap()), format!("{change:?}"));
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A node's part in its cluster: how it comes in, whom it knows, and what it answers the others.
+//! A node's cluster membership: joining, peer addresses and peer requests.
 
 mod gossip;
 mod handlers;
@@ -34,7 +34,7 @@ use weir_config::{BrokerConfig, ClusterConfig, HostPort, TransferRates};
 
 use super::admin_clients::AdminHandler;
 use super::bootstrap::NodeState;
-use super::credentials::Keys;
+use super::credentials::PeerAuth;
 use super::handshake::Identity;
 use super::listen::Streams;
 use super::relay::Relayed;
@@ -45,113 +45,98 @@ pub(super) use roles::DeclaredSettings;
 
 const LOG_TARGET: &str = "broker::peers::cluster";
 
-/// Between two rounds of questions.
-const ROUND: Duration = Duration::from_millis(300);
-/// So many requests are passed on at once.
-const MAX_PASSED_ON: usize = 24;
-/// Under this name the metadata has where a node listens for the others.
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
+/// Maximum concurrent requests forwarded to the controller.
+const MAX_FORWARDED: usize = 24;
+/// The listener name under which the metadata stores a node's peer address.
 pub const PEER_LISTENER: &str = node::metadata::quorum::PEER_LISTENER;
 
-/// Why a node does not come into its cluster.
+/// Why a node cannot join its cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ClusterError {
-    /// The secret.
     #[error(transparent)]
     Secret(#[from] SecretError),
-    /// The stores for TLS.
     #[error("cannot set up TLS between nodes from the settings of listener {listener}: {source}")]
     Tls {
-        /// Whose settings they are.
+        /// The listener whose TLS settings are used.
         listener: String,
-        /// What is wrong with them.
         source: TlsError,
     },
-    /// The data directory.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The socket for other nodes.
     #[error("cannot listen for other nodes on {address}: {source}: choose another with --peer-listen")]
-    Listen {
-        /// The address.
-        address: String,
-        /// The system's answer.
-        source: std::io::Error,
-    },
-    /// It has been in another one.
+    Listen { address: String, source: std::io::Error },
+    /// The data directory belongs to a different cluster.
     #[error(
         "{dir} belongs to cluster {ours}, but the node at {address} belongs to cluster {theirs}: separate clusters cannot be merged. \
          Start this node with an empty --data-dir, or with its previous configuration"
     )]
     OfAnother {
-        /// The data directory.
         dir: PathBuf,
-        /// Its cluster.
+        /// The data directory's cluster id.
         ours: String,
-        /// The other node.
+        /// The other node's address.
         address: String,
-        /// That one's cluster.
+        /// The other node's cluster id.
         theirs: String,
     },
-    /// The others do not take it.
+    /// The cluster rejected this node.
     #[error("the cluster rejected this node: {0}")]
     Refused(String),
-    /// Threads.
     #[error("cannot start threads: {0}")]
     Threads(std::io::Error),
 }
 
-/// That this node belongs to a cluster.
+/// Proof that this node has joined a cluster.
 #[derive(Debug)]
 pub struct Joined(());
 
-/// What has become of a request that was passed on.
+/// The result of forwarding a request to the controller.
 #[derive(Debug)]
 pub enum Forwarded {
-    /// The whole frame of the answer.
+    /// The complete response frame.
     Answered(Bytes),
-    /// No other node is known to be the controller, and nobody has it.
+    /// The request was not delivered: no other node is known to be the controller.
     NotSent,
-    /// Nobody knows.
+    /// The request may or may not have been executed.
     Unknown,
 }
 
-/// A node's part in its cluster.
+/// This node's cluster membership and peer connections.
 pub struct Cluster {
     config: ClusterConfig,
-    pub(super) keys: Keys,
+    pub(super) auth: PeerAuth,
     pub(super) node_id: i32,
-    life: Uuid,
+    incarnation: Uuid,
     peer_port: peer_port::Handle,
-    /// Where this node listens for the others.
+    /// This node's peer address.
     own_address: Mutex<HostPort>,
-    /// Whether this node has answered at an address of its list.
+    /// Whether this node has reached itself at an address in the bootstrap list.
     is_listed: AtomicBool,
-    /// Where controllers listen, as other nodes have said. A node that joins knows only those in its list.
-    hints: Mutex<BTreeMap<i32, HostPort>>,
+    /// Controller addresses learned from redirects. A joining node otherwise knows only its bootstrap list.
+    controller_hints: Mutex<BTreeMap<i32, HostPort>>,
     pub(super) admin_clients: OnceLock<AdminHandler>,
-    /// For each request that is passed on.
-    passed_on: Semaphore,
+    forward_permits: Semaphore,
     /// Held while a table is changed for a client of this node.
     changing_tables: tokio::sync::Mutex<()>,
-    /// Empty before it belongs to one.
+    /// Empty until the node has joined a cluster.
     cluster_id: ArcSwap<String>,
     node: OnceLock<Arc<Node>>,
     api: OnceLock<Arc<dyn ForwardedRequests>>,
     /// The number of partitions of each topic when this node began to serve.
     partitions_at_start: OnceLock<BTreeMap<Uuid, usize>>,
-    /// Where the other nodes listen, as far as the list or they themselves have said it.
+    /// Peer addresses from the bootstrap list or the peers' responses.
     addresses: Mutex<BTreeMap<i32, HostPort>>,
     streams: Streams,
     departures: Mutex<leave::Departures>,
     pub(super) relayed: Relayed,
     pub(super) transfers: file_transfer::Transfers,
     runtime: Handle,
-    /// What is served to clients, whom other nodes' clients are like.
-    pub(super) served: client_forwarding::Served,
-    pub(super) brokers: brokers::Brokers,
+    pub(super) services: client_forwarding::PeerServices,
+    pub(super) brokers: brokers::BrokerPools,
     pub(super) stalls: stalls::Stalls,
-    ending: AtomicBool,
-    ended: (Mutex<()>, Condvar),
+    stopping: AtomicBool,
+    stop_signal: (Mutex<()>, Condvar),
 }
 
 impl std::fmt::Debug for Cluster {
@@ -161,26 +146,27 @@ impl std::fmt::Debug for Cluster {
 }
 
 impl Cluster {
-    /// Listens for the other nodes.
+    /// Opens the peer port and starts accepting connections.
     pub fn new(config: &ClusterConfig, node_id: i32, data_dir: &Path) -> Result<Arc<Self>, ClusterError> {
-        let keys =
-            Keys::new(secret::load(config, data_dir)?, config.tls.as_ref()).map_err(|source| ClusterError::Tls {
+        let auth = PeerAuth::new(secret::load(config, data_dir)?, config.tls.as_ref()).map_err(|source| {
+            ClusterError::Tls {
                 listener: config.tls.iter().map(|tls| tls.listener.as_str()).collect(),
                 source,
-            })?;
+            }
+        })?;
         let (listener, own_address) = peer_port::open(config, node_id)?;
         let founders = config.founders.iter();
         let known = founders.filter_map(|it| Some((it.id?, it.address.clone())));
         let cluster = Arc::new(Cluster {
-            keys,
+            auth,
             node_id,
-            life: Uuid::new_v4(),
+            incarnation: Uuid::new_v4(),
             peer_port: peer_port::Handle::new(&listener).map_err(ClusterError::Threads)?,
             is_listed: AtomicBool::new(false),
-            hints: Mutex::default(),
+            controller_hints: Mutex::default(),
             admin_clients: OnceLock::new(),
             own_address: Mutex::new(own_address),
-            passed_on: Semaphore::new(MAX_PASSED_ON),
+            forward_permits: Semaphore::new(MAX_FORWARDED),
             changing_tables: tokio::sync::Mutex::default(),
             cluster_id: ArcSwap::from_pointee(String::new()),
             node: OnceLock::new(),
@@ -192,21 +178,21 @@ impl Cluster {
             relayed: Relayed::default(),
             transfers: file_transfer::Transfers::default(),
             runtime: Handle::current(),
-            served: client_forwarding::Served::default(),
-            brokers: brokers::Brokers::default(),
+            services: client_forwarding::PeerServices::default(),
+            brokers: brokers::BrokerPools::default(),
             stalls: stalls::Stalls::default(),
-            ending: AtomicBool::new(false),
-            ended: (Mutex::new(()), Condvar::new()),
+            stopping: AtomicBool::new(false),
+            stop_signal: (Mutex::new(()), Condvar::new()),
             config: config.clone(),
         });
         let listening = cluster.clone();
         spawn("weir-peers", move || listen::run(&listening, &listener)).map_err(ClusterError::Threads)?;
-        cluster.keep_tls_fresh().map_err(ClusterError::Threads)?;
+        cluster.spawn_tls_reloader().map_err(ClusterError::Threads)?;
         Ok(cluster)
     }
 
-    /// What this node says of itself.
-    fn told(&self) -> NodeState {
+    /// The bootstrap state that this node reports to others.
+    fn own_state(&self) -> NodeState {
         let addresses: BTreeSet<String> = self.config.founders.iter().map(|it| it.address.to_string()).collect();
         let list: Vec<String> = addresses.into_iter().collect();
         let cluster_id = self.cluster_id();
@@ -217,26 +203,26 @@ impl Cluster {
         }
     }
 
-    /// The node is open: connects it with the others.
+    /// Starts the peer threads after the node has been opened.
     pub fn connect(self: &Arc<Self>, node: &Arc<Node>) -> Result<(), ClusterError> {
         _ = self.node.set(node.clone());
         node.sessions().set_timeout(self.config.session_timeout_ms);
-        for (number, lane) in file_transfer::LANES.into_iter().enumerate() {
+        for (number, class) in file_transfer::WORKERS.into_iter().enumerate() {
             let (cluster, node) = (self.clone(), node.clone());
 
-            let take_over = move || file_transfer::take_over_all(&cluster, &node, lane);
-            spawn(format!("weir-install-{number}"), take_over).map_err(ClusterError::Threads)?;
+            let install = move || file_transfer::run_installer(&cluster, &node, class);
+            spawn(format!("weir-install-{number}"), install).map_err(ClusterError::Threads)?;
         }
         let (cluster, balanced) = (self.clone(), node.clone());
-        spawn("weir-balance", move || cluster.keep_balanced(&balanced)).map_err(ClusterError::Threads)?;
+        spawn("weir-balance", move || cluster.run_rebalancer(&balanced)).map_err(ClusterError::Threads)?;
         let (cluster, node) = (self.clone(), node.clone());
-        let look_for_others = move || {
+        let discover_peers = move || {
             let mut dialled = BTreeSet::new();
-            while !cluster.is_ending() {
-                if !cluster.knows_all() {
-                    _ = cluster.ask_all();
+            while !cluster.is_stopping() {
+                if !cluster.knows_all_ids() {
+                    _ = cluster.poll_bootstrap_nodes();
                 }
-                for id in cluster.others() {
+                for id in cluster.peer_ids() {
                     if dialled.contains(&id) {
                         continue;
                     }
@@ -248,32 +234,32 @@ impl Cluster {
                         }
                     }
                 }
-                cluster.pause(ROUND);
+                cluster.pause(RETRY_INTERVAL);
             }
         };
-        spawn("weir-nodes", look_for_others).map_err(ClusterError::Threads)?;
+        spawn("weir-nodes", discover_peers).map_err(ClusterError::Threads)?;
         let cluster = self.clone();
-        spawn("weir-hearsay", move || cluster.ask_about_unheard()).map_err(ClusterError::Threads)
+        spawn("weir-hearsay", move || cluster.run_gossip()).map_err(ClusterError::Threads)
     }
 
-    /// Whether it is known who answers at each address of the list, which may have none of their ids.
-    fn knows_all(&self) -> bool {
+    /// Whether the node id of every bootstrap address is known. The list itself may omit ids.
+    fn knows_all_ids(&self) -> bool {
         let own = usize::from(self.is_listed.load(Ordering::Relaxed));
         self.config.founders.iter().all(|founder| founder.id.is_some())
             || self.addresses.lock().len() + own >= self.config.founders.len()
     }
 
-    /// The other nodes that the metadata or the list names.
-    fn others(&self) -> BTreeSet<i32> {
-        let mut others: BTreeSet<i32> = self.addresses.lock().keys().copied().collect();
+    /// The other nodes in the metadata or the bootstrap list.
+    fn peer_ids(&self) -> BTreeSet<i32> {
+        let mut peer_ids: BTreeSet<i32> = self.addresses.lock().keys().copied().collect();
         if let Some(node) = self.node() {
-            others.extend(node.image().brokers().map(|broker| broker.id));
+            peer_ids.extend(node.image().brokers().map(|broker| broker.id));
         }
-        others.remove(&self.node_id);
-        others
+        peer_ids.remove(&self.node_id);
+        peer_ids
     }
 
-    /// What answers the requests that other nodes pass on.
+    /// Sets the handler for requests forwarded by other nodes.
     pub fn serve(&self, api: &Arc<impl ForwardedRequests + 'static>) {
         _ = self.api.set(api.clone());
         if let Some(node) = self.node() {
@@ -283,13 +269,13 @@ impl Cluster {
         }
     }
 
-    /// The number of partitions that a topic had when this node began to serve. They may have had leaders that it never heard of.
+    /// A topic's partition count at startup. Those partitions may have had leaders unknown to this node.
     pub fn partitions_at_start(&self, topic_id: Uuid) -> usize {
         let counts = self.partitions_at_start.get();
         counts.and_then(|counts| counts.get(&topic_id)).copied().unwrap_or(0)
     }
 
-    /// The settings in force, once the node takes requests.
+    /// The current settings; `None` until the node serves requests.
     pub(super) fn live_config(&self) -> Option<Arc<BrokerConfig>> {
         self.api.get().map(|api| api.config())
     }
@@ -299,14 +285,14 @@ impl Cluster {
         Ok(self.peer_port.address)
     }
 
-    /// As requests have set them, once the node takes requests.
+    /// Includes dynamic changes once the node serves requests.
     pub(super) fn transfer_rates(&self) -> TransferRates {
         let config = self.live_config();
         let config = config.as_ref().and_then(|config| config.cluster.as_ref());
         config.unwrap_or(&self.config).transfer_rates
     }
 
-    pub(super) fn say_refused(&self, from: &str, error: &std::io::Error) {
+    pub(super) fn log_rejected(&self, from: &str, error: &std::io::Error) {
         let may_log = |node: Arc<Node>| node.may_say(&format!("a node at {from}"), error);
         if let Some(repeated) = self.node().map_or(Some(None), may_log) {
             tracing::warn!(target: LOG_TARGET, from, %error, repeated, "rejected a connection to the peer port");
@@ -314,25 +300,25 @@ impl Cluster {
     }
 
     pub(super) fn identity(&self) -> Identity {
-        let place = self.node().and_then(|node| node.meta().place);
+        let member = self.node().and_then(|node| node.meta().place);
         let none = Directory {
             id: Uuid::nil(),
             epoch: 0,
         };
         Identity {
             node_id: self.node_id,
-            life: self.life,
-            directory: place.map_or(none, |place| Directory {
-                id: place.directory,
-                epoch: (place.own >> 32) as u32,
+            incarnation: self.incarnation,
+            directory: member.map_or(none, |member| Directory {
+                id: member.directory,
+                epoch: (member.own >> 32) as u32,
             }),
             cluster_id: self.cluster_id(),
             level: WEIR.max,
         }
     }
 
-    /// Why the node that has greeted does not belong to this cluster, if that is so as far as is known here.
-    pub(super) fn is_out(&self, peer: &Identity) -> Option<String> {
+    /// Returns a reason to reject a peer after its handshake, based on the local metadata.
+    pub(super) fn rejection_reason(&self, peer: &Identity) -> Option<String> {
         if peer.cluster_id != self.cluster_id() {
             let (theirs, ours) = (&peer.cluster_id, self.cluster_id());
             return Some(format!(
@@ -340,7 +326,7 @@ impl Cluster {
                 peer.node_id
             ));
         }
-        if let Some(reason) = self.is_too_old(peer) {
+        if let Some(reason) = self.version_error(peer) {
             return Some(reason);
         }
         let image = self.node()?.image().clone();
@@ -364,7 +350,7 @@ impl Cluster {
         &self.streams
     }
 
-    /// Where another node listens: as it has registered, or as the list says.
+    /// A peer's address from the bootstrap list, or else its registration, or else a controller redirect.
     pub(super) fn address_of(&self, node_id: i32) -> Option<HostPort> {
         let registered = self.node().and_then(|node| {
             let image = node.image();
@@ -375,19 +361,19 @@ impl Cluster {
             })
         });
         let listed = || self.addresses.lock().get(&node_id).cloned();
-        let hinted = || self.hints.lock().get(&node_id).cloned();
+        let hinted = || self.controller_hints.lock().get(&node_id).cloned();
         listed().or(registered).or_else(hinted)
     }
 
-    pub(super) fn is_ending(&self) -> bool {
-        self.ending.load(Ordering::Acquire)
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stopping.load(Ordering::Acquire)
     }
 
-    /// Waits, or until the end.
+    /// Sleeps, but wakes early at shutdown.
     pub(super) fn pause(&self, pause: Duration) {
-        let mut nothing = self.ended.0.lock();
-        if !self.is_ending() {
-            self.ended.1.wait_for(&mut nothing, pause);
+        let mut guard = self.stop_signal.0.lock();
+        if !self.is_stopping() {
+            self.stop_signal.1.wait_for(&mut guard, pause);
         }
     }
 }

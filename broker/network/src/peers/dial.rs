@@ -1,4 +1,4 @@
-//! The streams that this node sends on: one to each other node, reconnected whenever it breaks.
+//! Outgoing message streams: one to each other node, reconnected whenever it breaks.
 
 pub(super) mod parts;
 mod sender;
@@ -16,54 +16,55 @@ use uuid::Uuid;
 
 use super::cluster::Cluster;
 use super::handshake::Purpose;
-use super::socket::Wire;
+use super::socket::PeerSocket;
 use super::stalls::{self, KEEPALIVE_INTERVAL};
 use sender::PeerSender;
 
 const LOG_TARGET: &str = "broker::peers::dial";
 
-/// Between two tries to connect.
-const PAUSE: Duration = Duration::from_millis(300);
-/// Between two tries right after a connection broke: until it is known whether the node is gone.
-const HASTE: Duration = Duration::from_millis(10);
-/// So many of those.
-const MAX_HASTY: u32 = 20;
-/// How long a node may be unreachable before that is a warning: nodes start at different times, and restart.
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(300);
+/// Used right after a connection breaks, to find out quickly whether the peer has exited.
+const FAST_RETRY_BACKOFF: Duration = Duration::from_millis(10);
+const MAX_FAST_RETRIES: u32 = 20;
+/// How long a node may be unreachable before a warning is logged, to allow for staggered starts and restarts.
 pub(super) const UNREACHABLE_GRACE: Duration = Duration::from_secs(30);
-/// A connection ends when the other side has acknowledged nothing for so long.
+/// `TCP_USER_TIMEOUT`: the connection closes if sent data stays unacknowledged for this long.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 const UNACKNOWLEDGED_MS: u32 = 3_000;
-/// How often a relayed stream checks that its relay is heard,
+/// How often a relayed stream checks that its relay is alive.
 const RELAY_CHECK: Duration = Duration::from_millis(500);
-/// and whether the direct link works again.
+/// How often a relayed stream retries the direct link.
 const DIRECT_RETRY: Duration = Duration::from_secs(2);
 
-/// Keeps a stream to another node, until the cluster is left. It also chooses the route of all other connections to that node.
+/// Maintains the stream to a peer until shutdown. All other connections to that peer follow its route.
 pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
-    // The life of the process that was last spoken to, until it is known to be over.
-    let mut known: Option<Uuid> = None;
-    // Tries since the last connection broke that came right behind each other.
-    let mut hasty = 0;
+    // The peer's last seen incarnation, until it is known to have exited.
+    let mut last_seen: Option<Uuid> = None;
+    // Counted since the last connection broke.
+    let mut fast_retries = 0;
     // The last connection broke as soon as it was made.
     let mut was_brief = false;
     // The relay of the next attempt.
     let mut relay = None;
     let mut relay_attempts = 0;
     let mut down_since = Instant::now();
-    while !cluster.is_ending() {
+    while !cluster.is_stopping() {
         let Some(address) = cluster.address_of(peer) else {
-            cluster.pause(PAUSE);
+            cluster.pause(RECONNECT_BACKOFF);
             continue;
         };
-        let greeted = greet(cluster, relay, peer);
-        node.peers().set_relay(peer, relay.filter(|_| greeted.is_ok()));
-        match greeted {
-            Ok((stream, life)) => {
-                if known.replace(life).is_some_and(|known| known != life) {
+        let opened = open_stream(cluster, relay, peer);
+        node.peers().set_relay(peer, relay.filter(|_| opened.is_ok()));
+        match opened {
+            Ok((stream, incarnation)) => {
+                if last_seen
+                    .replace(incarnation)
+                    .is_some_and(|last_seen| last_seen != incarnation)
+                {
                     node.peer_died(peer);
                 }
-                hasty = 0;
-                let begun = Instant::now();
+                fast_retries = 0;
+                let started = Instant::now();
                 let outbox = node.connect_peer(peer);
                 let ended = match relay {
                     None => {
@@ -80,45 +81,45 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 };
                 node.disconnect_peer(peer, &outbox);
                 down_since = Instant::now();
-                if !cluster.is_ending() && !cluster.has_announced_stop(peer, life) {
+                if !cluster.is_stopping() && !cluster.has_announced_stop(peer, incarnation) {
                     let reason = ended
                         .err()
                         .map_or_else(|| "closed by the peer".to_owned(), |error| error.to_string());
                     tracing::warn!(target: LOG_TARGET, peer, reason, "lost the connection to another node");
                 }
-                // Whether the node is gone, or only the connection, the next try tells. One that takes no stream, again, is not pressed.
-                let is_brief = begun.elapsed() < PAUSE;
+                // Reconnect at once to see if the peer exited, but back off after two short-lived connections.
+                let is_brief = started.elapsed() < RECONNECT_BACKOFF;
                 if std::mem::replace(&mut was_brief, is_brief) && is_brief {
-                    cluster.pause(PAUSE);
+                    cluster.pause(RECONNECT_BACKOFF);
                 }
                 // After a stall a relay is tried first: a direct handshake would only time out.
-                if !cluster.has_stalled_since(peer, begun) {
+                if !cluster.has_stalled_since(peer, started) {
                     continue;
                 }
                 relay = None;
             }
-            // This says nothing about the node: it may be the relay that is gone.
+            // The relay may have failed, so this says nothing about the peer.
             Err(error) if relay.is_some() => {
                 tracing::debug!(target: LOG_TARGET, peer, through = relay, %error, "cannot relay through a node");
                 relay = None;
-                cluster.pause(PAUSE);
+                cluster.pause(RECONNECT_BACKOFF);
                 continue;
             }
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && known.is_some() => {
-                let life = known.take().expect("checked by the guard");
-                match cluster.has_announced_stop(peer, life) {
+            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused && last_seen.is_some() => {
+                let incarnation = last_seen.take().expect("checked by the guard");
+                match cluster.has_announced_stop(peer, incarnation) {
                     true => tracing::info!(target: LOG_TARGET, peer, "another node shut down"),
                     false => {
                         tracing::warn!(target: LOG_TARGET, peer, "another node is gone: its partitions elect new leaders; check its log and restart it")
                     }
                 }
-                cluster.note_death(node, peer, life);
+                cluster.record_exit(node, peer, incarnation);
                 node.peer_died(peer);
             }
-            // A process that is just ending still takes connections, and drops them.
-            Err(error) if !is_timeout(&error) && known.is_some() && hasty < MAX_HASTY => {
-                hasty += 1;
-                cluster.pause(HASTE);
+            // An exiting process still accepts connections and then drops them.
+            Err(error) if !is_timeout(&error) && last_seen.is_some() && fast_retries < MAX_FAST_RETRIES => {
+                fast_retries += 1;
+                cluster.pause(FAST_RETRY_BACKOFF);
                 continue;
             }
             Err(error) => {
@@ -129,14 +130,14 @@ pub(super) fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, peer: i32) {
                 }
             }
         }
-        // No relay is asked for a node that nobody hears.
+        // Try a relay only if some node can still reach the peer.
         let mut relays = cluster.direct_peers(node);
         relays.retain(|id| *id != peer);
         if !relays.is_empty() && node.is_known_to_run(peer) {
             relay = Some(relays[relay_attempts % relays.len()]);
             relay_attempts += 1;
         } else {
-            cluster.pause(PAUSE);
+            cluster.pause(RECONNECT_BACKOFF);
         }
     }
 }
@@ -161,11 +162,11 @@ pub(super) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
 }
 
-/// A stream to the node, and the life of its process.
-fn greet(cluster: &Cluster, relay: Option<i32>, peer: i32) -> io::Result<(Wire, Uuid)> {
-    let (stream, identity) = cluster.dial_by(relay, peer, Purpose::Stream)?;
-    match cluster.is_out(&identity) {
-        None if identity.node_id == peer => Ok((stream, identity.life)),
+/// Opens a stream to the peer, and returns it with the peer's incarnation id.
+fn open_stream(cluster: &Cluster, relay: Option<i32>, peer: i32) -> io::Result<(PeerSocket, Uuid)> {
+    let (stream, identity) = cluster.dial_via(relay, peer, Purpose::Stream)?;
+    match cluster.rejection_reason(&identity) {
+        None if identity.node_id == peer => Ok((stream, identity.incarnation)),
         None => Err(io::Error::other(format!(
             "that address belongs to node {}: check --cluster",
             identity.node_id
@@ -175,18 +176,18 @@ fn greet(cluster: &Cluster, relay: Option<i32>, peer: i32) -> io::Result<(Wire, 
 }
 
 /// Sends until the stream breaks, the relay falls silent or the direct link works. In the last two cases the route is forgotten.
-fn send_relayed(cluster: &Cluster, stream: Wire, outbox: &Outbox, relay: i32, peer: i32) -> io::Result<()> {
+fn send_relayed(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, relay: i32, peer: i32) -> io::Result<()> {
     let socket = stream.socket().try_clone()?;
     let (sending, is_sending) = mpsc::channel::<()>();
     let watch_route = move || {
         let mut tried = Instant::now();
         while is_sending.recv_timeout(RELAY_CHECK) == Err(RecvTimeoutError::Timeout) {
             let is_direct = tried.elapsed() >= DIRECT_RETRY && {
-                let dialled = cluster.dial_by(None, peer, Purpose::Call);
+                let dialled = cluster.dial_via(None, peer, Purpose::Call);
                 tried = Instant::now();
                 dialled.is_ok_and(|(_, identity)| identity.node_id == peer)
             };
-            if is_direct || !cluster.streams().is_heard(relay) {
+            if is_direct || !cluster.streams().is_alive(relay) {
                 if let Some(node) = cluster.node() {
                     node.peers().set_relay(peer, None);
                 }
@@ -206,14 +207,14 @@ fn send_relayed(cluster: &Cluster, stream: Wire, outbox: &Outbox, relay: i32, pe
     })
 }
 
-fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox, peer: i32) -> io::Result<()> {
+fn send(cluster: &Cluster, stream: PeerSocket, outbox: &Outbox, peer: i32) -> io::Result<()> {
     #[cfg(all(target_os = "linux", not(weir_portable)))]
     rustix::net::sockopt::set_tcp_user_timeout(stream.socket(), UNACKNOWLEDGED_MS)?;
-    let line = Arc::new(PeerSender::new(stream));
-    outbox.set_courier(line.clone());
+    let sender = Arc::new(PeerSender::new(stream));
+    outbox.set_courier(sender.clone());
     let connected = Instant::now();
     let mut checked = connected;
-    while !cluster.is_ending() && outbox.wait(Duration::from_millis(500)) {
+    while !cluster.is_stopping() && outbox.wait(Duration::from_millis(500)) {
         if checked.elapsed() >= KEEPALIVE_INTERVAL {
             checked = Instant::now();
             if cluster.has_stalled_since(peer, connected) {
@@ -223,7 +224,7 @@ fn send(cluster: &Cluster, stream: Wire, outbox: &Outbox, peer: i32) -> io::Resu
                 node.push_keepalive(outbox);
             }
         }
-        line.send(outbox)?;
+        sender.send(outbox)?;
     }
     Ok(())
 }
@@ -234,7 +235,7 @@ mod tests {
     use io::ErrorKind::{ConnectionRefused, InvalidData, PermissionDenied, TimedOut, UnexpectedEof};
 
     #[test]
-    fn an_unreachable_node_is_a_warning_only_if_it_stays_so() {
+    fn warns_about_unreachable_node_only_after_grace_period() {
         let closed = io::Read::read_exact(&mut io::empty(), &mut [0]).unwrap_err();
         for error in [closed, ConnectionRefused.into(), TimedOut.into()] {
             assert_eq!(warning(&error, Duration::from_secs(5)), None);
@@ -244,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn a_misconfiguration_is_a_warning_at_once() {
+    fn warns_about_misconfiguration_immediately() {
         for kind in [PermissionDenied, InvalidData, UnexpectedEof] {
             let error = io::Error::new(kind, "advice");
             assert_eq!(warning(&error, Duration::ZERO).as_deref(), Some("advice"));

@@ -1,5 +1,5 @@
-//! Transfers a partition's files from its leader to a replica that lacks them. The manifest is the answer of a call; on the same
-//! connection the replica then asks for one range after the other, each answered by its length, u32, and its bytes.
+//! Transfers a partition's files from its leader to a replica that lacks them. The replica requests the manifest, then
+//! one range at a time on the same connection. Each range is sent as a u32 length and the bytes.
 
 mod rate;
 
@@ -21,59 +21,63 @@ use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
 use super::dial::parts;
 use super::handshake::Purpose;
-use super::socket::Wire;
-use rate::{Rate, Side};
+use super::socket::PeerSocket;
+use rate::{Side, TransferLimiter};
 
 const LOG_TARGET: &str = "broker::peers::files";
 
-/// Transfers that a node takes at a time, and as many that it sends.
-const AT_ONCE: usize = 2;
-/// One more of each is for replicas that are throttled, and may take days: they keep no other waiting.
-/// Another is for the metadata, without which the node is of no use.
-pub(super) const LANES: [Lane; AT_ONCE + 2] = [Lane::Free, Lane::Free, Lane::Throttled, Lane::Metadata];
-/// A transfer that stands still for so long is given up. Either side may have to read a whole segment before it goes on.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks for something to take over; and so long a leader that gave nothing is left alone.
-const PAUSE: Duration = Duration::from_millis(200);
-/// Bytes that are sent before other threads get their turn.
-const SENT_AT_ONCE: u64 = 128 << 10;
+/// Concurrent unthrottled transfers per node, in each direction.
+const MAX_TRANSFERS: usize = 2;
+/// One thread each. Throttled transfers (which may take days) and the essential metadata log get their own.
+pub(super) const WORKERS: [TransferClass; MAX_TRANSFERS + 2] = [
+    TransferClass::Unthrottled,
+    TransferClass::Unthrottled,
+    TransferClass::Throttled,
+    TransferClass::Metadata,
+];
+/// Generous, because either side may have to read a whole segment before it continues.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// Interval for checking for missing files, and the backoff for a leader that offered none.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The thread yields after sending this many bytes.
+const CHUNK_BYTES: u64 = 128 << 10;
 
-/// Which transfers a thread takes.
+/// The class of transfers that a worker thread handles.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Lane {
-    Free,
+pub(super) enum TransferClass {
+    Unthrottled,
     Throttled,
     Metadata,
 }
 
-impl Lane {
-    fn of(group: GroupId, is_throttled: bool) -> Lane {
+impl TransferClass {
+    fn of(group: GroupId, is_throttled: bool) -> TransferClass {
         match is_throttled {
-            _ if group.topic_id == METADATA_TOPIC_ID => Lane::Metadata,
-            true => Lane::Throttled,
-            false => Lane::Free,
+            _ if group.topic_id == METADATA_TOPIC_ID => TransferClass::Metadata,
+            true => TransferClass::Throttled,
+            false => TransferClass::Unthrottled,
         }
     }
 }
 
-/// What all transfers of a node share.
+/// A node's concurrency and rate limits for transfers.
 #[derive(Debug)]
 pub(super) struct Transfers {
     sending: Semaphore,
     sending_throttled: Semaphore,
     sending_metadata: Semaphore,
-    taken: Rate,
-    sent: Rate,
+    download: TransferLimiter,
+    upload: TransferLimiter,
 }
 
 impl Default for Transfers {
     fn default() -> Self {
         Transfers {
-            sending: Semaphore::new(AT_ONCE),
+            sending: Semaphore::new(MAX_TRANSFERS),
             sending_throttled: Semaphore::new(1),
-            sending_metadata: Semaphore::new(AT_ONCE),
-            taken: Rate::new(Side::Follower),
-            sent: Rate::new(Side::Leader),
+            sending_metadata: Semaphore::new(MAX_TRANSFERS),
+            download: TransferLimiter::new(Side::Follower),
+            upload: TransferLimiter::new(Side::Leader),
         }
     }
 }
@@ -81,67 +85,67 @@ impl Default for Transfers {
 /// A replica's request for a segment of the manifest.
 #[derive(Debug, Serialize, Deserialize)]
 enum SegmentRequest {
-    /// Whether it begins so; answered by a byte.
+    /// Checks whether the first `len` bytes have this CRC. The response is one byte.
     Begins { len: u64, crc: u32 },
-    /// For some of these bytes, from the first on.
+    /// Requests a byte range. The leader may return only a prefix.
     Range { position: u64, len: u64 },
-    /// That it is verified; not answered.
+    /// Asks the leader to verify the segment. There is no response.
     Doubt,
 }
 
-/// Takes over what this node's replicas lack, one after the other, until the cluster is left.
-pub(super) fn take_over_all(cluster: &Arc<Cluster>, node: &Arc<Node>, lane: Lane) {
-    let mut left_alone = BTreeMap::<i32, Instant>::new();
-    while !cluster.is_ending() {
-        left_alone.retain(|_, since| since.elapsed() < PAUSE);
-        let takes = |group: GroupId, leader| {
+/// Downloads the missing files of one replica at a time, until shutdown.
+pub(super) fn run_installer(cluster: &Arc<Cluster>, node: &Arc<Node>, class: TransferClass) {
+    let mut backoff = BTreeMap::<i32, Instant>::new();
+    while !cluster.is_stopping() {
+        backoff.retain(|_, since| since.elapsed() < POLL_INTERVAL);
+        let is_eligible = |group: GroupId, leader| {
             let is_throttled = Side::Leader.throttles(node, group, leader)
                 || Side::Follower.throttles(node, group, cluster.node_id)
                 || is_moving(&node.image(), group);
-            !left_alone.contains_key(&leader) && Lane::of(group, is_throttled) == lane
+            !backoff.contains_key(&leader) && TransferClass::of(group, is_throttled) == class
         };
-        let Some((group, leader)) = node.next_install(takes) else {
-            node.await_lacking(PAUSE);
+        let Some((group, leader)) = node.next_install(is_eligible) else {
+            node.await_lacking(POLL_INTERVAL);
             continue;
         };
-        let is_served = take_over(cluster, node, group, leader).unwrap_or_else(|error| {
+        let is_served = install(cluster, node, group, leader).unwrap_or_else(|error| {
             if let Some(repeated) = node.may_say("taking over a replica", &error) {
                 tracing::warn!(target: LOG_TARGET, ?group, leader, %error, repeated, "retrying the transfer of a replica's files");
             }
             false
         });
         if !is_served {
-            left_alone.insert(leader, Instant::now());
+            backoff.insert(leader, Instant::now());
         }
     }
 }
 
-/// Whether the leader has offered files.
-fn take_over(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<bool, InstallError> {
-    let Some((manifest, stream)) = ask_for_manifest(cluster, group, leader)? else {
+/// Downloads and installs a replica's files. Returns whether the leader offered any.
+fn install(cluster: &Cluster, node: &Node, group: GroupId, leader: i32) -> Result<bool, InstallError> {
+    let Some((manifest, stream)) = fetch_manifest(cluster, group, leader)? else {
         node.note_transfer_activity();
         return Ok(false);
     };
-    let mut leader = Leader {
+    let mut leader = LeaderSource {
         cluster,
         group,
         stream,
         segments: &manifest.segments,
-        coming: 0,
+        remaining: 0,
     };
     node.take_over(group, &manifest, &mut leader).map(|_| true)
 }
 
-/// `None`: not now. The leader says again that files are missing.
-fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, Wire)>> {
+/// Returns `None` if the leader cannot serve it now. The leader will report the missing files again.
+fn fetch_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Result<Option<(Manifest, PeerSocket)>> {
     let (stream, _) = cluster.dial(leader, Purpose::Call)?;
     let mut stream = stream.read_ahead();
-    be_patient(&stream)?;
-    let question = PeerRequest::Files {
+    set_stall_timeout(&stream)?;
+    let request = PeerRequest::Files {
         topic_id: group.topic_id,
         partition: group.partition,
     };
-    call::write(&mut stream, &question, &[])?;
+    call::write(&mut stream, &request, &[])?;
     match call::read(&mut stream)? {
         (PeerResponse::Done { .. }, manifest) => {
             let manifest = Manifest::decode(manifest).ok_or(io::ErrorKind::InvalidData)?;
@@ -153,78 +157,82 @@ fn ask_for_manifest(cluster: &Cluster, group: GroupId, leader: i32) -> io::Resul
     }
 }
 
-fn be_patient(stream: &Wire) -> io::Result<()> {
-    stream.socket().set_read_timeout(Some(PATIENCE))?;
-    stream.socket().set_write_timeout(Some(PATIENCE))
+fn set_stall_timeout(stream: &PeerSocket) -> io::Result<()> {
+    stream.socket().set_read_timeout(Some(STALL_TIMEOUT))?;
+    stream.socket().set_write_timeout(Some(STALL_TIMEOUT))
 }
 
-/// The other end of a connection on which a manifest has come.
-struct Leader<'a> {
+/// Reads a manifest's segments from the leader.
+struct LeaderSource<'a> {
     cluster: &'a Cluster,
     group: GroupId,
-    stream: Wire,
+    stream: PeerSocket,
     segments: &'a [Outline],
     /// Bytes of the last range that are still to be read.
-    coming: u64,
+    remaining: u64,
 }
 
-impl Leader<'_> {
-    fn ask(&mut self, segment: usize, ask: SegmentRequest) -> io::Result<()> {
+impl LeaderSource<'_> {
+    fn send_request(&mut self, segment: usize, send_request: SegmentRequest) -> io::Result<()> {
         io::copy(
-            &mut (&mut self.stream).take(std::mem::take(&mut self.coming)),
+            &mut (&mut self.stream).take(std::mem::take(&mut self.remaining)),
             &mut io::sink(),
         )?;
-        call::write(&mut self.stream, &(segment, ask), &[])
+        call::write(&mut self.stream, &(segment, send_request), &[])
     }
 
-    fn answer<const N: usize>(&mut self) -> io::Result<[u8; N]> {
-        let mut answer = [0; N];
-        self.stream.read_exact(&mut answer).map(|()| answer)
+    fn read_response<const N: usize>(&mut self) -> io::Result<[u8; N]> {
+        let mut read_response = [0; N];
+        self.stream.read_exact(&mut read_response).map(|()| read_response)
     }
 }
 
-impl Source for Leader<'_> {
+impl Source for LeaderSource<'_> {
     fn begins_with(&mut self, segment: usize, Beginning { len, crc }: Beginning) -> io::Result<bool> {
-        self.ask(segment, SegmentRequest::Begins { len, crc })?;
-        Ok(self.answer()? == [1])
+        self.send_request(segment, SegmentRequest::Begins { len, crc })?;
+        Ok(self.read_response()? == [1])
     }
 
     fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize> {
-        if self.coming == 0 {
+        if self.remaining == 0 {
             let left = self.segments[segment].size - position;
-            let len = self.cluster.transfers.taken.allow(self.cluster, self.group, left)?;
-            self.ask(segment, SegmentRequest::Range { position, len })?;
-            self.coming = u32::from_be_bytes(self.answer()?).into();
-            if !(1..=len).contains(&self.coming) {
+            let len = self
+                .cluster
+                .transfers
+                .download
+                .acquire(self.cluster, self.group, left)?;
+            self.send_request(segment, SegmentRequest::Range { position, len })?;
+            self.remaining = u32::from_be_bytes(self.read_response()?).into();
+            if !(1..=len).contains(&self.remaining) {
                 return Err(io::ErrorKind::InvalidData.into());
             }
             self.cluster
                 .transfers
-                .taken
-                .count(self.cluster, self.group, self.coming);
+                .download
+                .record(self.cluster, self.group, self.remaining);
         }
-        // A transfer would keep a core for milliseconds at a time, and clients waiting for it.
+        // Without yielding, a transfer would hold a core for milliseconds and delay clients.
         std::thread::yield_now();
-        let len = piece.len().min(self.coming as usize);
+        let len = piece.len().min(self.remaining as usize);
         self.stream.read_exact(&mut piece[..len])?;
-        self.coming -= len as u64;
+        self.remaining -= len as u64;
         Ok(len)
     }
 
     fn doubt(&mut self, segment: usize) {
-        // Else it is told after the next try.
-        _ = self.ask(segment, SegmentRequest::Doubt);
+        // If this fails, the next transfer attempt reports it again.
+        _ = self.send_request(segment, SegmentRequest::Doubt);
     }
 }
 
-/// Sends a replica what it lacks, until it hangs up.
-pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::Result<()> {
-    let places = match Lane::of(group, cluster.transfers.sent.has_throttle(cluster, group)) {
-        Lane::Free => &cluster.transfers.sending,
-        Lane::Throttled => &cluster.transfers.sending_throttled,
-        Lane::Metadata => &cluster.transfers.sending_metadata,
+/// Serves a replica's file requests until it disconnects.
+pub(super) fn send(cluster: &Cluster, stream: &mut PeerSocket, group: GroupId) -> io::Result<()> {
+    let permits = match TransferClass::of(group, cluster.transfers.upload.has_throttle(cluster, group)) {
+        TransferClass::Unthrottled => &cluster.transfers.sending,
+        TransferClass::Throttled => &cluster.transfers.sending_throttled,
+        TransferClass::Metadata => &cluster.transfers.sending_metadata,
     };
-    let Ok(_place) = places.try_acquire() else {
+    let Ok(_permit) = permits.try_acquire() else {
         return call::write(
             stream,
             &PeerResponse::Later("the leader sent different files".to_owned()),
@@ -238,7 +246,7 @@ pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::
             &[],
         );
     };
-    be_patient(stream)?;
+    set_stall_timeout(stream)?;
     call::write(
         stream,
         &PeerResponse::Done { applied: offer.end },
@@ -250,8 +258,8 @@ pub(super) fn send(cluster: &Cluster, stream: &mut Wire, group: GroupId) -> io::
                 stream.write_all(&[offer.begins_with(segment, Beginning { len, crc })?.into()])?;
             }
             (segment, SegmentRequest::Range { position, len }) => {
-                let len = cluster.transfers.sent.allow(cluster, group, len)?;
-                cluster.transfers.sent.count(cluster, group, len);
+                let len = cluster.transfers.upload.acquire(cluster, group, len)?;
+                cluster.transfers.upload.record(cluster, group, len);
                 cluster.node().inspect(|node| node.note_transfer_activity());
                 send_range(stream, range_of(&offer, segment, position, len)?)?;
             }
@@ -267,13 +275,13 @@ fn range_of(offer: &Offer, segment: usize, position: u64, len: u64) -> io::Resul
     Ok(Slice { file, position, len })
 }
 
-fn send_range(stream: &mut Wire, range: Slice) -> io::Result<()> {
+fn send_range(stream: &mut PeerSocket, range: Slice) -> io::Result<()> {
     stream.write_all(&(range.len as u32).to_be_bytes())?;
-    for sent in (0..range.len).step_by(SENT_AT_ONCE as usize) {
+    for sent in (0..range.len).step_by(CHUNK_BYTES as usize) {
         let piece = Slice {
             file: range.file.clone(),
             position: range.position + sent,
-            len: SENT_AT_ONCE.min(range.len - sent),
+            len: CHUNK_BYTES.min(range.len - sent),
         };
         parts::send(stream, &[], &[(0, piece)])?;
         std::thread::yield_now();

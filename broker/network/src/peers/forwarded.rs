@@ -14,8 +14,8 @@ pub trait ForwardedRequests: Send + Sync {
     /// The current configuration, including dynamic changes.
     fn config(&self) -> Arc<BrokerConfig>;
 
-    /// Runs a forwarded request as `asker`. Returns the whole response frame, or the reason why there is none.
-    fn handle<'a>(&'a self, asker: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>>;
+    /// Runs a forwarded request on behalf of `origin`. Returns the complete response frame or an error message.
+    fn handle<'a>(&'a self, origin: &'a RequestOrigin, frame: Bytes) -> BoxFuture<'a, Result<Bytes, String>>;
 
     /// As the controller, allocates a block of producer ids for a broker. It is committed when it is returned.
     fn allocate_producer_ids(&self, broker_id: i32) -> BoxFuture<'_, Option<Range<i64>>>;

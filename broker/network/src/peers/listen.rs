@@ -1,4 +1,4 @@
-//! What other nodes send, and ask.
+//! Accepts peer connections and receives their frames and requests.
 
 mod buffer_pool;
 mod unauthenticated;
@@ -20,54 +20,59 @@ use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
 use super::file_transfer;
 use super::handshake::{Identity, Purpose};
-use super::socket::Wire;
+use super::socket::PeerSocket;
 use super::stalls::{MAX_GAP, STALL_TIMEOUT};
 use buffer_pool::BufferPool;
 use unauthenticated::{HandshakeSlot, PendingHandshakes};
 
 const LOG_TARGET: &str = "broker::peers::listen";
 
-/// Who was heard within this time lives: each says so every second.
-const LIVES: Duration = Duration::from_secs(3);
-/// Bytes that are read at once.
-const READ_BYTES: usize = 64 << 10;
+/// A peer counts as alive for this long after its last frame. Peers send a keepalive every second.
+const LIVENESS_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
-/// The streams that other nodes send on.
+/// The latest incoming stream of each peer.
 #[derive(Debug, Default)]
 pub(super) struct Streams(Mutex<BTreeMap<i32, Arc<Incoming>>>);
 
 #[derive(Debug)]
 struct Incoming {
     stream: TcpStream,
-    /// The process that sends.
-    life: Uuid,
-    /// The highest level of `weir.version` that it has.
+    incarnation: Uuid,
+    /// The highest `weir.version` that the peer supports.
     level: i16,
-    /// When something came last; `None` once the stream has ended.
-    heard: Mutex<Option<Instant>>,
-    /// Held while a frame of it is taken in: who has it knows that no other comes behind.
-    turn: Mutex<bool>,
+    /// When the last frame arrived; `None` after the stream has ended.
+    last_seen: Mutex<Option<Instant>>,
+    /// Locked while frames are delivered, so none is delivered after it is set to false.
+    is_current: Mutex<bool>,
 }
 
 impl Streams {
-    /// The highest level of `weir.version` that a node has, if it is heard.
+    /// The highest `weir.version` that a node supports, or `None` if it is not alive.
     pub(super) fn level_of(&self, node_id: i32) -> Option<i16> {
         let known = self.0.lock().get(&node_id).cloned()?;
-        let lives = known.heard.lock().is_some_and(|heard| heard.elapsed() < LIVES);
-        lives.then_some(known.level)
+        let is_alive = known
+            .last_seen
+            .lock()
+            .is_some_and(|last_seen| last_seen.elapsed() < LIVENESS_TIMEOUT);
+        is_alive.then_some(known.level)
     }
 
-    /// Whether a node has sent something a moment ago.
-    pub(super) fn is_heard(&self, node_id: i32) -> bool {
+    pub(super) fn is_alive(&self, node_id: i32) -> bool {
         self.level_of(node_id).is_some()
     }
 
-    /// Why a process cannot be the node that it says: another one that lives is it.
-    fn twin(&self, peer: &Identity) -> Option<String> {
+    /// Returns an error message if another live process has the peer's node id.
+    fn duplicate_id_error(&self, peer: &Identity) -> Option<String> {
         let streams = self.0.lock();
-        let known = streams.get(&peer.node_id).filter(|known| known.life != peer.life)?;
-        let lives = known.heard.lock().is_some_and(|heard| heard.elapsed() < LIVES);
-        lives.then(|| {
+        let known = streams
+            .get(&peer.node_id)
+            .filter(|known| known.incarnation != peer.incarnation)?;
+        let is_alive = known
+            .last_seen
+            .lock()
+            .is_some_and(|last_seen| last_seen.elapsed() < LIVENESS_TIMEOUT);
+        is_alive.then(|| {
             format!(
                 "two processes claim to be node {}: stop the one that runs on a copy of the other's data directory",
                 peer.node_id
@@ -76,18 +81,18 @@ impl Streams {
     }
 }
 
-/// Takes connections until the cluster is left.
+/// Accepts connections until shutdown.
 pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
-    let strangers = Arc::<PendingHandshakes>::default();
-    for stream in listener.incoming().take_while(|_| !cluster.is_ending()) {
+    let handshakes = Arc::<PendingHandshakes>::default();
+    for stream in listener.incoming().take_while(|_| !cluster.is_stopping()) {
         let Ok(stream) = stream else {
             cluster.pause(Duration::from_millis(50));
             continue;
         };
-        let Ok(place) = strangers.admit(&stream) else { continue };
+        let Ok(slot) = handshakes.admit(&stream) else { continue };
         let cluster = cluster.clone();
         let serve = move || {
-            if let Err(error) = greet(&cluster, stream, place) {
+            if let Err(error) = serve_connection(&cluster, stream, slot) {
                 tracing::debug!(target: LOG_TARGET, %error, "peer connection closed");
             }
         };
@@ -97,65 +102,65 @@ pub(super) fn run(cluster: &Arc<Cluster>, listener: &TcpListener) {
     }
 }
 
-fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io::Result<()> {
+fn serve_connection(cluster: &Arc<Cluster>, socket: TcpStream, slot: HandshakeSlot) -> io::Result<()> {
     socket.set_nodelay(true)?;
     let from = socket.peer_addr()?.ip().to_string();
     let log_refusal = |error: &io::Error| {
         if error.kind() == io::ErrorKind::PermissionDenied {
-            cluster.say_refused(&from, error);
+            cluster.log_rejected(&from, error);
         }
     };
     if let Some(handler) = cluster.admin_handler(&socket).inspect_err(log_refusal)? {
         handler(socket);
         return Ok(());
     }
-    let mut stream = Wire::new(socket);
-    let greeted = cluster
-        .keys
-        .answer(&mut stream, &cluster.identity(), cluster.node().is_some());
-    drop(place);
-    let (peer, purpose) = greeted.inspect_err(log_refusal)?;
+    let mut stream = PeerSocket::new(socket);
+    let accepted = cluster
+        .auth
+        .accept(&mut stream, &cluster.identity(), cluster.node().is_some());
+    drop(slot);
+    let (peer, purpose) = accepted.inspect_err(log_refusal)?;
     if purpose == Purpose::Call {
-        let (question, body) = match call::read(&mut stream)? {
-            (PeerRequest::OfLevel2(question), body) => (*question, body),
+        let (request, body) = match call::read(&mut stream)? {
+            (PeerRequest::OfLevel2(request), body) => (*request, body),
             other => other,
         };
-        let is_of_any = matches!(question, PeerRequest::State | PeerRequest::Join { .. });
-        // It cannot know yet who belongs to its cluster, and who is refused would ask no other node.
-        if !is_of_any && cluster.cluster_id().is_empty() {
+        let allows_non_members = matches!(request, PeerRequest::State | PeerRequest::Join { .. });
+        // This node cannot check membership yet. Return a retriable error, so that the peer tries another node.
+        if !allows_non_members && cluster.cluster_id().is_empty() {
             return call::write(
                 &mut stream,
                 &PeerResponse::Later("the node has not joined a cluster yet".to_owned()),
                 &[],
             );
         }
-        if !is_of_any && let Some(reason) = cluster.is_out(&peer) {
+        if !allows_non_members && let Some(reason) = cluster.rejection_reason(&peer) {
             return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
-        if matches!(question, PeerRequest::Join { .. })
-            && let Some(reason) = cluster.is_too_old(&peer)
+        if matches!(request, PeerRequest::Join { .. })
+            && let Some(reason) = cluster.version_error(&peer)
         {
             return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
-        if let PeerRequest::Files { topic_id, partition } = question {
+        if let PeerRequest::Files { topic_id, partition } = request {
             return file_transfer::send(cluster, &mut stream, GroupId { topic_id, partition });
         }
-        if let PeerRequest::Relay { node_id } = question {
+        if let PeerRequest::Relay { node_id } = request {
             return cluster.relay(stream, node_id);
         }
-        if matches!(question, PeerRequest::Register { .. })
-            && let Some(reason) = cluster.streams().twin(&peer)
+        if matches!(request, PeerRequest::Register { .. })
+            && let Some(reason) = cluster.streams().duplicate_id_error(&peer)
         {
             return call::write(&mut stream, &PeerResponse::Refused(reason), &[]);
         }
-        let (answer, body) = cluster.answer(question, body);
-        return call::write(&mut stream, &answer, &body);
+        let (response, body) = cluster.handle_request(request, body);
+        return call::write(&mut stream, &response, &body);
     }
-    if let Some(reason) = cluster.is_out(&peer) {
+    if let Some(reason) = cluster.rejection_reason(&peer) {
         return Err(io::Error::other(reason));
     }
     if purpose == Purpose::Client {
-        return cluster.take_client(stream);
+        return cluster.accept_forwarded(stream);
     }
     let Some(node) = cluster.node() else {
         return Err(io::Error::other("the node is not ready for replication yet"));
@@ -163,52 +168,59 @@ fn greet(cluster: &Arc<Cluster>, socket: TcpStream, place: HandshakeSlot) -> io:
     stream.socket().set_read_timeout(Some(STALL_TIMEOUT))?;
     let incoming = Arc::new(Incoming {
         stream: stream.socket().try_clone()?,
-        life: peer.life,
+        incarnation: peer.incarnation,
         level: peer.level,
-        heard: Mutex::new(Some(Instant::now())),
-        turn: Mutex::new(true),
+        last_seen: Mutex::new(Some(Instant::now())),
+        is_current: Mutex::new(true),
     });
-    // Messages get lost, but late ones never come behind newer ones.
-    if let Some(reason) = cluster.streams().twin(&peer) {
+    // Keep one stream per node: messages may be lost, but must never be reordered.
+    if let Some(reason) = cluster.streams().duplicate_id_error(&peer) {
         let error = io::Error::other(reason);
-        cluster.say_refused(&from, &error);
+        cluster.log_rejected(&from, &error);
         return Err(error);
     }
     let older = cluster.streams().0.lock().insert(peer.node_id, incoming.clone());
-    if older.as_ref().is_some_and(|older| older.life != peer.life) {
-        // Another process: what it leads it tells anew.
+    if older
+        .as_ref()
+        .is_some_and(|older| older.incarnation != peer.incarnation)
+    {
+        // The peer restarted, and will report its leaderships again.
         node.peers().leaders().forget_node(peer.node_id);
     }
     if let Some(older) = older {
         // The other node may have noticed a stall first.
-        if let Some(heard) = older.heard.lock().filter(|heard| heard.elapsed() >= MAX_GAP) {
-            cluster.note_stall(peer.node_id, heard);
+        if let Some(last_seen) = older
+            .last_seen
+            .lock()
+            .filter(|last_seen| last_seen.elapsed() >= MAX_GAP)
+        {
+            cluster.record_stall(peer.node_id, last_seen);
         }
-        // In this order, or its reader would take the end for a sign that the node is gone.
-        *older.turn.lock() = false;
+        // Clear the flag first, or the old reader would treat the close as a peer failure.
+        *older.is_current.lock() = false;
         _ = older.stream.shutdown(Shutdown::Both);
     }
     let ended = match stream.plain() {
-        // The socket itself reads into memory that nobody has had to zero.
+        // Reading directly from the socket avoids zeroing the buffer.
         Some(socket) => receive(&node, peer.node_id, socket, &incoming),
         None => receive(&node, peer.node_id, stream.read_ahead(), &incoming),
     };
-    // The list of streams keeps the socket open, and nobody reads it any more.
+    // `Streams` holds a clone of the socket, which would keep it open without a reader.
     _ = incoming.stream.shutdown(Shutdown::Both);
-    let heard = incoming.heard.lock().take();
-    let is_newest = *incoming.turn.lock();
-    if let Some(heard) = heard.filter(|_| ended.as_ref().is_err_and(super::dial::is_timeout)) {
-        cluster.note_stall(peer.node_id, heard);
+    let last_seen = incoming.last_seen.lock().take();
+    let is_newest = *incoming.is_current.lock();
+    if let Some(last_seen) = last_seen.filter(|_| ended.as_ref().is_err_and(super::dial::is_timeout)) {
+        cluster.record_stall(peer.node_id, last_seen);
     } else if is_newest {
-        // It may be gone: who sends to it finds out at once.
+        // The peer may have exited: make the outgoing stream check immediately.
         node.doubt_peer(peer.node_id);
     }
     ended
 }
 
 fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) -> io::Result<()> {
-    let mut stream = BufReader::with_capacity(READ_BYTES, stream);
-    let (mut frames, mut spares) = (Vec::new(), BufferPool::default());
+    let mut stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
+    let (mut frames, mut pool) = (Vec::new(), BufferPool::default());
     loop {
         match stream.fill_buf() {
             Ok([]) => break,
@@ -217,12 +229,12 @@ fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) 
             Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
             Err(error) => return Err(error),
         }
-        frames.push(read_frame(&mut stream, &mut spares)?);
+        frames.push(read_frame(&mut stream, &mut pool)?);
         while has_frame(stream.buffer()) {
-            frames.push(read_frame(&mut stream, &mut spares)?);
+            frames.push(read_frame(&mut stream, &mut pool)?);
         }
-        *incoming.heard.lock() = Some(Instant::now());
-        let is_newest = incoming.turn.lock();
+        *incoming.last_seen.lock() = Some(Instant::now());
+        let is_newest = incoming.is_current.lock();
         if !*is_newest {
             break;
         }
@@ -231,23 +243,23 @@ fn receive(node: &Arc<Node>, peer: i32, stream: impl Read, incoming: &Incoming) 
     Ok(())
 }
 
-/// Whether the next frame can be read without a wait.
+/// Whether `bytes` starts with a complete frame.
 fn has_frame(bytes: &[u8]) -> bool {
     let parts = bytes.split_first_chunk::<LENGTH>();
     parts.is_some_and(|(length, rest)| rest.len() >= u32::from_be_bytes(*length) as usize)
 }
 
-/// Each frame has memory of its own: one that waits for its replica holds on to no other.
-fn read_frame(stream: &mut impl BufRead, spares: &mut BufferPool) -> io::Result<Frame> {
+/// Each frame gets its own buffer, so a queued frame does not keep other frames in memory.
+fn read_frame(stream: &mut impl BufRead, pool: &mut BufferPool) -> io::Result<Frame> {
     let mut length = [0; LENGTH];
     stream.read_exact(&mut length)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > MAX_FRAME {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "frame too large"));
     }
-    let mut bytes = spares.take(length);
+    let mut bytes = pool.take(length);
     if stream.take(length as u64).read_to_end(&mut bytes)? < length {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Frame::decode(spares.lend(bytes)).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "malformed frame"))
+    Frame::decode(pool.freeze(bytes)).ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "malformed frame"))
 }

@@ -1,10 +1,10 @@
 //! Connections between the nodes of a cluster.
 //!
-//! Each node dials each other. A connection is either a stream, on which only who dialled sends ([`dial`], [`listen`]), or a call,
-//! a question and its answer ([`call`]), or it has what clients ask ([`client_forwarding`]), or brokers for their transactions
-//! ([`brokers`]). Who is spoken to is proven by a common secret ([`handshake`], [`secret`]). All of them are encrypted where
-//! Kafka's settings ask for TLS between nodes ([`credentials`], [`socket`]). Where a link is cut they go through a third node
-//! ([`relay`]). The same port is Kafka's controller listener ([`admin_clients`]).
+//! Each node dials every other node. A connection is a one-way message stream ([`dial`], [`listen`]), a single RPC
+//! ([`call`]), or carries forwarded client requests ([`client_forwarding`]) or inter-broker Kafka requests
+//! ([`brokers`]). Nodes authenticate with a shared secret ([`handshake`], [`secret`]), and use TLS if Kafka's settings
+//! require it between nodes ([`credentials`], [`socket`]). If a link is down, connections go through a third node
+//! ([`relay`]). The peer port is also Kafka's controller listener ([`admin_clients`]).
 
 mod admin_clients;
 mod bootstrap;

@@ -1,7 +1,8 @@
 //! Connections through a third node, for two nodes that cannot reach each other.
 //!
-//! The dialler asks the relay with [`PeerRequest::Relay`]. After the answer the relay only copies bytes between two sockets, and TLS and
-//! the greeting start again, end to end. So the target needs no support for this, and trusts the relay with nothing.
+//! The dialler sends [`PeerRequest::Relay`]. After responding, the relay only copies bytes between two sockets, and TLS
+//! and the peer handshake run again end to end. So the target needs no relay support and does not have to trust the
+//! relay.
 //!
 //! Invariants: a route has one relay, which reaches both ends directly. A relay connects only to nodes of its cluster, and only for them.
 
@@ -17,7 +18,7 @@ use super::call::{self, PeerRequest, PeerResponse};
 use super::cluster::Cluster;
 use super::credentials;
 use super::handshake::{Identity, Purpose};
-use super::socket::Wire;
+use super::socket::PeerSocket;
 
 /// Connections that one node relays at a time. Each takes two threads.
 const MAX_RELAYED: usize = 512;
@@ -30,30 +31,35 @@ const BUFFER_BYTES: usize = 64 << 10;
 pub(super) struct Relayed(AtomicUsize);
 
 impl Cluster {
-    /// Connects to another node by the route that the stream to it has taken.
-    pub(super) fn dial(&self, peer: i32, purpose: Purpose) -> io::Result<(Wire, Identity)> {
+    /// Connects to a peer over the same route, direct or relayed, as its message stream.
+    pub(super) fn dial(&self, peer: i32, purpose: Purpose) -> io::Result<(PeerSocket, Identity)> {
         let relay = self.node().and_then(|node| node.peers().relay_to(peer));
-        self.dial_by(relay, peer, purpose)
+        self.dial_via(relay, peer, purpose)
     }
 
     /// Connects to another node through `relay`, or directly.
-    pub(super) fn dial_by(&self, relay: Option<i32>, peer: i32, purpose: Purpose) -> io::Result<(Wire, Identity)> {
+    pub(super) fn dial_via(
+        &self,
+        relay: Option<i32>,
+        peer: i32,
+        purpose: Purpose,
+    ) -> io::Result<(PeerSocket, Identity)> {
         let unknown = || io::Error::new(io::ErrorKind::NotFound, format!("node {peer} has no known address"));
         let (address, own) = (self.address_of(peer).ok_or_else(unknown)?, self.identity());
         match relay {
-            None => self.keys.dial(&address, &own, purpose),
+            None => self.auth.dial(&address, &own, purpose),
             Some(relay) => self
-                .keys
+                .auth
                 .dial_over(&|| self.open_tunnel(relay, peer), &address, &own, purpose),
         }
     }
 
     fn open_tunnel(&self, relay: i32, node_id: i32) -> io::Result<TcpStream> {
-        let mut wire = self.dial_by(None, relay, Purpose::Call)?.0;
+        let mut wire = self.dial_via(None, relay, Purpose::Call)?.0;
         wire.socket().set_read_timeout(Some(CONNECT_TIMEOUT))?;
         call::write(&mut wire, &PeerRequest::Relay { node_id }, &[])?;
         match call::read(&mut wire)?.0 {
-            // The target speaks second, so no byte of it has been read.
+            // The target waits for our greeting, so none of its bytes have been buffered.
             PeerResponse::Done { .. } => Ok(wire.into_parts().0),
             PeerResponse::Later(reason) | PeerResponse::Refused(reason) => {
                 Err(io::Error::other(format!("node {relay}: {reason}")))
@@ -62,26 +68,26 @@ impl Cluster {
         }
     }
 
-    /// The nodes that this one reaches directly and hears.
+    /// The live peers that are connected without a relay.
     pub(super) fn direct_peers(&self, node: &Node) -> Vec<i32> {
         let mut peers = node.peers().connected();
-        peers.retain(|id| node.peers().relay_to(*id).is_none() && self.streams().is_heard(*id));
+        peers.retain(|id| node.peers().relay_to(*id).is_none() && self.streams().is_alive(*id));
         peers
     }
 
-    /// Answers [`PeerRequest::Relay`], and copies until the connection ends.
-    pub(super) fn relay(&self, mut asker: Wire, target: i32) -> io::Result<()> {
+    /// Handles [`PeerRequest::Relay`] and copies bytes until the connection closes.
+    pub(super) fn relay(&self, mut source: PeerSocket, target: i32) -> io::Result<()> {
         let count = self.relayed.0.fetch_add(1, Ordering::Relaxed);
-        let ended = match self.connect_onward(target, count) {
-            Ok(onward) => call::write(&mut asker, &PeerResponse::Done { applied: 0 }, &[])
-                .and_then(|()| copy_both_ways(&asker.into_parts().0, &onward)),
-            Err(error) => call::write(&mut asker, &PeerResponse::Later(error.to_string()), &[]),
+        let ended = match self.connect_to_target(target, count) {
+            Ok(onward) => call::write(&mut source, &PeerResponse::Done { applied: 0 }, &[])
+                .and_then(|()| copy_both_ways(&source.into_parts().0, &onward)),
+            Err(error) => call::write(&mut source, &PeerResponse::Later(error.to_string()), &[]),
         };
         self.relayed.0.fetch_sub(1, Ordering::Relaxed);
         ended
     }
 
-    fn connect_onward(&self, target: i32, relayed: usize) -> io::Result<TcpStream> {
+    fn connect_to_target(&self, target: i32, relayed: usize) -> io::Result<TcpStream> {
         if !self.config().relays {
             return Err(io::Error::other("weir.peer.relay.enable is false"));
         }
@@ -100,7 +106,7 @@ impl Cluster {
 
 fn copy_both_ways(one: &TcpStream, other: &TcpStream) -> io::Result<()> {
     for socket in [one, other] {
-        super::client_forwarding::miss_silent(socket)?;
+        super::client_forwarding::enable_keepalive(socket)?;
     }
     scope(|scope| {
         let thread = Builder::new().name("weir-relay".to_owned());
@@ -110,7 +116,7 @@ fn copy_both_ways(one: &TcpStream, other: &TcpStream) -> io::Result<()> {
     })
 }
 
-/// Passes on an orderly close as such, and an error as a reset: a request that its sender has aborted must not be delivered later.
+/// Propagates EOF as a half-close and an error as a reset, so that an aborted request is not delivered later.
 fn copy(from: &TcpStream, mut to: &TcpStream) {
     let copied = io::copy(&mut BufReader::with_capacity(BUFFER_BYTES, from), &mut to);
     if copied.and_then(|_| to.shutdown(Shutdown::Write)).is_err() {
@@ -141,16 +147,16 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_arrives_after_the_dialler_has_closed_its_half() {
+    fn relays_response_after_half_close() {
         let (mut dialler, mut target, relay) = tunnel();
-        let question = "q".repeat(3 * BUFFER_BYTES + 1);
+        let request = "q".repeat(3 * BUFFER_BYTES + 1);
         scope(|scope| {
             scope.spawn(|| {
-                assert_eq!(io::read_to_string(&target).unwrap(), question);
+                assert_eq!(io::read_to_string(&target).unwrap(), request);
                 target.write_all(b"answer").unwrap();
                 target.shutdown(Shutdown::Write).unwrap();
             });
-            dialler.write_all(question.as_bytes()).unwrap();
+            dialler.write_all(request.as_bytes()).unwrap();
             dialler.shutdown(Shutdown::Write).unwrap();
             assert_eq!(io::read_to_string(&dialler).unwrap(), "answer");
         });
@@ -158,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reset_ends_the_relay_although_the_target_stays_silent() {
+    fn reset_stops_relay_while_target_is_idle() {
         let (dialler, target, relay) = tunnel();
         rustix::net::sockopt::set_socket_linger(&dialler, Some(Duration::ZERO)).unwrap();
         drop(dialler);

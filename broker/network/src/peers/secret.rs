@@ -1,4 +1,4 @@
-//! The secret that the nodes of a cluster have in common.
+//! Loads the shared secret with which nodes authenticate each other.
 //!
 //! During a rotation a node also accepts a second secret, from a file with the suffix `.accepted` beside the first. It is a separate
 //! file because a secret is the whole content of its file, which may have several lines or be binary.
@@ -14,34 +14,32 @@ use weir_config::ClusterConfig;
 
 const LOG_TARGET: &str = "broker::peers::secret";
 
-/// The file in the data directory.
+/// The default secret file in the data directory.
 const FILE: &str = "cluster.secret";
-/// Appended to the name of a secret's file for that of the second secret.
+/// File name suffix of the second secret during a rotation.
 const ACCEPTED_SUFFIX: &str = ".accepted";
-/// Bytes of one that is made here.
-const LEN: usize = 32;
-/// The fewest bytes that one may have.
-const LEAST: usize = 16;
+/// Random bytes in a generated secret.
+const GENERATED_LEN: usize = 32;
+const MIN_LEN: usize = 16;
 
-/// The secrets of a node.
 pub(super) struct Secrets {
-    /// The one that it proves to nodes that dial it.
+    /// The secret that this node uses on incoming connections.
     pub(super) current: Vec<u8>,
-    /// Another one that peers may prove.
+    /// A second secret that peers may use during a rotation.
     pub(super) accepted: Option<Vec<u8>>,
 }
 
 impl Secrets {
-    /// Those that a peer may prove.
+    /// All secrets accepted from peers.
     pub(super) fn all(&self) -> impl Iterator<Item = &[u8]> {
         std::iter::once(&self.current[..]).chain(self.accepted.as_deref())
     }
 }
 
-/// Why there is no secret.
+/// Why the cluster secret cannot be loaded.
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
-    /// Nobody has given one.
+    /// No secret is configured.
     #[error(
         "a cluster needs a shared secret: create one with `openssl rand -base64 32 > {FILE}`, copy the file to each node, readable \
          only by the broker's user, and pass it with --cluster-secret-file"
@@ -49,19 +47,13 @@ pub enum SecretError {
     Missing,
     /// The file cannot be read.
     #[error("cannot read the cluster secret from {path}: {source}")]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// The system's answer.
-        source: io::Error,
-    },
-    /// It is none.
-    #[error("the cluster secret in {0} is shorter than {LEAST} bytes: use a longer one")]
+    Io { path: PathBuf, source: io::Error },
+    #[error("the cluster secret in {0} is shorter than {MIN_LEN} bytes: use a longer one")]
     Short(PathBuf),
 }
 
-/// The secret: of the file that is named, of the data directory, or, where all nodes are on this machine, one that the first of
-/// them makes.
+/// Loads the secret from the configured file or else the data directory. If there is none and all nodes are on this
+/// machine, they share a generated one.
 pub(super) fn load(config: &ClusterConfig, data_dir: &Path) -> Result<Secrets, SecretError> {
     if let Some(path) = &config.secret_file {
         return read_with_accepted(path);
@@ -71,9 +63,9 @@ pub(super) fn load(config: &ClusterConfig, data_dir: &Path) -> Result<Secrets, S
         return read_with_accepted(&own);
     }
     let is_local = |host: &str| host == "localhost" || host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback());
-    let all_here = config.founders.iter().all(|founder| is_local(&founder.address.host));
-    match all_here.then(state_dir).flatten() {
-        Some(dir) => shared_here(&dir).and_then(|_| read_with_accepted(&dir.join(FILE))),
+    let all_local = config.founders.iter().all(|founder| is_local(&founder.address.host));
+    match all_local.then(state_dir).flatten() {
+        Some(dir) => read_or_generate(&dir).and_then(|_| read_with_accepted(&dir.join(FILE))),
         None => Err(SecretError::Missing),
     }
 }
@@ -99,12 +91,12 @@ fn read(path: &Path) -> Result<Vec<u8>, SecretError> {
     })?;
     let secret = content.trim_ascii().to_vec();
     match secret.len() {
-        LEAST.. => Ok(secret),
+        MIN_LEN.. => Ok(secret),
         _ => Err(SecretError::Short(path.to_owned())),
     }
 }
 
-/// The user's folder for what programs remember.
+/// Weir's directory under `XDG_STATE_HOME`.
 fn state_dir() -> Option<PathBuf> {
     let named = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from);
     let home = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".local/state"));
@@ -112,8 +104,8 @@ fn state_dir() -> Option<PathBuf> {
     Some(dir.join("weir"))
 }
 
-/// The one that the nodes on this machine share, made by the first of them.
-fn shared_here(dir: &Path) -> Result<Vec<u8>, SecretError> {
+/// Reads or generates the secret shared by the nodes on this machine.
+fn read_or_generate(dir: &Path) -> Result<Vec<u8>, SecretError> {
     let path = dir.join(FILE);
     let failed = |source| SecretError::Io {
         path: path.clone(),
@@ -123,20 +115,20 @@ fn shared_here(dir: &Path) -> Result<Vec<u8>, SecretError> {
         return read(&path);
     }
     fs::create_dir_all(dir).map_err(failed)?;
-    let secret = BASE64_STANDARD.encode(rand::random::<[u8; LEN]>());
-    // Whole, or not there: another node may look for it at the same time.
-    let draft = dir.join(format!("{FILE}.{}", std::process::id()));
+    let secret = BASE64_STANDARD.encode(rand::random::<[u8; GENERATED_LEN]>());
+    // Create the file atomically, because another node may be reading it.
+    let temp = dir.join(format!("{FILE}.{}", std::process::id()));
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
-        .open(&draft)
+        .open(&temp)
         .map_err(failed)?;
     file.write_all(secret.as_bytes()).map_err(failed)?;
-    // The first one stays.
-    let linked = fs::hard_link(&draft, &path);
-    _ = fs::remove_file(&draft);
+    // Linking fails if the file exists, so the first node's secret wins.
+    let linked = fs::hard_link(&temp, &path);
+    _ = fs::remove_file(&temp);
     match linked {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(failed(error)),
         _ => read(&path),
@@ -148,10 +140,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nodes_on_one_machine_share_one() {
+    fn reuses_generated_secret_and_rejects_short_one() {
         let dir = tempfile::tempdir().unwrap();
-        let one = shared_here(dir.path()).unwrap();
-        assert_eq!(shared_here(dir.path()).unwrap(), one);
+        let one = read_or_generate(dir.path()).unwrap();
+        assert_eq!(read_or_generate(dir.path()).unwrap(), one);
         assert!(one.len() > 40);
         let path = dir.path().join("short");
         fs::write(&path, "secret\n").unwrap();
@@ -159,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_one_secret_and_the_second_has_a_file_of_its_own() {
+    fn reads_whole_file_as_secret_and_second_from_accepted_file() {
         let dir = tempfile::tempdir().unwrap();
         let (path, second) = (dir.path().join("s"), dir.path().join("s.accepted"));
         let all = || read_with_accepted(&path).map(|secrets| Vec::from_iter(secrets.all().map(<[u8]>::to_vec)));

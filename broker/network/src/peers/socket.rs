@@ -1,7 +1,7 @@
 //! A blocking connection between nodes, with or without TLS.
 //!
-//! Invariant: what a write has taken is in the socket when it returns. Only [`Wire::try_send`] leaves something, for the next write
-//! or flush.
+//! Invariant: when a write returns, its bytes are in the socket. Only [`PeerSocket::try_send`] may leave bytes buffered
+//! for the next write or flush.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -11,41 +11,41 @@ use rustix::net::SendFlags;
 use rustls::Connection;
 use security::tls;
 
-/// So many bytes are encrypted before they are sent.
-const BATCH: usize = 128 << 10;
-/// Bytes of one read below TLS, which by itself asks for 4 KiB at a time.
-const AHEAD: usize = 64 << 10;
-/// For the key that both ends of a session derive (RFC 5705).
-const BINDING: &[u8] = b"EXPORTER-weir-peer";
+/// Bytes to encrypt before flushing.
+const WRITE_BATCH: usize = 128 << 10;
+/// Socket read size under TLS; rustls alone reads only 4 KiB at a time.
+const READ_AHEAD: usize = 64 << 10;
+/// The TLS exporter label for channel binding (RFC 5705).
+const EXPORTER_LABEL: &[u8] = b"EXPORTER-weir-peer";
 
-/// The socket, and TLS over it.
+/// A socket with an optional TLS session.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct PeerSocket {
     socket: Socket,
     tls: Option<Box<Connection>>,
 }
 
 #[derive(Debug)]
 struct Socket {
-    /// Without a buffer, unless [`Wire::read_ahead`] gives it one.
+    /// Unbuffered unless [`PeerSocket::read_ahead`] was called.
     reader: BufReader<TcpStream>,
-    /// When all reads have to be over, however slowly the bytes come.
-    until: Option<Instant>,
+    /// An absolute deadline for reads, so that a slow sender cannot extend it.
+    deadline: Option<Instant>,
 }
 
-impl Wire {
-    /// Without TLS.
+impl PeerSocket {
+    /// Starts as plaintext.
     pub(super) fn new(socket: TcpStream) -> Self {
-        let (reader, until) = (BufReader::with_capacity(0, socket), None);
-        Wire {
-            socket: Socket { reader, until },
+        let (reader, deadline) = (BufReader::with_capacity(0, socket), None);
+        PeerSocket {
+            socket: Socket { reader, deadline },
             tls: None,
         }
     }
 
-    /// Shakes hands; all that follows is encrypted.
-    pub(super) fn encrypt(&mut self, mut tls: Connection) -> io::Result<()> {
-        tls.set_buffer_limit(Some(BATCH));
+    /// Performs the TLS handshake.
+    pub(super) fn start_tls(&mut self, mut tls: Connection) -> io::Result<()> {
+        tls.set_buffer_limit(Some(WRITE_BATCH));
         while tls.is_handshaking() {
             self.socket.send_all(&mut tls)?;
             if self.socket.receive(&mut tls)? == 0 {
@@ -57,39 +57,39 @@ impl Wire {
         Ok(())
     }
 
-    /// For its options and addresses.
+    /// The raw socket, for options and addresses only.
     pub(super) fn socket(&self) -> &TcpStream {
         self.socket.reader.get_ref()
     }
 
-    /// The socket, if bytes may be put into it as they are.
+    /// The raw socket for direct I/O; `None` with TLS.
     pub(super) fn plain(&self) -> Option<&TcpStream> {
         self.tls.is_none().then(|| self.socket())
     }
 
-    /// What only the two ends of this session of TLS know.
-    pub(super) fn binding(&self) -> io::Result<Option<[u8; 32]>> {
-        let export = |tls: &Connection| tls.export_keying_material([0; 32], BINDING, None);
+    /// Key material known only to the two ends of the TLS session.
+    pub(super) fn channel_binding(&self) -> io::Result<Option<[u8; 32]>> {
+        let export = |tls: &Connection| tls.export_keying_material([0; 32], EXPORTER_LABEL, None);
         self.tls.as_deref().map(export).transpose().map_err(io::Error::other)
     }
 
-    /// Has all reads and writes over by then, or takes the limit away.
-    pub(super) fn set_deadline(&mut self, until: Option<Instant>) -> io::Result<()> {
-        self.socket.until = until;
-        let left = until.map(left_until).transpose()?;
+    /// Sets or clears the deadline for reads and writes.
+    pub(super) fn set_deadline(&mut self, deadline: Option<Instant>) -> io::Result<()> {
+        self.socket.deadline = deadline;
+        let left = deadline.map(time_until).transpose()?;
         self.socket().set_read_timeout(left)?;
         self.socket().set_write_timeout(left)
     }
 
-    /// For a connection on which much comes, and that is never taken [apart](Wire::into_parts).
+    /// Buffers TLS input for bulk reads. [`Self::into_parts`] must not be called afterwards.
     pub(super) fn read_ahead(mut self) -> Self {
         if self.tls.is_some() {
-            self.socket.reader = BufReader::with_capacity(AHEAD, self.socket.reader.into_inner());
+            self.socket.reader = BufReader::with_capacity(READ_AHEAD, self.socket.reader.into_inner());
         }
         self
     }
 
-    /// The next byte, which stays to be read.
+    /// Returns the next byte without consuming it.
     pub(super) fn peek(&mut self) -> io::Result<Option<u8>> {
         let Some(tls) = &mut self.tls else {
             let mut first = [0];
@@ -99,7 +99,7 @@ impl Wire {
         Ok(tls.reader().fill_buf()?.first().copied())
     }
 
-    /// Sends what needs no wait. How many of the bytes it took, and whether those have all left.
+    /// Writes without blocking. Returns the bytes accepted, and whether all of them reached the socket.
     pub(super) fn try_send(&mut self, bytes: &[u8]) -> io::Result<(usize, bool)> {
         let mut socket = NonBlocking(self.socket.reader.get_ref());
         let Some(tls) = &mut self.tls else {
@@ -110,28 +110,28 @@ impl Wire {
         Ok((taken, !tls.wants_write()))
     }
 
-    /// For a task to go on with. What has arrived and is not read is in the session.
+    /// Returns the socket and the TLS session, which holds any input that was received but not read.
     pub(super) fn into_parts(self) -> (TcpStream, Option<Connection>) {
         assert_eq!(self.socket.reader.capacity(), 0, "buffered input would be lost");
         (self.socket.reader.into_inner(), self.tls.map(|tls| *tls))
     }
 }
 
-impl Read for Wire {
+impl Read for PeerSocket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             return self.socket.read(buffer);
         };
         self.socket.fill(tls)?;
         match tls.reader().read(buffer) {
-            // Nodes close without a word. All that they send says how long it is, so nothing can be cut unnoticed.
+            // Nodes omit `close_notify`. All messages are length-prefixed, so truncation is still detected.
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(0),
             read => read,
         }
     }
 }
 
-impl Write for Wire {
+impl Write for PeerSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
             return self.socket().write(bytes);
@@ -153,11 +153,11 @@ impl Socket {
         Ok(())
     }
 
-    /// What TLS refuses is `PermissionDenied`, in words.
+    /// Reads TLS records. A TLS error becomes `PermissionDenied` with an explanation.
     fn receive(&mut self, tls: &mut Connection) -> io::Result<usize> {
         let read = tls.read_tls(self)?;
         if let Err(error) = tls.process_new_packets() {
-            // It tells the other end why.
+            // Send the TLS alert to the peer.
             _ = self.send_all(tls);
             let why = tls::explain(&io::Error::other(error));
             return Err(io::Error::new(
@@ -183,8 +183,8 @@ impl Socket {
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
-            if let Some(until) = self.until {
-                self.reader.get_ref().set_read_timeout(Some(left_until(until)?))?;
+            if let Some(deadline) = self.deadline {
+                self.reader.get_ref().set_read_timeout(Some(time_until(deadline)?))?;
             }
             match self.reader.read(buffer) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -194,8 +194,8 @@ impl Read for Socket {
     }
 }
 
-fn left_until(until: Instant) -> io::Result<Duration> {
-    let left = until.checked_duration_since(Instant::now());
+fn time_until(deadline: Instant) -> io::Result<Duration> {
+    let left = deadline.checked_duration_since(Instant::now());
     left.filter(|left| !left.is_zero())
         .ok_or(io::ErrorKind::TimedOut.into())
 }
@@ -211,7 +211,7 @@ impl Write for NonBlocking<'_> {
         // macOS waits for buffer space despite `MSG_DONTWAIT`. No other thread reads or writes this socket meanwhile.
         self.0.set_nonblocking(true)?;
         let written = self.0.write(bytes);
-        // Returning this error would have the bytes sent twice. Instead, the next write that has to wait ends the connection.
+        // Returning this error would resend the bytes. The next write that would block fails instead.
         _ = self.0.set_nonblocking(false);
         written
     }

@@ -1,12 +1,13 @@
 //! RPC between the tables of two nodes: concurrent requests on one connection, with responses in any order.
 //!
-//! It is a connection for [clients](super::client_forwarding) that begins with [`GREETING`], as none of theirs does. Then, both ways:
+//! It uses a [client connection](super::client_forwarding) that starts with [`MAGIC`], which no client protocol does.
+//! Frames in both directions:
 //!
 //! ```text
-//! number of the question u64 | length u32 | bytes
+//! request id u64 | length u32 | payload
 //! ```
 //!
-//! All of it runs on a thread of its own, which may wait for the disk.
+//! Table RPC runs on a dedicated thread, which may block on the disk.
 
 use std::collections::{BTreeMap, HashMap};
 use std::future::pending;
@@ -29,16 +30,14 @@ use super::{Cluster, Session};
 
 const LOG_TARGET: &str = "broker::peers::between_tables";
 
-/// The first byte of such a connection.
-pub(super) const GREETING: u8 = 0xF1;
-/// The most bytes of a question or an answer.
-const MAX_BYTES: usize = 1 << 30;
-/// So many questions wait for one node's answers at most, and so many of all nodes are answered at once.
-const MAX_OPEN: u32 = 1 << 16;
-/// So long a node that stops goes on with what it was asked.
-const DRAINED_WITHIN: Duration = Duration::from_secs(2);
-/// So often the thread looks whether the node has stopped.
-const ENDING_EACH: Duration = Duration::from_millis(200);
+/// The first byte of a table RPC connection.
+pub(super) const MAGIC: u8 = 0xF1;
+const MAX_FRAME_BYTES: usize = 1 << 30;
+/// Limits outgoing requests per peer, and incoming requests in total.
+const MAX_IN_FLIGHT: u32 = 1 << 16;
+/// How long shutdown waits for incoming requests to finish.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 type Frame = (u64, Bytes);
 type PendingRequest = (Bytes, oneshot::Sender<Result<Bytes, RpcError>>);
@@ -47,62 +46,62 @@ type PendingRequest = (Bytes, oneshot::Sender<Result<Bytes, RpcError>>);
 pub(super) struct TableRpc {
     cluster: Arc<Cluster>,
     runtime: Handle,
-    /// What is to be asked of each node.
+    /// Outgoing requests by node id.
     queues: Mutex<BTreeMap<i32, mpsc::Sender<PendingRequest>>>,
-    answering: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 impl Cluster {
-    /// Has these tables work with those of the other nodes. To be called once this node is registered.
+    /// Connects `tables` to those of the other nodes. Call it after this node has registered.
     pub fn join_tables(self: &Arc<Self>, tables: &Arc<Tables>) -> io::Result<()> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let between = Arc::new(TableRpc {
+        let rpc = Arc::new(TableRpc {
             cluster: self.clone(),
             runtime: runtime.handle().clone(),
             queues: Mutex::default(),
-            answering: Arc::new(Semaphore::new(MAX_OPEN as usize)),
+            permits: Arc::new(Semaphore::new(MAX_IN_FLIGHT as usize)),
         });
         let cluster = self.clone();
         Builder::new().name("weir-tables".to_owned()).spawn(move || {
             runtime.block_on(async {
-                while !cluster.is_ending() {
-                    sleep(ENDING_EACH).await;
+                while !cluster.is_stopping() {
+                    sleep(STOP_POLL_INTERVAL).await;
                 }
             });
         })?;
-        tables.join(between.clone());
-        _ = self.served.between.set(between);
+        tables.join(rpc.clone());
+        _ = self.services.table_rpc.set(rpc);
         Ok(())
     }
 
-    /// How long the thread for table RPCs and commits has been working or waiting for the disk, since the start.
+    /// Total time that the thread for table RPCs and commits has spent working or waiting for the disk.
     pub fn table_thread_busy(&self) -> Duration {
         let busy = |rpc: &Arc<TableRpc>| rpc.runtime.metrics().worker_total_busy_duration(0);
-        self.served.between.get().map(busy).unwrap_or_default()
+        self.services.table_rpc.get().map(busy).unwrap_or_default()
     }
 
-    /// Answers what the tables of other nodes have asked: their clients would not learn what has become of their transactions.
+    /// Waits for incoming table RPCs to finish, so that their clients learn the outcome of their transactions.
     pub async fn drain_tables(&self) {
-        if let Some(between) = self.served.between.get() {
-            _ = timeout(DRAINED_WITHIN, between.answering.acquire_many(MAX_OPEN)).await;
+        if let Some(rpc) = self.services.table_rpc.get() {
+            _ = timeout(DRAIN_TIMEOUT, rpc.permits.acquire_many(MAX_IN_FLIGHT)).await;
         }
     }
 }
 
 impl TableRpc {
-    /// Answers all that comes on a connection, whose greeting is still to be read.
+    /// Serves a connection whose [`MAGIC`] byte is still unread.
     pub(super) fn serve(&self, socket: std::net::TcpStream, session: Option<Session>, tables: Arc<Tables>) {
-        let answering = self.answering.clone();
+        let permits = self.permits.clone();
         self.runtime.spawn(async move {
-            let answered = async {
+            let served = async {
                 socket.set_nonblocking(true)?;
                 let socket = TcpStream::from_std(socket)?;
                 match session {
-                    Some(session) => answer_all(session.over(Stream::below(socket)).await?, tables, answering).await,
-                    None => answer_all(socket, tables, answering).await,
+                    Some(session) => serve_requests(session.over(Stream::below(socket)).await?, tables, permits).await,
+                    None => serve_requests(socket, tables, permits).await,
                 }
             };
-            if let Err(error) = answered.await {
+            if let Err(error) = served.await {
                 tracing::debug!(target: LOG_TARGET, %error, "table RPC connection closed");
             }
         });
@@ -110,28 +109,28 @@ impl TableRpc {
 }
 
 impl Network for TableRpc {
-    fn ask(&self, node: i32, question: Bytes) -> Task<Result<Bytes, RpcError>> {
+    fn ask(&self, node: i32, request: Bytes) -> Task<Result<Bytes, RpcError>> {
         let mut queues = self.queues.lock();
         let queue = queues.entry(node).or_insert_with(|| {
-            let (queue, asked) = mpsc::channel(MAX_OPEN as usize);
-            self.runtime.spawn(keep_asking(self.cluster.clone(), node, asked));
+            let (queue, queued) = mpsc::channel(MAX_IN_FLIGHT as usize);
+            self.runtime.spawn(run_client(self.cluster.clone(), node, queued));
             queue
         });
-        let (tell, told) = oneshot::channel();
-        let queued = queue.try_send((question, tell)).map_err(|_| RpcError::NotAsked);
+        let (reply, response) = oneshot::channel();
+        let queued = queue.try_send((request, reply)).map_err(|_| RpcError::NotAsked);
         Box::pin(async move {
             queued?;
-            told.await.unwrap_or(Err(RpcError::NotAnswered))
+            response.await.unwrap_or(Err(RpcError::NotAnswered))
         })
     }
 
     fn pause(&self, ms: u64) -> Task {
-        // As a task: a timer must not be polled once its runtime is gone.
-        let over = self
+        // Sleep in a spawned task, because a timer must not be polled after its runtime has shut down.
+        let timer = self
             .runtime
             .spawn(async move { sleep(Duration::from_millis(ms)).await });
         Box::pin(async move {
-            if over.await.is_err() {
+            if timer.await.is_err() {
                 pending().await
             }
         })
@@ -142,28 +141,28 @@ impl Network for TableRpc {
     }
 }
 
-async fn answer_all(
+async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite,
     tables: Arc<Tables>,
-    answering: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 ) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
     reader.read_u8().await?;
-    // Each answer keeps its place among those that are given at once until it is sent.
-    let (answered, mut answers) = mpsc::unbounded_channel();
+    // A response holds its permit until it is written.
+    let (sender, mut responses) = mpsc::unbounded_channel();
     let reading = async {
         loop {
-            let (number, question) = read(&mut reader).await?;
-            let place = answering.clone().acquire_owned().await.map_err(io::Error::other)?;
-            let (tables, answered) = (tables.clone(), answered.clone());
-            tokio::spawn(async move { _ = answered.send(((number, tables.answer(question).await), place)) });
+            let (id, request) = read(&mut reader).await?;
+            let permit = permits.clone().acquire_owned().await.map_err(io::Error::other)?;
+            let (tables, sender) = (tables.clone(), sender.clone());
+            tokio::spawn(async move { _ = sender.send(((id, tables.answer(request).await), permit)) });
         }
     };
     let writing = async {
-        while let Some((answer, _place)) = answers.recv().await {
-            write(&mut writer, answer).await?;
-            if answers.is_empty() {
+        while let Some((response, _permit)) = responses.recv().await {
+            write(&mut writer, response).await?;
+            if responses.is_empty() {
                 writer.flush().await?;
             }
         }
@@ -172,17 +171,17 @@ async fn answer_all(
     tokio::select! { ended = reading => ended, ended = writing => ended }
 }
 
-/// Connects to a node whenever there is a question for it and no connection.
-async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver<PendingRequest>) {
-    while let Some(first) = asked.recv().await {
+/// Sends the requests queued for a node, connecting on demand.
+async fn run_client(cluster: Arc<Cluster>, node: i32, mut queued: mpsc::Receiver<PendingRequest>) {
+    while let Some(first) = queued.recv().await {
         let ended = match cluster.reach(node).await {
             Ok(stream) => tokio::select! {
-                ended = ask_all(stream, first, &mut asked) => ended,
+                ended = send_requests(stream, first, &mut queued) => ended,
                 error = cluster.stalled(node) => Err(error),
             },
             Err(error) => {
-                let waiting = std::iter::from_fn(|| asked.try_recv().ok()).chain([first]);
-                waiting.for_each(|(_, tell)| _ = tell.send(Err(RpcError::NotAsked)));
+                let waiting = std::iter::from_fn(|| queued.try_recv().ok()).chain([first]);
+                waiting.for_each(|(_, reply)| _ = reply.send(Err(RpcError::NotAsked)));
                 Err(error)
             }
         };
@@ -192,60 +191,64 @@ async fn keep_asking(cluster: Arc<Cluster>, node: i32, mut asked: mpsc::Receiver
     }
 }
 
-async fn ask_all(stream: Stream, first: PendingRequest, asked: &mut mpsc::Receiver<PendingRequest>) -> io::Result<()> {
+async fn send_requests(
+    stream: Stream,
+    first: PendingRequest,
+    queued: &mut mpsc::Receiver<PendingRequest>,
+) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
     let (mut reader, mut writer) = (BufReader::new(reader), BufWriter::new(writer));
-    let open = Mutex::new(HashMap::new());
+    let in_flight = Mutex::new(HashMap::new());
     let writing = async {
-        writer.write_u8(GREETING).await?;
-        let (mut next, mut number) = (Some(first), 0);
-        while let Some((question, tell)) = next {
-            if tell.is_closed() || open.lock().len() >= MAX_OPEN as usize {
-                _ = tell.send(Err(RpcError::NotAsked));
+        writer.write_u8(MAGIC).await?;
+        let (mut next, mut id) = (Some(first), 0);
+        while let Some((request, reply)) = next {
+            if reply.is_closed() || in_flight.lock().len() >= MAX_IN_FLIGHT as usize {
+                _ = reply.send(Err(RpcError::NotAsked));
             } else {
-                number += 1;
-                open.lock().insert(number, tell);
-                write(&mut writer, (number, question)).await?;
+                id += 1;
+                in_flight.lock().insert(id, reply);
+                write(&mut writer, (id, request)).await?;
             }
-            if asked.is_empty() {
+            if queued.is_empty() {
                 writer.flush().await?;
             }
-            next = asked.recv().await;
+            next = queued.recv().await;
         }
         Ok(())
     };
     let reading = async {
         loop {
-            let (number, answer) = read(&mut reader).await?;
-            if let Some(tell) = open.lock().remove(&number) {
-                _ = tell.send(Ok(answer));
+            let (id, response) = read(&mut reader).await?;
+            if let Some(reply) = in_flight.lock().remove(&id) {
+                _ = reply.send(Ok(response));
             }
         }
     };
-    // Nothing is sent on a connection that is known to have ended.
+    // Poll the reader first, so that nothing is sent on a connection known to be closed.
     tokio::select! { biased; ended = reading => ended, ended = writing => ended }
 }
 
-async fn write(writer: &mut (impl AsyncWrite + Unpin), (number, bytes): Frame) -> io::Result<()> {
+async fn write(writer: &mut (impl AsyncWrite + Unpin), (id, bytes): Frame) -> io::Result<()> {
     check_length(bytes.len())?;
-    writer.write_u64(number).await?;
+    writer.write_u64(id).await?;
     writer.write_u32(bytes.len() as u32).await?;
     writer.write_all(&bytes).await
 }
 
 async fn read(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
-    let (number, length) = (reader.read_u64().await?, reader.read_u32().await?);
+    let (id, length) = (reader.read_u64().await?, reader.read_u32().await?);
     check_length(length as usize)?;
-    // It grows with what arrives, not with what is claimed.
+    // Allocate as bytes arrive instead of trusting the declared length.
     let mut bytes = Vec::new();
     match reader.take(length.into()).read_to_end(&mut bytes).await? == length as usize {
-        true => Ok((number, bytes.into())),
+        true => Ok((id, bytes.into())),
         false => Err(io::ErrorKind::UnexpectedEof.into()),
     }
 }
 
 fn check_length(length: usize) -> io::Result<()> {
-    match length <= MAX_BYTES {
+    match length <= MAX_FRAME_BYTES {
         true => Ok(()),
         false => Err(io::Error::new(io::ErrorKind::InvalidData, "frame too large")),
     }

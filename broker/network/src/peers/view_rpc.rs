@@ -1,7 +1,7 @@
 //! RPC between the view runtimes of two nodes. Needs `weir.version` 2, as views do.
 //!
-//! It uses connections for [clients](super::client_forwarding) that begin with [`GREETING`]. Each carries one request at a time, because
-//! requests wait for records and responses are large. Both are framed as `length u32 | bytes`.
+//! It uses [client connections](super::client_forwarding) that start with [`MAGIC`]. Each carries one request at a
+//! time, because requests wait for records and responses are large. Both are framed as `length u32 | bytes`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,11 +17,11 @@ use tokio::runtime::Handle;
 
 use super::{Cluster, Session};
 
-/// The first byte of such a connection.
-pub(super) const GREETING: u8 = 0xF3;
+/// The first byte of a view RPC connection.
+pub(super) const MAGIC: u8 = 0xF3;
 /// More than the largest record.
 const MAX_FRAME_BYTES: usize = 1 << 30;
-/// Idle connections that are kept to one node.
+/// Maximum idle connections per peer.
 const MAX_IDLE: usize = 64;
 
 type Handler = Arc<dyn Fn(Bytes) -> Task<Bytes> + Send + Sync>;
@@ -33,14 +33,14 @@ pub(super) struct ViewRpc {
 }
 
 impl Cluster {
-    /// Answers other nodes' view requests with `handler`, on the current runtime.
+    /// Serves other nodes' view requests with `handler`, on the current runtime.
     pub fn serve_views(&self, handler: impl Fn(Bytes) -> Task<Bytes> + Send + Sync + 'static) {
-        _ = self.served.views.handler.set((Handle::current(), Arc::new(handler)));
+        _ = self.services.views.handler.set((Handle::current(), Arc::new(handler)));
     }
 
     /// Sends a request to another node's handler. It may arrive twice. The caller sets the timeout.
     pub async fn ask_views(self: &Arc<Self>, node: i32, request: &[u8]) -> io::Result<Bytes> {
-        let rpc = &self.served.views;
+        let rpc = &self.services.views;
         let idle = rpc.idle.lock().get_mut(&node).and_then(Vec::pop);
         if let Some(stream) = idle {
             match rpc.exchange(node, stream, request).await {
@@ -50,7 +50,7 @@ impl Cluster {
             }
         }
         let mut stream = self.reach(node).await?;
-        stream.write_u8(GREETING).await?;
+        stream.write_u8(MAGIC).await?;
         rpc.exchange(node, stream, request).await
     }
 }
@@ -71,11 +71,11 @@ impl ViewRpc {
         Ok(response)
     }
 
-    /// Serves a connection whose greeting is still to be read.
+    /// Serves a connection whose [`MAGIC`] byte is still unread.
     pub(super) fn serve(&self, socket: std::net::TcpStream, session: Option<Session>) -> io::Result<()> {
         let started = self.handler.get().cloned();
         let (runtime, handler) = started.ok_or_else(|| io::Error::other("the node does not serve views yet"))?;
-        super::client_forwarding::miss_silent(&socket)?;
+        super::client_forwarding::enable_keepalive(&socket)?;
         socket.set_nonblocking(true)?;
         runtime.spawn(async move {
             let served = async {
@@ -111,7 +111,7 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
     let length = stream.read_u32().await?;
     check_length(length as usize)?;
-    // The buffer grows with what arrives, not with what is claimed.
+    // Allocate as bytes arrive instead of trusting the declared length.
     let mut bytes = Vec::new();
     match stream.take(length.into()).read_to_end(&mut bytes).await? == length as usize {
         true => Ok(bytes.into()),

@@ -1,4 +1,4 @@
-//! A client that has quotas, for as long as one request takes.
+//! A client's quotas for the duration of one request.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,14 +7,14 @@ use security::quota::{Account, Kind, Rules, Verdict};
 
 use super::Quotas;
 
-/// Of a name, so many characters are kept for the log.
-const SHOWN: usize = 100;
+/// User names and client ids are truncated to this length for logging.
+const MAX_NAME_CHARS: usize = 100;
 
-/// A client with its accounts. Of a kind of which it has no quota it may use any amount.
+/// A client's usage accounts. A quota kind without an account is unlimited.
 #[derive(Debug)]
 pub struct Client {
     quotas: Arc<Quotas>,
-    /// By the number of their kind.
+    /// Indexed by [`Kind`].
     accounts: [Option<Account>; Kind::ALL.len()],
     user: String,
     id: String,
@@ -27,25 +27,25 @@ impl Client {
         accounts.iter().any(Option::is_some).then(|| Client {
             quotas: quotas.clone(),
             accounts,
-            user: user.chars().take(SHOWN).collect(),
-            id: id.chars().take(SHOWN).collect(),
+            user: user.chars().take(MAX_NAME_CHARS).collect(),
+            id: id.chars().take(MAX_NAME_CHARS).collect(),
         })
     }
 
-    /// Counts what it has used; for how many milliseconds it is to pause.
+    /// Records usage and returns the throttle time in milliseconds.
     pub fn charge(&self, kind: Kind, amount: f64) -> u64 {
-        let pause_ms = self.count(kind, amount);
-        self.quotas.note(kind, pause_ms, self);
+        let pause_ms = self.record_usage(kind, amount);
+        self.quotas.record_throttle(kind, pause_ms, self);
         pause_ms
     }
 
-    /// The same, where no pause follows.
-    pub(super) fn count(&self, kind: Kind, amount: f64) -> u64 {
+    /// Like [`Self::charge`] without metrics or logging, for callers that do not throttle.
+    pub(super) fn record_usage(&self, kind: Kind, amount: f64) -> u64 {
         let charge = |account| self.quotas.ledger.charge(account, amount, self.quotas.now_ms());
         self.accounts[kind as usize].map_or(0, charge)
     }
 
-    /// Counts what it asks for, if it may have it.
+    /// Charges `amount` only if the quota allows it.
     pub fn ask(&self, kind: Kind, amount: f64) -> Verdict {
         let Some(account) = self.accounts[kind as usize] else {
             return Verdict {
@@ -54,16 +54,16 @@ impl Client {
             };
         };
         let verdict = self.quotas.ledger.ask(account, amount, self.quotas.now_ms());
-        self.quotas.note(kind, verdict.pause_ms, self);
+        self.quotas.record_throttle(kind, verdict.pause_ms, self);
         verdict
     }
 
-    /// Whether it has read more lately than it may.
+    /// Whether the client is over its consumer byte rate.
     pub fn has_read_too_much(&self) -> bool {
-        self.count(Kind::Consume, 0.0) > 0
+        self.record_usage(Kind::Consume, 0.0) > 0
     }
 
-    /// The most bytes that it may read at once; at least 1.
+    /// The maximum bytes that the quota allows in one fetch; at least 1.
     pub fn most_read(&self) -> u64 {
         let burst = |account| self.quotas.ledger.burst(account) as u64;
         self.accounts[Kind::Consume as usize].map_or(u64::MAX, burst).max(1)

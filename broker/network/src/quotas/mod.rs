@@ -1,7 +1,8 @@
-//! Clients' quotas on this broker: those that the metadata has, what is used of them, and who was told to pause.
+//! Client quotas on this broker: the limits from the metadata, usage and throttle metrics.
 //!
-//! Invariant: while no quota is set nothing is measured, and a request costs one look at the metadata. Nodes have none. What decides is
-//! in [`security::quota`]; `api/throttle` applies it to Kafka's requests, [`ByteThrottle`] to those of the other protocols.
+//! Invariant: if no quota is set, nothing is measured and a request costs one metadata lookup. Peer nodes are exempt.
+//! The logic is in [`security::quota`]; `api/throttle` applies it to Kafka requests, and [`ByteThrottle`] to the other
+//! protocols.
 
 mod client;
 mod throttle;
@@ -24,99 +25,100 @@ use weir_metrics::{Collector, Kind as Family, TextWriter};
 pub use client::Client;
 pub use throttle::ByteThrottle;
 
-// Released names.
+// Alias that keeps the released API compatible.
 pub use self::ByteThrottle as Toll;
 
 const LOG_TARGET: &str = "broker::quotas";
 
-/// So many times a second one user may make, renew or end delegation tokens.
-const TOKEN_CHANGES: f64 = 10.0;
+/// Per-user rate limit for creating, renewing and expiring delegation tokens.
+const TOKEN_CHANGES_PER_SECOND: f64 = 10.0;
 
 /// The quotas of a broker's clients.
 #[derive(Debug)]
 pub struct Quotas {
     node: Arc<Node>,
-    in_force: ArcSwap<InForce>,
-    /// Held while rules are made anew.
-    reading: Mutex<()>,
+    loaded: ArcSwap<LoadedQuotas>,
+    /// Held while the rules are rebuilt.
+    reload_lock: Mutex<()>,
     ledger: Ledger,
-    /// By kind.
-    paused: [Paused; Kind::ALL.len()],
+    /// Indexed by [`Kind`].
+    throttled: [ThrottleStats; Kind::ALL.len()],
 }
 
-/// Rules, and the part of the metadata that they were made of.
+/// Quota rules and the metadata they were built from.
 #[derive(Debug, Default)]
-struct InForce {
+struct LoadedQuotas {
     source: Arc<ClientQuotas>,
     rules: Rules,
 }
 
 #[derive(Debug, Default)]
-struct Paused {
-    times: AtomicU64,
+struct ThrottleStats {
+    count: AtomicU64,
     millis: AtomicU64,
 }
 
 impl Quotas {
-    /// Follows the metadata of this node.
+    /// Uses the quotas in `node`'s metadata, including later changes.
     pub fn new(node: Arc<Node>, config: &QuotaConfig) -> Self {
         Quotas {
             node,
-            in_force: ArcSwap::default(),
-            reading: Mutex::new(()),
+            loaded: ArcSwap::default(),
+            reload_lock: Mutex::new(()),
             ledger: Ledger::new(config.windows, config.windows_of_mutations),
-            paused: Default::default(),
+            throttled: Default::default(),
         }
     }
 
-    /// The client with this identity and id, if it has any quota.
+    /// Returns the client's quota state, or `None` if no quota applies.
     pub fn of(self: &Arc<Self>, identity: &Identity, client_id: &str) -> Option<Client> {
-        let in_force = self.in_force().filter(|_| !identity.is_node())?;
-        Client::new(self, &in_force.rules, &identity.principal.name, client_id)
+        let loaded = self.current_rules().filter(|_| !identity.is_node())?;
+        Client::new(self, &loaded.rules, &identity.principal.name, client_id)
     }
 
-    /// Counts a new connection, unless its address makes too many: then it is to be closed, after this time.
+    /// Counts a new connection. If its address exceeds its connection rate, returns the delay after which to close it.
     pub fn refuses_connection(&self, address: IpAddr) -> Option<Duration> {
-        let account = self.ledger.account(&self.in_force()?.rules.of_address(address)?);
+        let account = self.ledger.account(&self.current_rules()?.rules.of_address(address)?);
         let verdict = self.ledger.ask(account, 1.0, self.now_ms());
         (!verdict.is_granted).then(|| {
-            self.note(Kind::Connection, verdict.pause_ms, &address);
+            self.record_throttle(Kind::Connection, verdict.pause_ms, &address);
             Duration::from_millis(verdict.pause_ms)
         })
     }
 
-    /// Counts a change of a delegation token; how long it has to wait. It takes no rule, and stays in the metadata's log for good.
+    /// Counts a delegation token change and returns its throttle time. Such changes need no ACL and are written to the
+    /// metadata log, so they are always limited.
     pub fn pause_for_token(&self, identity: &Identity) -> Duration {
         let account = self.ledger.account(&Allowance {
             kind: Kind::Mutation,
-            limit: TOKEN_CHANGES,
+            limit: TOKEN_CHANGES_PER_SECOND,
             user: Some(&identity.principal.name),
             client_id: None,
-            // No quota has both a user and an address.
+            // No real quota has both a user and an address, so this key cannot collide.
             address: Some(Ipv4Addr::UNSPECIFIED.into()),
             is_default: true,
         });
         Duration::from_millis(self.ledger.charge(account, 1.0, self.now_ms()))
     }
 
-    fn in_force(&self) -> Option<Guard<Arc<InForce>>> {
+    fn current_rules(&self) -> Option<Guard<Arc<LoadedQuotas>>> {
         let image = self.node.image();
         if image.client_quotas().is_empty() {
             return None;
         }
-        if !Arc::ptr_eq(&self.in_force.load().source, image.client_quotas()) {
-            self.read_anew();
+        if !Arc::ptr_eq(&self.loaded.load().source, image.client_quotas()) {
+            self.reload();
         }
-        Some(self.in_force.load())
+        Some(self.loaded.load())
     }
 
     #[cold]
-    fn read_anew(&self) {
-        let _one_at_a_time = self.reading.lock();
+    fn reload(&self) {
+        let _one_at_a_time = self.reload_lock.lock();
         let source = self.node.image().client_quotas().clone();
-        if !Arc::ptr_eq(&self.in_force.load().source, &source) {
+        if !Arc::ptr_eq(&self.loaded.load().source, &source) {
             let rules = rules_of(&source);
-            self.in_force.store(Arc::new(InForce { source, rules }));
+            self.loaded.store(Arc::new(LoadedQuotas { source, rules }));
         }
     }
 
@@ -124,26 +126,26 @@ impl Quotas {
         self.node.clock().monotonic_ms()
     }
 
-    /// Counts that somebody has to pause, and says so now and then.
-    fn note(&self, kind: Kind, pause_ms: u64, who: &dyn std::fmt::Display) {
+    /// Updates the throttle metrics and writes a rate-limited log line.
+    fn record_throttle(&self, kind: Kind, pause_ms: u64, who: &dyn std::fmt::Display) {
         if pause_ms == 0 {
             return;
         }
-        let paused = &self.paused[kind as usize];
-        paused.times.fetch_add(1, Relaxed);
-        paused.millis.fetch_add(pause_ms, Relaxed);
+        let throttled = &self.throttled[kind as usize];
+        throttled.count.fetch_add(1, Relaxed);
+        throttled.millis.fetch_add(pause_ms, Relaxed);
         if let Some(repeated) = self.node.may_say("a quota", &kind.key()) {
             tracing::info!(target: LOG_TARGET, quota = kind.key(), %who, pause_ms, repeated, "a client exceeded its quota");
         }
     }
 }
 
-/// The entity that the parts of a record name, or why they name none.
+/// Parses the entity of a quota record.
 pub fn entity_of(parts: &[EntityPart]) -> Result<Entity<'_>, String> {
     Entity::new(parts.iter().map(|it| (&*it.entity_type, it.entity_name.as_deref())))
 }
 
-/// What does not pass the checks counts as not set.
+/// Builds the rules, ignoring invalid quotas.
 fn rules_of(quotas: &ClientQuotas) -> Rules {
     let mut rules = Rules::default();
     for (parts, values) in quotas.iter() {
@@ -159,13 +161,18 @@ fn rules_of(quotas: &ClientQuotas) -> Rules {
 
 impl Collector for Quotas {
     fn collect(&self, out: &mut TextWriter) {
-        let by_kind = || Kind::ALL.iter().map(|kind| [("quota", kind.key())]).zip(&self.paused);
+        let by_kind = || {
+            Kind::ALL
+                .iter()
+                .map(|kind| [("quota", kind.key())])
+                .zip(&self.throttled)
+        };
         let help = "Times a client exceeded a quota.";
         out.family("weir_quota_throttled_total", Family::Counter, help);
-        by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.times.load(Relaxed)));
+        by_kind().for_each(|(labels, throttled)| out.sample(&labels, throttled.count.load(Relaxed)));
         let help = "Total throttle time imposed on clients by quotas.";
         out.family("weir_quota_throttled_seconds_total", Family::Counter, help);
-        by_kind().for_each(|(labels, paused)| out.sample(&labels, paused.millis.load(Relaxed) as f64 / 1000.0));
+        by_kind().for_each(|(labels, throttled)| out.sample(&labels, throttled.millis.load(Relaxed) as f64 / 1000.0));
         let help = "Accounts in which quota usage is tracked.";
         out.gauge("weir_quota_accounts", help, self.ledger.accounts());
     }

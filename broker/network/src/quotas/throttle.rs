@@ -1,7 +1,7 @@
 //! Byte quotas for HTTP and Redis, which cannot tell a client to pause: its next request is delayed instead.
 //!
-//! All that a connection brings counts as written, and all that it takes away as read, at once: a client that makes a connection for each
-//! request pays as well.
+//! Received bytes count as produced and sent bytes as consumed. They are charged immediately, so that opening a
+//! connection per request does not evade the quota.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -14,86 +14,94 @@ use security::quota::Kind;
 use super::{Client, Quotas};
 use crate::connection::Control;
 
-/// Nobody notices that a client has gone which pauses, and its connection counts until then.
-const LONGEST_PAUSE: Duration = Duration::from_secs(600);
-/// So often a pause looks whether there still are quotas.
-const LOOKS_EACH: Duration = Duration::from_secs(1);
+/// Bounded because a disconnect goes unnoticed during a throttle, and the connection keeps its slot.
+const MAX_THROTTLE: Duration = Duration::from_secs(600);
+/// How often a throttled connection checks whether its quota was removed.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Counts the bytes of one connection.
 #[derive(Debug)]
 pub struct ByteThrottle {
     quotas: Option<Arc<Quotas>>,
-    /// Who has sent the last request, if they have quotas.
-    payer: ArcSwapOption<Client>,
-    /// What has come while nobody paid.
-    unpaid: AtomicU64,
+    /// The sender of the last request, if it has quotas.
+    client: ArcSwapOption<Client>,
+    /// Bytes received while `client` was unset.
+    uncharged: AtomicU64,
 }
 
 impl ByteThrottle {
-    /// Of a connection on which so many bytes have come already.
-    pub fn new(quotas: Option<Arc<Quotas>>, came: usize) -> Self {
+    /// `received` is the number of bytes already read from the connection.
+    pub fn new(quotas: Option<Arc<Quotas>>, received: usize) -> Self {
         ByteThrottle {
             quotas,
-            payer: ArcSwapOption::empty(),
-            unpaid: AtomicU64::new(came as u64),
+            client: ArcSwapOption::empty(),
+            uncharged: AtomicU64::new(received as u64),
         }
     }
 
-    /// Bytes have come from the client.
+    /// Records bytes received from the client.
     pub fn came(&self, bytes: usize) {
-        match &*self.payer.load() {
-            Some(payer) => _ = payer.count(Kind::Produce, bytes as f64),
-            None => _ = self.unpaid.fetch_add(bytes as u64, Relaxed),
+        match &*self.client.load() {
+            Some(client) => _ = client.record_usage(Kind::Produce, bytes as f64),
+            None => _ = self.uncharged.fetch_add(bytes as u64, Relaxed),
         }
     }
 
-    /// Bytes have gone to the client.
+    /// Records bytes sent to the client.
     pub fn went(&self, bytes: usize) {
-        if let Some(payer) = &*self.payer.load() {
-            payer.count(Kind::Consume, bytes as f64);
+        if let Some(client) = &*self.client.load() {
+            client.record_usage(Kind::Consume, bytes as f64);
         }
     }
 
-    /// Whether who has sent the last request has any quota.
+    /// Whether the sender of the last request has any quota.
     pub fn has_payer(&self) -> bool {
-        self.payer.load().is_some()
+        self.client.load().is_some()
     }
 
-    /// Counts tables that are about to be made, unless the quota of mutations is used up.
+    /// Charges table creations to the controller mutation quota. Returns false if it is exhausted.
     pub fn may_make(&self, tables: usize) -> bool {
-        let payer = self.payer.load();
-        payer
+        let client = self.client.load();
+        client
             .as_ref()
             .is_none_or(|it| it.ask(Kind::Mutation, tables as f64).is_granted)
     }
 
-    /// A request of this identity is next: waits while it is above a quota, unless the server stops or the quotas are taken away. The
-    /// door's name is its client id.
-    pub async fn pay(&self, identity: &Identity, door: &str, control: &Control) {
-        let Some(pause) = self.pause(identity, door) else {
+    /// Call before each request. Waits while `identity` is over its quota, unless the server stops or the quota is
+    /// removed. `protocol` serves as the client id.
+    pub async fn pay(&self, identity: &Identity, protocol: &str, control: &Control) {
+        let Some(pause) = self.pause(identity, protocol) else {
             return;
         };
-        let mut left = pause.min(LONGEST_PAUSE);
-        while !left.is_zero() && self.quotas.as_ref().is_some_and(|it| it.of(identity, door).is_some()) {
+        let mut remaining = pause.min(MAX_THROTTLE);
+        while !remaining.is_zero()
+            && self
+                .quotas
+                .as_ref()
+                .is_some_and(|it| it.of(identity, protocol).is_some())
+        {
             let stop = control.stopped();
-            if Box::pin(tokio::time::timeout(left.min(LOOKS_EACH), stop)).await.is_ok() {
+            if Box::pin(tokio::time::timeout(remaining.min(RECHECK_INTERVAL), stop))
+                .await
+                .is_ok()
+            {
                 return;
             }
-            left = left.saturating_sub(LOOKS_EACH);
+            remaining = remaining.saturating_sub(RECHECK_INTERVAL);
         }
     }
 
-    /// How long that is, if at all.
-    pub fn pause(&self, identity: &Identity, door: &str) -> Option<Duration> {
-        let unpaid = self.unpaid.swap(0, Relaxed);
-        let Some(payer) = self.quotas.as_ref()?.of(identity, door) else {
-            if self.payer.load().is_some() {
-                self.payer.store(None);
+    /// Charges the outstanding bytes and returns the throttle time without waiting.
+    pub fn pause(&self, identity: &Identity, protocol: &str) -> Option<Duration> {
+        let uncharged = self.uncharged.swap(0, Relaxed);
+        let Some(client) = self.quotas.as_ref()?.of(identity, protocol) else {
+            if self.client.load().is_some() {
+                self.client.store(None);
             }
             return None;
         };
-        let pause_ms = (payer.charge(Kind::Produce, unpaid as f64)).max(payer.charge(Kind::Consume, 0.0));
-        self.payer.store(Some(Arc::new(payer)));
+        let pause_ms = (client.charge(Kind::Produce, uncharged as f64)).max(client.charge(Kind::Consume, 0.0));
+        self.client.store(Some(Arc::new(client)));
         (pause_ms > 0).then(|| Duration::from_millis(pause_ms))
     }
 }

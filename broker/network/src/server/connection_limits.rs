@@ -1,6 +1,6 @@
 //! Limits on open connections, in total and per address, shared by all listeners.
 //!
-//! Invariant: at no moment are there more than `max.connections`, or of one address more than its limit.
+//! Invariant: a new connection never exceeds `max.connections` or its address's limit.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -11,66 +11,63 @@ use dashmap::{DashMap, Entry};
 use super::ConnectionQuotas;
 use crate::connection::Control;
 
-/// Why a connection has no place.
+/// The limit that blocks a new connection.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Full {
-    /// `max.connections` is reached, the broker's or the listener's.
+pub(super) enum LimitReached {
+    /// The broker's or the listener's `max.connections`.
     Broker,
-    /// Its address has its number already.
+    /// `max.connections.per.ip` or its override.
     Address,
 }
 
 /// Counts open connections against their limits.
 #[derive(Default)]
 pub(super) struct ConnectionLimits {
-    /// Connections that have a place.
-    taken: AtomicUsize,
+    open: AtomicUsize,
     by_address: DashMap<IpAddr, usize>,
     controls: DashMap<u64, Arc<Control>>,
     next_id: AtomicU64,
 }
 
 impl ConnectionLimits {
-    /// Connections open at the moment.
-    pub(super) fn taken(&self) -> usize {
-        self.taken.load(SeqCst)
+    pub(super) fn open_count(&self) -> usize {
+        self.open.load(SeqCst)
     }
 
-    /// A place for a connection from this address: its id, and what stops it.
-    pub(super) fn take(&self, ip: IpAddr, quotas: &ConnectionQuotas) -> Result<(u64, Arc<Control>), Full> {
+    /// Registers a connection if the limits allow. Returns its id and shutdown handle.
+    pub(super) fn acquire(&self, ip: IpAddr, quotas: &ConnectionQuotas) -> Result<(u64, Arc<Control>), LimitReached> {
         let limit = quotas.per_ip_overrides.get(&ip).copied().unwrap_or(quotas.max_per_ip);
         let max_connections = quotas.max_connections.max(1);
-        // Until it is dropped nobody else counts this address.
-        let of_address = self.by_address.entry(ip);
-        let count = match &of_address {
+        // The entry locks this address's count until it is dropped.
+        let entry = self.by_address.entry(ip);
+        let count = match &entry {
             Entry::Occupied(count) => *count.get(),
             Entry::Vacant(_) => 0,
         };
         if count >= limit {
-            return Err(Full::Address);
+            return Err(LimitReached::Address);
         }
-        let one_more = |taken| (taken < max_connections).then_some(taken + 1);
-        if self.taken.fetch_update(SeqCst, SeqCst, one_more).is_err() {
-            return Err(Full::Broker);
+        let one_more = |open| (open < max_connections).then_some(open + 1);
+        if self.open.fetch_update(SeqCst, SeqCst, one_more).is_err() {
+            return Err(LimitReached::Broker);
         }
-        of_address.insert(count + 1);
+        entry.insert(count + 1);
         let id = self.next_id.fetch_add(1, SeqCst);
         let control = Arc::new(Control::default());
         self.controls.insert(id, control.clone());
         Ok((id, control))
     }
 
-    /// The connection with this id, from this address, has ended.
-    pub(super) fn give_back(&self, id: u64, ip: IpAddr) {
+    pub(super) fn release(&self, id: u64, ip: IpAddr) {
         self.controls.remove(&id);
         self.by_address.remove_if_mut(&ip, |_, count| {
             *count -= 1;
             *count == 0
         });
-        self.taken.fetch_sub(1, SeqCst);
+        self.open.fetch_sub(1, SeqCst);
     }
 
-    /// What stops each connection.
+    /// The shutdown handles of all open connections.
     pub(super) fn controls(&self) -> Vec<Arc<Control>> {
         self.controls.iter().map(|control| control.clone()).collect()
     }
@@ -81,8 +78,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn limits_hold_for_listeners_that_accept_at_once() {
-        let places = ConnectionLimits::default();
+    fn limits_hold_under_concurrent_accepts() {
+        let limits = ConnectionLimits::default();
         let quotas = ConnectionQuotas {
             max_connections: 30,
             max_per_ip: 20,
@@ -92,7 +89,7 @@ mod tests {
         let accept = |last: u8| {
             let ip = IpAddr::from([10, 0, 0, last]);
             let taken = (0..50)
-                .filter_map(|_| places.take(ip, &quotas).ok())
+                .filter_map(|_| limits.acquire(ip, &quotas).ok())
                 .collect::<Vec<_>>();
             taken.into_iter().map(move |(id, _)| (id, ip)).collect::<Vec<_>>()
         };
@@ -100,13 +97,16 @@ mod tests {
             let listeners = [1, 1, 2, 2, 3].map(|last| scope.spawn(move || accept(last)));
             listeners.into_iter().flat_map(|it| it.join().unwrap()).collect()
         });
-        assert_eq!((open.len(), places.taken(), places.controls().len()), (30, 30, 30));
+        assert_eq!((open.len(), limits.open_count(), limits.controls().len()), (30, 30, 30));
         for (last, limit) in [(1, 3), (2, 20), (3, 20)] {
             let ip = IpAddr::from([10, 0, 0, last]);
             assert!(open.iter().filter(|(_, of)| *of == ip).count() <= limit);
         }
-        assert_eq!(places.take([10, 0, 0, 9].into(), &quotas).err(), Some(Full::Broker));
-        open.iter().for_each(|(id, ip)| places.give_back(*id, *ip));
-        assert_eq!((places.taken(), places.by_address.len()), (0, 0));
+        assert_eq!(
+            limits.acquire([10, 0, 0, 9].into(), &quotas).err(),
+            Some(LimitReached::Broker)
+        );
+        open.iter().for_each(|(id, ip)| limits.release(*id, *ip));
+        assert_eq!((limits.open_count(), limits.by_address.len()), (0, 0));
     }
 }

@@ -1,7 +1,7 @@
 //! The TCP server: listens, accepts connections and shuts them down.
 //!
-//! Invariant: every accepted connection is counted until its task has ended, so that the limits (`max.connections`,
-//! `max.connections.per.ip` and its overrides) hold at any moment and a stop knows when nobody is left.
+//! Invariant: a connection is counted until its task ends, so `max.connections` and `max.connections.per.ip` (with
+//! overrides) always hold, and shutdown knows when all connections have closed.
 //!
 //! At `max.connections` no more are accepted until one closes; new ones wait in the kernel's backlog. Above the limit
 //! for its address a connection is closed at once, as in Kafka. The limits can change at any time; connections above a
@@ -36,21 +36,21 @@ use crate::connection::{Connection, ConnectionInfo, Control, Limits, Service, Sh
 use crate::peers::Session;
 use crate::quotas::Quotas;
 use crate::traces::Traces;
-use connection_limits::{ConnectionLimits, Full};
+use connection_limits::{ConnectionLimits, LimitReached};
 use connection_rate::ConnectionRate;
 
 pub use workers::Workers;
 
-/// The name under which operators know what is logged here.
+/// The log target, which operators use to set log levels.
 const LOGGER: &str = "broker::server";
 
-/// How long accepting rests after it failed for want of descriptors or memory.
+/// Backoff after `accept` fails, such as for lack of descriptors or memory.
 const ACCEPT_BACK_OFF: Duration = Duration::from_millis(100);
 
-/// How long a stop waits for the connections that it has cut.
-const CUT_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long shutdown waits for aborted connections to close.
+const ABORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How many connections there may be.
+/// Limits on the number of connections.
 #[derive(Debug, Clone)]
 pub struct ConnectionQuotas {
     /// `max.connections`.
@@ -59,7 +59,7 @@ pub struct ConnectionQuotas {
     pub max_per_ip: usize,
     /// `max.connections.per.ip.overrides`.
     pub per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// How fast they may come, and the limits of single listeners.
+    /// Connection creation rates and per-listener limits.
     pub arrivals: QuotaConfig,
 }
 
@@ -80,17 +80,16 @@ pub struct Server<S> {
     shared: Arc<Shared<S>>,
     workers: Workers,
     quotas: ArcSwap<ConnectionQuotas>,
-    places: ConnectionLimits,
-    arrivals: ConnectionRate,
+    slots: ConnectionLimits,
+    rate: ConnectionRate,
     stopping: watch::Sender<bool>,
-    /// A connection has closed, or the quotas are others.
+    /// Notified when a connection closes or the quotas change.
     changed: Notify,
-    /// What was logged of connections that were refused.
-    repeats: Mutex<LogLimiter>,
+    log_limiter: Mutex<LogLimiter>,
 }
 
 impl<S: Service> Server<S> {
-    /// A server without listeners yet, whose connections live on these threads.
+    /// Creates a server without listeners. Connections run on `workers`.
     pub fn new(
         service: Arc<S>,
         workers: Workers,
@@ -102,128 +101,127 @@ impl<S: Service> Server<S> {
             shared: Arc::new(Shared::new(service, limits, metrics)),
             workers,
             quotas: ArcSwap::from_pointee(quotas),
-            places: ConnectionLimits::default(),
-            arrivals: ConnectionRate::default(),
+            slots: ConnectionLimits::default(),
+            rate: ConnectionRate::default(),
             stopping: watch::Sender::new(false),
             changed: Notify::new(),
-            repeats: Mutex::default(),
+            log_limiter: Mutex::default(),
         })
     }
 
     /// Accepts connections until [`Server::stop`], in a task of its own. A listener may have several sockets.
-    pub fn listen(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Authenticator>) {
+    pub fn listen(self: &Arc<Self>, socket: TcpListener, authenticator: Arc<Authenticator>) {
         let server = self.clone();
         let mut stopping = self.stopping.subscribe();
         tokio::spawn(async move {
             tokio::select! {
-                () = server.accept_all(socket, entrance) => {}
-                // An error means that the sender is gone, with the server.
+                () = server.accept_all(socket, authenticator) => {}
+                // An error means that the server was dropped.
                 _ = stopping.wait_for(|stopping| *stopping) => {}
             }
         });
     }
 
-    /// Takes a connection that another node has made for its clients, as if one of them had made it here.
+    /// Serves a connection on which another node forwards client requests.
     pub fn take(self: &Arc<Self>, stream: std::net::TcpStream, session: Option<Session>) {
         let server = self.clone();
         self.workers.spawn(async move {
-            let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
-            let taken = taken.and_then(|stream| Ok((stream.peer_addr()?, stream)));
-            match taken {
+            let accepted = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
+            let accepted = accepted.and_then(|stream| Ok((stream.peer_addr()?, stream)));
+            match accepted {
                 Ok((peer, stream)) => server.admit(stream, peer, &Authenticator::open(""), session).await,
                 Err(error) => debug!(target: LOGGER, %error, "peer connection closed"),
             }
         });
     }
 
-    /// Returns what takes the connections of the controller listener, which the peer port accepts. They get only Kafka's protocol.
+    /// Returns the handler for controller listener connections on the peer port. It serves only Kafka's protocol.
     pub fn controller_listener(
         self: &Arc<Self>,
-        entrance: Arc<Authenticator>,
+        authenticator: Arc<Authenticator>,
     ) -> impl Fn(std::net::TcpStream) + Send + Sync + use<S> {
-        let _ = self.shared.doors.controller_listener.set(entrance.name().clone());
+        let _ = self.shared.doors.controller_listener.set(authenticator.name().clone());
         let server = self.clone();
         move |stream| {
-            let (accepting, entrance) = (server.clone(), entrance.clone());
+            let (accepting, authenticator) = (server.clone(), authenticator.clone());
             server.workers.spawn(async move {
-                let taken = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
-                let Ok((peer, stream)) = taken.and_then(|stream| Ok((stream.peer_addr()?, stream))) else {
+                let accepted = stream.set_nonblocking(true).and_then(|()| TcpStream::from_std(stream));
+                let Ok((peer, stream)) = accepted.and_then(|stream| Ok((stream.peer_addr()?, stream))) else {
                     return;
                 };
                 // The peer port never stops accepting, so a connection above the limit cannot wait in its backlog.
-                let stream = accepting.arrivals.unless_too_many(stream, peer.ip());
-                if let Some(stream) = stream.filter(|_| accepting.has_room(entrance.name())) {
-                    accepting.admit(stream, peer, &entrance, None).await;
+                let stream = accepting.rate.check_ip_rate(stream, peer.ip());
+                if let Some(stream) = stream.filter(|_| accepting.has_capacity(authenticator.name())) {
+                    accepting.admit(stream, peer, &authenticator, None).await;
                 }
             });
         }
     }
 
-    /// Where the admin listener is, for clients that look for it at this one.
+    /// Sets the admin listener's address, shown to HTTP clients that use the wrong port.
     pub fn set_admin(&self, address: SocketAddr) {
         let _ = self.shared.admin.set(address);
     }
 
-    /// From now on slow requests are traced.
+    /// Enables tracing of slow requests.
     pub fn set_traces(&self, traces: Arc<Traces>) {
         let _ = self.shared.traces.set(traces);
     }
 
-    /// From now on HTTP is served, too.
-    pub fn open_http(&self, door: Arc<dyn ProtocolHandler>) {
-        let _ = self.shared.doors.http.set(door);
+    /// Enables HTTP on the client listeners.
+    pub fn open_http(&self, handler: Arc<dyn ProtocolHandler>) {
+        let _ = self.shared.doors.http.set(handler);
     }
 
-    /// From now on gRPC is served, too, and to other nodes the HTTP that they pass its calls on by.
-    pub fn open_grpc(&self, door: Arc<dyn ProtocolHandler>, http: Arc<dyn ProtocolHandler>) {
-        let _ = self.shared.doors.grpc.set(door);
+    /// Enables gRPC. `http` serves the gRPC calls that other nodes forward over HTTP.
+    pub fn open_grpc(&self, handler: Arc<dyn ProtocolHandler>, http: Arc<dyn ProtocolHandler>) {
+        let _ = self.shared.doors.grpc.set(handler);
         let _ = self.shared.doors.http_of_nodes.set(http);
     }
 
-    /// From now on Redis' protocol is served, too.
-    pub fn open_redis(&self, door: Arc<dyn ProtocolHandler>) {
-        let _ = self.shared.doors.redis.set(door);
+    /// Enables the Redis protocol on the client listeners.
+    pub fn open_redis(&self, handler: Arc<dyn ProtocolHandler>) {
+        let _ = self.shared.doors.redis.set(handler);
     }
 
-    /// From now on PostgreSQL's protocol is served, too.
-    pub fn open_postgres(&self, door: Arc<dyn ProtocolHandler>) {
-        let _ = self.shared.doors.postgres.set(door);
+    /// Enables the PostgreSQL protocol on the client listeners.
+    pub fn open_postgres(&self, handler: Arc<dyn ProtocolHandler>) {
+        let _ = self.shared.doors.postgres.set(handler);
     }
 
-    /// From now on the quotas of addresses hold, and those of clients at the doors.
+    /// Enables per-IP connection rate quotas, and client quotas for non-Kafka protocols.
     pub fn set_client_quotas(&self, quotas: Arc<Quotas>) {
         let _ = self.shared.doors.quotas.set(quotas.clone());
-        let _ = self.arrivals.quotas.set(quotas);
+        let _ = self.rate.quotas.set(quotas);
     }
 
-    /// From now on these hold.
+    /// Replaces the connection limits.
     pub fn set_quotas(&self, quotas: ConnectionQuotas) {
         self.quotas.store(Arc::new(quotas));
         self.changed.notify_waiters();
     }
 
-    /// Connections open at the moment.
     pub fn connections(&self) -> usize {
-        self.places.taken()
+        self.slots.open_count()
     }
 
-    /// Stops: no more connections and requests; those taken are answered until the deadline. Returns how many
-    /// connections still had requests in flight then and were cut.
+    /// Stops accepting connections and requests, and lets requests in flight finish until the deadline. Returns the
+    /// number of connections that had to be aborted.
     pub async fn stop(&self, deadline: Duration) -> usize {
         self.stopping.send_replace(true);
-        self.places.controls().iter().for_each(|control| control.drain());
+        self.slots.controls().iter().for_each(|control| control.drain());
         self.shared.service.drain();
         if tokio::time::timeout(deadline, self.all_closed()).await.is_ok() {
             return 0;
         }
-        let cut = self.places.controls();
-        cut.iter().for_each(|control| control.abort());
-        // Their tasks end at their next poll, which only a disk that hangs keeps them from.
-        let _ = tokio::time::timeout(CUT_TIMEOUT, self.all_closed()).await;
-        cut.len()
+        let aborted = self.slots.controls();
+        aborted.iter().for_each(|control| control.abort());
+        // Aborted tasks end at their next poll, unless they are blocked on a hung disk.
+        let _ = tokio::time::timeout(ABORT_TIMEOUT, self.all_closed()).await;
+        aborted.len()
     }
 
-    /// Ends the connections' threads, with what requests have left on them. Blocks; call it after [`Server::stop`].
+    /// Stops the worker threads and drops their remaining tasks. Blocks; call it after [`Server::stop`].
     pub fn end_workers(&self) {
         self.workers.end();
     }
@@ -238,29 +236,29 @@ impl<S: Service> Server<S> {
         }
     }
 
-    async fn accept_all(self: &Arc<Self>, socket: TcpListener, entrance: Arc<Authenticator>) {
-        let (network, name) = (&self.shared.metrics.network, entrance.name());
+    async fn accept_all(self: &Arc<Self>, socket: TcpListener, authenticator: Arc<Authenticator>) {
+        let (network, name) = (&self.shared.metrics.network, authenticator.name());
         loop {
-            self.room(name).await;
+            self.wait_for_capacity(name).await;
             match socket.accept().await {
                 Ok((stream, peer)) => {
-                    let Some(stream) = self.arrivals.unless_too_many(stream, peer.ip()) else {
+                    let Some(stream) = self.rate.check_ip_rate(stream, peer.ip()) else {
                         continue;
                     };
-                    let pause = self
-                        .arrivals
-                        .pause(name, &self.quotas.load().arrivals, &self.shared.metrics.limits);
+                    let pause =
+                        self.rate
+                            .throttle_time(name, &self.quotas.load().arrivals, &self.shared.metrics.limits);
                     if let Some(pause) = pause {
                         tokio::time::sleep(pause).await;
                     }
-                    self.admit(stream, peer, &entrance, None).await;
+                    self.admit(stream, peer, &authenticator, None).await;
                 }
                 Err(error) => {
                     network.accept_errors.increment(1);
-                    // The peer that gave up before it was accepted is no reason to rest.
+                    // Do not back off just because a client disconnected before it was accepted.
                     if error.kind() != io::ErrorKind::ConnectionAborted {
-                        if let Some(repeated) = self.repeats.lock().say(None, &error.to_string(), Instant::now()) {
-                            warn!(target: LOGGER, %error, repeated, "cannot accept connections, retrying{}", advice(&error));
+                        if let Some(repeated) = self.log_limiter.lock().say(None, &error.to_string(), Instant::now()) {
+                            warn!(target: LOGGER, %error, repeated, "cannot accept connections, retrying{}", accept_error_hint(&error));
                         }
                         tokio::time::sleep(ACCEPT_BACK_OFF).await;
                     }
@@ -269,17 +267,17 @@ impl<S: Service> Server<S> {
         }
     }
 
-    fn has_room(&self, listener: &str) -> bool {
+    fn has_capacity(&self, listener: &str) -> bool {
         let quotas = self.quotas.load();
-        self.connections() < quotas.max_connections.max(1) && self.arrivals.has_room(listener, &quotas.arrivals)
+        self.connections() < quotas.max_connections.max(1) && self.rate.has_capacity(listener, &quotas.arrivals)
     }
 
-    /// Waits until there may be one connection more; one there always may.
-    async fn room(&self, listener: &str) {
+    /// Waits until another connection fits. Limits below 1 count as 1.
+    async fn wait_for_capacity(&self, listener: &str) {
         let mut counted = false;
         loop {
             let changed = self.changed.notified();
-            if self.has_room(listener) {
+            if self.has_capacity(listener) {
                 return;
             }
             if !counted {
@@ -290,25 +288,25 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// `session`: the TLS that another node has begun already.
+    /// `session` is the established TLS session of a peer connection.
     async fn admit(
         self: &Arc<Self>,
         stream: TcpStream,
         peer: SocketAddr,
-        entrance: &Arc<Authenticator>,
+        authenticator: &Arc<Authenticator>,
         session: Option<Session>,
     ) {
         let ip = peer.ip().to_canonical();
-        let place = loop {
-            match self.place(ip, entrance.name()) {
-                Ok(place) => break place,
-                // There is less room than when we began to wait for it, or another listener took it.
-                Err(Full::Broker) => self.room(entrance.name()).await,
-                Err(Full::Address) => {
+        let slot = loop {
+            match self.acquire_slot(ip, authenticator.name()) {
+                Ok(slot) => break slot,
+                // The limit was lowered meanwhile, or another listener took the slot.
+                Err(LimitReached::Broker) => self.wait_for_capacity(authenticator.name()).await,
+                Err(LimitReached::Address) => {
                     self.shared.metrics.network.refused_per_ip.increment(1);
                     self.shared.metrics.limits.reached(Limit::MaxConnectionsPerIp);
                     const REASON: &str = "max.connections.per.ip is reached";
-                    match self.repeats.lock().say(ip, REASON, Instant::now()) {
+                    match self.log_limiter.lock().say(ip, REASON, Instant::now()) {
                         Some(repeated) => info!(target: LOGGER, %peer, repeated, "connection closed: {REASON}"),
                         None => debug!(target: LOGGER, %peer, "connection closed: {REASON}"),
                     }
@@ -318,43 +316,45 @@ impl<S: Service> Server<S> {
         };
         let local = match stream.set_nodelay(true).and_then(|()| stream.local_addr()) {
             Ok(local) => local,
-            // The peer is gone already.
+            // The client has already disconnected.
             Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
         };
-        let mut info = ConnectionInfo::new(place.id, peer, local, entrance.name().clone());
-        if entrance.name().is_empty() {
+        let mut info = ConnectionInfo::new(slot.id, peer, local, authenticator.name().clone());
+        if authenticator.name().is_empty() {
             info = info.of(Identity::node());
         }
-        let Ok(guest) = IncomingConnection::new(entrance.clone(), Port::Clients, info) else {
+        let Ok(incoming) = IncomingConnection::new(authenticator.clone(), Port::Clients, info) else {
             return;
         };
-        // Its reactor is another one from now on.
+        // Move the socket to the worker's reactor.
         let stream = match stream.into_std() {
             Ok(stream) => stream,
             Err(error) => return debug!(target: LOGGER, %peer, %error, "connection ended"),
         };
         self.workers.spawn(async move {
-            let id = place.id;
+            let id = slot.id;
             let stream = match TcpStream::from_std(stream) {
                 Ok(stream) => stream,
                 Err(error) => return warn!(target: LOGGER, id, %peer, %error, "connection closed"),
             };
-            let stop = place.control.stopped();
-            let _ = guest.beside(pin!(place.serve(stream, session, &guest)), stop).await;
+            let stop = slot.control.stopped();
+            let _ = incoming
+                .beside(pin!(slot.serve(stream, session, &incoming)), stop)
+                .await;
         });
     }
 
-    /// Counts a connection, if there may be one more.
-    fn place(self: &Arc<Self>, ip: IpAddr, listener: &Arc<str>) -> Result<ConnectionSlot<S>, Full> {
+    /// Counts a connection against the limits, or fails if one is reached.
+    fn acquire_slot(self: &Arc<Self>, ip: IpAddr, listener: &Arc<str>) -> Result<ConnectionSlot<S>, LimitReached> {
         let quotas = self.quotas.load();
-        if !self.arrivals.enter(listener, &quotas.arrivals) {
-            return Err(Full::Broker);
+        if !self.rate.try_acquire(listener, &quotas.arrivals) {
+            return Err(LimitReached::Broker);
         }
-        let (id, control) = self.places.take(ip, &quotas).inspect_err(|_| {
-            self.arrivals.leave(listener);
+        let (id, control) = self.slots.acquire(ip, &quotas).inspect_err(|_| {
+            self.rate.release(listener);
             self.changed.notify_waiters();
         })?;
-        // A stop says so first and looks for connections then: one of the two finds the other.
+        // `stop` sets the flag before it lists the connections, so either it or this check drains the new one.
         if *self.stopping.borrow() {
             control.drain();
         }
@@ -370,15 +370,15 @@ impl<S: Service> Server<S> {
     }
 }
 
-/// What helps where no connection can be accepted.
-fn advice(error: &io::Error) -> &'static str {
+/// A suggested fix to append to an `accept` error.
+fn accept_error_hint(error: &io::Error) -> &'static str {
     match rustix::io::Errno::from_io_error(error) {
         Some(rustix::io::Errno::MFILE) => ": raise the open file limit (LimitNOFILE)",
         _ => "",
     }
 }
 
-/// A counted connection, until it is dropped.
+/// Counts a connection against the limits until dropped.
 struct ConnectionSlot<S> {
     server: Arc<Server<S>>,
     id: u64,
@@ -388,22 +388,22 @@ struct ConnectionSlot<S> {
 }
 
 impl<S: Service> ConnectionSlot<S> {
-    /// Serves the connection until it ends, and says why it did.
-    async fn serve(&self, socket: TcpStream, session: Option<Session>, guest: &IncomingConnection) {
+    /// Serves the connection and logs why it ended.
+    async fn serve(&self, socket: TcpStream, session: Option<Session>, incoming: &IncomingConnection) {
         let stream = match session {
-            // It is large, and other connections are not to have room for it.
+            // Boxed so that the large TLS future does not enlarge plaintext connections.
             Some(session) => Box::pin(session.over(ReadAhead::new(socket)))
                 .await
                 .ok()
                 .map(Into::into),
-            None => guest.greet(socket).await.ok(),
+            None => incoming.greet(socket).await.ok(),
         };
         let Some(stream) = stream else { return };
-        let (id, peer, server) = (self.id, guest.info().peer, &self.server);
-        let mut connection = Connection::new(stream, server.shared.clone(), guest.clone(), self.control.clone());
+        let (id, peer, server) = (self.id, incoming.info().peer, &self.server);
+        let mut connection = Connection::new(stream, server.shared.clone(), incoming.clone(), self.control.clone());
         match connection.run().await {
-            Ended::Elsewhere(door) => door.serve(connection.hand_over(), self.control.clone()).await,
-            Ended::Refused(reason) => match server.repeats.lock().say(self.ip, &reason, Instant::now()) {
+            Ended::Elsewhere(handler) => handler.serve(connection.hand_over(), self.control.clone()).await,
+            Ended::Refused(reason) => match server.log_limiter.lock().say(self.ip, &reason, Instant::now()) {
                 Some(repeated) => warn!(target: LOGGER, id, %peer, reason, repeated, "connection closed"),
                 None => debug!(target: LOGGER, id, %peer, reason, "connection closed"),
             },
@@ -417,8 +417,8 @@ impl<S: Service> ConnectionSlot<S> {
 
 impl<S> Drop for ConnectionSlot<S> {
     fn drop(&mut self) {
-        self.server.places.give_back(self.id, self.ip);
-        self.server.arrivals.leave(&self.listener);
+        self.server.slots.release(self.id, self.ip);
+        self.server.rate.release(&self.listener);
         self.server.shared.metrics.network.connections.decrement(1.0);
         self.server.changed.notify_waiters();
     }

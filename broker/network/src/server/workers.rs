@@ -1,11 +1,9 @@
-//! The threads that connections live on: each connection stays on one, with a reactor of its own.
+//! Worker threads, each with its own reactor. A connection is pinned to one worker.
 //!
-//! A runtime that shares its tasks among threads wakes a second thread for most of the events that one brings, to help with
-//! work that is done before it is there. Pinned, a produce of one record on each of 64 connections cost 7.0 µs of CPU in place
-//! of 9.1, and twice as many came through (two cores, beside other work); what is lost is that one busy thread's connections
-//! cannot move to an idle one.
+//! A work-stealing runtime wakes a second thread for most events, although the work is done before that thread runs.
+//! Pinning saves this CPU cost, but a busy worker's connections cannot move to an idle one.
 //!
-//! A broker in a cluster, or with several log directories, must outlast a disk that hangs. Its workers have an [`Executor`],
+//! A broker in a cluster, or with several log directories, must survive a hung disk. Its workers use an [`Executor`],
 //! whose thread can be replaced.
 
 mod executor;
@@ -27,10 +25,10 @@ use tokio::sync::watch;
 
 use executor::{Executor, supervise};
 
-/// Threads for blocking calls that one worker starts at most.
+/// Size limit of each worker's blocking pool.
 const MAX_BLOCKING_THREADS: usize = 128;
-/// How long the end waits for blocking calls.
-const END_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long shutdown waits for blocking calls.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 thread_local! {
     static IS_WORKER: Cell<bool> = const { Cell::new(false) };
@@ -46,7 +44,7 @@ fn mark_as_worker(executor: Option<Arc<Executor>>) {
 struct Worker {
     handle: Handle,
     relay: Arc<WakeRelay>,
-    /// Runs the connections in place of the runtime, if there is one.
+    /// If set, runs the connections instead of the tokio runtime.
     executor: Option<Arc<Executor>>,
 }
 
@@ -78,46 +76,46 @@ fn new_runtime() -> io::Result<Runtime> {
         .build()
 }
 
-/// Threads for connections, in turns.
+/// The worker threads. Connections are assigned round-robin.
 pub struct Workers {
     handles: Vec<Worker>,
     next: AtomicUsize,
-    end: watch::Sender<bool>,
+    stop: watch::Sender<bool>,
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
 impl Workers {
-    fn none() -> Self {
+    fn empty() -> Self {
         Workers {
             handles: Vec::new(),
             next: AtomicUsize::new(0),
-            end: watch::Sender::new(false),
+            stop: watch::Sender::new(false),
             threads: Mutex::default(),
         }
     }
 
-    /// Starts so many threads.
+    /// Starts `count` worker threads.
     pub fn start(count: usize) -> io::Result<Self> {
-        let mut workers = Workers::none();
+        let mut workers = Workers::empty();
         for number in 0..count {
             let runtime = new_runtime()?;
             workers.handles.push(Worker::new(runtime.handle().clone(), None));
-            let mut end = workers.end.subscribe();
+            let mut end = workers.stop.subscribe();
             let thread = std::thread::Builder::new().name(format!("weir-worker-{number}"));
             let spawned = thread.spawn(move || {
                 mark_as_worker(None);
-                // An error means that the sender is gone, which ends it as well.
+                // An error means that the sender was dropped, which also stops the worker.
                 let _ = runtime.block_on(end.wait_for(|end| *end));
-                runtime.shutdown_timeout(END_TIMEOUT);
+                runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
             })?;
             workers.threads.get_mut().push(spawned);
         }
         Ok(workers)
     }
 
-    /// The same, but a thread that blocks is replaced, so that it holds up only the connection that it was serving.
+    /// Like [`Self::start`], but a blocked thread is replaced, so it stalls only the connection that it was serving.
     pub fn start_replaceable(count: usize) -> io::Result<Self> {
-        let (mut workers, mut executors) = (Workers::none(), Vec::new());
+        let (mut workers, mut executors) = (Workers::empty(), Vec::new());
         for number in 0..count {
             let runtime = new_runtime()?;
             let handle = runtime.handle().clone();
@@ -125,14 +123,14 @@ impl Workers {
             workers.handles.push(Worker::new(handle, Some(executor.clone())));
             executors.push(executor);
         }
-        let end = workers.end.subscribe();
+        let end = workers.stop.subscribe();
         let thread = std::thread::Builder::new().name("weir-workers".to_owned());
         let supervisor = thread.spawn(move || supervise(&executors, || *end.borrow()))?;
         workers.threads.get_mut().push(supervisor);
         Ok(workers)
     }
 
-    /// As `tokio::spawn`, for a task that may touch a log: if it blocks a replaceable thread, that is replaced.
+    /// Like `tokio::spawn`, but uses the replaceable executor, for tasks that may block on log I/O.
     pub fn spawn_here(task: impl Future<Output = ()> + Send + 'static) {
         match EXECUTOR.with_borrow(Clone::clone) {
             Some(executor) => executor.spawn(task),
@@ -140,7 +138,7 @@ impl Workers {
         }
     }
 
-    /// Whether the caller's thread is one of them. It must not block for an answer of this broker, which it may have to give itself.
+    /// Whether the current thread is a worker, which could deadlock by blocking on a response from this broker.
     pub fn is_this_thread() -> bool {
         IS_WORKER.get()
     }
@@ -151,28 +149,27 @@ impl Workers {
         worker.spawn(worker.relay.clone().wrap(connection));
     }
 
-    /// The worker whose turn it is. Each round has another order: clients open several connections after each other, of which
-    /// always the same ones have all the work.
+    /// Picks the next worker. The order is shuffled each round, because clients open connections in a fixed pattern,
+    /// which would put all busy ones on the same workers.
     pub fn next(&self) -> &Handle {
         &self.next_worker().handle
     }
 
     fn next_worker(&self) -> &Worker {
-        let turn = self.next.fetch_add(1, Relaxed);
-        let (round, place) = (turn / self.handles.len(), turn % self.handles.len());
+        let count = self.next.fetch_add(1, Relaxed);
+        let (round, index) = (count / self.handles.len(), count % self.handles.len());
         let mut order: Vec<_> = self.handles.iter().collect();
         order.shuffle(&mut StdRng::seed_from_u64(round as u64));
-        order[place]
+        order[index]
     }
 }
 
 impl Workers {
-    /// Ends the threads, and what is left on them: but for blocking calls that take longer than [`END_TIMEOUT`], nothing
-    /// runs there afterwards.
+    /// Stops the threads and drops their tasks. Blocking calls that exceed [`SHUTDOWN_TIMEOUT`] keep running.
     pub fn end(&self) {
-        self.end.send_replace(true);
+        self.stop.send_replace(true);
         for thread in self.threads.lock().drain(..) {
-            // The last to hold it may be a task on one of them.
+            // A task on a worker may drop the last reference, and a thread cannot join itself.
             if thread.thread().id() != std::thread::current().id() {
                 let _ = thread.join();
             }

@@ -1,6 +1,6 @@
-//! What is traced and where it goes: `weir.traces.*`, and OpenTelemetry's own variables. Pure.
+//! Parses `weir.traces.*` and OpenTelemetry's environment variables. No I/O.
 //!
-//! Invariant: no error repeats a value, for headers and addresses may hold a collector's key.
+//! Invariant: errors never include values, because headers and URLs may contain credentials.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -11,73 +11,73 @@ use percent_encoding::percent_decode_str;
 use weir_config::Settings;
 
 const ENDPOINT: &str = "weir.traces.endpoint";
-/// Where a collector listens by OpenTelemetry's convention, and its path for traces.
+/// OpenTelemetry's default OTLP/HTTP endpoint.
 const DEFAULT_COLLECTOR: &str = "http://localhost:4318";
 const PATH: &str = "/v1/traces";
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Why traces cannot be sent as it is asked.
+/// An invalid tracing setting.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot export traces: {name} {problem}")]
 pub struct TraceError {
-    /// The property or the variable.
+    /// The setting or environment variable.
     pub(super) name: String,
-    /// What is wrong with it, and what to do.
+    /// The problem and how to fix it.
     pub(super) problem: String,
 }
 
-/// What is traced, and where it goes.
 #[derive(Debug)]
 pub(super) struct TraceConfig {
-    pub(super) slow: Duration,
+    pub(super) threshold: Duration,
     pub(super) ratio: f64,
     pub(super) per_second: usize,
     /// `http` or `https`, with a host and without a user.
     pub(super) endpoint: Uri,
-    /// Their values are marked as sensitive.
+    /// Header values are marked as sensitive.
     pub(super) headers: HeaderMap,
     pub(super) timeout: Duration,
-    /// PEM files: whom to trust in place of the system's authorities, and a certificate to show with its key.
-    pub(super) trusted: Option<PathBuf>,
-    pub(super) own: Option<(PathBuf, PathBuf)>,
-    /// What is said of this broker with each trace.
+    /// A PEM file that replaces the system's CA certificates.
+    pub(super) ca_file: Option<PathBuf>,
+    pub(super) client_cert_and_key: Option<(PathBuf, PathBuf)>,
+    /// The OpenTelemetry resource attributes of this broker.
     pub(super) resource: BTreeMap<String, String>,
 }
 
-/// A variable that is set: its name and its value.
-type Named = (String, String);
+/// Name and value.
+type Variable = (String, String);
 
 impl TraceConfig {
-    /// `None` where nothing is traced.
+    /// Returns `None` if tracing is disabled.
     pub(super) fn new(
         settings: &Settings,
         node_id: i32,
         host_name: &str,
         variable: impl Fn(&str) -> Option<String>,
     ) -> Result<Option<Self>, TraceError> {
-        let says = |name, word: &str| variable(name).is_some_and(|value| value.eq_ignore_ascii_case(word));
-        let is_off = says("OTEL_SDK_DISABLED", "true") || says("OTEL_TRACES_EXPORTER", "none");
+        let equals = |name, word: &str| variable(name).is_some_and(|value| value.eq_ignore_ascii_case(word));
+        let is_off = equals("OTEL_SDK_DISABLED", "true") || equals("OTEL_TRACES_EXPORTER", "none");
         let Some(slow_ms) = settings.optional_int("weir.traces.slow.ms").filter(|_| !is_off) else {
             return Ok(None);
         };
         let named = |name: String| variable(&name).map(|value| (name, value));
-        // That for traces wins over that for all signals.
-        let of_exporter = |what: &str| {
-            named(format!("OTEL_EXPORTER_OTLP_TRACES_{what}")).or_else(|| named(format!("OTEL_EXPORTER_OTLP_{what}")))
+        // The trace-specific variable overrides the generic one.
+        let exporter_var = |suffix: &str| {
+            named(format!("OTEL_EXPORTER_OTLP_TRACES_{suffix}"))
+                .or_else(|| named(format!("OTEL_EXPORTER_OTLP_{suffix}")))
         };
-        if let Some((name, _)) = of_exporter("PROTOCOL").filter(|(_, protocol)| protocol != "http/protobuf") {
+        if let Some((name, _)) = exporter_var("PROTOCOL").filter(|(_, protocol)| protocol != "http/protobuf") {
             let problem =
                 "names an unsupported protocol: set it to http/protobuf and use the collector's HTTP port (4318)";
-            return Err(wrong(&name, problem));
+            return Err(invalid(&name, problem));
         }
-        let timeout = of_exporter("TIMEOUT").map(|(name, ms)| {
+        let timeout = exporter_var("TIMEOUT").map(|(name, ms)| {
             let ms = ms.parse().ok().filter(|ms| *ms > 0);
-            ms.ok_or_else(|| wrong(&name, "must be a positive number of milliseconds"))
+            ms.ok_or_else(|| invalid(&name, "must be a positive number of milliseconds"))
         });
-        let own = match (of_exporter("CLIENT_CERTIFICATE"), of_exporter("CLIENT_KEY")) {
+        let client_cert_and_key = match (exporter_var("CLIENT_CERTIFICATE"), exporter_var("CLIENT_KEY")) {
             (Some((_, certificate)), Some((_, key))) => Some((certificate.into(), key.into())),
             (Some((name, _)), None) | (None, Some((name, _))) => {
-                return Err(wrong(
+                return Err(invalid(
                     &name,
                     "is incomplete: set both CLIENT_CERTIFICATE and CLIENT_KEY",
                 ));
@@ -98,35 +98,35 @@ impl TraceConfig {
         let set = settings.text(ENDPOINT).filter(|text| !text.is_empty());
         let set = set.map(|text| (ENDPOINT.to_owned(), text));
         Ok(Some(TraceConfig {
-            slow: Duration::from_millis(slow_ms.max(0) as u64),
+            threshold: Duration::from_millis(slow_ms.max(0) as u64),
             ratio: settings.double("weir.traces.sample.ratio"),
             per_second: settings.count("weir.traces.per.second"),
-            endpoint: endpoint(set.or_else(|| of_exporter("ENDPOINT")))?,
-            headers: of_exporter("HEADERS")
+            endpoint: endpoint(set.or_else(|| exporter_var("ENDPOINT")))?,
+            headers: exporter_var("HEADERS")
                 .as_ref()
                 .map(headers)
                 .transpose()?
                 .unwrap_or_default(),
             timeout: timeout.transpose()?.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
-            trusted: of_exporter("CERTIFICATE").map(|(_, path)| path.into()),
-            own,
+            ca_file: exporter_var("CERTIFICATE").map(|(_, path)| path.into()),
+            client_cert_and_key,
             resource,
         }))
     }
 }
 
-/// The variable for traces is the whole address; the others name a collector, below which traces have their path.
-fn endpoint(named: Option<Named>) -> Result<Uri, TraceError> {
+/// The trace-specific variable is a full URL. The other settings are base URLs, to which [`PATH`] is appended.
+fn endpoint(named: Option<Variable>) -> Result<Uri, TraceError> {
     let (name, text) = named.unwrap_or_else(|| (ENDPOINT.to_owned(), DEFAULT_COLLECTOR.to_owned()));
-    let whole = match name.contains("_TRACES_") || text.ends_with(PATH) {
+    let url = match name.contains("_TRACES_") || text.ends_with(PATH) {
         true => text,
         false => format!("{}{PATH}", text.trim_end_matches('/')),
     };
     let is_http = |uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")) && uri.host().is_some();
-    let uri = whole.parse().ok().filter(is_http);
-    let uri = uri.ok_or_else(|| wrong(&name, "must be a URL such as http://collector:4318"))?;
+    let uri = url.parse().ok().filter(is_http);
+    let uri = uri.ok_or_else(|| invalid(&name, "must be a URL such as http://collector:4318"))?;
     match uri.authority().is_some_and(|it| it.as_str().contains('@')) {
-        true => Err(wrong(
+        true => Err(invalid(
             &name,
             "contains a user name: put credentials in OTEL_EXPORTER_OTLP_HEADERS",
         )),
@@ -134,28 +134,28 @@ fn endpoint(named: Option<Named>) -> Result<Uri, TraceError> {
     }
 }
 
-fn headers(named: &Named) -> Result<HeaderMap, TraceError> {
+fn headers(named: &Variable) -> Result<HeaderMap, TraceError> {
     let header = |(key, value): (String, String)| {
         let mut value = HeaderValue::try_from(value).ok()?;
         value.set_sensitive(true);
         Some((HeaderName::try_from(key).ok()?, value))
     };
     let all: Option<HeaderMap> = pairs(named)?.into_iter().map(header).collect();
-    all.ok_or_else(|| wrong(&named.0, "contains characters that are invalid in an HTTP header"))
+    all.ok_or_else(|| invalid(&named.0, "contains characters that are invalid in an HTTP header"))
 }
 
 /// `key=value,key=value`, the values percent-encoded.
-fn pairs((name, text): &Named) -> Result<Vec<(String, String)>, TraceError> {
+fn pairs((name, text): &Variable) -> Result<Vec<(String, String)>, TraceError> {
     let pair = |pair: &str| {
         let (key, value) = pair.split_once('=')?;
         let value = percent_decode_str(value.trim()).decode_utf8().ok()?;
         Some((key.trim().to_owned(), value.into_owned()))
     };
     let all: Option<Vec<_>> = text.split(',').filter(|it| !it.trim().is_empty()).map(pair).collect();
-    all.ok_or_else(|| wrong(name, "must be a list such as key=value,key=value"))
+    all.ok_or_else(|| invalid(name, "must be a list such as key=value,key=value"))
 }
 
-pub(super) fn wrong(name: &str, problem: impl Into<String>) -> TraceError {
+pub(super) fn invalid(name: &str, problem: impl Into<String>) -> TraceError {
     TraceError {
         name: name.to_owned(),
         problem: problem.into(),

@@ -17,17 +17,17 @@ const SERVER: u64 = 2;
 /// `StatusCode`.
 const ERROR: u64 = 2;
 
-/// A message that is being written.
+/// A protobuf message builder.
 #[derive(Default)]
 struct Message(Vec<u8>);
 
-/// The request that carries these traces. `random` gives their ids.
+/// Encodes an export request. `random` generates trace and span ids.
 pub(super) fn request(
     resource: &BTreeMap<String, String>,
     traces: &[Trace],
     mut random: impl FnMut() -> u64,
 ) -> Vec<u8> {
-    // An id of zeroes is none.
+    // An all-zero id is invalid.
     let mut id = || random().max(1).to_be_bytes();
     let scope = Message::default().bytes(1, "weir").bytes(2, env!("CARGO_PKG_VERSION"));
     let mut scope_spans = Message::default().bytes(1, scope.0);
@@ -46,10 +46,10 @@ pub(super) fn request(
             let child = span(id(), name(*phase), INTERNAL, from, *to).bytes(4, root_id);
             (scope_spans, from) = (scope_spans.bytes(2, child.0), *to);
         }
-        let root = span(root_id, trace.asked.api, SERVER, Duration::ZERO, from);
-        scope_spans = scope_spans.bytes(2, described(root, trace).0);
+        let root = span(root_id, trace.request.api, SERVER, Duration::ZERO, from);
+        scope_spans = scope_spans.bytes(2, with_attributes(root, trace).0);
     }
-    let attribute = |message: Message, (key, value): (&String, &String)| message.bytes(1, text(key, value));
+    let attribute = |message: Message, (key, value): (&String, &String)| message.bytes(1, text_attribute(key, value));
     let resource = resource.iter().fold(Message::default(), attribute);
     let resource_spans = Message::default().bytes(1, resource.0).bytes(2, scope_spans.0);
     Message::default().bytes(1, resource_spans.0).0
@@ -59,25 +59,25 @@ fn name(phase: Phase) -> &'static str {
     match phase {
         Phase::Queue => "queue",
         Phase::Handle => "handle",
-        Phase::Turn => "turn",
+        Phase::HeadOfLine => "turn",
         Phase::Wait => "wait",
         Phase::Build => "build",
     }
 }
 
-/// A request's span with its attributes and its status.
-fn described(span: Message, trace: &Trace) -> Message {
-    let asked = &trace.asked;
+/// Adds the request's attributes and status to its root span.
+fn with_attributes(span: Message, trace: &Trace) -> Message {
+    let request = &trace.request;
     let attributes = [
-        text("messaging.system", "kafka"),
-        text("messaging.client.id", &asked.client_id),
-        text("client.address", &trace.peer.ip().to_canonical().to_string()),
-        integer("client.port", trace.peer.port().into()),
-        text("user.name", &trace.principal),
-        text("weir.listener", &trace.listener),
-        integer("weir.request.version", asked.version.into()),
-        integer("weir.request.correlation_id", asked.correlation_id.into()),
-        integer("weir.request.bytes", asked.bytes as i64),
+        text_attribute("messaging.system", "kafka"),
+        text_attribute("messaging.client.id", &request.client_id),
+        text_attribute("client.address", &trace.peer.ip().to_canonical().to_string()),
+        int_attribute("client.port", trace.peer.port().into()),
+        text_attribute("user.name", &trace.principal),
+        text_attribute("weir.listener", &trace.listener),
+        int_attribute("weir.request.version", request.version.into()),
+        int_attribute("weir.request.correlation_id", request.correlation_id.into()),
+        int_attribute("weir.request.bytes", request.bytes as i64),
     ];
     let span = attributes.iter().fold(span, |span, attribute| span.bytes(9, attribute));
     match trace.failed {
@@ -86,13 +86,13 @@ fn described(span: Message, trace: &Trace) -> Message {
     }
 }
 
-/// A `KeyValue`.
-fn text(key: &str, value: &str) -> Vec<u8> {
+/// Encodes a `KeyValue`.
+fn text_attribute(key: &str, value: &str) -> Vec<u8> {
     let value = Message::default().bytes(1, value);
     Message::default().bytes(1, key).bytes(2, value.0).0
 }
 
-fn integer(key: &str, value: i64) -> Vec<u8> {
+fn int_attribute(key: &str, value: i64) -> Vec<u8> {
     let value = Message::default().number(3, value as u64);
     Message::default().bytes(1, key).bytes(2, value.0).0
 }

@@ -1,7 +1,6 @@
-//! Sends what is queued to the collector, once a second.
+//! Sends queued traces to the collector, once a second.
 //!
-//! What the collector does not take is not sent again: while it is away nothing piles up. The log has a line when that begins, and one
-//! when it is over.
+//! Failed exports are not retried, so nothing accumulates during an outage. The start and end of an outage are logged.
 
 use std::error::Error;
 use std::path::Path;
@@ -16,22 +15,21 @@ use rustls::{ClientConfig, RootCertStore};
 use security::http_client;
 use tokio::sync::mpsc;
 
-use super::config::{TraceConfig, TraceError, wrong};
+use super::config::{TraceConfig, TraceError, invalid};
 use super::request_timer::Trace;
 use super::{Counts, MAX_QUEUED, encode};
 
 const LOG_TARGET: &str = "broker::traces::export";
 
-/// For so long traces gather after the first one.
-const GATHER: Duration = Duration::from_secs(1);
-const TRUSTED: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
-const OWN: &str = "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE";
-const OWN_KEY: &str = "OTEL_EXPORTER_OTLP_CLIENT_KEY";
+/// How long to collect further traces after the first one.
+const BATCH_DELAY: Duration = Duration::from_secs(1);
+const CA_VAR: &str = "OTEL_EXPORTER_OTLP_CERTIFICATE";
+const CLIENT_CERT_VAR: &str = "OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE";
+const CLIENT_KEY_VAR: &str = "OTEL_EXPORTER_OTLP_CLIENT_KEY";
 
-/// Why a collector has not got traces, for the log.
-type Failure = Box<dyn Error + Send + Sync>;
+type ExportError = Box<dyn Error + Send + Sync>;
 
-/// The way to the collector.
+/// The HTTP client for the collector.
 pub(super) struct Exporter {
     config: TraceConfig,
     client: http_client::Client,
@@ -39,19 +37,19 @@ pub(super) struct Exporter {
 }
 
 impl Exporter {
-    /// Reads the certificates that are needed.
+    /// Loads the TLS certificates if the endpoint uses HTTPS.
     pub(super) fn new(config: TraceConfig, counts: Arc<Counts>) -> Result<Self, TraceError> {
         let is_secured = config.endpoint.scheme_str() == Some("https");
         let tls = is_secured.then(|| tls_config(&config)).transpose()?;
-        let client = http_client::new(tls).map_err(|error| wrong(TRUSTED, format!("cannot be used: {error}")))?;
+        let client = http_client::new(tls).map_err(|error| invalid(CA_VAR, format!("cannot be used: {error}")))?;
         Ok(Exporter { config, client, counts })
     }
 
-    /// Ends with the queue.
+    /// Runs until the queue is closed.
     pub(super) async fn run(self, mut queued: mpsc::Receiver<Trace>) {
         let mut fails = false;
         while let Some(first) = queued.recv().await {
-            tokio::time::sleep(GATHER).await;
+            tokio::time::sleep(BATCH_DELAY).await;
             let more = std::iter::from_fn(|| queued.try_recv().ok()).take(MAX_QUEUED);
             let traces: Vec<Trace> = std::iter::once(first).chain(more).collect();
             let body = encode::request(&self.config.resource, &traces, rand::random);
@@ -77,7 +75,7 @@ impl Exporter {
         self.config.endpoint.authority().map_or("", |it| it.as_str())
     }
 
-    async fn send(&self, body: Vec<u8>) -> Result<(), Failure> {
+    async fn send(&self, body: Vec<u8>) -> Result<(), ExportError> {
         let request = (self.client.post(self.config.endpoint.to_string()))
             .header(header::CONTENT_TYPE, "application/x-protobuf")
             .header(header::USER_AGENT, concat!("weir/", env!("CARGO_PKG_VERSION")))
@@ -91,25 +89,29 @@ impl Exporter {
 
 fn tls_config(config: &TraceConfig) -> Result<ClientConfig, TraceError> {
     let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(match &config.trusted {
-        Some(path) => certificates(TRUSTED, path)?,
+    roots.add_parsable_certificates(match &config.ca_file {
+        Some(path) => certificates(CA_VAR, path)?,
         None => rustls_native_certs::load_native_certs().certs,
     });
     if roots.is_empty() {
         let problem = "must name a PEM file with the collector's CA certificate: none was found";
-        return Err(wrong(TRUSTED, problem));
+        return Err(invalid(CA_VAR, problem));
     }
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.expect("the provider has them").with_root_certificates(roots);
-    let client = match &config.own {
+    let client = match &config.client_cert_and_key {
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
             let key = PrivateKeyDer::from_pem_file(key);
-            let key =
-                key.map_err(|_| wrong(OWN_KEY, "must name a readable PEM file with an unencrypted private key"))?;
-            let client = builder.with_client_auth_cert(certificates(OWN, chain)?, key);
-            client.map_err(|error| wrong(OWN_KEY, format!("does not match the certificate: {error}")))?
+            let key = key.map_err(|_| {
+                invalid(
+                    CLIENT_KEY_VAR,
+                    "must name a readable PEM file with an unencrypted private key",
+                )
+            })?;
+            let client = builder.with_client_auth_cert(certificates(CLIENT_CERT_VAR, chain)?, key);
+            client.map_err(|error| invalid(CLIENT_KEY_VAR, format!("does not match the certificate: {error}")))?
         }
     };
     Ok(client)
@@ -117,5 +119,5 @@ fn tls_config(config: &TraceConfig) -> Result<ClientConfig, TraceError> {
 
 fn certificates(name: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TraceError> {
     let all = CertificateDer::pem_file_iter(path).and_then(|all| all.collect());
-    all.map_err(|error| wrong(name, format!("names a file that cannot be read: {error}")))
+    all.map_err(|error| invalid(name, format!("names a file that cannot be read: {error}")))
 }

@@ -1,10 +1,9 @@
 //! Traces of slow requests, for an OpenTelemetry collector: OTLP over HTTP.
 //!
-//! Invariant: no connection waits for the collector. What is slow is sampled ([`sample`]), put into a bounded queue or dropped, and
-//! taken from there by one task ([`export`]). Without `weir.traces.slow.ms` nothing of this exists.
+//! Invariant: no connection waits for the collector. Slow requests are sampled ([`sample`]) into a bounded queue, which
+//! one task drains ([`export`]). Tracing is disabled unless `weir.traces.slow.ms` is set.
 //!
-//! Kafka's protocol carries no trace context, so each request is a trace of its own: a span with one for each phase
-//! ([`request_timer`]).
+//! Kafka requests carry no trace context, so each is its own trace, with a span per phase ([`request_timer`]).
 
 mod config;
 mod encode;
@@ -33,16 +32,16 @@ use sample::Sampler;
 /// Traces that wait to be sent; further ones are dropped.
 const MAX_QUEUED: usize = 2048;
 
-/// Takes the requests that were slow.
+/// Samples and queues traces of slow requests.
 #[derive(Debug)]
 pub struct Traces {
-    slow: Duration,
+    threshold: Duration,
     sampler: Mutex<Sampler>,
     queue: mpsc::Sender<Trace>,
     counts: Arc<Counts>,
 }
 
-/// What has become of slow requests.
+/// Slow requests by the outcome of their trace.
 #[derive(Debug, Default)]
 struct Counts {
     sent: AtomicU64,
@@ -52,7 +51,7 @@ struct Counts {
 }
 
 impl Traces {
-    /// Starts the task that sends traces, where the configuration asks for them.
+    /// Starts the exporter task if tracing is enabled.
     pub fn start(config: &BrokerConfig, host_name: &str) -> Result<Option<Arc<Self>>, TraceError> {
         let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
         let Some(config) = TraceConfig::new(config.settings(), config.node_id, host_name, variable)? else {
@@ -66,7 +65,7 @@ impl Traces {
     fn new(config: &TraceConfig) -> (Arc<Self>, mpsc::Receiver<Trace>) {
         let (queue, queued) = mpsc::channel(MAX_QUEUED);
         let traces = Traces {
-            slow: config.slow,
+            threshold: config.threshold,
             sampler: Mutex::new(Sampler::new(config.ratio, config.per_second, Instant::now())),
             queue,
             counts: Arc::default(),
@@ -74,9 +73,9 @@ impl Traces {
         (Arc::new(traces), queued)
     }
 
-    /// Queues the trace of a slow request, if it is sampled and there is room.
+    /// Queues the trace of a slow request, if it is sampled and the queue is not full.
     fn offer(&self, now: Instant, trace: impl FnOnce() -> Trace) {
-        if !self.sampler.lock().takes(now, rand::random()) {
+        if !self.sampler.lock().sample(now, rand::random()) {
             self.counts.not_sampled.fetch_add(1, Relaxed);
         } else if self.queue.try_send(trace()).is_err() {
             self.counts.dropped.fetch_add(1, Relaxed);

@@ -1,7 +1,7 @@
 //! Times the phases of a request, and decides whether it was slow.
 //!
-//! What a request waits for by its own wish is not slow: a fetch may take its `max_wait_ms` on top, and of requests that wait for other
-//! clients only the time until their handler returns counts. Nor is the time seen that an answer takes to be sent.
+//! Intentional waits do not count: a fetch gets its `max_wait_ms` on top of the threshold, and for requests that wait
+//! for other clients only the time until the handler returns counts. Sending the response is not timed.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,38 +13,38 @@ use weir_wire::RequestHeader;
 use super::Traces;
 use crate::connection::{ConnectionInfo, Outcome, Request};
 
-/// Characters of a client's id that are kept.
+/// Client ids are truncated to this many characters.
 const MAX_CLIENT_ID: usize = 128;
-/// From this version on a Fetch begins with its `max_wait_ms`; before it with a replica's id.
+/// From this version on a Fetch starts with `max_wait_ms`; earlier versions have `replica_id` first.
 const FETCH_WITHOUT_REPLICA_ID: i16 = 15;
 
-/// What a request went through.
+/// A phase of request handling.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// From its last byte until it is called: for memory, or for requests before it.
+    /// From the last byte until dispatch: waiting for memory or earlier requests.
     Queue,
     /// The handler on the connection's thread: checks, appends, reads from memory.
     Handle,
-    /// Until the earlier requests of its connection are answered.
-    Turn,
-    /// For the disk's sync, other replicas, a coordinator, or records to come.
+    /// Waiting for the connection's earlier requests to complete.
+    HeadOfLine,
+    /// Waiting for fsync, replication, a coordinator or new records.
     Wait,
-    /// A large answer is built, once there is memory for it.
+    /// Building a large response.
     Build,
 }
 
 /// A slow request.
 #[derive(Debug)]
 pub(super) struct Trace {
-    pub(super) asked: RequestSummary,
+    pub(super) request: RequestSummary,
     pub(super) peer: SocketAddr,
     pub(super) listener: Arc<str>,
     pub(super) principal: String,
-    /// When its last byte was read.
+    /// When the request's last byte was read.
     pub(super) begin: SystemTime,
     /// Each phase, and how long after `begin` it ended.
     pub(super) phases: Vec<(Phase, Duration)>,
-    /// Whether its answer has an error code, or its connection was closed for it.
+    /// Whether the response has an error code, or the request closed the connection.
     pub(super) failed: bool,
 }
 
@@ -58,33 +58,33 @@ pub(super) struct RequestSummary {
     pub(super) bytes: usize,
 }
 
-/// A request under way.
-struct Watch {
+/// Times a request in flight.
+struct RequestTimer {
     traces: Arc<Traces>,
-    asked: RequestSummary,
+    request: RequestSummary,
     connection: Arc<ConnectionInfo>,
     received_at: Instant,
-    /// From so long on it is slow.
-    slow: Duration,
+    /// Includes the request's intentional wait.
+    threshold: Duration,
     phases: Vec<(Phase, Duration)>,
 }
 
 impl Traces {
-    /// Has `call` answer a request, and traces it if that takes long.
+    /// Handles a request with `call`, and traces it if it is slow.
     pub fn watch(self: &Arc<Self>, request: Request, call: impl FnOnce(Request) -> Outcome) -> Outcome {
         let (header, bytes, received_at) = (request.header.clone(), request.body.len(), request.received_at);
-        let (connection, wished) = (request.connection.clone(), wished_wait(&header, &request.body));
+        let (connection, allowed) = (request.connection.clone(), requested_wait(&header, &request.body));
         let queued = received_at.elapsed();
         let outcome = call(request);
         let handled = received_at.elapsed();
-        let goes_on = matches!(outcome, Outcome::Later(_) | Outcome::Detached(_) | Outcome::Large(_));
-        if handled < self.slow && !(goes_on && wished.is_some()) {
+        let is_deferred = matches!(outcome, Outcome::Later(_) | Outcome::Detached(_) | Outcome::Large(_));
+        if handled < self.threshold && !(is_deferred && allowed.is_some()) {
             return outcome;
         }
         let client_id = header.client_id.as_deref().unwrap_or_default();
-        let watch = Watch {
+        let watch = RequestTimer {
             traces: self.clone(),
-            asked: RequestSummary {
+            request: RequestSummary {
                 api: header.api.name,
                 version: header.api_version,
                 correlation_id: header.correlation_id,
@@ -93,47 +93,46 @@ impl Traces {
             },
             connection,
             received_at,
-            slow: match wished {
-                Some(wished) if handled < self.slow => self.slow.saturating_add(wished),
-                _ => self.slow,
+            threshold: match allowed {
+                Some(allowed) if handled < self.threshold => self.threshold.saturating_add(allowed),
+                _ => self.threshold,
             },
             phases: vec![(Phase::Queue, queued), (Phase::Handle, handled)],
         };
-        watch.follow(outcome)
+        watch.wrap(outcome)
     }
 }
 
-impl Watch {
-    /// The same kind of outcome, which is timed until its end.
-    fn follow(mut self, outcome: Outcome) -> Outcome {
+impl RequestTimer {
+    /// Wraps a deferred outcome so that it is timed until completion.
+    fn wrap(mut self, outcome: Outcome) -> Outcome {
         match outcome {
-            Outcome::Later(future) => Outcome::later(self.awaited(future)),
-            Outcome::Detached(future) => Outcome::detached(self.awaited(future)),
+            Outcome::Later(future) => Outcome::later(self.time_future(future)),
+            Outcome::Detached(future) => Outcome::detached(self.time_future(future)),
             Outcome::Large(build) => Outcome::large(move || {
-                self.ended(Phase::Turn);
+                self.end_phase(Phase::HeadOfLine);
                 let outcome = build();
-                self.ended(Phase::Build);
-                self.follow(outcome)
+                self.end_phase(Phase::Build);
+                self.wrap(outcome)
             }),
             Outcome::Ready(_) | Outcome::Silent | Outcome::Close(_) => {
-                let is_refused = matches!(&outcome, Outcome::Ready(response) if response.has_failed());
-                self.finish(is_refused || matches!(outcome, Outcome::Close(_)));
+                let has_error = matches!(&outcome, Outcome::Ready(response) if response.has_failed());
+                self.finish(has_error || matches!(outcome, Outcome::Close(_)));
                 outcome
             }
         }
     }
 
-    async fn awaited(mut self, future: impl Future<Output = Outcome>) -> Outcome {
-        // A connection polls it first when its turn has come.
-        self.ended(Phase::Turn);
+    async fn time_future(mut self, future: impl Future<Output = Outcome>) -> Outcome {
+        // The first poll happens when the request reaches the front of its connection's queue.
+        self.end_phase(Phase::HeadOfLine);
         let outcome = future.await;
-        self.ended(Phase::Wait);
-        self.follow(outcome)
+        self.end_phase(Phase::Wait);
+        self.wrap(outcome)
     }
 
-    /// A phase is over. One that comes again is counted to the latest phase: there are few spans, however often a
-    /// handler waits anew.
-    fn ended(&mut self, phase: Phase) {
+    /// A repeated phase extends the latest span instead of adding one, which bounds the number of spans.
+    fn end_phase(&mut self, phase: Phase) {
         let at = self.received_at.elapsed();
         match self.phases.iter().any(|(known, _)| *known == phase) {
             true => self.phases.last_mut().into_iter().for_each(|(_, end)| *end = at),
@@ -143,11 +142,11 @@ impl Watch {
 
     fn finish(self, failed: bool) {
         let took = self.phases.last().map_or(Duration::ZERO, |(_, end)| *end);
-        if took < self.slow {
+        if took < self.threshold {
             return;
         }
         self.traces.offer(self.received_at + took, || Trace {
-            asked: self.asked,
+            request: self.request,
             peer: self.connection.peer,
             listener: self.connection.listener.clone(),
             principal: self.connection.identity().principal.to_string(),
@@ -158,8 +157,8 @@ impl Watch {
     }
 }
 
-/// How long a request may wait because its client wants that; `None` where it waits for others, however long.
-fn wished_wait(header: &RequestHeader, body: &[u8]) -> Option<Duration> {
+/// The wait that the client asked for, or `None` if the request may wait indefinitely for other clients.
+fn requested_wait(header: &RequestHeader, body: &[u8]) -> Option<Duration> {
     let waits_for_others = [ApiKey::JoinGroup, ApiKey::SyncGroup, ApiKey::ShareFetch];
     if waits_for_others.into_iter().any(|key| header.api.is(key)) {
         return None;
@@ -172,7 +171,7 @@ fn wished_wait(header: &RequestHeader, body: &[u8]) -> Option<Duration> {
     } else {
         0
     };
-    let wished = body.get(at..).and_then(<[u8]>::first_chunk);
-    let ms = wished.map_or(0, |bytes| i32::from_be_bytes(*bytes));
+    let field = body.get(at..).and_then(<[u8]>::first_chunk);
+    let ms = field.map_or(0, |bytes| i32::from_be_bytes(*bytes));
     Some(Duration::from_millis(ms.max(0) as u64))
 }

@@ -1,19 +1,17 @@
-//! Which of the slow requests get a trace. Pure.
+//! Samples slow requests for tracing. No I/O.
 //!
-//! When a disk stalls all requests are slow, so beside the share that is asked for there is a most for each second.
+//! A stalled disk makes every request slow, so there is a per-second cap in addition to the sample ratio.
 
 use std::time::{Duration, Instant};
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// Chooses among slow requests.
 #[derive(Debug)]
 pub(super) struct Sampler {
     ratio: f64,
     per_second: usize,
-    /// When the second began that is counted.
-    since: Instant,
-    taken: usize,
+    window_start: Instant,
+    sampled: usize,
 }
 
 impl Sampler {
@@ -21,18 +19,18 @@ impl Sampler {
         Sampler {
             ratio,
             per_second,
-            since: now,
-            taken: 0,
+            window_start: now,
+            sampled: 0,
         }
     }
 
-    /// Whether this one is traced. `chance` is random, from 0 to below 1.
-    pub(super) fn takes(&mut self, now: Instant, chance: f64) -> bool {
-        if now.duration_since(self.since) >= SECOND {
-            (self.since, self.taken) = (now, 0);
+    /// Whether to trace a request. `chance` is a random number in `[0, 1)`.
+    pub(super) fn sample(&mut self, now: Instant, chance: f64) -> bool {
+        if now.duration_since(self.window_start) >= SECOND {
+            (self.window_start, self.sampled) = (now, 0);
         }
-        let takes = chance < self.ratio && self.taken < self.per_second;
-        self.taken += usize::from(takes);
-        takes
+        let sample = chance < self.ratio && self.sampled < self.per_second;
+        self.sampled += usize::from(sample);
+        sample
     }
 }

@@ -1,4 +1,4 @@
-//! What is sent is decoded with OpenTelemetry's own schema in `broker/package/tests/test_traces.py`.
+//! The encoded output is checked against OpenTelemetry's schema in `broker/package/tests/test_traces.py`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -44,7 +44,7 @@ fn request(key: ApiKey, api_version: i16, body: &[u8]) -> Request {
 }
 
 #[test]
-fn the_setting_alone_switches_it_on() {
+fn only_slow_ms_setting_enables_tracing() {
     assert!(
         config(&[], &[("OTEL_EXPORTER_OTLP_ENDPOINT", "http://c")])
             .unwrap()
@@ -56,7 +56,7 @@ fn the_setting_alone_switches_it_on() {
 }
 
 #[test]
-fn the_nearest_address_wins() {
+fn most_specific_endpoint_wins() {
     let endpoint = |set: &[_], variables: &[_]| config(set, variables).unwrap().unwrap().endpoint.to_string();
     let variables = [
         ("OTEL_EXPORTER_OTLP_ENDPOINT", "https://all/otlp/"),
@@ -72,7 +72,7 @@ fn the_nearest_address_wins() {
 }
 
 #[test]
-fn what_is_wrong_is_named_and_never_repeated() {
+fn errors_name_the_variable_but_not_its_value() {
     for (what, value) in [
         ("ENDPOINT", "http://ana:hunter2@c"),
         ("ENDPOINT", "hunter2:4318"),
@@ -83,28 +83,28 @@ fn what_is_wrong_is_named_and_never_repeated() {
         ("CLIENT_KEY", "hunter2.pem"),
     ] {
         let name = format!("OTEL_EXPORTER_OTLP_{what}");
-        let said = config(&[ON], &[(&name, value)]).unwrap_err().to_string();
-        assert!(said.contains(&name) && !said.contains("hunter2"), "{said}");
+        let message = config(&[ON], &[(&name, value)]).unwrap_err().to_string();
+        assert!(message.contains(&name) && !message.contains("hunter2"), "{message}");
     }
     let taken = config(&[ON], &[("OTEL_EXPORTER_OTLP_HEADERS", "key=hunter2")]);
     assert!(!format!("{:?}", taken.unwrap()).contains("hunter2"));
 }
 
 #[test]
-fn a_share_is_sampled_and_no_more_than_so_many_a_second() {
+fn sampler_applies_ratio_and_per_second_cap() {
     let begin = Instant::now();
     let mut sampler = Sampler::new(0.5, 2, begin);
-    let asked = [(0, 0.5), (1, 0.0), (2, 0.49), (999, 0.0), (1000, 0.0)];
-    let taken = asked.map(|(ms, chance)| sampler.takes(begin + Duration::from_millis(ms), chance));
+    let requests = [(0, 0.5), (1, 0.0), (2, 0.49), (999, 0.0), (1000, 0.0)];
+    let taken = requests.map(|(ms, chance)| sampler.sample(begin + Duration::from_millis(ms), chance));
     assert_eq!(taken, [false, true, true, false, true]);
-    assert!(!Sampler::new(0.0, 2, begin).takes(begin, 0.0));
+    assert!(!Sampler::new(0.0, 2, begin).sample(begin, 0.0));
 }
 
 #[tokio::test]
-async fn a_wait_that_was_asked_for_is_not_slow() {
+async fn long_poll_wait_does_not_count_as_slow() {
     let mut config = config(&[ON], &[]).unwrap().unwrap();
-    // No handler takes so long, however busy the machine is; the wait does.
-    config.slow = Duration::from_millis(500);
+    // Longer than any handler takes, even on a busy machine, so only the wait can exceed it.
+    config.threshold = Duration::from_millis(500);
     let (traces, mut queued) = Traces::new(&config);
     let long = (HOUR.as_millis() as i32).to_be_bytes();
     let requests = [
@@ -118,7 +118,7 @@ async fn a_wait_that_was_asked_for_is_not_slow() {
         request.received_at = Instant::now();
         traces.watch(request, |_| Outcome::later(async { Outcome::Silent }))
     });
-    tokio::time::sleep(config.slow).await;
+    tokio::time::sleep(config.threshold).await;
     for outcome in outcomes {
         let Outcome::Later(future) = outcome else {
             panic!("{outcome:?}")
@@ -126,12 +126,12 @@ async fn a_wait_that_was_asked_for_is_not_slow() {
         assert!(matches!(future.await, Outcome::Silent));
     }
     let all = std::iter::from_fn(|| queued.try_recv().ok());
-    let traced: Vec<_> = all.map(|trace| (trace.asked.api, trace.asked.bytes)).collect();
+    let traced: Vec<_> = all.map(|trace| (trace.request.api, trace.request.bytes)).collect();
     assert_eq!(traced, [("Fetch", 4), ("Produce", 4)]);
 }
 
 #[tokio::test]
-async fn an_outcome_keeps_its_kind_through_all_phases() {
+async fn tracing_preserves_outcome_variants_and_records_all_phases() {
     let (traces, mut queued) = Traces::new(&config(&[("weir.traces.slow.ms", "0")], &[]).unwrap().unwrap());
     let large = || Outcome::large(|| Outcome::Close("no".into()));
     let call = |_| Outcome::detached(async move { large() });
@@ -147,13 +147,19 @@ async fn an_outcome_keeps_its_kind_through_all_phases() {
     let (phases, ends): (Vec<_>, Vec<_>) = trace.phases.into_iter().unzip();
     assert_eq!(
         phases,
-        [Phase::Queue, Phase::Handle, Phase::Turn, Phase::Wait, Phase::Build]
+        [
+            Phase::Queue,
+            Phase::Handle,
+            Phase::HeadOfLine,
+            Phase::Wait,
+            Phase::Build
+        ]
     );
     assert!(ends.is_sorted() && trace.failed);
 }
 
 #[test]
-fn what_the_queue_has_no_room_for_is_dropped() {
+fn drops_traces_when_queue_is_full() {
     let set = [("weir.traces.slow.ms", "0"), ("weir.traces.per.second", "100000")];
     let (traces, queued) = Traces::new(&config(&set, &[]).unwrap().unwrap());
     for _ in 0..MAX_QUEUED + 3 {

@@ -1,4 +1,4 @@
-//! The decision.
+//! Evaluates ACLs.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,25 +8,25 @@ use super::index::{Entries, Index};
 use super::{ALL, Operation, Pattern, Permission, ResourceType, Rule};
 use crate::Principal;
 
-/// What holds beside the rules.
+/// Authorizer settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// `super.users`: no rule is for them.
+    /// `super.users`: principals that bypass ACLs.
     pub super_users: BTreeSet<Principal>,
-    /// `allow.everyone.if.no.acl.found`: a resource that no rule is about, for whomever, is open to all.
+    /// `allow.everyone.if.no.acl.found`: a resource without ACLs for any principal is open to everyone.
     pub is_open_without_rules: bool,
 }
 
-/// An element of `super.users` that is no principal.
+/// An invalid principal in `super.users`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid principal {0:?} in super.users: use User:NAME, and separate entries with ;")]
 pub struct PolicyError(String);
 
 impl Policy {
-    /// Reads the value of `super.users`. Semicolons part them, for the names of certificates have commas.
+    /// Parses `super.users`. The separator is a semicolon, because certificate names contain commas.
     ///
     /// # Errors
-    /// One has no kind.
+    /// If an entry lacks a principal type such as `User:`.
     pub fn read_super_users(text: &str) -> Result<BTreeSet<Principal>, PolicyError> {
         let each = text.split(';').map(str::trim).filter(|it| !it.is_empty());
         each.map(|it| Principal::parse(it).ok_or_else(|| PolicyError(it.to_owned())))
@@ -34,30 +34,28 @@ impl Policy {
     }
 }
 
-/// Who asks.
+/// The client to authorize.
 #[derive(Debug, Clone, Copy)]
 pub struct Caller<'a> {
-    /// Who it is.
     pub principal: &'a Principal,
-    /// Where it is.
     pub address: IpAddr,
 }
 
-/// An answer, with its reason.
+/// An authorization decision and its reason.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict<'a> {
-    /// Yes, as all that a super user asks.
+    /// Allowed for a super user.
     SuperUser,
-    /// As this rule says.
+    /// Allowed or denied by this ACL.
     By(&'a Rule),
-    /// Yes: no rule is about the resource, and such ones are open.
+    /// Allowed by `allow.everyone.if.no.acl.found`.
     Open,
-    /// No: no rule allows it.
+    /// Denied, because no ACL allows the operation.
     NotAllowed,
 }
 
 impl Verdict<'_> {
-    /// Whether it is yes.
+    /// Whether the operation is allowed.
     pub fn allows(self) -> bool {
         match self {
             Verdict::SuperUser | Verdict::Open => true,
@@ -78,16 +76,16 @@ impl fmt::Display for Verdict<'_> {
     }
 }
 
-/// All rules, and what holds beside them.
+/// The indexed ACLs and the authorizer settings.
 #[derive(Debug, Default)]
 pub struct Authorizer {
     policy: Policy,
-    /// By the number of their type.
+    /// Indexed by [`ResourceType`].
     indexes: [Index; ResourceType::User as usize + 1],
 }
 
 impl Authorizer {
-    /// One without rules.
+    /// Creates an authorizer without ACLs.
     pub fn new(policy: Policy) -> Self {
         Authorizer {
             policy,
@@ -95,17 +93,17 @@ impl Authorizer {
         }
     }
 
-    /// Adds a rule. One that is added twice holds until it is removed twice.
+    /// Adds an ACL. One that is added twice must be removed twice.
     pub fn insert(&mut self, rule: Rule) {
         self.indexes[rule.resource as usize].insert(rule);
     }
 
-    /// Takes a rule away, if it is there.
+    /// Removes an ACL if present.
     pub fn remove(&mut self, rule: &Rule) {
         self.indexes[rule.resource as usize].remove(rule);
     }
 
-    /// Whether somebody may do this with the resource of this name, and why.
+    /// Authorizes an operation on the named resource.
     pub fn decide(&self, caller: Caller<'_>, operation: Operation, resource: ResourceType, name: &str) -> Verdict<'_> {
         if self.policy.super_users.contains(caller.principal) {
             return Verdict::SuperUser;
@@ -113,7 +111,7 @@ impl Authorizer {
         let (mut allowing, mut has_rules) = (None, false);
         for entries in self.indexes[resource as usize].covering(name) {
             has_rules = true;
-            for rule in applying(entries, caller, operation) {
+            for rule in matching_rules(entries, caller, operation) {
                 match rule.permission {
                     Permission::Deny => return Verdict::By(rule),
                     Permission::Allow => allowing = allowing.or(Some(rule)),
@@ -127,33 +125,35 @@ impl Authorizer {
         }
     }
 
-    /// Whether there can be a resource of this type with which somebody may do this: a rule allows it, and none denies all that that
-    /// one is about.
+    /// Whether the operation could be allowed on some resource of this type: there is an allow ACL that no deny ACL
+    /// fully covers.
     pub fn allows_some(&self, caller: Caller<'_>, operation: Operation, resource: ResourceType) -> bool {
         let index = &self.indexes[resource as usize];
         let denies =
-            |entries: &Entries| applying(entries, caller, operation).any(|it| it.permission == Permission::Deny);
-        // Only the rules for all resources are about the empty name.
+            |entries: &Entries| matching_rules(entries, caller, operation).any(|it| it.permission == Permission::Deny);
+        // Only wildcard ACLs match the empty name.
         if self.decide(caller, operation, resource, "").allows() {
             return true;
         }
-        if index.literally(ALL).is_some_and(denies) {
+        if index.by_literal(ALL).is_some_and(denies) {
             return false;
         }
-        applying(&index.all, caller, operation).any(|rule| {
-            let same = index.literally(&rule.name).filter(|_| rule.pattern == Pattern::Literal);
-            rule.permission == Permission::Allow && !index.beginning(&rule.name).chain(same).any(denies)
+        matching_rules(&index.all, caller, operation).any(|rule| {
+            let same = index
+                .by_literal(&rule.name)
+                .filter(|_| rule.pattern == Pattern::Literal);
+            rule.permission == Permission::Allow && !index.by_prefix(&rule.name).chain(same).any(denies)
         })
     }
 }
 
-/// Those of these rules that say something to this question.
-fn applying<'a>(
+/// The ACLs in `entries` that match the caller and operation.
+fn matching_rules<'a>(
     entries: &'a Entries,
     caller: Caller<'_>,
-    asked: Operation,
+    operation: Operation,
 ) -> impl Iterator<Item = &'a Rule> + use<'a> {
-    let (own, address) = (entries.of(caller.principal), caller.address);
-    let fitting = own.filter(move |entry| entry.rule.speaks_of(asked) && entry.hosts.contain(address));
-    fitting.map(|entry| &entry.rule)
+    let (candidates, address) = (entries.for_principal(caller.principal), caller.address);
+    let matching = candidates.filter(move |entry| entry.rule.speaks_of(operation) && entry.hosts.contain(address));
+    matching.map(|entry| &entry.rule)
 }

@@ -1,40 +1,37 @@
-//! Which rules are listed or removed.
+//! Filters for DescribeAcls and DeleteAcls.
 
 use super::{Operation, Pattern, Permission, ResourceType, Rule};
 
-/// Chooses rules by what is written in them. What is `None` does not choose, so the default takes all.
+/// Selects ACLs by their fields. `None` matches anything, so the default selects all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {
-    /// The type of their resources.
     pub resource: Option<ResourceType>,
-    /// A name, which is read as `names` says.
+    /// The resource name, matched according to `names`.
     pub name: Option<String>,
-    /// See [`Names`].
     pub names: Names,
-    /// As it is written: `User:*` chooses the rules for everybody, and no others.
+    /// Compared literally: `User:*` selects only wildcard ACLs.
     pub principal: Option<String>,
-    /// As it is written.
+    /// Compared literally.
     pub host: Option<String>,
-    /// As it is written: `All` chooses the rules that say so.
+    /// Compared literally: `All` selects only ACLs for `All`.
     pub operation: Option<Operation>,
-    /// Those that allow, or those that deny.
     pub permission: Option<Permission>,
 }
 
-/// How a filter's name is read.
+/// A filter's pattern type.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Names {
-    /// Rules that have this name, with either pattern.
+    /// ACLs with this exact name, literal or prefixed.
     #[default]
     Any,
-    /// Rules that are about the resource of this name.
+    /// ACLs that apply to the named resource (Kafka's `MATCH`).
     Covering,
-    /// Rules that have this name, and this pattern.
+    /// ACLs with this exact name and pattern type.
     Only(Pattern),
 }
 
 impl Names {
-    /// Its number in messages.
+    /// The code in the Kafka protocol.
     pub fn code(self) -> i8 {
         match self {
             Names::Any => 1,
@@ -43,7 +40,7 @@ impl Names {
         }
     }
 
-    /// The one of this number.
+    /// Decodes a Kafka protocol code.
     pub fn from_code(code: i8) -> Option<Self> {
         let own = [Names::Any, Names::Covering].into_iter().find(|it| it.code() == code);
         own.or(Pattern::from_code(code).map(Names::Only))
@@ -51,7 +48,7 @@ impl Names {
 }
 
 impl Filter {
-    /// Whether it chooses this rule.
+    /// Whether the filter matches an ACL.
     pub fn chooses(&self, rule: &Rule) -> bool {
         let has_name = || self.name.as_ref().is_none_or(|name| *name == rule.name);
         self.resource.is_none_or(|it| it == rule.resource)

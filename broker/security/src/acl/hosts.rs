@@ -1,4 +1,4 @@
-//! Where a rule holds.
+//! Host matching for ACLs.
 
 use std::net::IpAddr;
 
@@ -6,19 +6,19 @@ use ipnet::IpNet;
 
 use super::ALL;
 
-/// The addresses that the host of a rule stands for.
+/// The addresses that an ACL's host matches.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Hosts {
-    /// `*`.
+    /// The wildcard `*`.
     Any,
     /// One address, or a range as `10.0.0.0/8` (KIP-1276).
     Range(IpNet),
-    /// Anything else, such as a name: names are not looked up, so no client is there.
+    /// Anything else, such as a host name. Names are not resolved, so it matches no client.
     None,
 }
 
 impl Hosts {
-    /// What this text stands for.
+    /// Parses an ACL's host.
     pub fn of(host: &str) -> Self {
         if host == ALL {
             return Hosts::Any;
@@ -27,14 +27,14 @@ impl Hosts {
             return Hosts::Range(address.to_canonical().into());
         }
         match host.parse::<IpNet>() {
-            // No client has such an address: it is taken for the one of IPv4.
+            // An IPv4-mapped range never matches, because client addresses are converted to IPv4.
             Ok(range) if range.addr() != range.addr().to_canonical() => Hosts::None,
             Ok(range) => Hosts::Range(range),
             Err(_) => Hosts::None,
         }
     }
 
-    /// Whether a client at this address is among them.
+    /// Whether a client address matches.
     pub fn contain(self, address: IpAddr) -> bool {
         match self {
             Hosts::Any => true,

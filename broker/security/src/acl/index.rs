@@ -1,6 +1,6 @@
-//! The rules of one type of resource, so that those for a name and a principal are found without a look at any other.
+//! Indexes the ACLs of one resource type by name and principal.
 //!
-//! Invariant: no map has an empty entry, so a name is in it exactly while some rule has it.
+//! Invariant: maps have no empty entries, so a name is present only while an ACL uses it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, LazyLock};
@@ -8,34 +8,33 @@ use std::sync::{Arc, LazyLock};
 use super::{ALL, Hosts, Pattern, Rule};
 use crate::Principal;
 
-static EVERYBODY: LazyLock<Principal> = LazyLock::new(|| Principal::user(ALL));
+static WILDCARD_PRINCIPAL: LazyLock<Principal> = LazyLock::new(|| Principal::user(ALL));
 
-/// A rule, with its host as addresses.
+/// An ACL with its parsed host.
 #[derive(Debug)]
 pub(super) struct Entry {
     pub(super) rule: Rule,
     pub(super) hosts: Hosts,
 }
 
-/// Rules by their principals. One that was given twice stands here twice.
+/// ACLs by principal. Duplicates are kept.
 #[derive(Debug, Default)]
 pub(super) struct Entries(HashMap<Arc<Principal>, Vec<Arc<Entry>>>);
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     literal: HashMap<Box<str>, Entries>,
     prefixed: HashMap<Box<str>, Entries>,
-    /// How many prefixes there are of each length: only these beginnings of a name are looked up.
+    /// The number of prefixes of each length. A lookup tries only these lengths.
     lengths: BTreeMap<usize, usize>,
-    /// All once more, for the question whether somebody may use any resource at all.
+    /// All ACLs regardless of name, to check whether a principal may access any resource.
     pub(super) all: Entries,
 }
 
 impl Entries {
-    /// Those that are for this principal, by name or as one of all.
-    pub(super) fn of<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = &'a Entry> + use<'a> {
-        let lists = [self.0.get(principal), self.0.get(&*EVERYBODY)];
+    /// The ACLs for this principal and for `User:*`.
+    pub(super) fn for_principal<'a>(&'a self, principal: &Principal) -> impl Iterator<Item = &'a Entry> + use<'a> {
+        let lists = [self.0.get(principal), self.0.get(&*WILDCARD_PRINCIPAL)];
         lists.into_iter().flatten().flatten().map(Arc::as_ref)
     }
 
@@ -46,8 +45,8 @@ impl Entries {
 
     fn remove(&mut self, principal: &Principal, rule: &Rule) {
         let Some(list) = self.0.get_mut(principal) else { return };
-        if let Some(place) = list.iter().position(|entry| entry.rule == *rule) {
-            list.swap_remove(place);
+        if let Some(index) = list.iter().position(|entry| entry.rule == *rule) {
+            list.swap_remove(index);
         }
         if list.is_empty() {
             self.0.remove(principal);
@@ -93,25 +92,25 @@ impl Index {
         }
     }
 
-    /// The rules that are about the resource of this name, the most special first.
+    /// The ACLs that apply to a resource, most specific first.
     pub(super) fn covering<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Entries> {
         let own = self.literal.get(name).into_iter();
-        own.chain(self.beginning(name)).chain(self.literal.get(ALL))
+        own.chain(self.by_prefix(name)).chain(self.literal.get(ALL))
     }
 
-    /// The rules whose prefix this name has.
-    pub(super) fn beginning<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Entries> {
+    /// The prefixed ACLs that match `name`.
+    pub(super) fn by_prefix<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a Entries> {
         let lengths = self.lengths.range(..=name.len()).rev();
         lengths.filter_map(move |(length, _)| self.prefixed.get(name.get(..*length)?))
     }
 
     /// The rules with this literal name.
-    pub(super) fn literally(&self, name: &str) -> Option<&Entries> {
+    pub(super) fn by_literal(&self, name: &str) -> Option<&Entries> {
         self.literal.get(name)
     }
 }
 
-/// Text that is no principal is taken for one of a kind that nobody has.
+/// An invalid principal is mapped to a type that no client can have.
 fn principal_of(rule: &Rule) -> Principal {
     Principal::parse(&rule.principal).unwrap_or_else(|| Principal {
         kind: ":".to_owned(),

@@ -1,8 +1,8 @@
-//! Who may do what: Kafka's access control lists, as its `StandardAuthorizer` reads them.
+//! Kafka ACLs, with the semantics of its `StandardAuthorizer`.
 //!
-//! A [`Rule`] allows or denies one [`Operation`] on some resources to a principal at some hosts. An [`Authorizer`] has all rules and
-//! says of a question which of them decides. Invariant: a rule that denies wins over all that allow, in whatever order they came; only
-//! super users are above it.
+//! A [`Rule`] is one ACL: it allows or denies an [`Operation`] on a resource pattern for a principal and host. An
+//! [`Authorizer`] holds all ACLs and returns the one that decides a request. Invariant: a deny overrides any allow,
+//! regardless of order; only super users bypass it.
 
 mod authorizer;
 mod filter;

@@ -1,55 +1,45 @@
-//! One rule.
+//! A single ACL and its validation.
 
 use std::fmt;
 
 use super::{Hosts, Operation, Pattern, Permission, ResourceType};
 
-/// As a literal name each resource, as a host each address, as the name of a user everybody.
+/// The wildcard for a literal resource name, a host or a user name.
 pub const ALL: &str = "*";
-/// The name of the one cluster.
+/// The fixed name of the cluster resource.
 pub const CLUSTER: &str = "kafka-cluster";
 
-/// Allows or denies an operation on some resources to a principal at some hosts.
+/// An ACL: allows or denies an operation on a resource pattern for a principal and host.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Rule {
-    /// The type of the resources.
     pub resource: ResourceType,
-    /// Their name, or its beginning.
+    /// The resource name or prefix, depending on `pattern`.
     pub name: String,
-    /// Which of the two.
     pub pattern: Pattern,
-    /// `User:alice`; `User:*` is everybody.
+    /// Such as `User:alice`; `User:*` matches every principal.
     pub principal: String,
     /// See [`Hosts`].
     pub host: String,
-    /// What is done.
     pub operation: Operation,
-    /// Yes or no.
     pub permission: Permission,
 }
 
-/// Why there can be no such rule.
+/// Why an ACL is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RuleError {
-    /// The cluster has another name.
     #[error("The only valid name for the CLUSTER resource is {CLUSTER}.")]
     ClusterName,
-    /// It has no name.
     #[error("The resource name must not be empty: use a name, or * for all resources.")]
     NoName,
-    /// The principal has no kind.
     #[error("The principal must have the form TYPE:NAME, as in User:NAME.")]
     Principal,
-    /// The host has a slash, and is no range.
+    /// The host contains a slash but is not a valid CIDR range.
     #[error("The host is not a valid CIDR range, such as 10.0.0.0/8 or 2001:db8::/32.")]
     Range,
 }
 
 impl Rule {
-    /// Whether it may be stored.
-    ///
-    /// # Errors
-    /// The first thing that is wrong with it.
+    /// Validates the ACL before it is stored.
     pub fn check(&self) -> Result<(), RuleError> {
         if self.resource == ResourceType::Cluster && self.name != CLUSTER {
             Err(RuleError::ClusterName)
@@ -64,7 +54,7 @@ impl Rule {
         }
     }
 
-    /// Whether it is about the resource of its type that has this name.
+    /// Whether the ACL's pattern matches this resource name.
     pub fn covers(&self, name: &str) -> bool {
         match self.pattern {
             Pattern::Literal => self.name == name || self.name == ALL,
@@ -72,11 +62,11 @@ impl Rule {
         }
     }
 
-    /// Whether it says something on this operation.
-    pub fn speaks_of(&self, asked: Operation) -> bool {
-        self.operation == asked
+    /// Whether the ACL applies to the operation, directly or by implication.
+    pub fn speaks_of(&self, operation: Operation) -> bool {
+        self.operation == operation
             || self.operation == Operation::All
-            || (self.permission == Permission::Allow && self.operation.implies(asked))
+            || (self.permission == Permission::Allow && self.operation.implies(operation))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::Principal;
 const NAMES: &[&str] = &["a", "ab", "abc", "aö", "b", "*", "*a"];
 const USERS: &[&str] = &["User:alice", "User:bob", "User:*", "Team:alice", "Team:*", "User:root"];
 const ADDRESSES: &[&str] = &["10.0.0.1", "10.0.1.1", "::ffff:10.0.0.1", "::1"];
-/// Each with the places in [`ADDRESSES`] of those that it stands for.
+/// Host patterns, each with the indexes of the [`ADDRESSES`] that it matches.
 const HOSTS: &[(&str, &[usize])] = &[
     ("*", &[0, 1, 2, 3]),
     ("10.0.0.1", &[0, 2]),
@@ -56,14 +56,14 @@ fn any_rule() -> impl Strategy<Value = Rule> {
     )
 }
 
-/// Looks at each rule, and shares no code with what is tested.
-fn naive(rules: &[Rule], is_open: bool, (user, address): (&str, usize), asked: Operation, name: &str) -> bool {
-    let is_about = |rule: &&Rule| match rule.pattern {
+/// A reference implementation that scans every ACL and shares no code with the authorizer.
+fn naive(rules: &[Rule], is_open: bool, (user, address): (&str, usize), operation: Operation, name: &str) -> bool {
+    let covers = |rule: &&Rule| match rule.pattern {
         Pattern::Literal => rule.resource == Topic && (rule.name == "*" || rule.name == name),
         Pattern::Prefixed => rule.resource == Topic && name.starts_with(&rule.name),
     };
-    let says = |permission, operations: &[Operation]| {
-        rules.iter().filter(is_about).any(|rule| {
+    let has_acl = |permission, operations: &[Operation]| {
+        rules.iter().filter(covers).any(|rule| {
             rule.permission == permission
                 && [user, "User:*"].contains(&rule.principal.as_str())
                 && HOSTS
@@ -72,20 +72,20 @@ fn naive(rules: &[Rule], is_open: bool, (user, address): (&str, usize), asked: O
                 && operations.contains(&rule.operation)
         })
     };
-    let allowing = match asked {
+    let allowing = match operation {
         Describe => vec![All, Describe, Read, Write, Delete, Alter],
         DescribeConfigs => vec![All, DescribeConfigs, AlterConfigs],
-        _ => vec![All, asked],
+        _ => vec![All, operation],
     };
-    let is_allowed = says(Permission::Allow, &allowing) || (is_open && !rules.iter().any(|rule| is_about(&rule)));
-    user == "User:root" || (is_allowed && !says(Permission::Deny, &[All, asked]))
+    let is_allowed = has_acl(Permission::Allow, &allowing) || (is_open && !rules.iter().any(|rule| covers(&rule)));
+    user == "User:root" || (is_allowed && !has_acl(Permission::Deny, &[All, operation]))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(100))]
 
     #[test]
-    fn the_index_answers_as_a_look_at_each_rule(
+    fn index_agrees_with_linear_scan(
         mut rules in prop::collection::vec(any_rule(), 0..24),
         removed in prop::collection::vec(any::<Index>(), 0..12),
         is_open: bool,
@@ -93,25 +93,25 @@ proptest! {
         let super_users = Policy::read_super_users(" User:root ;;").unwrap();
         let mut authorizer = Authorizer::new(Policy { super_users, is_open_without_rules: is_open });
         rules.iter().for_each(|rule| authorizer.insert(rule.clone()));
-        for place in removed.iter().take(rules.len()) {
-            authorizer.remove(&rules.remove(place.index(rules.len())));
+        for at in removed.iter().take(rules.len()) {
+            authorizer.remove(&rules.remove(at.index(rules.len())));
         }
-        // Each name that a rule has, and one beyond it that no rule has.
+        // Every name used in ACLs, plus a longer one that no ACL names exactly.
         let names: Vec<String> = NAMES.iter().chain(&[""]).flat_map(|it| [it.to_string(), format!("{it}z")]).collect();
         for user in ["User:alice", "Team:alice", "User:root"] {
             let principal = Principal::parse(user).unwrap();
-            for (place, address) in ADDRESSES.iter().enumerate() {
+            for (at, address) in ADDRESSES.iter().enumerate() {
                 let caller = Caller { principal: &principal, address: address.parse().unwrap() };
-                for &asked in &OPERATIONS[..5] {
-                    let expected = |name: &String| naive(&rules, is_open, (user, place), asked, name);
+                for &op in &OPERATIONS[..5] {
+                    let expected = |name: &String| naive(&rules, is_open, (user, at), op, name);
                     for name in &names {
-                        let verdict = authorizer.decide(caller, asked, Topic, name);
-                        prop_assert_eq!(verdict.allows(), expected(name), "{} {} {} {}", user, address, asked, name);
+                        let verdict = authorizer.decide(caller, op, Topic, name);
+                        prop_assert_eq!(verdict.allows(), expected(name), "{} {} {} {}", user, address, op, name);
                         if let Verdict::By(rule) = verdict {
-                            prop_assert!(rules.contains(rule) && rule.covers(name) && rule.speaks_of(asked));
+                            prop_assert!(rules.contains(rule) && rule.covers(name) && rule.speaks_of(op));
                         }
                     }
-                    prop_assert_eq!(authorizer.allows_some(caller, asked, Topic), names.iter().any(expected));
+                    prop_assert_eq!(authorizer.allows_some(caller, op, Topic), names.iter().any(expected));
                 }
             }
         }
@@ -119,7 +119,7 @@ proptest! {
 }
 
 #[test]
-fn among_many_rules_the_one_that_decides_is_named() {
+fn finds_deciding_acl_among_100k() {
     let mut authorizer = Authorizer::default();
     for number in 0..100_000 {
         let (user, pattern) = (format!("User:u{}", number % 1000), Pattern::EACH[number % 2]);
@@ -129,7 +129,7 @@ fn among_many_rules_the_one_that_decides_is_named() {
     authorizer.insert(denial.clone());
     let (principal, address) = (&Principal::user("u7"), IpAddr::from([10, 0, 0, 1]));
     let decide = |name: &str| authorizer.decide(Caller { principal, address }, Describe, Topic, name);
-    // With a look at each rule this would take hours.
+    // A linear scan would take hours here.
     let allowed = (0..100_000).filter(|number| decide(&format!("t{number}.x")).allows());
     assert_eq!(allowed.count(), 100);
     assert_eq!(decide("t7.x").to_string(), "Allow User:u7 Read on Topic:t7. (prefixed)");
@@ -140,7 +140,7 @@ fn among_many_rules_the_one_that_decides_is_named() {
 }
 
 #[test]
-fn filters_choose_by_what_is_written() {
+fn filters_compare_acl_fields_literally() {
     let names = [
         ("ab", Pattern::Literal),
         ("ab", Pattern::Prefixed),
@@ -185,12 +185,12 @@ fn filters_choose_by_what_is_written() {
 }
 
 #[test]
-fn what_cannot_be_a_rule_is_told() {
-    let sound = || rule(Permission::Allow, "User:alice", Read, "t", Pattern::Literal);
+fn rejects_invalid_acls() {
+    let valid = || rule(Permission::Allow, "User:alice", Read, "t", Pattern::Literal);
     let at = |host: &str| {
         Rule {
             host: host.to_owned(),
-            ..sound()
+            ..valid()
         }
         .check()
     };
@@ -202,7 +202,7 @@ fn what_cannot_be_a_rule_is_told() {
     assert_eq!(
         Rule {
             resource: Cluster,
-            ..sound()
+            ..valid()
         }
         .check(),
         Err(RuleError::ClusterName)
@@ -210,7 +210,7 @@ fn what_cannot_be_a_rule_is_told() {
     assert_eq!(
         Rule {
             name: String::new(),
-            ..sound()
+            ..valid()
         }
         .check(),
         Err(RuleError::NoName)
@@ -218,7 +218,7 @@ fn what_cannot_be_a_rule_is_told() {
     assert_eq!(
         Rule {
             principal: "alice".to_owned(),
-            ..sound()
+            ..valid()
         }
         .check(),
         Err(RuleError::Principal)

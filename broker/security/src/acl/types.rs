@@ -11,27 +11,27 @@ macro_rules! acl_enum {
         }
 
         impl $kind {
-            /// All, in the order of their numbers.
+            /// All variants, ordered by code.
             pub const EACH: &[Self] = &[$(Self::$variant),*];
 
-            /// Its number in messages and in the metadata.
+            /// The code in the Kafka protocol and in metadata records.
             pub fn code(self) -> i8 {
                 self as i8
             }
 
-            /// The one of this number.
+            /// Returns the variant with this code.
             pub fn from_code(code: i8) -> Option<Self> {
                 Self::EACH.iter().copied().find(|it| it.code() == code)
             }
 
-            /// As people write it.
+            /// The variant's name in CamelCase.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => stringify!($variant),)*
                 }
             }
 
-            /// The one of this name, in any case, with or without `-` or `_` between its words.
+            /// Parses a name, ignoring case, `-` and `_`.
             pub fn named(name: &str) -> Option<Self> {
                 let name = name.replace(['-', '_'], "");
                 Self::EACH.iter().copied().find(|it| it.name().eq_ignore_ascii_case(&name))
@@ -47,31 +47,31 @@ macro_rules! acl_enum {
 }
 
 acl_enum! {
-    /// What is done with a resource.
+    /// An ACL operation.
     Operation {
-        /// In a rule: each of the others.
+        /// Matches every operation.
         All = 2,
         /// Fetch records, be a member of a group.
         Read = 3,
         /// Produce records, use a transactional id.
         Write = 4,
-        /// Make topics.
+        /// Create topics.
         Create = 5,
         /// Delete topics, records, groups.
         Delete = 6,
-        /// Add partitions; on the cluster, change rules, users, features and replicas.
+        /// Add partitions; on the cluster, change ACLs, users, features and replica assignments.
         Alter = 7,
-        /// See that it is there.
+        /// List the resource and read its metadata.
         Describe = 8,
-        /// What brokers ask each other.
+        /// Inter-broker requests.
         ClusterAction = 9,
-        /// See its settings.
+        /// Read the resource's configuration.
         DescribeConfigs = 10,
-        /// Change its settings.
+        /// Change the resource's configuration.
         AlterConfigs = 11,
         /// Get a producer id.
         IdempotentWrite = 12,
-        /// Make delegation tokens for another user.
+        /// Create delegation tokens for another user.
         CreateTokens = 13,
         /// See another user's delegation tokens.
         DescribeTokens = 14,
@@ -81,7 +81,7 @@ acl_enum! {
 }
 
 acl_enum! {
-    /// What rules are about.
+    /// The type of resource that an ACL applies to.
     ResourceType {
         /// A topic, or a table.
         Topic = 2,
@@ -89,7 +89,6 @@ acl_enum! {
         Group = 3,
         /// The cluster, whose name is [`CLUSTER`](super::CLUSTER).
         Cluster = 4,
-        /// A transactional id.
         TransactionalId = 5,
         /// A delegation token, by its id.
         DelegationToken = 6,
@@ -99,29 +98,29 @@ acl_enum! {
 }
 
 acl_enum! {
-    /// How a rule names its resources.
+    /// How an ACL's resource name is matched.
     Pattern {
-        /// By the whole name; [`ALL`](super::ALL) is each.
+        /// The exact name, or the wildcard [`ALL`](super::ALL).
         Literal = 3,
-        /// By how their names begin.
+        /// A name prefix.
         Prefixed = 4,
     }
 }
 
 acl_enum! {
-    /// What a rule says.
+    /// Whether an ACL allows or denies.
     Permission {
-        /// No, whatever others say.
+        /// Overrides any `Allow`.
         Deny = 2,
-        /// Yes, unless another denies it.
+        /// Applies unless a `Deny` also matches.
         Allow = 3,
     }
 }
 
 impl Operation {
-    /// Whether who is allowed this is allowed that with it. A denial implies nothing.
-    pub fn implies(self, asked: Operation) -> bool {
-        match asked {
+    /// Whether allowing `self` also allows `other`. A denial implies nothing.
+    pub fn implies(self, other: Operation) -> bool {
+        match other {
             Self::Describe => matches!(self, Self::Read | Self::Write | Self::Delete | Self::Alter),
             Self::DescribeConfigs => self == Self::AlterConfigs,
             _ => false,
@@ -130,7 +129,7 @@ impl Operation {
 }
 
 impl ResourceType {
-    /// The operations that are told as possible on it.
+    /// The operations that can be reported as authorized for this resource type.
     pub fn operations(self) -> &'static [Operation] {
         use Operation::*;
         match self {

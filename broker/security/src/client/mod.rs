@@ -1,6 +1,6 @@
-//! How a client gets in, by the properties of Kafka's Java client, or those of librdkafka.
+//! Client-side TLS and SASL, configured with Java client or librdkafka properties.
 //!
-//! Invariant: settings that say nothing of a protocol never lead to plain text where they name a store or a password.
+//! Invariant: `ssl.*` or `sasl.*` settings without `security.protocol` are an error; they never fall back to plaintext.
 
 mod librdkafka;
 mod stream;
@@ -20,10 +20,9 @@ use crate::tls::{self, TlsError};
 use crate::{Properties, Protocol};
 pub use stream::Stream;
 
-/// The property that says what is spoken.
 pub const PROTOCOL: &str = "security.protocol";
 
-/// What a client connects with. By default plain text, without a login.
+/// A client's security settings. The default is plaintext without authentication.
 #[derive(Clone, Default)]
 pub struct Settings {
     tls: Option<Arc<ClientConfig>>,
@@ -33,53 +32,48 @@ pub struct Settings {
 /// Why a client's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SettingsError {
-    /// There is no such protocol.
     #[error("invalid {PROTOCOL} {0}: use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")]
     UnknownProtocol(String),
-    /// This property would have no effect.
+    /// This property would have no effect without `security.protocol`.
     #[error("{0} is set, but {PROTOCOL} is not: set it to SSL, SASL_SSL or SASL_PLAINTEXT to match the listener")]
     NoProtocol(String),
-    /// A file that one of librdkafka's names stands for.
+    /// A certificate or key file named by a librdkafka property cannot be read.
     #[error("{name} {path}: cannot be read: {source}")]
     Unread {
-        /// The property.
+        /// The property that names the file.
         name: &'static str,
-        /// The file.
         path: String,
-        /// The system's answer.
         source: io::Error,
     },
-    /// Anybody could pass for the server.
+    /// Without verification, anyone could impersonate the server.
     #[error(
         "enable.ssl.certificate.verification=false is not supported: set ssl.ca.location to the certificate of the server or its issuer"
     )]
     Unverified,
-    /// SCRAM never sends a password, and HTTP would.
+    /// SCRAM never sends the password, but HTTP Basic authentication would.
     #[error(
         "this request uses HTTP, which would send the password unencrypted: use a SASL_SSL listener, or allow it with sasl.mechanism=PLAIN"
     )]
     Exposed,
-    /// Those of TLS.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// Those of the login.
     #[error(transparent)]
     Sasl(#[from] SaslError),
 }
 
 impl Settings {
-    /// Reads the stores that are named. Properties that are not about security are left alone.
+    /// Loads the configured key and trust stores. Ignores properties unrelated to security.
     pub fn new(properties: &Properties) -> Result<Self, SettingsError> {
         let mut names = properties.iter().map(|(name, _)| name);
-        let of_security = names.find(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
-        let protocol = match (properties.get(PROTOCOL), of_security) {
+        let security_key = names.find(|name| name.starts_with("ssl.") || name.starts_with("sasl."));
+        let protocol = match (properties.get(PROTOCOL), security_key) {
             (Some(name), _) => Protocol::named(name).ok_or_else(|| SettingsError::UnknownProtocol(name.to_owned()))?,
             (None, Some(name)) => return Err(SettingsError::NoProtocol(name.to_owned())),
             (None, None) => Protocol::Plaintext,
         };
         let mut settings = Settings::default();
         if protocol.has_tls() {
-            settings.tls = Some(tls::client_config(&librdkafka::as_javas(properties)?)?);
+            settings.tls = Some(tls::client_config(&librdkafka::to_java_names(properties)?)?);
         }
         if protocol.has_sasl() {
             settings.sasl = Some(sasl::Client::new(properties)?);
@@ -92,14 +86,14 @@ impl Settings {
         self.tls.is_some()
     }
 
-    /// What it logs in with, if it does.
+    /// The SASL client, if the protocol uses SASL.
     pub fn sasl(&self) -> Option<&sasl::Client> {
         self.sasl.as_ref()
     }
 
-    /// Begins TLS on a socket that was connected to `host`, if there is any. The error's text is for a person.
+    /// Performs the TLS handshake with `host`, if TLS is enabled. Errors have user-facing messages.
     pub async fn secure(&self, socket: TcpStream, host: &str) -> io::Result<Stream> {
-        // Without it small requests may wait; where it is refused, they only wait.
+        // Best effort: without `TCP_NODELAY`, small requests are merely delayed.
         let _ = socket.set_nodelay(true);
         let Some(config) = self.tls.clone() else {
             return Ok(Stream::Plain(socket));
@@ -115,7 +109,7 @@ impl Settings {
         }
     }
 
-    /// The value of HTTP's header `Authorization` for the server at this address, if it logs in.
+    /// The HTTP `Authorization` header for this server, or `None` without SASL.
     pub async fn authorization(&self, server: IpAddr) -> Result<Option<String>, SettingsError> {
         let Some(sasl) = &self.sasl else { return Ok(None) };
         if sasl.mechanism().starts_with("SCRAM") && !self.has_tls() && !server.to_canonical().is_loopback() {

@@ -8,20 +8,18 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
 
-/// Bytes of one read below TLS, which by itself asks for 4 KiB at a time.
-const AHEAD: usize = 32 << 10;
+/// Socket read size under TLS; rustls alone reads only 4 KiB at a time.
+const READ_AHEAD: usize = 32 << 10;
 
-/// What a client reads and writes. What is written has left only after a flush.
+/// A plaintext or TLS client stream. Writes may be buffered until a flush.
 #[derive(Debug)]
 pub enum Stream {
-    /// The socket itself.
     Plain(TcpStream),
-    /// TLS over it.
     Encrypted(Box<TlsStream<BufReader<TcpStream>>>),
 }
 
 impl Stream {
-    /// The socket, for its options.
+    /// The underlying socket, for setting options.
     pub fn socket(&self) -> &TcpStream {
         match self {
             Stream::Plain(socket) => socket,
@@ -29,9 +27,9 @@ impl Stream {
         }
     }
 
-    /// What [`Stream::Encrypted`] has below its TLS.
+    /// Wraps a socket in the read buffer that [`Stream::Encrypted`] uses under TLS.
     pub fn below(socket: TcpStream) -> BufReader<TcpStream> {
-        BufReader::with_capacity(AHEAD, socket)
+        BufReader::with_capacity(READ_AHEAD, socket)
     }
 
     fn writer(self: Pin<&mut Self>) -> Pin<&mut (dyn AsyncWrite + Unpin)> {
@@ -47,7 +45,7 @@ impl AsyncRead for Stream {
         match self.get_mut() {
             Stream::Plain(socket) => Pin::new(socket).poll_read(cx, buffer),
             Stream::Encrypted(tls) => match ready!(Pin::new(tls).poll_read(cx, buffer)) {
-                // Servers close without a word, too. Every answer says how long it is, so none can be cut unnoticed.
+                // Servers may omit `close_notify`. Every response carries its length, so truncation is still detected.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Poll::Ready(Ok(())),
                 read => Poll::Ready(read),
             },

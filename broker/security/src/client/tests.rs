@@ -12,9 +12,9 @@ fn settings(pairs: &[(&str, &str)]) -> Result<Settings, SettingsError> {
 }
 
 #[tokio::test]
-async fn the_names_of_librdkafka_do() {
+async fn accepts_librdkafka_tls_properties() {
     let (root, dir) = (Authority::new("root"), tempfile::tempdir().unwrap());
-    let ann = root.end("ann", &[]);
+    let ann = root.issue("ann", &[]);
     let file = |name| {
         let path = dir.path().join(name);
         fs::write(&path, ann.get(name).unwrap()).unwrap();
@@ -30,7 +30,7 @@ async fn the_names_of_librdkafka_do() {
         ("ssl.key.location", &file("ssl.keystore.key")),
     ]);
     let server = tls::Server::new(&with(
-        &root.end("b", &["localhost"]),
+        &root.issue("b", &["localhost"]),
         &[("ssl.client.auth", "required")],
     ))
     .unwrap();
@@ -42,14 +42,14 @@ async fn the_names_of_librdkafka_do() {
         let who = server.identity(stream.get_ref().1.peer_certificates()).unwrap();
         stream.write_all(who.principal.name.as_bytes()).await.unwrap();
     };
-    let (client, mut told) = (client.unwrap(), String::new());
+    let (client, mut received) = (client.unwrap(), String::new());
     let (stream, ()) = tokio::join!(client.secure(socket, "localhost"), serving);
-    stream.unwrap().read_to_string(&mut told).await.unwrap();
-    assert_eq!(told, "CN=ann");
+    stream.unwrap().read_to_string(&mut received).await.unwrap();
+    assert_eq!(received, "CN=ann");
 }
 
 #[test]
-fn what_would_be_less_safe_than_it_looks_is_refused() {
+fn rejects_settings_that_would_silently_weaken_security() {
     assert!(!settings(&[("client.id", "x")]).unwrap().has_tls());
     assert!(matches!(
         settings(&[(PROTOCOL, "TLS")]),
@@ -67,7 +67,7 @@ fn what_would_be_less_safe_than_it_looks_is_refused() {
 }
 
 #[tokio::test]
-async fn a_password_for_scram_does_not_leave_the_machine_unencrypted() {
+async fn scram_password_is_not_sent_over_remote_plaintext_http() {
     let login = |mechanism| {
         let user = [("sasl.username", "ann"), ("sasl.password", "secret")];
         settings(

@@ -1,7 +1,7 @@
-//! What each client has used of its quotas.
+//! Tracks quota usage per client.
 //!
-//! An account is known by a hash with a secret key, so a long client id takes no room. It is dropped when it says nothing any more.
-//! While [`MAX_ACCOUNTS`] say something, newcomers under a default share a few accounts: they are slowed down, not let off.
+//! Accounts are identified by a keyed hash, so long client ids cost no memory, and are dropped when idle. Beyond
+//! [`MAX_ACCOUNTS`], new clients under a default quota share overflow accounts, so they are still throttled.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
@@ -12,32 +12,30 @@ use super::rate::{Rate, Windows};
 use super::rules::{Allowance, Kind};
 use super::token_bucket::Bucket;
 
-/// The most accounts under defaults. Those whom a quota names have theirs in any case.
+/// Maximum accounts under default quotas. Clients with an explicit quota always get their own.
 pub const MAX_ACCOUNTS: usize = 1 << 16;
-/// Parts with a lock of their own.
 const SHARDS: usize = 16;
-/// A part is searched for accounts that can go at most so often.
-const SWEEP_EACH_MS: u64 = 1000;
+/// Minimum interval between sweeps of a shard for idle accounts.
+const SWEEP_INTERVAL_MS: u64 = 1000;
 
 /// An account in a [`Ledger`], with its limit.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Account {
-    /// What it counts.
     pub kind: Kind,
-    /// So much a second.
+    /// In units per second.
     pub limit: f64,
     key: u64,
-    /// The key of the account that a user's clients share which find no room, so that no other user pays for them.
-    of_user: Option<u64>,
+    /// The overflow account for this user's clients when the ledger is full, so that other users are not charged.
+    user_overflow_key: Option<u64>,
     is_default: bool,
 }
 
-/// What becomes of something that is asked for.
+/// The result of [`Ledger::ask`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verdict {
-    /// Whether it may be had. Only then is it counted.
+    /// The amount is charged only if granted.
     pub is_granted: bool,
-    /// How long the client is to pause.
+    /// The throttle time.
     pub pause_ms: u64,
 }
 
@@ -45,69 +43,73 @@ pub struct Verdict {
 struct Usage {
     rate: Rate,
     bucket: Bucket,
-    /// From then on it is as a new one.
+    /// From this time the account is equivalent to a new one and can be dropped.
     idle_at_ms: u64,
 }
 
 #[derive(Debug, Default)]
 struct Shard {
     accounts: HashMap<u64, Usage>,
-    /// Of those who have found no room, by kind.
-    crowd: [Usage; Kind::ALL.len()],
+    /// One account per kind, shared by clients that did not fit.
+    overflow: [Usage; Kind::ALL.len()],
     swept_at_ms: u64,
 }
 
-/// All accounts of a broker.
+/// A broker's quota usage accounts.
 #[derive(Debug)]
 pub struct Ledger {
     windows: Windows,
-    of_mutations: Windows,
+    mutation_windows: Windows,
     hasher: RandomState,
     shards: [Mutex<Shard>; SHARDS],
 }
 
 impl Ledger {
-    /// Measures over `windows`, but mutations over their own.
-    pub fn new(windows: Windows, of_mutations: Windows) -> Self {
+    /// Controller mutations are measured over `mutation_windows`, all other kinds over `windows`.
+    pub fn new(windows: Windows, mutation_windows: Windows) -> Self {
         Ledger {
             windows,
-            of_mutations,
+            mutation_windows,
             hasher: RandomState::new(),
             shards: Default::default(),
         }
     }
 
-    /// The account of those who share an allowance.
-    pub fn account(&self, of: &Allowance<'_>) -> Account {
+    /// Returns the account for a resolved quota.
+    pub fn account(&self, quota: &Allowance<'_>) -> Account {
         Account {
-            kind: of.kind,
-            limit: of.limit,
-            key: self.hasher.hash_one((of.kind, of.user, of.client_id, of.address)),
-            of_user: (of.user.and(of.client_id)).map(|_| self.hasher.hash_one((of.kind, of.user))),
-            is_default: of.is_default,
+            kind: quota.kind,
+            limit: quota.limit,
+            key: self
+                .hasher
+                .hash_one((quota.kind, quota.user, quota.client_id, quota.address)),
+            user_overflow_key: (quota.user.and(quota.client_id))
+                .map(|_| self.hasher.hash_one((quota.kind, quota.user))),
+            is_default: quota.is_default,
         }
     }
 
-    /// How much of an account's can be used at once.
+    /// The maximum amount that an idle account can use at once.
     pub fn burst(&self, account: Account) -> f64 {
         self.windows.burst(account.limit)
     }
 
-    /// Counts what was used; how long the client is to pause. For its time a client pauses one window at most, so that one slow request
-    /// does not stop it for long.
+    /// Records usage and returns the throttle time. For `request_percentage` it is capped at one window, so that one
+    /// slow request does not block the client for long.
     pub fn charge(&self, account: Account, amount: f64, now_ms: u64) -> u64 {
-        self.with(account, now_ms, |usage| self.add(account, usage, amount, now_ms))
+        self.with_usage(account, now_ms, |usage| self.add(account, usage, amount, now_ms))
     }
 
-    /// Counts what is asked for, if it may be had.
+    /// Charges `amount` only if the quota allows it.
     ///
-    /// Mutations may while their bucket is not overdrawn, and only who is refused has to pause. Anything else may while it keeps the rate
-    /// within the limit, or nothing was used lately: else what is larger than a burst could never be had.
+    /// Mutations are allowed while the token bucket is not negative, and only rejected ones are throttled. Other kinds
+    /// are allowed if the rate stays within the limit, or if the account is idle: otherwise an amount above the burst
+    /// could never be granted.
     pub fn ask(&self, account: Account, amount: f64, now_ms: u64) -> Verdict {
         let Account { kind, limit, .. } = account;
-        self.with(account, now_ms, |usage| {
+        self.with_usage(account, now_ms, |usage| {
             let wait_ms = match kind {
-                Kind::Mutation => usage.bucket.pause_ms(limit, self.of_mutations, now_ms),
+                Kind::Mutation => usage.bucket.pause_ms(limit, self.mutation_windows, now_ms),
                 _ => {
                     let until_empty = usage.rate.empty_at_ms(self.windows).saturating_sub(now_ms);
                     until_empty.min(usage.rate.pause_ms(amount, limit, self.windows, now_ms))
@@ -116,7 +118,7 @@ impl Ledger {
             if wait_ms > 0 {
                 return Verdict {
                     is_granted: false,
-                    pause_ms: self.bounded(kind, wait_ms),
+                    pause_ms: self.cap_throttle(kind, wait_ms),
                 };
             }
             let pause_ms = self.add(account, usage, amount, now_ms);
@@ -137,42 +139,44 @@ impl Ledger {
         if kind == Kind::Mutation {
             usage.bucket.take(amount, limit, now_ms);
             usage.idle_at_ms = usage.bucket.full_at_ms(limit);
-            return usage.bucket.pause_ms(limit, self.of_mutations, now_ms);
+            return usage.bucket.pause_ms(limit, self.mutation_windows, now_ms);
         }
         if amount > 0.0 {
             usage.rate.add(amount, self.windows, now_ms);
             usage.idle_at_ms = usage.rate.empty_at_ms(self.windows);
         }
-        self.bounded(kind, usage.rate.pause_ms(0.0, limit, self.windows, now_ms))
+        self.cap_throttle(kind, usage.rate.pause_ms(0.0, limit, self.windows, now_ms))
     }
 
-    fn bounded(&self, kind: Kind, pause_ms: u64) -> u64 {
+    fn cap_throttle(&self, kind: Kind, pause_ms: u64) -> u64 {
         match kind {
             Kind::Request | Kind::Connection => pause_ms.min(self.windows.millis),
             Kind::Produce | Kind::Consume | Kind::Mutation => pause_ms,
         }
     }
 
-    fn with<R>(&self, account: Account, now_ms: u64, act: impl FnOnce(&mut Usage) -> R) -> R {
+    fn with_usage<R>(&self, account: Account, now_ms: u64, update: impl FnOnce(&mut Usage) -> R) -> R {
         let mut shard = self.shards[(account.key % SHARDS as u64) as usize].lock();
         if let Some(usage) = shard.accounts.get_mut(&account.key) {
-            return act(usage);
+            return update(usage);
         }
-        if now_ms.saturating_sub(shard.swept_at_ms) >= SWEEP_EACH_MS {
+        if now_ms.saturating_sub(shard.swept_at_ms) >= SWEEP_INTERVAL_MS {
             shard.accounts.retain(|_, usage| usage.idle_at_ms > now_ms);
             shard.swept_at_ms = now_ms;
         }
         if !account.is_default || shard.accounts.len() < MAX_ACCOUNTS / SHARDS {
-            return act(shard.accounts.entry(account.key).or_default());
+            return update(shard.accounts.entry(account.key).or_default());
         }
-        let Some(key) = account.of_user else {
-            return act(&mut shard.crowd[account.kind as usize]);
+        let Some(key) = account.user_overflow_key else {
+            return update(&mut shard.overflow[account.kind as usize]);
         };
         drop(shard);
-        act(self.shards[(key % SHARDS as u64) as usize]
-            .lock()
-            .accounts
-            .entry(key)
-            .or_default())
+        update(
+            self.shards[(key % SHARDS as u64) as usize]
+                .lock()
+                .accounts
+                .entry(key)
+                .or_default(),
+        )
     }
 }

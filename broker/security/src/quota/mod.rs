@@ -1,8 +1,8 @@
-//! Quotas: how much a client may use, how much it has used, and how long it has to pause (KIP-13, KIP-124, KIP-599, KIP-612).
+//! Client quotas: limits, usage and throttle times (KIP-13, KIP-124, KIP-599, KIP-612).
 //!
-//! Pure: time comes in as milliseconds of a clock that does not go back. [`Rules`] say which quota holds for whom, the [`Ledger`] keeps
-//! an account for each, of a [`Rate`] or a bucket of tokens. Invariant: whatever ids clients choose, the ledger has a bounded size, and
-//! nobody is without an account for that.
+//! No I/O: callers pass monotonic time in milliseconds. [`Rules`] resolves a client's quota, and [`Ledger`] tracks
+//! usage per account with a [`Rate`] or a token bucket. Invariant: the ledger stays bounded whatever client ids are
+//! used, and every client is still charged to some account.
 
 mod ledger;
 mod rate;

@@ -1,35 +1,34 @@
-//! Which quota holds for whom.
+//! Resolves the quota that applies to a client.
 //!
-//! The first of these that has one decides, for each kind by itself: the user, the default user, no user; and within each of them the
-//! client id, the default client id, no client id. Who is not told apart by the rule that decides shares its quota.
+//! Each kind is resolved separately. Precedence is the named user, the default user, then no user; within each, the
+//! named client id, the default client id, then no client id. Clients that the matching entity does not distinguish
+//! share its quota.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-/// The types of entities, as the protocol names them.
+/// A quota entity type, as named in the Kafka protocol.
 pub const USER: &str = "user";
-/// See [`USER`].
 pub const CLIENT_ID: &str = "client-id";
-/// See [`USER`].
 pub const IP: &str = "ip";
 
-/// What a quota limits. Each is per second and broker.
+/// A quota type. Limits are per second and per broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Kind {
-    /// Bytes written.
+    /// Bytes produced.
     Produce,
-    /// Bytes read.
+    /// Bytes fetched.
     Consume,
-    /// Hundredths of a second that a thread works.
+    /// Percent of one thread's time.
     Request,
-    /// Partitions made or deleted.
+    /// Partitions created or deleted.
     Mutation,
-    /// New connections of an address.
+    /// New connections per IP address.
     Connection,
 }
 
 impl Kind {
-    /// All, in the order of their numbers.
+    /// All kinds, in discriminant order.
     pub const ALL: [Kind; 5] = [
         Kind::Produce,
         Kind::Consume,
@@ -38,7 +37,7 @@ impl Kind {
         Kind::Connection,
     ];
 
-    /// Kafka's name.
+    /// Kafka's configuration key.
     pub fn key(self) -> &'static str {
         match self {
             Kind::Produce => "producer_byte_rate",
@@ -49,52 +48,52 @@ impl Kind {
         }
     }
 
-    /// The one of this name.
+    /// Parses Kafka's configuration key.
     pub fn of_key(key: &str) -> Option<Kind> {
         Kind::ALL.into_iter().find(|kind| kind.key() == key)
     }
 
-    /// Why a value cannot be such a quota.
+    /// Validates a quota value.
     pub fn check(self, value: f64) -> Result<(), String> {
         let key = self.key();
-        let most_whole = match self {
+        let max_integer = match self {
             Kind::Produce | Kind::Consume => Some(i64::MAX as f64),
             Kind::Connection => Some(i32::MAX.into()),
             Kind::Request | Kind::Mutation => None,
         };
-        match most_whole {
+        match max_integer {
             _ if value.is_nan() || value <= 0.0 => {
                 Err(format!("{key} must be greater than 0: to disable a quota, remove it."))
             }
-            _ if value > most_whole.unwrap_or(f64::MAX) => Err(format!("{key} is too large.")),
+            _ if value > max_integer.unwrap_or(f64::MAX) => Err(format!("{key} is too large.")),
             Some(_) if value.fract() > 1e-6 || value < 1.0 => Err(format!("{key} must be an integer.")),
             _ => Ok(()),
         }
     }
 }
 
-/// How an entity speaks of users, or of client ids.
+/// The user or client-id component of a quota entity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Name<'a> {
-    /// Of this one.
+    /// A specific name.
     Is(&'a str),
-    /// Of each that has no quota of its own.
+    /// The default for names without their own quota.
     Default,
-    /// Not at all.
+    /// The entity has no such component.
     Absent,
 }
 
-/// Whom a quota is set for.
+/// A quota entity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Entity<'a> {
     /// Clients, by user and client id.
     Client(Name<'a>, Name<'a>),
-    /// An address; `None` is each that has no quota of its own.
+    /// An IP address; `None` is the default for all addresses.
     Address(Option<IpAddr>),
 }
 
 impl<'a> Entity<'a> {
-    /// Of the protocol's pairs of type and name, where no name is the default; or why they make none.
+    /// Parses the protocol's (type, name) pairs. A null name means the default.
     pub fn new(parts: impl IntoIterator<Item = (&'a str, Option<&'a str>)>) -> Result<Self, String> {
         let (mut user, mut client_id, mut ip) = (Name::Absent, Name::Absent, Name::Absent);
         for (kind, name) in parts {
@@ -129,33 +128,32 @@ impl<'a> Entity<'a> {
         }
     }
 
-    /// Whether it can have a quota of this kind.
+    /// Whether this kind of quota is valid for the entity.
     pub fn can_have(self, kind: Kind) -> bool {
         matches!(self, Entity::Address(_)) == (kind == Kind::Connection)
     }
 }
 
-/// The quota that holds for somebody, and what tells them from others who have the same.
+/// A resolved quota, with the fields that identify its usage account.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Allowance<'a> {
-    /// What it limits.
     pub kind: Kind,
-    /// So much a second.
+    /// In units per second.
     pub limit: f64,
-    /// The user, where each has it by itself.
+    /// Set if usage is tracked per user.
     pub user: Option<&'a str>,
-    /// The same of the client id.
+    /// Set if usage is tracked per client id.
     pub client_id: Option<&'a str>,
-    /// The same of the address.
+    /// Set if usage is tracked per address.
     pub address: Option<IpAddr>,
-    /// Whether it is a default, which any number of clients may have.
+    /// Whether this is a default quota, which any number of clients may match.
     pub is_default: bool,
 }
 
-/// Limits by the number of their kind.
+/// Indexed by [`Kind`].
 type Limits = [Option<f64>; Kind::ALL.len()];
 
-/// Something for each way to speak of a name.
+/// A map keyed by [`Name`].
 #[derive(Debug, Default)]
 struct ByName<T> {
     named: HashMap<Box<str>, T>,
@@ -172,8 +170,8 @@ impl<T: Default> ByName<T> {
         }
     }
 
-    /// What is for this name, the strongest first.
-    fn of<'a>(&self, name: &'a str) -> impl Iterator<Item = (Name<'a>, &T)> {
+    /// The entries that match `name`, in order of precedence.
+    fn matching<'a>(&self, name: &'a str) -> impl Iterator<Item = (Name<'a>, &T)> {
         let own = self.named.get(name).map(|it| (Name::Is(name), it));
         own.into_iter()
             .chain([(Name::Default, &self.default), (Name::Absent, &self.absent)])
@@ -189,7 +187,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Sets a quota that the entity can have.
+    /// Sets a quota. Panics if it is invalid for the entity.
     pub fn set(&mut self, entity: Entity<'_>, kind: Kind, limit: f64) {
         assert!(entity.can_have(kind) && limit > 0.0, "quotas are checked before");
         match entity {
@@ -198,10 +196,10 @@ impl Rules {
         }
     }
 
-    /// The quota of a client. One without an id has the empty one, for which the defaults hold.
+    /// Resolves a client's quota. A missing client id is the empty string, to which defaults apply.
     pub fn of_client<'a>(&self, kind: Kind, user: &'a str, client_id: &'a str) -> Option<Allowance<'a>> {
-        self.clients.of(user).find_map(|(by_user, clients)| {
-            clients.of(client_id).find_map(|(by_client, limits)| {
+        self.clients.matching(user).find_map(|(by_user, clients)| {
+            clients.matching(client_id).find_map(|(by_client, limits)| {
                 Some(Allowance {
                     kind,
                     limit: limits[kind as usize]?,
@@ -214,7 +212,7 @@ impl Rules {
         })
     }
 
-    /// The quota of an address.
+    /// Resolves an address's connection rate quota.
     pub fn of_address(&self, address: IpAddr) -> Option<Allowance<'static>> {
         let address = Some(address.to_canonical());
         let own = self.addresses.get(&address);

@@ -23,7 +23,7 @@ fn verdict(is_granted: bool, pause_ms: u64) -> Verdict {
 }
 
 #[test]
-fn the_most_specific_quota_holds() {
+fn most_specific_quota_wins() {
     use Name::{Absent, Default, Is};
     let strongest_first = [
         (Is("u"), Is("c")),
@@ -53,7 +53,7 @@ fn the_most_specific_quota_holds() {
 }
 
 #[test]
-fn an_address_has_its_own_quota_or_the_default() {
+fn ip_quota_falls_back_to_default() {
     let mut rules = Rules::default();
     let mapped = Entity::new([(IP, Some("::ffff:10.0.0.1"))]).unwrap();
     rules.set(mapped, Kind::Connection, 1.0);
@@ -64,7 +64,7 @@ fn an_address_has_its_own_quota_or_the_default() {
 }
 
 #[test]
-fn a_burst_of_ten_seconds_passes_and_what_is_more_is_paused_for() {
+fn throttles_usage_beyond_ten_second_burst() {
     let ledger = ledger();
     let account = account(&ledger, Kind::Produce, 500.0, "c", false);
     assert_eq!(ledger.charge(account, 5000.0, 0), 0);
@@ -75,7 +75,7 @@ fn a_burst_of_ten_seconds_passes_and_what_is_more_is_paused_for() {
 }
 
 #[test]
-fn for_its_time_a_client_pauses_one_window_at_most() {
+fn request_quota_throttle_is_capped_at_one_window() {
     let ledger = ledger();
     assert_eq!(
         ledger.charge(account(&ledger, Kind::Request, 1.0, "c", false), 500.0, 0),
@@ -84,7 +84,7 @@ fn for_its_time_a_client_pauses_one_window_at_most() {
 }
 
 #[test]
-fn what_is_refused_is_not_counted_and_what_exceeds_a_burst_comes_in_the_end() {
+fn rejected_usage_is_not_charged_and_oversized_request_passes_when_idle() {
     let ledger = ledger();
     let account = account(&ledger, Kind::Consume, 100.0, "c", false);
     assert_eq!(ledger.ask(account, 600.0, 0), verdict(true, 0));
@@ -96,7 +96,7 @@ fn what_is_refused_is_not_counted_and_what_exceeds_a_burst_comes_in_the_end() {
 
 /// The example of KIP-599: 5 a second over 100 windows, and 560 at once.
 #[test]
-fn a_bucket_is_overdrawn_once_and_paid_off() {
+fn mutation_bucket_goes_negative_then_refills() {
     let ledger = Ledger::new(
         Windows::default(),
         Windows {
@@ -113,7 +113,7 @@ fn a_bucket_is_overdrawn_once_and_paid_off() {
 }
 
 #[test]
-fn ids_without_end_fill_no_memory_and_escape_no_quota() {
+fn client_id_flood_is_bounded_and_still_throttled() {
     let ledger = ledger();
     let charge = |id: &str, is_default, now_ms| {
         ledger.charge(account(&ledger, Kind::Produce, 1.0, id, is_default), 10.0, now_ms)
@@ -127,7 +127,7 @@ fn ids_without_end_fill_no_memory_and_escape_no_quota() {
 }
 
 #[test]
-fn one_users_ids_without_end_cost_no_other_user() {
+fn client_id_flood_does_not_throttle_other_users() {
     let ledger = ledger();
     let charge = |user, id: &str| {
         let allowance = Allowance {
@@ -147,20 +147,20 @@ fn one_users_ids_without_end_cost_no_other_user() {
 }
 
 proptest! {
-    /// Over a long time a client that keeps its pauses gets about its quota, whatever it takes at once.
+    /// In the long run, a client that honours its throttle times gets about its quota, whatever its request sizes.
     #[test]
-    fn who_pauses_as_told_gets_the_quota(sizes in vec(100..1000u32, 1..20), asks in any::<bool>()) {
+    fn throttled_client_converges_to_its_quota(sizes in vec(100..1000u32, 1..20), asks in any::<bool>()) {
         const SECONDS: u64 = 600;
         let ledger = ledger();
         let account = account(&ledger, Kind::Consume, 1000.0, "c", false);
         let (mut now_ms, mut got) = (0, 0.0);
         for size in sizes.iter().cycle().map(|size| f64::from(*size)) {
-            let told = match asks {
+            let result = match asks {
                 true => ledger.ask(account, size, now_ms),
                 false => verdict(true, ledger.charge(account, size, now_ms)),
             };
-            got += if told.is_granted { size } else { 0.0 };
-            now_ms += told.pause_ms + 1;
+            got += if result.is_granted { size } else { 0.0 };
+            now_ms += result.pause_ms + 1;
             if now_ms > SECONDS * 1000 {
                 break;
             }

@@ -1,4 +1,4 @@
-//! What a cluster keeps of its users, as logins ask for it.
+//! The interface through which SASL reads stored credentials.
 
 use std::fmt;
 
@@ -8,40 +8,40 @@ use zeroize::Zeroizing;
 use super::{Credential, Hash, Login};
 use crate::Proof;
 
-/// Stored users and delegation tokens. Each call answers as things stand now, from memory.
+/// Stored users and delegation tokens. Each call returns the current state from memory.
 pub trait Credentials: Send + Sync + 'static {
-    /// What is kept of a user's password for one hash.
+    /// A user's SCRAM credential for this hash.
     fn scram(&self, user: &str, hash: Hash) -> Option<Credential>;
 
-    /// The iterations of some stored credential: a user who does not exist seems to have as many.
+    /// The iteration count of any stored credential. It is reported for unknown users, so that they look real.
     fn usual_iterations(&self, hash: Hash) -> Option<u32>;
 
-    /// The delegation token of this id, also where it has expired.
+    /// Looks up a delegation token, even an expired one.
     fn delegation_token(&self, id: &str) -> Option<DelegationToken>;
 
-    /// What the salts of users who do not exist are made from. It is the same on all nodes and after a restart, as a real salt
-    /// is, and nobody knows it who has not logged in.
+    /// The seed for the fake salts of unknown users. Like a real salt it must be stable across nodes and restarts, and
+    /// unauthenticated clients must not know it.
     fn decoy_seed(&self) -> Vec<u8>;
 }
 
-/// A delegation token, as far as a login goes by it.
+/// The parts of a delegation token needed for authentication.
 #[derive(Clone)]
 pub struct DelegationToken {
-    /// The user that its bearer acts as.
+    /// The user that the token authenticates as.
     pub owner: String,
-    /// Its secret: see [`token_hmac`].
+    /// The token's secret: see [`token_hmac`].
     pub hmac: Vec<u8>,
-    /// The last moment at which it is good.
+    /// The last millisecond at which the token is valid.
     pub expires_ms: i64,
 }
 
 impl DelegationToken {
-    /// What its bearer gives as the password.
+    /// The token's password: its HMAC in base64.
     pub(super) fn password(&self) -> Zeroizing<String> {
         Zeroizing::new(BASE64_STANDARD.encode(&self.hmac))
     }
 
-    /// The login of somebody who has shown its secret.
+    /// Checks the expiry. The caller must have verified the secret.
     pub(super) fn login(&self, now_ms: i64) -> Result<Login, &'static str> {
         match now_ms <= self.expires_ms {
             true => Ok(Login::new(&self.owner, Proof::DelegationToken, Some(self.expires_ms))),

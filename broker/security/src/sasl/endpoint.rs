@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 use super::SaslError;
 use super::jaas::{JAAS, Jaas};
-use super::login::shown;
+use super::login::sanitize;
 use crate::http_client::{self, Client};
 use crate::{Properties, read_file, tls};
 
@@ -29,7 +29,7 @@ pub(super) enum Endpoint {
     Http(Uri, Client, Timeouts),
 }
 
-/// Limits of one request.
+/// HTTP timeouts for one request.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Timeouts {
     pub(super) connect: Option<Duration>,
@@ -43,7 +43,7 @@ pub(super) struct Failure {
     pub(super) is_transient: bool,
 }
 
-/// What is posted.
+/// A form POST with its `Authorization` header.
 #[derive(Clone)]
 pub(super) struct Form {
     pub(super) authorization: String,
@@ -51,8 +51,8 @@ pub(super) struct Form {
 }
 
 impl Endpoint {
-    /// The one that the setting `name` has, if it is set. The options of `jaas` say whom to trust there.
-    pub(super) fn of(
+    /// Parses the URL in the setting `name`, if set. TLS trust comes from the `jaas` options.
+    pub(super) fn from_setting(
         settings: &Properties,
         name: &str,
         jaas: &Jaas,
@@ -94,15 +94,15 @@ impl Endpoint {
         matches!(self, Endpoint::File(_))
     }
 
-    /// The file's bytes, or the answer to a GET, or to the POST of `form`.
-    pub(super) async fn ask(&self, what: &'static str, form: Option<Form>) -> Result<Vec<u8>, SaslError> {
-        let answer = self.attempt(form).await;
-        answer.map_err(|failure| self.failed(what, failure.problem))
+    /// Reads the file, or sends a GET (a POST if there is a `form`) and returns the body.
+    pub(super) async fn fetch(&self, what: &'static str, form: Option<Form>) -> Result<Vec<u8>, SaslError> {
+        let response = self.attempt(form).await;
+        response.map_err(|failure| self.error(what, failure.problem))
     }
 
-    /// The same, for a caller that retries.
+    /// Like [`Self::fetch`], but the error says whether it is retriable.
     pub(super) async fn attempt(&self, form: Option<Form>) -> Result<Vec<u8>, Failure> {
-        let answer = async {
+        let response = async {
             match self {
                 Endpoint::File(path) => {
                     let path = path.clone();
@@ -116,13 +116,13 @@ impl Endpoint {
             Endpoint::File(_) => REQUEST_TIMEOUT,
             Endpoint::Http(.., timeouts) => timeouts.total(),
         };
-        timeout(limit, answer).await.map_err(|_| Failure {
+        timeout(limit, response).await.map_err(|_| Failure {
             problem: format!("no response within {} s", limit.as_secs_f32()),
             is_transient: true,
         })?
     }
 
-    pub(super) fn failed(&self, what: &'static str, problem: impl Into<String>) -> SaslError {
+    pub(super) fn error(&self, what: &'static str, problem: impl Into<String>) -> SaslError {
         SaslError::Provider {
             what,
             place: self.to_string(),
@@ -161,7 +161,7 @@ impl fmt::Display for Endpoint {
 /// The `ssl.*` options of the login module, with librdkafka's names for the provider's CA.
 fn tls_options(settings: &Properties, jaas: &Jaas) -> Properties {
     let mut options = jaas.options.clone();
-    // `probe` asks for the system's roots.
+    // `probe` selects the system's CA certificates.
     if let Some(path) = settings.get("https.ca.location").filter(|path| *path != "probe") {
         options.set("ssl.truststore.location", path);
     } else if let Some(text) = settings.get("https.ca.pem") {
@@ -185,9 +185,9 @@ async fn request(client: &Client, uri: &Uri, form: Option<Form>) -> Result<Vec<u
     if status.is_success() {
         return Ok(body);
     }
-    // The code of RFC 6749, section 5.2; the rest of the body may repeat what was sent.
-    let said: Value = serde_json::from_slice(&body).unwrap_or_default();
-    let code = said["error"].as_str().map(|code| format!(" ({})", shown(code)));
+    // Report only the error code (RFC 6749, section 5.2): the rest of the body may echo the request.
+    let json: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let code = json["error"].as_str().map(|code| format!(" ({})", sanitize(code)));
     Err(Failure {
         problem: format!("HTTP {status}{}", code.unwrap_or_default()),
         is_transient: is_transient(status),

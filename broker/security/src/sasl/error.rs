@@ -1,27 +1,25 @@
-//! Why SASL cannot be set up, or a client cannot log in.
+//! SASL configuration and client errors.
 
-/// Why SASL cannot be set up, or a client cannot log in. No value that may be a secret is in it.
+/// A SASL configuration or client login error. Never contains secrets.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SaslError {
     /// A setting is missing or wrong.
     #[error("{name} {problem}")]
     Setting {
-        /// Its name.
         name: String,
-        /// What is wrong, and what to do; follows the name.
+        /// The problem and its fix, worded to follow the setting's name.
         problem: String,
     },
-    /// The identity provider, or the file that stands for it, has not given what was asked for.
+    /// Fetching from the identity provider or its file failed.
     #[error("cannot get {what} from {place}: {problem}")]
     Provider {
-        /// Keys, or a token.
+        /// What was requested: signing keys or a token.
         what: &'static str,
-        /// The address, without its query.
+        /// The file path, or the URL without its query.
         place: String,
-        /// What happened.
         problem: String,
     },
-    /// The server has not done its part of the exchange.
+    /// The server rejected the login or violated the protocol.
     #[error("authentication failed: {0}")]
     Server(&'static str),
 }

@@ -1,11 +1,11 @@
 //! The text of `sasl.jaas.config`: `MODULE required name="value" … ;`.
 //!
-//! It holds passwords, so an error says what is wrong with it and quotes nothing.
+//! The text contains passwords, so errors never quote it.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-use super::mechanism::is_kafkas;
+use super::mechanism::is_kafka_class;
 use super::{Hash, Mechanism, SaslError};
 use crate::Properties;
 
@@ -21,7 +21,7 @@ pub(super) const MODULES: [(&str, Mechanism); 3] = [
 /// One login module with its options.
 #[derive(Debug, Default)]
 pub(super) struct Jaas {
-    /// What the module is for; `None` where the setting is missing.
+    /// `None` if `sasl.jaas.config` is not set.
     pub(super) mechanism: Option<Mechanism>,
     pub(super) options: Properties,
 }
@@ -42,7 +42,7 @@ impl Jaas {
         if !FLAGS.iter().any(|known| known.eq_ignore_ascii_case(flag)) {
             return Err("needs the word required after the login module");
         }
-        let (_, mechanism) = MODULES.iter().find(|(name, _)| is_kafkas(module, name)).ok_or(
+        let (_, mechanism) = MODULES.iter().find(|(name, _)| is_kafka_class(module, name)).ok_or(
             "names an unsupported login module: use plain.PlainLoginModule, scram.ScramLoginModule or \
              oauthbearer.OAuthBearerLoginModule of org.apache.kafka.common.security",
         )?;
@@ -62,8 +62,8 @@ impl Jaas {
         }
     }
 
-    /// The options whose names begin with `prefix`, without it.
-    pub(super) fn behind<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
+    /// The options whose names start with `prefix`, with the prefix removed.
+    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let options = self.options.iter();
         options.filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?, value)))
     }
@@ -116,13 +116,13 @@ fn scan(text: &str, delimiters: &str) -> Result<Vec<Token>, &'static str> {
     Ok(tokens)
 }
 
-/// What stands before the closing quote, with Java's escapes.
+/// Reads up to the closing quote, decoding Java's escapes.
 fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'static str> {
-    const OPEN: &str = "has an unclosed quote";
+    const UNCLOSED: &str = "has an unclosed quote";
     let mut text = String::new();
     loop {
-        match chars.next().ok_or(OPEN)? {
-            '\\' => text.push(match chars.next().ok_or(OPEN)? {
+        match chars.next().ok_or(UNCLOSED)? {
+            '\\' => text.push(match chars.next().ok_or(UNCLOSED)? {
                 'a' => '\x07',
                 'b' => '\x08',
                 'f' => '\x0c',
@@ -139,7 +139,7 @@ fn quoted(chars: &mut Peekable<Chars<'_>>, quote: char) -> Result<String, &'stat
     }
 }
 
-/// Up to three digits, as long as they make one byte.
+/// Decodes an octal escape of up to three digits that fits in one byte.
 fn octal(chars: &mut Peekable<Chars<'_>>, first: char) -> char {
     let mut value = first as u8 - b'0';
     for _ in 0..2 {

@@ -7,7 +7,7 @@ use std::fmt::Write;
 
 use super::Mechanism;
 use super::jaas::{FLAGS, MODULES, Token, file_tokens};
-use super::mechanism::is_kafkas;
+use super::mechanism::is_kafka_class;
 use crate::Properties;
 
 /// A syntax error in JAAS text.
@@ -19,9 +19,8 @@ pub struct JaasError(String);
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LoginModule {
-    /// The name of its Java class.
+    /// The module's Java class name.
     pub class: String,
-    /// Its options.
     pub options: Properties,
 }
 
@@ -83,7 +82,7 @@ impl LoginModule {
         let is_same = |other: Mechanism| std::mem::discriminant(&other) == std::mem::discriminant(&mechanism);
         MODULES
             .iter()
-            .any(|(name, served)| is_same(*served) && is_kafkas(&self.class, name))
+            .any(|(name, served)| is_same(*served) && is_kafka_class(&self.class, name))
     }
 
     /// The module as a value of `sasl.jaas.config`.

@@ -1,16 +1,15 @@
-//! How an attempt to log in ends.
+//! The results of a SASL exchange.
 
 use crate::{Identity, Principal, Proof};
 
-/// So many characters of a name that was refused are kept.
-const MAX_NAME_SHOWN: usize = 128;
+/// Untrusted text is truncated to this length for logging.
+const MAX_LOGGED_CHARS: usize = 128;
 
-/// Somebody has shown who they are.
+/// A successful authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Login {
-    /// Who.
     pub identity: Identity,
-    /// When what they have shown runs out; a password does not.
+    /// When the credential expires; `None` for passwords.
     pub expires_ms: Option<i64>,
 }
 
@@ -24,65 +23,64 @@ impl Login {
     }
 }
 
-/// Somebody has not.
+/// A failed authentication.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Refusal {
-    /// For the client: the words of a Kafka broker, which tell nothing of who exists.
+    /// The message for the client. It uses Kafka's wording and does not reveal whether the user exists.
     pub told: String,
-    /// For the log.
+    /// The detailed reason, for the log only.
     pub reason: String,
-    /// Who they said they were: cut short, and without control characters.
+    /// The claimed user name, truncated and without control characters.
     pub user: Option<String>,
 }
 
 impl Refusal {
-    pub(super) fn new(told: impl Into<String>, reason: impl Into<String>) -> Self {
+    pub(super) fn new(message: impl Into<String>, reason: impl Into<String>) -> Self {
         Refusal {
-            told: told.into(),
+            told: message.into(),
             reason: reason.into(),
             user: None,
         }
     }
 
-    /// The one answer for all that can be wrong with credentials of a mechanism.
+    /// The generic client message for any invalid credentials.
     pub(super) fn invalid(mechanism: &str, reason: impl Into<String>) -> Self {
-        let told = format!(
+        let message = format!(
             "Authentication failed during authentication due to invalid credentials with SASL mechanism {mechanism}"
         );
-        Self::new(told, reason)
+        Self::new(message, reason)
     }
 
-    /// Nobody acts for another.
-    pub(super) fn acts_for_another(user: &str) -> Self {
+    /// Impersonation through an authorization id is not supported.
+    pub(super) fn authzid_mismatch(user: &str) -> Self {
         Self::new(
             "Authentication failed: Client requested an authorization id that is different from username",
             "the client requested the authorization ID of another user",
         )
-        .of(user)
+        .with_user(user)
     }
 
-    pub(super) fn of(mut self, user: &str) -> Self {
-        self.user = Some(shown(user));
+    pub(super) fn with_user(mut self, user: &str) -> Self {
+        self.user = Some(sanitize(user));
         self
     }
 }
 
-/// A stranger's text, fit for a line of the log.
-pub(super) fn shown(text: &str) -> String {
+/// Makes untrusted text safe to log.
+pub(super) fn sanitize(text: &str) -> String {
     let harmless = |c: char| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c };
-    text.chars().take(MAX_NAME_SHOWN).map(harmless).collect()
+    text.chars().take(MAX_LOGGED_CHARS).map(harmless).collect()
 }
 
-/// What the server does with a client's message that it does not refuse.
+/// The server's next action after accepting a client message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Step {
-    /// It sends this, and waits for the next.
+    /// Send this challenge and wait for the next message.
     Challenge(Vec<u8>),
-    /// It sends `reply`, which may be empty, and the client is in.
+    /// Authentication succeeded. Send `reply`, which may be empty.
     Done {
         /// The server's last message.
         reply: Vec<u8>,
-        /// Who is in.
         login: Login,
     },
 }

@@ -1,4 +1,4 @@
-//! The mechanisms, and the settings that each has of its own.
+//! SASL mechanisms and their per-mechanism settings.
 
 use std::str::FromStr;
 
@@ -7,19 +7,19 @@ use crate::Properties;
 
 const ENABLED: &str = "sasl.enabled.mechanisms";
 
-/// A way to log in.
+/// A SASL mechanism.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mechanism {
-    /// Name and password as they are.
+    /// PLAIN: sends the user name and password.
     Plain,
-    /// A proof of the password, which itself is never sent.
+    /// SCRAM: proves the password without sending it.
     Scram(Hash),
-    /// A signed token of an identity provider.
+    /// OAUTHBEARER: a token signed by an identity provider.
     Bearer,
 }
 
 impl Mechanism {
-    /// All that are served.
+    /// All supported mechanisms.
     pub const ALL: [Mechanism; 4] = [
         Self::Plain,
         Self::Scram(Hash::Sha256),
@@ -27,7 +27,7 @@ impl Mechanism {
         Self::Bearer,
     ];
 
-    /// Its name in settings and on the wire.
+    /// The name in settings and on the wire.
     pub fn name(self) -> &'static str {
         match self {
             Self::Plain => "PLAIN",
@@ -37,21 +37,21 @@ impl Mechanism {
         }
     }
 
-    /// The one that the setting `setting` names.
-    pub(super) fn named(setting: &str, name: &str) -> Result<Self, SaslError> {
+    /// Parses a mechanism name. `setting` is used in the error.
+    pub(super) fn parse(setting: &str, name: &str) -> Result<Self, SaslError> {
         let found = Self::ALL.into_iter().find(|it| it.name().eq_ignore_ascii_case(name));
         found.ok_or_else(|| {
-            let served = Self::ALL.map(Self::name).join(", ");
-            let problem = format!("names {name}, which is not supported: use one of {served}");
+            let supported = Self::ALL.map(Self::name).join(", ");
+            let problem = format!("names {name}, which is not supported: use one of {supported}");
             SaslError::setting(setting, problem)
         })
     }
 
-    /// Those of a listener; both of SCRAM where it names none.
+    /// A listener's enabled mechanisms. Defaults to both SCRAM variants.
     pub fn enabled(properties: &Properties) -> Result<Vec<Self>, SaslError> {
         let mut enabled = Vec::new();
         for name in properties.list(ENABLED) {
-            let mechanism = Self::named(ENABLED, name)?;
+            let mechanism = Self::parse(ENABLED, name)?;
             if !enabled.contains(&mechanism) {
                 enabled.push(mechanism);
             }
@@ -62,7 +62,7 @@ impl Mechanism {
         Ok(enabled)
     }
 
-    /// A listener's settings, with those that stand behind this mechanism's name in the place of the general ones.
+    /// A listener's settings, overridden by those prefixed with this mechanism's name.
     pub(super) fn settings(self, properties: &Properties) -> Properties {
         let prefix = format!("{}.", self.name().to_ascii_lowercase());
         let own = properties
@@ -72,7 +72,7 @@ impl Mechanism {
     }
 }
 
-/// A setting that is a number, zero or more.
+/// Parses a non-negative integer setting.
 pub(super) fn number<T: FromStr>(properties: &Properties, name: &str, default: T) -> Result<T, SaslError> {
     let refused = |_| SaslError::setting(name, "must be a non-negative integer");
     properties
@@ -80,10 +80,11 @@ pub(super) fn number<T: FromStr>(properties: &Properties, name: &str, default: T
         .map_or(Ok(default), |it| it.parse().map_err(refused))
 }
 
-/// Refuses a Java class, but for those of Kafka's own whose work is done here; `served` are their names without the package.
-pub(super) fn check_class(properties: &Properties, name: &str, served: &[&str]) -> Result<(), SaslError> {
+/// Rejects a setting that names a Java class, unless it is a Kafka class that Weir emulates. `supported` lists their
+/// simple names.
+pub(super) fn check_class(properties: &Properties, name: &str, supported: &[&str]) -> Result<(), SaslError> {
     match properties.get(name) {
-        Some(class) if !served.iter().any(|served| is_kafkas(class, served)) => Err(SaslError::setting(
+        Some(class) if !supported.iter().any(|supported| is_kafka_class(class, supported)) => Err(SaslError::setting(
             name,
             format!("names {class}, but Weir cannot load Java classes: remove the setting"),
         )),
@@ -91,7 +92,7 @@ pub(super) fn check_class(properties: &Properties, name: &str, served: &[&str]) 
     }
 }
 
-/// Whether `class` is the one of Kafka's that is called `short`.
-pub(super) fn is_kafkas(class: &str, short: &str) -> bool {
-    class.starts_with("org.apache.kafka.common.security.") && class.rsplit('.').next() == Some(short)
+/// Whether `class` is Kafka's security class with this simple name.
+pub(super) fn is_kafka_class(class: &str, simple_name: &str) -> bool {
+    class.starts_with("org.apache.kafka.common.security.") && class.rsplit('.').next() == Some(simple_name)
 }

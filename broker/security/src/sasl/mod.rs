@@ -1,7 +1,7 @@
-//! Logging in: PLAIN (RFC 4616), SCRAM (RFC 5802, RFC 7677) and OAUTHBEARER (RFC 7628), for both ends.
+//! SASL client and server: PLAIN (RFC 4616), SCRAM (RFC 5802, RFC 7677) and OAUTHBEARER (RFC 7628).
 //!
-//! Bytes come in and go out; who carries them is not known here. Invariant: what a client is told, and how long that takes, is
-//! the same for a user who does not exist and for a wrong password.
+//! Independent of the transport. Invariant: an unknown user and a wrong password get the same response after the same
+//! time.
 
 mod bearer;
 mod client;
@@ -28,7 +28,7 @@ pub use mechanism::Mechanism;
 pub use scram::{Credential, Hash, ITERATIONS, USUAL_ITERATIONS, new_salt};
 pub use server::{Exchange, Server};
 
-/// Whether two secrets are the same, in a time that depends on their lengths alone.
+/// Compares two secrets in constant time. Only their lengths affect the timing.
 pub fn same_secret(one: &[u8], other: &[u8]) -> bool {
     aws_lc_rs::constant_time::verify_slices_are_equal(one, other).is_ok()
 }

@@ -1,7 +1,7 @@
-//! Passwords that come as they are, by PLAIN, HTTP or Redis: checked against those of the settings and the stored credentials.
+//! Checks plain passwords (PLAIN, HTTP, Redis) against the JAAS users and the stored SCRAM credentials.
 //!
-//! Invariant: a refusal costs the same work, whether the user exists or not. A success is remembered, and counts only while the
-//! credential that it was checked against is the stored one.
+//! Invariant: a failure costs the same work whether or not the user exists. Successes are cached, but only while the
+//! stored credential is unchanged.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,38 +12,38 @@ use super::jaas::Jaas;
 use super::{Credential, Credentials, Hash, Login, Refusal, random, same_secret};
 use crate::Proof;
 
-/// So many successes are remembered; a further one takes the place of any.
-pub(super) const MAX_REMEMBERED: usize = 4096;
+/// Size of the success cache. If it is full, an arbitrary entry is evicted.
+pub(super) const MAX_CACHED: usize = 4096;
 
 pub(super) struct Passwords {
-    /// Fingerprints of the passwords in the settings.
+    /// HMAC fingerprints of the JAAS users' passwords.
     configured: HashMap<String, Vec<u8>>,
     stored: Arc<dyn Credentials>,
-    /// The stored credentials that count.
+    /// The SCRAM variants whose stored credentials are accepted.
     hashes: Vec<Hash>,
-    /// The key of fingerprints, which dies with the process.
+    /// A random HMAC key for fingerprints; never persisted.
     key: [u8; 32],
-    /// For a user, the fingerprint of a password together with the credential that it fits.
-    remembered: Mutex<HashMap<String, Vec<u8>>>,
+    /// Per user, the fingerprint of the last verified password, bound to its stored credential.
+    cache: Mutex<HashMap<String, Vec<u8>>>,
 }
 
 impl Passwords {
-    /// With the options `user_NAME="password"` of `jaas`.
+    /// Reads the `user_NAME="password"` options of `jaas`.
     pub(super) fn new(jaas: &Jaas, stored: Arc<dyn Credentials>, hashes: Vec<Hash>) -> Self {
         let key = random();
-        let users = jaas.behind("user_");
+        let users = jaas.with_prefix("user_");
         let configured = users.map(|(user, password)| (user.to_owned(), Hash::Sha256.hmac(&key, password.as_bytes())));
         Passwords {
             configured: configured.collect(),
             stored,
             hashes,
             key,
-            remembered: Mutex::default(),
+            cache: Mutex::default(),
         }
     }
 
-    /// Whether the settings name a user, or one is stored.
-    pub(super) fn knows_anybody(&self) -> bool {
+    /// Whether any user is configured or stored.
+    pub(super) fn has_users(&self) -> bool {
         let is_stored = |hash: &Hash| self.stored.usual_iterations(*hash).is_some();
         !self.configured.is_empty() || self.hashes.iter().any(is_stored)
     }
@@ -57,16 +57,16 @@ impl Passwords {
         }
         if password.is_empty() {
             return Err(
-                Refusal::new("Authentication failed: password not specified", "no password was given").of(user),
+                Refusal::new("Authentication failed: password not specified", "no password was given").with_user(user),
             );
         }
-        let print = Hash::Sha256.hmac(&self.key, password.as_bytes());
+        let fingerprint = Hash::Sha256.hmac(&self.key, password.as_bytes());
         let configured = self.configured.get(user);
         let stored = self.hashes.iter().map(|hash| (*hash, self.stored.scram(user, *hash)));
         let stored: Vec<_> = stored.collect();
-        if configured.is_some_and(|known| same_secret(known, &print))
-            || self.is_remembered(user, &print, &stored)
-            || self.fits_stored(user, password, &print, &stored)
+        if configured.is_some_and(|known| same_secret(known, &fingerprint))
+            || self.is_cached(user, &fingerprint, &stored)
+            || self.matches_stored(user, password, &fingerprint, &stored)
         {
             return Ok(Login::new(user, Proof::Password, None));
         }
@@ -74,45 +74,51 @@ impl Passwords {
             true => "wrong password",
             false => "unknown user",
         };
-        Err(Refusal::new("Authentication failed: Invalid username or password", reason).of(user))
+        Err(Refusal::new("Authentication failed: Invalid username or password", reason).with_user(user))
     }
 
-    fn is_remembered(&self, user: &str, print: &[u8], stored: &[(Hash, Option<Credential>)]) -> bool {
-        let remembered = self.remembered.lock().get(user).cloned();
-        remembered.is_some_and(|remembered| {
+    fn is_cached(&self, user: &str, fingerprint: &[u8], stored: &[(Hash, Option<Credential>)]) -> bool {
+        let cached = self.cache.lock().get(user).cloned();
+        cached.is_some_and(|cached| {
             let mut credentials = stored.iter().filter_map(|(_, it)| it.as_ref());
-            credentials.any(|credential| same_secret(&remembered, &bound_to(credential, print)))
+            credentials.any(|credential| same_secret(&cached, &cache_entry(credential, fingerprint)))
         })
     }
 
-    fn fits_stored(&self, user: &str, password: &str, print: &[u8], stored: &[(Hash, Option<Credential>)]) -> bool {
+    fn matches_stored(
+        &self,
+        user: &str,
+        password: &str,
+        fingerprint: &[u8],
+        stored: &[(Hash, Option<Credential>)],
+    ) -> bool {
         stored.iter().any(|(hash, credential)| {
             let decoy = Credential::decoy(&*self.stored, *hash, user);
             let credential = credential.as_ref().unwrap_or(&decoy);
-            let fits = credential.fits(*hash, password);
-            if fits {
-                self.remember(user, bound_to(credential, print));
+            let is_match = credential.matches(*hash, password);
+            if is_match {
+                self.cache_success(user, cache_entry(credential, fingerprint));
             }
-            fits
+            is_match
         })
     }
 
-    fn remember(&self, user: &str, success: Vec<u8>) {
-        let mut remembered = self.remembered.lock();
-        if remembered.len() >= MAX_REMEMBERED
-            && let Some(any) = remembered.keys().next().cloned()
+    fn cache_success(&self, user: &str, success: Vec<u8>) {
+        let mut cache = self.cache.lock();
+        if cache.len() >= MAX_CACHED
+            && let Some(any) = cache.keys().next().cloned()
         {
-            remembered.remove(&any);
+            cache.remove(&any);
         }
-        remembered.insert(user.to_owned(), success);
+        cache.insert(user.to_owned(), success);
     }
 
     #[cfg(test)]
-    pub(super) fn remembered(&self) -> usize {
-        self.remembered.lock().len()
+    pub(super) fn cache_len(&self) -> usize {
+        self.cache.lock().len()
     }
 }
 
-fn bound_to(credential: &Credential, print: &[u8]) -> Vec<u8> {
-    Hash::Sha256.hmac(print, &credential.stored_key)
+fn cache_entry(credential: &Credential, fingerprint: &[u8]) -> Vec<u8> {
+    Hash::Sha256.hmac(fingerprint, &credential.stored_key)
 }

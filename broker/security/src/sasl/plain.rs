@@ -1,4 +1,4 @@
-//! PLAIN (RFC 4616): one message, `[acting for] NUL user NUL password`.
+//! PLAIN (RFC 4616): one message, `[authzid] NUL user NUL password`.
 
 use super::passwords::Passwords;
 use super::{Login, Refusal};
@@ -8,18 +8,18 @@ pub(super) fn message(user: &str, password: &str) -> Vec<u8> {
 }
 
 pub(super) fn check(passwords: &Passwords, message: &[u8]) -> Result<Login, Refusal> {
-    let malformed = |told: &str| Refusal::new(told, "malformed PLAIN message");
+    let malformed = |text: &str| Refusal::new(text, "malformed PLAIN message");
     let message = str::from_utf8(message).map_err(|_| malformed("Invalid SASL/PLAIN response: it is not UTF-8"))?;
     let parts: Vec<&str> = message.splitn(4, '\0').collect();
-    let [acting_for, user, password] = parts[..] else {
+    let [authzid, user, password] = parts[..] else {
         let count = parts.len();
         return Err(malformed(&format!(
             "Invalid SASL/PLAIN response: expected 3 tokens, got {count}"
         )));
     };
     let login = passwords.check(user, password)?;
-    if !acting_for.is_empty() && acting_for != user {
-        return Err(Refusal::acts_for_another(user));
+    if !authzid.is_empty() && authzid != user {
+        return Err(Refusal::authzid_mismatch(user));
     }
     Ok(login)
 }

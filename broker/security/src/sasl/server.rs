@@ -7,18 +7,18 @@ use super::bearer::{self, Validator};
 use super::jaas::Jaas;
 use super::mechanism::check_class;
 use super::passwords::Passwords;
-use super::scram::{Challenged, new_nonce};
+use super::scram::{ScramServer, new_nonce};
 use super::{Credentials, Hash, Login, Mechanism, Refusal, SaslError, Step, plain, same_secret};
 use crate::Properties;
 
 const HANDLER: &str = "sasl.server.callback.handler.class";
-const SERVED_HANDLERS: [&str; 3] = [
+const SUPPORTED_HANDLERS: [&str; 3] = [
     "PlainServerCallbackHandler",
     "ScramServerCallbackHandler",
     "OAuthBearerValidatorCallbackHandler",
 ];
 
-/// The mechanisms of one listener, and whom they let in. Clones share all of it.
+/// A listener's SASL mechanisms and credentials. Clones share their state.
 #[derive(Clone)]
 pub struct Server(Arc<Shared>);
 
@@ -30,13 +30,13 @@ struct Shared {
 }
 
 impl Server {
-    /// Of a listener's settings. With OAUTHBEARER it gets the provider's keys, and blocks until it has them or gives up.
+    /// Reads a listener's settings. With OAUTHBEARER, blocks until the provider's keys are fetched or that fails.
     pub fn new(properties: &Properties, stored: Arc<dyn Credentials>) -> Result<Self, SaslError> {
         let mechanisms = Mechanism::enabled(properties)?;
         let (mut users, mut bearer) = (Jaas::default(), None);
         for mechanism in &mechanisms {
             let settings = mechanism.settings(properties);
-            check_class(&settings, HANDLER, &SERVED_HANDLERS)?;
+            check_class(&settings, HANDLER, &SUPPORTED_HANDLERS)?;
             let jaas = Jaas::of(&settings)?;
             match mechanism {
                 Mechanism::Plain => users = jaas,
@@ -45,10 +45,10 @@ impl Server {
             }
         }
         let has = |mechanism| mechanisms.contains(&mechanism);
-        // A credential of a mechanism that is switched off may be one that nobody has thought of changing.
+        // Ignore credentials of a disabled SCRAM variant: they may hold an old password.
         let has_scram = Hash::ALL.into_iter().any(|hash| has(Mechanism::Scram(hash)));
-        let counts = |hash: &Hash| has(Mechanism::Scram(*hash)) || (has(Mechanism::Plain) && !has_scram);
-        let hashes = Hash::ALL.into_iter().filter(counts).collect();
+        let is_accepted = |hash: &Hash| has(Mechanism::Scram(*hash)) || (has(Mechanism::Plain) && !has_scram);
+        let hashes = Hash::ALL.into_iter().filter(is_accepted).collect();
         Ok(Server(Arc::new(Shared {
             passwords: Passwords::new(&users, stored.clone(), hashes),
             mechanisms,
@@ -61,7 +61,7 @@ impl Server {
     pub fn check(properties: &Properties) -> Result<(), SaslError> {
         for mechanism in Mechanism::enabled(properties)? {
             let settings = mechanism.settings(properties);
-            check_class(&settings, HANDLER, &SERVED_HANDLERS)?;
+            check_class(&settings, HANDLER, &SUPPORTED_HANDLERS)?;
             let jaas = Jaas::of(&settings)?;
             if mechanism == Mechanism::Bearer {
                 Validator::endpoint(&settings, &jaas)?;
@@ -75,40 +75,40 @@ impl Server {
         self.0.mechanisms.iter().map(|it| it.name()).collect()
     }
 
-    /// Whether there is anybody who could log in now.
+    /// Whether any client could currently authenticate.
     pub fn admits_anybody(&self) -> bool {
-        self.0.bearer.is_some() || self.0.passwords.knows_anybody()
+        self.0.bearer.is_some() || self.0.passwords.has_users()
     }
 
-    /// Begins a login; `None` where the listener does not have that mechanism.
+    /// Starts an exchange, or returns `None` if the mechanism is not enabled.
     pub fn begin(&self, mechanism: &str) -> Option<Exchange> {
         let mechanism = *self.0.mechanisms.iter().find(|it| it.name() == mechanism)?;
         Some(Exchange {
             server: self.clone(),
-            state: State::Begun(mechanism),
+            state: State::Started(mechanism),
         })
     }
 
-    /// For protocols that send a password as it is. It is that of a user who could log in with PLAIN or SCRAM here, or a delegation
-    /// token's secret. Computes for milliseconds, but for a success that is repeated.
+    /// Checks a plain password for non-Kafka protocols. Accepts this listener's PLAIN and SCRAM users, and delegation
+    /// tokens. Uses milliseconds of CPU unless the success is cached.
     pub fn check_password(&self, user: &str, password: &str, now_ms: i64) -> Result<Login, Refusal> {
         if self.0.mechanisms == [Mechanism::Bearer] {
-            let told = "Authentication failed: this listener accepts only bearer tokens, not passwords";
-            return Err(Refusal::new(told, "a password was given, but only OAUTHBEARER is enabled").of(user));
+            let text = "Authentication failed: this listener accepts only bearer tokens, not passwords";
+            return Err(Refusal::new(text, "a password was given, but only OAUTHBEARER is enabled").with_user(user));
         }
         if self.0.mechanisms.iter().any(|it| matches!(it, Mechanism::Scram(_)))
             && let Some(token) = self.0.stored.delegation_token(user)
             && same_secret(token.password().as_bytes(), password.as_bytes())
         {
-            let told = "Authentication failed: Invalid username or password";
+            let text = "Authentication failed: Invalid username or password";
             return token
                 .login(now_ms)
-                .map_err(|reason| Refusal::new(told, reason).of(user));
+                .map_err(|reason| Refusal::new(text, reason).with_user(user));
         }
         self.0.passwords.check(user, password)
     }
 
-    /// For protocols that send a bearer token as it is.
+    /// Checks a bearer token for non-Kafka protocols.
     pub fn check_bearer(&self, token: &str, now_ms: i64) -> Result<Login, Refusal> {
         match &self.0.bearer {
             Some(validator) => validator.check(token, now_ms),
@@ -119,10 +119,10 @@ impl Server {
         }
     }
 
-    /// Keeps the identity provider's keys up to date. Never ends.
+    /// Keeps the identity provider's keys up to date. Never returns.
     pub async fn keep_fresh(&self) {
         match &self.0.bearer {
-            Some(validator) => validator.keys.keep_fresh().await,
+            Some(validator) => validator.keys.refresh_loop().await,
             None => future::pending().await,
         }
     }
@@ -139,35 +139,35 @@ impl fmt::Debug for Server {
     }
 }
 
-/// One client's attempt to log in. After its end, good or bad, it refuses everything.
+/// The server side of one SASL exchange. After success or failure it rejects further messages.
 pub struct Exchange {
     server: Server,
     state: State,
 }
 
 enum State {
-    Begun(Mechanism),
-    Challenged(Box<Challenged>),
-    Over,
+    Started(Mechanism),
+    Challenged(Box<ScramServer>),
+    Finished,
 }
 
 impl Exchange {
-    /// Takes the client's next message. May compute for milliseconds.
+    /// Processes the client's next message. May use milliseconds of CPU.
     pub fn step(&mut self, message: &[u8], now_ms: i64) -> Result<Step, Refusal> {
         let shared = &self.server.0;
-        let login = match mem::replace(&mut self.state, State::Over) {
-            State::Begun(Mechanism::Plain) => plain::check(&shared.passwords, message)?,
-            State::Begun(Mechanism::Bearer) => bearer::check(message, |it| self.server.check_bearer(it, now_ms))?,
-            State::Begun(Mechanism::Scram(hash)) => {
-                let (challenged, challenge) = Challenged::new(&*shared.stored, hash, message, &new_nonce())?;
+        let login = match mem::replace(&mut self.state, State::Finished) {
+            State::Started(Mechanism::Plain) => plain::check(&shared.passwords, message)?,
+            State::Started(Mechanism::Bearer) => bearer::check(message, |it| self.server.check_bearer(it, now_ms))?,
+            State::Started(Mechanism::Scram(hash)) => {
+                let (challenged, challenge) = ScramServer::new(&*shared.stored, hash, message, &new_nonce())?;
                 self.state = State::Challenged(Box::new(challenged));
                 return Ok(Step::Challenge(challenge));
             }
             State::Challenged(challenged) => return challenged.finish(&*shared.stored, message, now_ms),
-            State::Over => {
-                let told = "Authentication failed: the SASL exchange is already complete";
+            State::Finished => {
+                let text = "Authentication failed: the SASL exchange is already complete";
                 return Err(Refusal::new(
-                    told,
+                    text,
                     "received a message after the SASL exchange was complete",
                 ));
             }

@@ -1,4 +1,4 @@
-//! What a certificate says: whose it is, for which hosts, and for how long.
+//! Parses certificates, and checks their host names and validity period.
 
 use std::net::IpAddr;
 
@@ -16,27 +16,27 @@ pub(super) struct CertificateInfo {
     pub subject: String,
     pub encoded_subject: Vec<u8>,
     pub issuer: String,
-    /// The most specific one of the subject.
+    /// The subject's most specific CN.
     pub common_name: Option<String>,
-    /// Its alternative names, in lower case.
+    /// DNS subject alternative names, in lower case.
     pub hosts: Vec<String>,
     pub addresses: Vec<IpAddr>,
     /// Seconds since 1970.
     pub not_before: i64,
     pub not_after: i64,
-    /// Its SubjectPublicKeyInfo.
+    /// The encoded SubjectPublicKeyInfo.
     pub key: Vec<u8>,
-    /// Why its key, or the algorithm that it is signed with, is not accepted.
+    /// Set to the reason if the key or signature algorithm is too weak.
     pub weak_key: Option<String>,
     pub weak_signature: Option<String>,
-    /// It says so, or is a root of version 1, which cannot.
-    pub may_issue: bool,
+    /// Has `CA:TRUE`, or is a version 1 root, which cannot have extensions.
+    pub is_ca: bool,
     pub constrains_names: bool,
     pub limits: IssuerLimits,
 }
 
 impl CertificateInfo {
-    pub(super) fn of(der: &[u8]) -> Option<Self> {
+    pub(super) fn parse(der: &[u8]) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let (mut hosts, mut addresses) = (Vec::new(), Vec::new());
         let alternatives = parsed.subject_alternative_name().ok()?;
@@ -53,9 +53,9 @@ impl CertificateInfo {
         let common_name = parsed.subject().iter_common_name().last();
         let is_version_1 = parsed.version().0 == 0 && parsed.extensions().is_empty();
         Some(CertificateInfo {
-            subject: name::written(parsed.subject().as_raw())?,
+            subject: name::to_rfc2253(parsed.subject().as_raw())?,
             encoded_subject: parsed.subject().as_raw().to_vec(),
-            issuer: name::written(parsed.issuer().as_raw())?,
+            issuer: name::to_rfc2253(parsed.issuer().as_raw())?,
             common_name: common_name.and_then(|it| it.as_str().ok()).map(str::to_ascii_lowercase),
             hosts,
             addresses,
@@ -64,37 +64,37 @@ impl CertificateInfo {
             key: parsed.public_key().raw.to_vec(),
             weak_key: strength::weak_key(parsed.public_key()),
             weak_signature: strength::weak_signature(&parsed.signature_algorithm),
-            may_issue: parsed.is_ca() || (is_version_1 && parsed.subject().as_raw() == parsed.issuer().as_raw()),
+            is_ca: parsed.is_ca() || (is_version_1 && parsed.subject().as_raw() == parsed.issuer().as_raw()),
             constrains_names: !matches!(parsed.name_constraints(), Ok(None)),
             limits: IssuerLimits::of(&parsed),
         })
     }
 
-    /// Hosts and addresses, as text.
-    pub(super) fn alternatives(&self) -> Vec<String> {
+    /// DNS and IP subject alternative names, as text.
+    pub(super) fn alt_names(&self) -> Vec<String> {
         let addresses = self.addresses.iter().map(IpAddr::to_string);
         self.hosts.iter().cloned().chain(addresses).collect()
     }
 
-    /// Whether it is for this host. As in Java, an issuer that `is_private` may let the common name stand for the hosts of one that
-    /// lists none, and use wildcards freely.
+    /// Verifies the host name. As in Java, a private CA may use the CN if there are no DNS names, and may use looser
+    /// wildcards.
     pub(super) fn check_host(&self, host: &ServerName, is_private: bool) -> Result<(), Problem> {
         let common_name = self
             .common_name
             .as_ref()
             .filter(|_| is_private && self.hosts.is_empty());
-        let fits = match host {
+        let is_match = match host {
             ServerName::IpAddress(address) => self.addresses.contains(&IpAddr::from(*address)),
             _ => {
                 let host = host.to_str().trim_end_matches('.').to_ascii_lowercase();
-                let fits = |it: &String| *it == host || is_wildcard_for(it, &host, is_private);
-                self.hosts.iter().chain(common_name).any(fits)
+                let is_match = |it: &String| *it == host || is_wildcard_for(it, &host, is_private);
+                self.hosts.iter().chain(common_name).any(is_match)
             }
         };
-        if fits {
+        if is_match {
             return Ok(());
         }
-        let names: Vec<_> = common_name.cloned().into_iter().chain(self.alternatives()).collect();
+        let names: Vec<_> = common_name.cloned().into_iter().chain(self.alt_names()).collect();
         Err(Problem::Host {
             host: host.to_str().into_owned(),
             names: if names.is_empty() {
@@ -105,7 +105,7 @@ impl CertificateInfo {
         })
     }
 
-    /// Whether `time` is within its time, for a handshake.
+    /// Checks a peer certificate's validity period.
     pub(super) fn check_time(&self, time: UnixTime) -> Result<(), Problem> {
         match time.as_secs() as i64 {
             now if now < self.not_before => Err(Problem::NotYetValid(self.not_before, time)),
@@ -114,7 +114,7 @@ impl CertificateInfo {
         }
     }
 
-    /// The same, for who sets it up.
+    /// Checks the local certificate's validity period, with an error for the operator.
     pub(super) fn check_own_time(&self, time: UnixTime) -> Result<(), TlsError> {
         let subject = self.subject.clone();
         self.check_time(time).map_err(|error| match error {
@@ -130,7 +130,7 @@ impl CertificateInfo {
     }
 }
 
-/// Seconds since 1970, for a person.
+/// Formats a Unix timestamp as UTC.
 pub(super) fn date(seconds: i64) -> String {
     let Ok(at) = ASN1Time::from_timestamp(seconds).map(|at| at.to_datetime()) else {
         return format!("second {seconds}");
@@ -144,16 +144,17 @@ pub(super) fn date(seconds: i64) -> String {
     )
 }
 
-/// A `*` stands for the first label of a host. That of a private issuer also for a part of it, and before a single label.
+/// `*` matches the host's first label. For a private CA it may also match part of that label, or precede a single-label
+/// domain.
 fn is_wildcard_for(name: &str, host: &str, is_private: bool) -> bool {
     let (Some((wild, domain)), Some((label, rest))) = (name.split_once('.'), host.split_once('.')) else {
         return false;
     };
-    let Some((before, behind)) = wild.split_once('*').filter(|_| domain == rest) else {
+    let Some((before, after)) = wild.split_once('*').filter(|_| domain == rest) else {
         return false;
     };
     match is_private {
-        true => label.strip_prefix(before).is_some_and(|it| it.ends_with(behind)),
+        true => label.strip_prefix(before).is_some_and(|it| it.ends_with(after)),
         false => wild == "*" && domain.contains('.'),
     }
 }

@@ -13,9 +13,9 @@ const PROTOCOLS: &str = "ssl.enabled.protocols";
 const FACTORY: &str = "ssl.engine.factory.class";
 const SUITES: &str = "ssl.cipher.suites";
 
-/// Begins an end's configuration. Lists that were written for Java may name more than there is here, such as TLSv1.1 or suites with
-/// CBC: that is left out, as long as something remains.
-pub(super) fn begin<S: ConfigSide>(
+/// Starts a rustls configuration. Unsupported entries in lists written for Java, such as TLSv1.1 or CBC suites, are
+/// ignored as long as one remains.
+pub(super) fn config_builder<S: ConfigSide>(
     properties: &Properties,
     builder: fn(Arc<CryptoProvider>) -> ConfigBuilder<S, WantsVersions>,
 ) -> Result<ConfigBuilder<S, WantsVerifier>, TlsError> {
@@ -35,31 +35,31 @@ pub(super) fn begin<S: ConfigSide>(
     }
 
     let mut provider = aws_lc_rs::default_provider();
-    let mut served = provider.cipher_suites;
-    served.retain(|suite| versions.contains(&suite.version()));
-    served.sort_by_key(|suite| cost(&name(suite)));
-    let find = |wanted: &str| served.iter().find(|suite| name(suite) == wanted).copied();
+    let mut supported = provider.cipher_suites;
+    supported.retain(|suite| versions.contains(&suite.version()));
+    supported.sort_by_key(|suite| cost(&name(suite)));
+    let find = |wanted: &str| supported.iter().find(|suite| name(suite) == wanted).copied();
     provider.cipher_suites = match properties.list(SUITES) {
-        named if named.is_empty() => served.clone(),
+        named if named.is_empty() => supported.clone(),
         named => named.into_iter().filter_map(find).collect(),
     };
-    // A version without a suite must not be offered: the other end would choose it.
+    // Do not offer a version without a cipher suite, because the peer could choose it.
     let has_suite = |version: &_| provider.cipher_suites.iter().any(|suite| suite.version() == *version);
     let versions: Vec<_> = versions.into_iter().filter(has_suite).collect();
     builder(Arc::new(provider))
         .with_protocol_versions(&versions)
         .map_err(|_| {
-            let served: Vec<_> = served.iter().map(name).collect();
-            TlsError::setting(SUITES, format!("must include one of {}", served.join(", ")))
+            let supported: Vec<_> = supported.iter().map(name).collect();
+            TlsError::setting(SUITES, format!("must include one of {}", supported.join(", ")))
         })
 }
 
-/// As IANA and Java write it.
+/// The suite's IANA name, as used by Java.
 fn name(suite: &SupportedCipherSuite) -> String {
     suite.suite().as_str().unwrap_or_default().replace("TLS13_", "TLS_")
 }
 
-/// AES-GCM is the fastest by far where the processor has instructions for it, and with the shorter key; ChaCha20 elsewhere.
+/// Orders suites by speed: AES-128-GCM first if the CPU has AES instructions, otherwise ChaCha20.
 fn cost(suite: &str) -> u8 {
     match suite {
         _ if suite.contains("AES_128") => 1,

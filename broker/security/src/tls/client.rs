@@ -1,4 +1,4 @@
-//! The end that connects.
+//! Client-side TLS configuration.
 
 use std::io;
 use std::sync::Arc;
@@ -16,19 +16,19 @@ use crate::Properties;
 
 const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
 
-/// What a Kafka client makes of these properties. Without a trust store the system's roots count.
+/// Builds a client configuration from Kafka's properties. Without a trust store, the system's roots are used.
 pub fn client_config(properties: &Properties) -> Result<Arc<ClientConfig>, TlsError> {
     let stores = Stores::read(properties)?;
     let no_roots = || {
         let problem = "not set, and this system has no root certificates; set it to a trust store";
         TlsError::setting(TRUST_STORE, problem)
     };
-    let mut trust = stores.trust()?.or_else(Trust::of_system).ok_or_else(no_roots)?;
+    let mut trust = stores.trust()?.or_else(Trust::from_system).ok_or_else(no_roots)?;
     trust.revoked = Revoked::read(properties)?;
-    configure(properties, stores.own()?.as_ref(), trust)
+    configure(properties, stores.local_identity()?.as_ref(), trust)
 }
 
-/// The name that a server's certificate is checked for: that of a host, or an address.
+/// Converts a host name or IP address to the name that the server's certificate must match.
 pub fn server_name(host: &str) -> io::Result<ServerName<'static>> {
     let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, format!("{host} is not a valid host name"));
     ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(invalid)
@@ -42,14 +42,14 @@ pub(super) fn configure(
     let algorithm = properties.exact(IDENTIFICATION).unwrap_or("https");
     trust.checks_host = match algorithm.trim().to_ascii_lowercase().as_str() {
         "https" => true,
-        // Java's word for it, and librdkafka's.
+        // Java disables verification with "", librdkafka with "none".
         "" | "none" => false,
         _ => {
             let problem = "must be https, or empty to disable host name verification";
             return Err(TlsError::setting(IDENTIFICATION, problem));
         }
     };
-    let builder = cipher_suites::begin(properties, ClientConfig::builder_with_provider)?;
+    let builder = cipher_suites::config_builder(properties, ClientConfig::builder_with_provider)?;
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
     let mut config = match own {
         Some(own) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key)))),

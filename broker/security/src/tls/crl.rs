@@ -11,12 +11,12 @@ use crate::{Properties, read_file};
 
 const CRL: &str = "ssl.crl.location";
 
-/// Issuers and serial numbers.
+/// The (issuer, serial number) of each revoked certificate.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Revoked(HashSet<(Option<String>, Vec<u8>)>);
 
 impl Revoked {
-    /// Reads the file, if one is named.
+    /// Reads the CRL file, if configured.
     pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
         let Some(path) = properties.get(CRL) else {
             return Ok(Revoked::default());
@@ -38,7 +38,7 @@ impl Revoked {
         Ok(Revoked(revoked))
     }
 
-    pub(super) fn has(&self, certificate: &[u8]) -> bool {
+    pub(super) fn contains(&self, certificate: &[u8]) -> bool {
         !self.0.is_empty()
             && x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, it)| {
                 let issuer = canonical(it.issuer().as_raw());
@@ -49,5 +49,5 @@ impl Revoked {
 
 /// Path validation matches names regardless of case and spacing, so revocation must too.
 fn canonical(issuer: &[u8]) -> Option<String> {
-    Some(name::written(issuer)?.to_lowercase().split_whitespace().collect())
+    Some(name::to_rfc2253(issuer)?.to_lowercase().split_whitespace().collect())
 }

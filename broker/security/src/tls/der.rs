@@ -1,21 +1,20 @@
-//! The outline of DER: tag, length, content. For where the bytes themselves count, which parsers do not hand out.
+//! Minimal DER tag-length-value handling, for raw bytes that the parser crates do not expose.
 
 pub(super) const OCTETS: u8 = 0x04;
 pub(super) const OID: u8 = 0x06;
 pub(super) const SEQUENCE: u8 = 0x30;
 /// `[0]`, constructed.
-pub(super) const FIRST_CHOICE: u8 = 0xa0;
+pub(super) const CONTEXT_0: u8 = 0xa0;
 
-/// One value.
 #[derive(Clone, Copy)]
 pub(super) struct Value<'a> {
     pub tag: u8,
     pub content: &'a [u8],
-    /// With tag and length.
-    pub whole: &'a [u8],
+    /// The full encoding, including tag and length.
+    pub encoded: &'a [u8],
 }
 
-/// The value that `bytes` begin with.
+/// Parses the first value in `bytes`.
 pub(super) fn first(bytes: &[u8]) -> Option<Value<'_>> {
     let (&[tag, short], rest) = bytes.split_first_chunk()?;
     let (length, rest) = match short {
@@ -27,27 +26,27 @@ pub(super) fn first(bytes: &[u8]) -> Option<Value<'_>> {
         _ => return None,
     };
     let content = rest.get(..length)?;
-    let whole = &bytes[..bytes.len() - rest.len() + length];
-    Some(Value { tag, content, whole })
+    let encoded = &bytes[..bytes.len() - rest.len() + length];
+    Some(Value { tag, content, encoded })
 }
 
-/// The values that `bytes` consist of.
+/// Parses `bytes` as consecutive values.
 pub(super) fn all(mut bytes: &[u8]) -> Option<Vec<Value<'_>>> {
     let mut values = Vec::new();
     while !bytes.is_empty() {
         let value = first(bytes)?;
-        bytes = &bytes[value.whole.len()..];
+        bytes = &bytes[value.encoded.len()..];
         values.push(value);
     }
     Some(values)
 }
 
-/// The `N` values that `bytes` consist of.
+/// Parses `bytes` as exactly `N` values.
 pub(super) fn exactly<const N: usize>(bytes: &[u8]) -> Option<[Value<'_>; N]> {
     all(bytes)?.try_into().ok()
 }
 
-/// A value of these parts.
+/// Encodes a value whose content is the concatenation of `parts`.
 pub(super) fn wrap(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let digits = content.len().to_be_bytes();

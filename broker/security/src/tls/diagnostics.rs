@@ -11,10 +11,11 @@ const NO_TLS: &str = "the peer does not use TLS; security.protocol must match th
 const NO_VERSION: &str =
     "no TLS version in common with the peer; compare ssl.enabled.protocols (TLSv1.2 and TLSv1.3 are supported)";
 
-/// Why a handshake has failed, or the first read after it: in TLS 1.3 a client learns only then that its certificate is refused.
+/// Explains an error from a handshake or the first read after it. In TLS 1.3 a client learns only then that its
+/// certificate was rejected.
 pub fn explain(error: &io::Error) -> String {
     match (error.get_ref().and_then(|it| it.downcast_ref()), error.kind()) {
-        (Some(error), _) => in_words(error),
+        (Some(error), _) => describe(error),
         (None, ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset | ErrorKind::BrokenPipe) => {
             "the peer closed the connection during the TLS handshake, so it may use plaintext; check that security.protocol \
              matches the listener".to_owned()
@@ -23,7 +24,7 @@ pub fn explain(error: &io::Error) -> String {
     }
 }
 
-/// What TLS has refused, if that is behind an error.
+/// Describes the TLS error in an error's source chain, if there is one.
 pub fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<String> {
     // The `source` of an I/O error skips the error that it wraps.
     let mut causes = successors(Some(error), |error| match error.downcast_ref::<io::Error>() {
@@ -31,18 +32,19 @@ pub fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<String> {
         None => error.source(),
     });
     let refusal = causes.find_map(|cause| cause.downcast_ref())?;
-    Some(format!("TLS error: {}", in_words(refusal)))
+    Some(format!("TLS error: {}", describe(refusal)))
 }
 
-/// Whether these first bytes of a stream are a handshake or an alert of TLS. As the length of a Kafka frame they would be 350 MB.
+/// Whether a stream starts with a TLS handshake or alert record. As a Kafka frame size, these bytes would exceed 350
+/// MB.
 pub fn begins_a_record(bytes: &[u8]) -> bool {
     matches!(bytes, [0x15 | 0x16, 3, 0..=4, ..])
 }
 
-pub(super) fn in_words(error: &Error) -> String {
-    let words = match error {
-        Error::InvalidCertificate(error) => return of_certificate(error),
-        Error::AlertReceived(alert) => return of_alert(*alert),
+pub(super) fn describe(error: &Error) -> String {
+    let message = match error {
+        Error::InvalidCertificate(error) => return describe_cert_error(error),
+        Error::AlertReceived(alert) => return describe_alert(*alert),
         Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion) => NO_TLS,
         Error::NoCertificatesPresented => {
             "the peer presented no certificate, but one is required; it needs a key store with a certificate from a trusted issuer"
@@ -60,10 +62,10 @@ pub(super) fn in_words(error: &Error) -> String {
         ) => NO_VERSION,
         other => return other.to_string(),
     };
-    words.to_owned()
+    message.to_owned()
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+fn describe_cert_error(error: &CertificateError) -> String {
     match error {
         CertificateError::Other(other) if other.0.is::<Rejection>() => other.0.to_string(),
         CertificateError::BadEncoding => "the peer's certificate is not a well-formed X.509 certificate".to_owned(),
@@ -71,8 +73,8 @@ fn of_certificate(error: &CertificateError) -> String {
     }
 }
 
-fn of_alert(alert: AlertDescription) -> String {
-    let words = match alert {
+fn describe_alert(alert: AlertDescription) -> String {
+    let message = match alert {
         AlertDescription::CertificateRequired => {
             "the peer requires a client certificate; set ssl.keystore.location to a store with a key and a certificate that it trusts"
         }
@@ -94,5 +96,5 @@ fn of_alert(alert: AlertDescription) -> String {
         }
         other => return format!("the peer sent the TLS alert {other:?}"),
     };
-    words.to_owned()
+    message.to_owned()
 }

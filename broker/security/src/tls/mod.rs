@@ -1,6 +1,6 @@
-//! TLS by Kafka's `ssl.*` properties, for listeners ([`Server`]) and for who connects ([`client_config`]).
+//! TLS configured by Kafka's `ssl.*` properties, for listeners ([`Server`]) and clients ([`client_config`]).
 //!
-//! Invariant: what is in force is always whole. Stores that cannot be read, or that do not fit, change nothing.
+//! Invariant: the active configuration is always complete. A store that is unreadable or invalid is never applied.
 
 mod certificate;
 mod cipher_suites;

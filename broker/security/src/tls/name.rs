@@ -1,4 +1,5 @@
-//! A distinguished name as Java's `X500Principal.getName()` writes it (RFC 2253): Kafka's ACLs and mapping rules name that text.
+//! Formats distinguished names like Java's `X500Principal.getName()` (RFC 2253), which Kafka's ACLs and mapping rules
+//! match against.
 
 use std::fmt::Write;
 
@@ -6,7 +7,7 @@ use x509_parser::der_parser::oid::Oid;
 
 use super::der::{self, Value};
 
-/// The attributes that have a name. All others, an e-mail address among them, are written as numbers and their DER in hexadecimal.
+/// Attributes with a keyword. All others, including the e-mail address, are written as an OID and hex-encoded DER.
 const KEYWORDS: [(&str, &str); 9] = [
     ("2.5.4.3", "CN"),
     ("2.5.4.6", "C"),
@@ -19,8 +20,8 @@ const KEYWORDS: [(&str, &str); 9] = [
     ("0.9.2342.19200300.100.1.25", "DC"),
 ];
 
-/// The text of a name in DER: its last part first.
-pub(super) fn written(name: &[u8]) -> Option<String> {
+/// Formats a DER-encoded name, last RDN first.
+pub(super) fn to_rfc2253(name: &[u8]) -> Option<String> {
     let part = |part: &Value| {
         let attributes: Option<Vec<_>> = der::all(part.content)?.iter().map(attribute).collect();
         Some(attributes?.join("+"))
@@ -31,19 +32,23 @@ pub(super) fn written(name: &[u8]) -> Option<String> {
 
 fn attribute(pair: &Value) -> Option<String> {
     let [kind, value] = der::exactly(pair.content)?;
-    let numbers = Oid::new(kind.content.into()).to_id_string();
-    let keyword = KEYWORDS.iter().find(|(known, _)| *known == numbers).map(|it| it.1);
+    let oid = Oid::new(kind.content.into()).to_id_string();
+    let keyword = KEYWORDS.iter().find(|(known, _)| *known == oid).map(|it| it.1);
     Some(match (keyword, text(&value)) {
         (Some(keyword), Some(text)) => format!("{keyword}={}", escaped(&text)),
         _ => {
-            let mut out = format!("{}=#", keyword.unwrap_or(&numbers));
-            value.whole.iter().try_for_each(|byte| write!(out, "{byte:02x}")).ok()?;
+            let mut out = format!("{}=#", keyword.unwrap_or(&oid));
+            value
+                .encoded
+                .iter()
+                .try_for_each(|byte| write!(out, "{byte:02x}"))
+                .ok()?;
             out
         }
     })
 }
 
-/// Bytes that are not text of their type count as no text, so that two names never become one.
+/// Returns `None` for invalid encodings, because lossy decoding could make two names equal.
 fn text(value: &Value) -> Option<String> {
     match value.tag {
         // UTF8String.

@@ -73,7 +73,7 @@ impl Anchors {
                 Err(new) => rejection = rejection.filter(|old| !old.is_untrusted()).or(Some(new)),
             }
         }
-        // Without an anchor it fails, and tells where the chain ends.
+        // Without an anchor, verification fails with an error that names the missing issuer.
         rejection.map_or_else(|| chain.verify(None), Err)
     }
 
@@ -88,12 +88,13 @@ impl Anchors {
 impl Chain {
     fn verify(&self, anchor: Option<&Anchor>) -> Result<(), Rejection> {
         let (leaf, seconds) = (&self.x509[0], self.now.as_secs() as i64);
-        // AWS-LC takes a leaf with its CA's name for self-signed, unless it has key identifiers. The signature tells them apart.
-        let is_namesake = |it: &Anchor| {
+        // AWS-LC treats a leaf with the same name as its CA as self-signed, unless it has key identifiers. Check the
+        // signature instead.
+        let is_same_name_ca = |it: &Anchor| {
             let has_same_name = leaf.names_issuer(leaf) && leaf.names_issuer(&it.x509);
             has_same_name && !it.info.constrains_names && leaf.is_signed_by(&it.x509)
         };
-        let trusted = anchor.map(|it| if is_namesake(it) { leaf } else { &it.x509 });
+        let trusted = anchor.map(|it| if is_same_name_ca(it) { leaf } else { &it.x509 });
         let verification = x509::verify(&self.x509, trusted, seconds);
         let verification = verification.ok_or_else(|| self.invalid(0, sys::X509_V_ERR_OUT_OF_MEM))?;
         let blame = |anchor: &Anchor, problem| Err(Rejection::new(&self.info[0], problem).caused_by(&anchor.info));
@@ -174,5 +175,5 @@ impl Chain {
 }
 
 fn parse(der: &CertificateDer) -> Option<(X509, CertificateInfo)> {
-    X509::parse(der).zip(CertificateInfo::of(der))
+    X509::parse(der).zip(CertificateInfo::parse(der))
 }

@@ -1,4 +1,5 @@
-//! Keys and certificates as PEM. Lines need not be lines: in a property they are often joined by spaces, or by `\n` as two letters.
+//! Reads PEM keys and certificates. In properties, line breaks are often replaced by spaces or a literal `\n`; both are
+//! accepted.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -10,9 +11,9 @@ use super::stores::{Entry, KEY_PASSWORD};
 use super::{StoreError, der, pkcs12};
 
 const BEGIN: &str = "-----BEGIN ";
-const DAMAGED: StoreError = StoreError::Damaged("PEM");
+const CORRUPT: StoreError = StoreError::Damaged("PEM");
 
-pub(super) fn is_one(bytes: &[u8]) -> bool {
+pub(super) fn is_pem(bytes: &[u8]) -> bool {
     bytes.windows(BEGIN.len()).any(|it| it == BEGIN.as_bytes())
 }
 
@@ -48,29 +49,30 @@ pub(super) fn entry(bytes: &[u8], password: Option<&str>) -> Result<Entry, Store
     Ok(Entry { key, certificates })
 }
 
-/// Each block's label, and what stands in it.
+/// Returns each block's label and body.
 fn blocks(text: &str) -> Result<Vec<(&str, &str)>, StoreError> {
     fn block(after_begin: &str) -> Option<(&str, &str)> {
         let (label, rest) = after_begin.split_once("-----")?;
         Some((label.trim(), rest.split_once("-----END ")?.0))
     }
-    text.split(BEGIN).skip(1).map(|it| block(it).ok_or(DAMAGED)).collect()
+    text.split(BEGIN).skip(1).map(|it| block(it).ok_or(CORRUPT)).collect()
 }
 
 fn decode(body: &str) -> Result<Vec<u8>, StoreError> {
     let letters = body.split("\\n").flat_map(str::bytes);
     let letters = Zeroizing::new(letters.filter(|it| !it.is_ascii_whitespace()).collect::<Vec<_>>());
-    STANDARD.decode(&*letters).map_err(|_| DAMAGED)
+    STANDARD.decode(&*letters).map_err(|_| CORRUPT)
 }
 
 fn decrypt(encrypted: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    der::exactly::<1>(encrypted).ok_or(DAMAGED)?;
+    der::exactly::<1>(encrypted).ok_or(CORRUPT)?;
     match EncryptedPrivateKeyInfoRef::try_from(encrypted) {
         Ok(info) if info.encryption_algorithm.pbes2().is_some() => match info.decrypt(password) {
             Ok(key) => Ok(key.as_bytes().to_vec()),
             Err(_) => Err(StoreError::WrongPassword(KEY_PASSWORD)),
         },
-        // `openssl pkcs8 -v1 PBE-SHA1-3DES`, which is what Kafka's users have, for older Javas read no other.
+        // Keys from `openssl pkcs8 -v1 PBE-SHA1-3DES` are common with Kafka, because older Java versions read no other
+        // scheme.
         _ => pkcs12::decrypt_key(encrypted, password),
     }
 }

@@ -1,25 +1,25 @@
-//! Stores as PKCS#12. One password opens all of one, as keytool and openssl write them.
+//! Reads PKCS#12 stores. The store and its keys must share one password, as keytool and openssl write them.
 
 use p12_keystore::Pkcs12Archive;
 use p12_keystore::error::Error;
 use rustls::pki_types::PrivateKeyDer;
 
 use super::StoreError;
-use super::der::{self, FIRST_CHOICE, OCTETS, OID, SEQUENCE};
+use super::der::{self, CONTEXT_0, OCTETS, OID, SEQUENCE};
 use super::stores::{Entry, KEY_PASSWORD, Password};
 
-/// Its first field: version 3.
+/// A store's first field: the DER integer 3.
 const VERSION: [u8; 3] = [0x02, 0x01, 0x03];
-/// 1.2.840.113549.1.7.1
+/// The OID of PKCS#7 `data`, 1.2.840.113549.1.7.1.
 const DATA: [u8; 9] = [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x07, 0x01];
-/// 1.2.840.113549.1.12.10.1.2
+/// The OID of `pkcs8ShroudedKeyBag`, 1.2.840.113549.1.12.10.1.2.
 const SHROUDED_KEY: [u8; 11] = [0x2a, 0x86, 0x48, 0x86, 0xf7, 0x0d, 0x01, 0x0c, 0x0a, 0x01, 0x02];
 
-pub(super) fn is_one(bytes: &[u8]) -> bool {
+pub(super) fn is_pkcs12(bytes: &[u8]) -> bool {
     bytes.first() == Some(&SEQUENCE) && bytes.windows(VERSION.len()).take(7).any(|it| it == VERSION)
 }
 
-/// The first key, with all certificates: the one that is marked as its own first.
+/// The first key and all certificates, starting with the one that has the key's `localKeyId`.
 pub(super) fn entry(bytes: &[u8], password: Password) -> Result<Entry, StoreError> {
     let mut store = open(bytes, password)?;
     let key = store.keys.first().ok_or(StoreError::NoKey)?;
@@ -31,8 +31,8 @@ pub(super) fn entry(bytes: &[u8], password: Password) -> Result<Entry, StoreErro
     })
 }
 
-/// Whom it trusts. For Java: those that keytool has marked, and its keys' own, but not the issuers in their chains. `openssl pkcs12
-/// -nokeys` marks none, and means all.
+/// The trusted certificates. As in Java: those marked by keytool and the keys' own, but not their issuers.
+/// `openssl pkcs12 -nokeys` marks none, so then all are trusted.
 pub(super) fn trusted(bytes: &[u8], password: Password) -> Result<Vec<Vec<u8>>, StoreError> {
     let store = open(bytes, password)?;
     let all = store.keys.is_empty() && !store.certs.iter().any(|bag| bag.trusted);
@@ -41,10 +41,9 @@ pub(super) fn trusted(bytes: &[u8], password: Password) -> Result<Vec<Vec<u8>>, 
     Ok(bags.map(|bag| bag.cert.as_der().to_vec()).collect())
 }
 
-/// Opens a PKCS#8 key that is encrypted by one of PKCS#12's own schemes, by making a store around it.
+/// Decrypts a PKCS#8 key that uses a PKCS#12 encryption scheme, by wrapping it in a store.
 pub(super) fn decrypt_key(encrypted: &[u8], password: &str) -> Result<Vec<u8>, StoreError> {
-    let typed =
-        |kind: &[u8], it: &[u8]| der::wrap(SEQUENCE, &[&der::wrap(OID, &[kind]), &der::wrap(FIRST_CHOICE, &[it])]);
+    let typed = |kind: &[u8], it: &[u8]| der::wrap(SEQUENCE, &[&der::wrap(OID, &[kind]), &der::wrap(CONTEXT_0, &[it])]);
     let list_of = |one: &[u8]| typed(&DATA, &der::wrap(OCTETS, &[&der::wrap(SEQUENCE, &[one])]));
     let bag = typed(&SHROUDED_KEY, encrypted);
     let store = der::wrap(SEQUENCE, &[&VERSION, &list_of(&list_of(&bag))]);

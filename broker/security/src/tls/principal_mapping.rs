@@ -1,7 +1,8 @@
 //! `ssl.principal.mapping.rules`: maps a certificate's subject to a user name.
 //!
-//! Rules are separated by commas, and the first that applies counts. `DEFAULT` takes the subject as it is.
-//! `RULE:pattern/replacement/` applies where the pattern matches all of it, and `L` or `U` behind it changes the case.
+//! Rules are comma-separated, and the first match wins. `DEFAULT` keeps the subject unchanged.
+//! `RULE:pattern/replacement/` applies if the pattern matches the whole subject; a trailing `L` or `U` changes the
+//! case.
 
 use regex::{Captures, Regex};
 
@@ -14,7 +15,7 @@ pub(super) struct Rules(Vec<Rule>);
 enum Rule {
     Default,
     Replace {
-        whole: Regex,
+        anchored: Regex,
         pattern: Regex,
         replacement: String,
         case: fn(&str) -> String,
@@ -36,22 +37,22 @@ impl Rules {
         }
     }
 
-    /// `None` where no rule applies.
+    /// Returns `None` if no rule matches.
     pub(super) fn apply(&self, subject: &str) -> Option<String> {
         self.0.iter().find_map(|rule| match rule {
             Rule::Default => Some(subject.to_owned()),
             Rule::Replace {
-                whole,
+                anchored,
                 pattern,
                 replacement,
                 case,
-            } => (whole.is_match(subject)).then(|| case(&replace_all(pattern, subject, replacement))),
+            } => (anchored.is_match(subject)).then(|| case(&replace_all(pattern, subject, replacement))),
         })
     }
 }
 
 impl Rule {
-    /// The rule that `text` begins with, and what follows it.
+    /// Parses the first rule, and returns it with the remaining text.
     fn parse(text: &str) -> Result<(Self, &str), String> {
         let form = || "a rule must be DEFAULT or RULE:pattern/replacement/, optionally followed by L or U".to_owned();
         let end = |rest: &str| rest.find(',').unwrap_or(rest.len());
@@ -67,11 +68,11 @@ impl Rule {
             "U" => str::to_uppercase,
             _ => return Err(form()),
         };
-        let pattern = as_java_means_it(pattern);
+        let pattern = translate_java_regex(pattern);
         let compile = |pattern: &str| Regex::new(pattern).map_err(|error| error.to_string());
         let rule = Rule::Replace {
             pattern: compile(&pattern)?,
-            whole: compile(&format!(r"\A(?:{pattern})\z"))?,
+            anchored: compile(&format!(r"\A(?:{pattern})\z"))?,
             replacement: replacement.to_owned(),
             case,
         };
@@ -79,27 +80,27 @@ impl Rule {
     }
 }
 
-/// Splits at the first slash that has no backslash before it.
+/// Splits at the first unescaped slash.
 fn until_slash(text: &str) -> Option<(&str, &str)> {
-    let mut letters = text.char_indices();
+    let mut chars = text.char_indices();
     loop {
-        match letters.next()? {
+        match chars.next()? {
             (at, '/') => return Some((&text[..at], &text[at + 1..])),
-            (_, '\\') => drop(letters.next()),
+            (_, '\\') => drop(chars.next()),
             _ => {}
         }
     }
 }
 
-/// Java's classes of letters are ASCII's, and `\<` is no edge of a word there.
-fn as_java_means_it(pattern: &str) -> String {
-    let (mut out, mut letters) = (String::new(), pattern.chars());
-    while let Some(letter) = letters.next() {
-        if letter != '\\' {
-            out.push(letter);
+/// In Java, `\d`, `\s` and `\w` match only ASCII, and `\<` is not a word boundary.
+fn translate_java_regex(pattern: &str) -> String {
+    let (mut out, mut chars) = (String::new(), pattern.chars());
+    while let Some(c) = chars.next() {
+        if c != '\\' {
+            out.push(c);
             continue;
         }
-        match letters.next() {
+        match chars.next() {
             Some('d') => out.push_str("[[:digit:]]"),
             Some('D') => out.push_str("[[:^digit:]]"),
             Some('s') => out.push_str("[[:space:]]"),
@@ -113,7 +114,7 @@ fn as_java_means_it(pattern: &str) -> String {
     out
 }
 
-/// As Java's `replaceAll`, which also replaces an empty match right behind another.
+/// Like Java's `replaceAll`, which also replaces an empty match directly after another match.
 fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
     let (mut out, mut copied, mut from) = (String::new(), 0, Some(0));
     while let Some(groups) = from.and_then(|from| pattern.captures_at(text, from)) {
@@ -129,23 +130,23 @@ fn replace_all(pattern: &Regex, text: &str, replacement: &str) -> String {
     out + &text[copied..]
 }
 
-/// `$` takes as many digits as name a group, or `{name}`; where there is no such group it stands for itself.
+/// Expands `$N` (the longest valid group number) and `${name}`. Any other `$` is literal.
 fn expand(groups: &Captures, replacement: &str, out: &mut String) {
-    let mut letters = replacement.chars();
-    while let Some(letter) = letters.next() {
-        let rest = letters.as_str();
+    let mut chars = replacement.chars();
+    while let Some(c) = chars.next() {
+        let rest = chars.as_str();
         let numbered = (1..=rest.bytes().take_while(u8::is_ascii_digit).count())
             .map_while(|digits| Some((rest[..digits].parse().ok().filter(|it| *it < groups.len())?, digits)))
             .last()
             .map(|(number, digits)| (groups.get(number), &rest[digits..]));
         let named = rest.strip_prefix('{').and_then(|it| it.split_once('}'));
-        match (letter, numbered.or(named.map(|(name, rest)| (groups.name(name), rest)))) {
-            ('\\', _) => out.extend(letters.next()),
+        match (c, numbered.or(named.map(|(name, rest)| (groups.name(name), rest)))) {
+            ('\\', _) => out.extend(chars.next()),
             ('$', Some((group, rest))) => {
                 out.push_str(group.map_or("", |it| it.as_str()));
-                letters = rest.chars();
+                chars = rest.chars();
             }
-            _ => out.push(letter),
+            _ => out.push(c),
         }
     }
 }

@@ -88,7 +88,7 @@ pub async fn with_specific_alerts<T>(handshake: impl Future<Output = io::Result<
     REJECTED.scope(Cell::new(None), run).await
 }
 
-/// Replaces the error that selected the alert.
+/// Replaces the error that selected the alert with the detailed rejection.
 pub(super) fn restore_message(error: io::Error) -> io::Error {
     match REJECTED.try_with(Cell::take) {
         Ok(Some(rejection)) => io::Error::new(error.kind(), rejection.into_message()),
@@ -105,7 +105,7 @@ impl Rejection {
         }
     }
 
-    /// The problem is that of a CA in the certificate's chain.
+    /// Attributes the problem to a CA in the certificate's chain.
     pub(super) fn caused_by(self, issuer: &CertificateInfo) -> Self {
         let issuer = Some(printable(&issuer.subject));
         Rejection { issuer, ..self }
@@ -168,7 +168,7 @@ fn usage(purpose: Purpose) -> &'static str {
     }
 }
 
-/// A name as one bounded line of a log.
+/// Truncates a name and replaces control characters, for logging.
 fn printable(name: &str) -> String {
     let visible = |it: char| if it.is_control() { '?' } else { it };
     name.chars().take(MAX_NAME_CHARS).map(visible).collect()

@@ -1,4 +1,4 @@
-//! The TLS of a listener, which can be given other stores while it serves. Connections keep what they began with.
+//! A listener's TLS configuration, reloadable at runtime. Open connections keep their original one.
 
 use std::fmt;
 use std::net::Ipv4Addr;
@@ -22,131 +22,133 @@ use crate::{Identity, Principal, Proof, Properties};
 
 const CLIENT_AUTH: &str = "ssl.client.auth";
 
-/// One listener's certificate, whom it trusts, and how it names its clients.
+/// A listener's certificate, trust store and principal mapping rules.
 pub struct Server {
-    in_force: ArcSwap<State>,
-    /// The fingerprint of the stores that were last looked at. Changes are made under this lock.
-    seen: Mutex<Vec<u8>>,
+    current: ArcSwap<State>,
+    /// The fingerprint of the stores last read. Its lock also serializes updates.
+    last_fingerprint: Mutex<Vec<u8>>,
 }
 
 struct State {
     properties: Properties,
-    own: LocalIdentity,
+    local: LocalIdentity,
     trust: Option<Trust>,
     rules: Rules,
     config: Arc<ServerConfig>,
-    /// Between nodes, for the connections that this one opens.
-    dialling: Option<Arc<ClientConfig>>,
+    /// For outgoing peer connections; `None` on client listeners.
+    client_config: Option<Arc<ClientConfig>>,
 }
 
 impl Server {
-    /// Reads the stores. A certificate outside its time is only warned about: the broker's other listeners may be needed to mend it.
+    /// Loads the stores. An expired or not yet valid certificate only logs a warning, because the other listeners may
+    /// be needed to replace it.
     pub fn new(properties: &Properties) -> Result<Self, TlsError> {
         Self::open(properties, false)
     }
 
-    /// For the port between nodes: each end shows its certificate, whatever `ssl.client.auth` says, and has to trust its own.
+    /// For the peer port: requires mutual TLS regardless of `ssl.client.auth`. The node must trust its own certificate.
     pub fn between_nodes(properties: &Properties) -> Result<Self, TlsError> {
         Self::open(properties, true)
     }
 
-    /// What the next connection is accepted with.
+    /// The current configuration for accepting connections.
     pub fn config(&self) -> Arc<ServerConfig> {
-        Arc::clone(&self.in_force.load().config)
+        Arc::clone(&self.current.load().config)
     }
 
-    /// What the next connection to another node is opened with; `None` unless made by [`Server::between_nodes`].
+    /// The current configuration for outgoing peer connections; `None` unless created by [`Server::between_nodes`].
     pub fn dialling(&self) -> Option<Arc<ClientConfig>> {
-        self.in_force.load().dialling.clone()
+        self.current.load().client_config.clone()
     }
 
-    /// Who a client is, by the chain that its handshake has verified.
+    /// Maps a verified certificate chain to the client's identity.
     pub fn identity(&self, chain: Option<&[CertificateDer]>) -> Result<Identity, TlsError> {
         let Some(certificate) = chain.and_then(<[_]>::first) else {
             return Ok(Identity::anonymous());
         };
-        let subject = CertificateInfo::of(certificate).ok_or(TlsError::Unreadable)?.subject;
-        let name = self.in_force.load().rules.apply(&subject);
+        let subject = CertificateInfo::parse(certificate).ok_or(TlsError::Unreadable)?.subject;
+        let name = self.current.load().rules.apply(&subject);
         Ok(Identity {
             principal: Principal::user(name.ok_or(TlsError::NoRule(subject))?),
             proof: Proof::Certificate,
         })
     }
 
-    /// Reads the files again, and says whether they had something new, which is in force now. Stores that are refused are an error
-    /// once, and not again until they change; one whose time has not begun is tried each time.
+    /// Re-reads the stores, and returns whether a change was applied. Invalid stores are reported once, until they
+    /// change again. A certificate that is not yet valid is retried on every call.
     pub fn reload(&self) -> Result<bool, TlsError> {
-        let mut seen = self.seen.lock();
-        let old = self.in_force.load_full();
+        let mut seen = self.last_fingerprint.lock();
+        let old = self.current.load_full();
         let stores = Stores::read(&old.properties)?;
         let fingerprint = stores.fingerprint();
         if *seen == fingerprint {
             return Ok(false);
         }
-        let new = old.successor(&old.properties, &stores).or_else(|refusal| {
-            // Whom it trusts does not wait for a key store that is refused, and may be what that has lacked.
+        let new = old.next_state(&old.properties, &stores).or_else(|refusal| {
+            // Apply the new trust store even if the key store was rejected, then retry: the key store may have needed
+            // it.
             let trusting = old.with_trust_of(&stores).ok_or(refusal)?;
-            let new = trusting.successor(&old.properties, &stores);
-            self.in_force.store(Arc::new(trusting));
+            let new = trusting.next_state(&old.properties, &stores);
+            self.current.store(Arc::new(trusting));
             new
         });
         if !matches!(new, Err(TlsError::NotYetValid { .. })) {
             *seen = fingerprint;
         }
-        self.in_force.store(Arc::new(new?));
+        self.current.store(Arc::new(new?));
         Ok(true)
     }
 
-    /// Whether these are the properties in force.
+    /// Whether these are the active properties.
     pub fn goes_by(&self, properties: &Properties) -> bool {
-        self.in_force.load().properties == *properties
+        self.current.load().properties == *properties
     }
 
-    /// Whether [`Server::reconfigure`] would take these properties.
+    /// Checks whether [`Server::reconfigure`] would accept these properties.
     pub fn check(&self, properties: &Properties) -> Result<(), TlsError> {
-        let old = self.in_force.load_full();
-        old.successor(properties, &Stores::read(properties)?).map(drop)
+        let old = self.current.load_full();
+        old.next_state(properties, &Stores::read(properties)?).map(drop)
     }
 
-    /// Goes by these properties from now on: all of them, not only those that change.
+    /// Replaces all properties; it does not merge them with the current ones.
     pub fn reconfigure(&self, properties: &Properties) -> Result<(), TlsError> {
-        let mut seen = self.seen.lock();
+        let mut seen = self.last_fingerprint.lock();
         let stores = Stores::read(properties)?;
-        let new = self.in_force.load_full().successor(properties, &stores)?;
+        let new = self.current.load_full().next_state(properties, &stores)?;
         *seen = stores.fingerprint();
-        self.in_force.store(Arc::new(new));
+        self.current.store(Arc::new(new));
         Ok(())
     }
 
-    /// The same before anybody has relied on the old ones: these are judged as at a start, but for a certificate outside its time,
-    /// which does not take the place of one within it.
+    /// Like [`Self::reconfigure`], but before the first connection, so only the startup checks apply. An expired or not
+    /// yet valid certificate does not replace a valid one.
     pub fn begin_anew(&self, properties: &Properties) -> Result<(), TlsError> {
-        let mut seen = self.seen.lock();
+        let mut seen = self.last_fingerprint.lock();
         let new = Self::open(properties, self.dialling().is_some())?;
-        let in_time = |server: &Self| server.in_force.load().own.info.check_own_time(UnixTime::now());
-        if in_time(self).is_ok() {
-            in_time(&new)?;
+        let check_validity = |server: &Self| server.current.load().local.info.check_own_time(UnixTime::now());
+        if check_validity(self).is_ok() {
+            check_validity(&new)?;
         }
-        *seen = new.seen.into_inner();
-        self.in_force.store(new.in_force.into_inner());
+        *seen = new.last_fingerprint.into_inner();
+        self.current.store(new.current.into_inner());
         Ok(())
     }
 
-    /// When the certificate in force ends, in milliseconds since 1970.
+    /// The active certificate's expiry, in Unix milliseconds.
     pub fn expires_at(&self) -> i64 {
-        self.in_force.load().own.info.not_after.saturating_mul(1000)
+        self.current.load().local.info.not_after.saturating_mul(1000)
     }
 
     fn open(properties: &Properties, between_nodes: bool) -> Result<Self, TlsError> {
         let stores = Stores::read(properties)?;
         let state = State::new(properties, &stores, between_nodes)?;
-        match state.own.info.check_own_time(UnixTime::now()) {
+        match state.local.info.check_own_time(UnixTime::now()) {
             Ok(()) => state.check_accepts(&state)?,
             Err(error) => tracing::warn!("{error}"),
         }
         Ok(Server {
-            in_force: ArcSwap::from_pointee(state),
-            seen: Mutex::new(stores.fingerprint()),
+            current: ArcSwap::from_pointee(state),
+            last_fingerprint: Mutex::new(stores.fingerprint()),
         })
     }
 }
@@ -154,7 +156,7 @@ impl Server {
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Server")
-            .field(&self.in_force.load().own.info.subject)
+            .field(&self.current.load().local.info.subject)
             .finish()
     }
 }
@@ -162,76 +164,79 @@ impl fmt::Debug for Server {
 impl State {
     fn new(properties: &Properties, stores: &Stores, between_nodes: bool) -> Result<Self, TlsError> {
         let no_key = "a TLS listener needs a private key and its certificate; set it to a PEM, PKCS#12 or JKS file";
-        let own = stores.own()?.ok_or_else(|| TlsError::setting(KEY_STORE, no_key))?;
-        Self::of(properties, own, stores.trust()?, between_nodes)
+        let own = stores
+            .local_identity()?
+            .ok_or_else(|| TlsError::setting(KEY_STORE, no_key))?;
+        Self::build(properties, own, stores.trust()?, between_nodes)
     }
 
-    /// The same key with other trust, if that works.
+    /// Keeps the key and takes the trust store from `stores`, if that combination is valid.
     fn with_trust_of(&self, stores: &Stores) -> Option<Self> {
-        let next = Self::of(
+        let next = Self::build(
             &self.properties,
-            self.own.clone(),
+            self.local.clone(),
             stores.trust().ok()?,
-            self.dialling.is_some(),
+            self.client_config.is_some(),
         )
         .ok()?;
         next.check_accepts(&next).is_ok().then_some(next)
     }
 
-    fn of(
+    fn build(
         properties: &Properties,
-        own: LocalIdentity,
+        local: LocalIdentity,
         trust: Option<Trust>,
         between_nodes: bool,
     ) -> Result<Self, TlsError> {
-        let insists = match properties.get(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
+        let requires_cert = match properties.get(CLIENT_AUTH).map(str::to_ascii_lowercase).as_deref() {
             _ if between_nodes => Some(true),
             None | Some("none") => None,
             Some("requested") => Some(false),
             Some("required") => Some(true),
             Some(_) => return Err(TlsError::setting(CLIENT_AUTH, "must be required, requested or none")),
         };
-        let builder = cipher_suites::begin(properties, ServerConfig::builder_with_provider)?;
-        let builder = match (insists, trust.clone()) {
+        let builder = cipher_suites::config_builder(properties, ServerConfig::builder_with_provider)?;
+        let builder = match (requires_cert, trust.clone()) {
             (None, _) => builder.with_no_client_auth(),
-            (Some(insists), Some(mut trust)) => {
-                trust.insists = insists;
+            (Some(requires_cert), Some(mut trust)) => {
+                trust.requires_cert = requires_cert;
                 builder.with_client_cert_verifier(Arc::new(trust))
             }
-            // Kafka takes the roots of the system then, and with them whoever has bought a certificate.
+            // Kafka falls back to the system's roots, which would admit anyone with a publicly issued certificate.
             (Some(_), None) => {
                 let problem = "needed to verify client certificates; set it to a store with their issuers";
                 return Err(TlsError::setting(TRUST_STORE, problem));
             }
         };
-        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&own.key))));
+        let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&local.key))));
         config.ignore_client_order = true;
-        // A session that is resumed would outlive its client's certificate.
+        // Disable resumption: a resumed session could outlive the client's certificate.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
-        // Without it, two sessions of TLS 1.2 can be made to export the same key, and nodes bind their secret to that.
+        // Without the extended master secret, two TLS 1.2 sessions can be made to export the same key, which defeats
+        // the nodes' channel binding.
         config.require_ems |= between_nodes;
         let dialling = trust.clone().filter(|_| between_nodes);
         Ok(State {
             properties: properties.clone(),
-            dialling: (dialling.map(|trust| client::configure(properties, Some(&own), trust))).transpose()?,
+            client_config: (dialling.map(|trust| client::configure(properties, Some(&local), trust))).transpose()?,
             rules: Rules::parse(properties.get(RULES).unwrap_or("DEFAULT"))?,
             config: Arc::new(config),
-            own,
+            local,
             trust,
         })
     }
 
-    /// What may take its place without locking out those who connect today.
-    fn successor(&self, properties: &Properties, stores: &Stores) -> Result<Self, TlsError> {
-        let next = State::new(properties, stores, self.dialling.is_some())?;
-        let (old, new) = (&self.own.info, &next.own.info);
+    /// Builds the next state, rejecting changes that would lock out current clients or peers.
+    fn next_state(&self, properties: &Properties, stores: &Stores) -> Result<Self, TlsError> {
+        let next = State::new(properties, stores, self.client_config.is_some())?;
+        let (old, new) = (&self.local.info, &next.local.info);
         let allows = |name| self.properties.is_true(name);
         if !allows("ssl.allow.dn.changes") && old.subject.to_lowercase() != new.subject.to_lowercase() {
             let (old, new) = (old.subject.clone(), new.subject.clone());
             return Err(TlsError::OtherName { old, new });
         }
-        let (mut lost, kept) = (old.alternatives(), new.alternatives());
+        let (mut lost, kept) = (old.alt_names(), new.alt_names());
         lost.retain(|host| !kept.contains(host));
         if !allows("ssl.allow.san.changes") && !lost.is_empty() {
             return Err(TlsError::FewerHosts { lost: lost.join(", ") });
@@ -245,18 +250,18 @@ impl State {
         Ok(next)
     }
 
-    /// Whether a node with these stores takes the certificate of `other`, at both ends of a connection.
+    /// For peer TLS, checks that this trust store accepts `other`'s certificate as both server and client.
     fn check_accepts(&self, other: &State) -> Result<(), TlsError> {
-        let (Some(mut trust), Some(_)) = (self.trust.clone(), &self.dialling) else {
+        let (Some(mut trust), Some(_)) = (self.trust.clone(), &self.client_config) else {
             return Ok(());
         };
         trust.checks_host = false;
-        let (certificate, issuers) = other.own.key.cert.split_first().expect("a key has its certificate");
+        let (certificate, issuers) = other.local.key.cert.split_first().expect("a key has its certificate");
         let (any_host, now) = (ServerName::from(Ipv4Addr::UNSPECIFIED), UnixTime::now());
         let as_server = trust.verify_server_cert(certificate, issuers, &any_host, &[], now);
         let as_both = as_server.and_then(|_| trust.verify_client_cert(certificate, issuers, now));
         as_both
             .map(drop)
-            .map_err(|error| TlsError::NotMutual(diagnostics::in_words(&error)))
+            .map_err(|error| TlsError::NotMutual(diagnostics::describe(&error)))
     }
 }

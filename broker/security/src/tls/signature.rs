@@ -25,15 +25,15 @@ pub(super) const PSS_KEY_SCHEMES: [(u16, SignatureScheme); 3] = [
 
 pub(super) type Verified = Result<HandshakeSignatureValid, Error>;
 
-pub(super) fn verify_tls13(message: &[u8], by: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
-    verify(message, by, signed, |key| {
+pub(super) fn verify_tls13(message: &[u8], cert: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
+    verify(message, cert, signed, |key| {
         crypto::verify_tls13_signature_with_raw_key(message, &key.into(), signed, &ALGORITHMS).ok()
     })
 }
 
 /// In TLS 1.2 a scheme does not fix the curve, so the key selects among the scheme's algorithms.
-pub(super) fn verify_tls12(message: &[u8], by: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
-    verify(message, by, signed, |key| {
+pub(super) fn verify_tls12(message: &[u8], cert: &CertificateDer, signed: &DigitallySignedStruct) -> Verified {
+    verify(message, cert, signed, |key| {
         let [kind, bits] = der::exactly(der::first(key)?.content)?;
         let mut algorithms = algorithms(signed.scheme)?.iter();
         let algorithm = algorithms.find(|it| *it.public_key_alg_id() == *kind.content)?;
@@ -43,11 +43,11 @@ pub(super) fn verify_tls12(message: &[u8], by: &CertificateDer, signed: &Digital
 
 fn verify(
     message: &[u8],
-    by: &CertificateDer,
+    cert: &CertificateDer,
     signed: &DigitallySignedStruct,
     with_ordinary_key: impl FnOnce(&[u8]) -> Option<HandshakeSignatureValid>,
 ) -> Verified {
-    let info = CertificateInfo::of(by).ok_or(CertificateError::BadEncoding)?;
+    let info = CertificateInfo::parse(cert).ok_or(CertificateError::BadEncoding)?;
     let verified = match PSS_KEY_SCHEMES.iter().find(|it| it.0 == u16::from(signed.scheme)) {
         Some((_, scheme)) => with_pss_key(&info.key, *scheme, message, signed),
         None => with_ordinary_key(&info.key),

@@ -1,4 +1,4 @@
-//! The key store and the trust store that properties name. A store's type is told from its bytes, whatever `ssl.*.type` says.
+//! Loads the configured key store and trust store. The format is detected from the content; `ssl.*.type` is ignored.
 
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const TRUSTED: &str = "ssl.truststore.certificates";
 const STORE_PASSWORD: &str = "ssl.keystore.password";
 const TRUST_PASSWORD: &str = "ssl.truststore.password";
 const PASSWORDS: [&str; 3] = [STORE_PASSWORD, KEY_PASSWORD, TRUST_PASSWORD];
-/// Each reading of the stores gets these anew from their [`crate::ValueSource`], if they have one.
+/// Each reload re-reads these properties from their [`crate::ValueSource`], if they have one.
 const RELOADED: [&str; 8] = [
     KEY_STORE,
     KEY,
@@ -34,18 +34,18 @@ const RELOADED: [&str; 8] = [
     TRUST_PASSWORD,
 ];
 
-/// The largest file that is taken for a store. All roots of a system are a fiftieth of it.
+/// About fifty times the size of a system's CA bundle.
 pub(super) const MAX_STORE_BYTES: usize = 16 << 20;
 const JCEKS_MAGIC: [u8; 4] = [0xce; 4];
 
-/// A password, and the property that is for it.
+/// A password and the name of its property.
 #[derive(Clone, Copy)]
 pub(super) struct Password<'a> {
     pub name: &'static str,
     pub text: Option<&'a str>,
 }
 
-/// A key, and certificates among which its own and their issuers are.
+/// A private key, and certificates that include its chain in any order.
 pub(super) struct Entry {
     pub key: PrivateKeyDer<'static>,
     pub certificates: Vec<Vec<u8>>,
@@ -58,7 +58,7 @@ pub(super) struct LocalIdentity {
     pub info: CertificateInfo,
 }
 
-/// The bytes of both stores, as they were at one time.
+/// A snapshot of both stores' bytes.
 pub(super) struct Stores {
     properties: Properties,
     keys: Option<Source>,
@@ -66,8 +66,8 @@ pub(super) struct Stores {
 }
 
 struct Source {
-    /// For messages.
-    place: String,
+    /// The property and file path, for error messages.
+    origin: String,
     bytes: Zeroizing<Vec<u8>>,
 }
 
@@ -78,9 +78,9 @@ enum Type {
 }
 
 impl Stores {
-    /// Reads the files.
     pub(super) fn read(properties: &Properties) -> Result<Self, TlsError> {
-        // If the files are swapped between reading a key and its certificate, the second reading differs, and the third is whole.
+        // If the files are swapped between reading the key and the certificate, the second read differs and the third
+        // is consistent.
         let first = current(properties)?;
         let properties = if first == current(properties)? {
             first
@@ -95,13 +95,13 @@ impl Stores {
         };
         let trusted_text = properties.get(TRUSTED).map(str::to_owned);
         Ok(Stores {
-            keys: Source::of(&properties, KEY_STORE, KEY, key_text)?,
-            trusted: Source::of(&properties, TRUST_STORE, TRUSTED, trusted_text)?,
+            keys: Source::load(&properties, KEY_STORE, KEY, key_text)?,
+            trusted: Source::load(&properties, TRUST_STORE, TRUSTED, trusted_text)?,
             properties,
         })
     }
 
-    /// What differs when the bytes or the passwords do.
+    /// A hash of the stores and passwords, for detecting changes.
     pub(super) fn fingerprint(&self) -> Vec<u8> {
         let mut context = Context::new(&SHA256);
         let stores = self.keys.iter().chain(&self.trusted).map(|it| &it.bytes[..]);
@@ -113,19 +113,19 @@ impl Stores {
         context.finish().as_ref().to_vec()
     }
 
-    /// The key with its chain, if a key store is named.
-    pub(super) fn own(&self) -> Result<Option<LocalIdentity>, TlsError> {
-        let (of_store, of_key) = (self.password(STORE_PASSWORD), self.password(KEY_PASSWORD));
+    /// The key and its chain, if a key store is configured.
+    pub(super) fn local_identity(&self) -> Result<Option<LocalIdentity>, TlsError> {
+        let (store_password, key_password) = (self.password(STORE_PASSWORD), self.password(KEY_PASSWORD));
         Source::open(self.keys.as_ref(), |kind, bytes| {
-            LocalIdentity::of(match kind {
-                Type::Pem => pem::entry(bytes, of_key.text)?,
-                Type::Pkcs12 => pkcs12::entry(bytes, of_store)?,
-                Type::Jks => jks::entry(bytes, of_store, of_key)?,
+            LocalIdentity::from_entry(match kind {
+                Type::Pem => pem::entry(bytes, key_password.text)?,
+                Type::Pkcs12 => pkcs12::entry(bytes, store_password)?,
+                Type::Jks => jks::entry(bytes, store_password, key_password)?,
             })
         })
     }
 
-    /// Who is trusted, if a trust store is named.
+    /// The trusted certificates, if a trust store is configured.
     pub(super) fn trust(&self) -> Result<Option<Trust>, TlsError> {
         let password = self.password(TRUST_PASSWORD);
         Source::open(self.trusted.as_ref(), |kind, bytes| {
@@ -134,7 +134,7 @@ impl Stores {
                 Type::Pkcs12 => pkcs12::trusted(bytes, password)?,
                 Type::Jks => jks::trusted(bytes, password)?,
             };
-            Trust::of_store(certificates).ok_or(StoreError::NoCertificate)
+            Trust::from_store(certificates).ok_or(StoreError::NoCertificate)
         })
     }
 
@@ -155,25 +155,25 @@ fn current(properties: &Properties) -> Result<Properties, TlsError> {
 }
 
 impl Source {
-    /// The file that `of_file` names, or the text of `of_text`.
-    fn of(
+    /// Loads the file named by `file_key`, or the inline PEM of `text_key`.
+    fn load(
         properties: &Properties,
-        of_file: &'static str,
-        of_text: &str,
+        file_key: &'static str,
+        text_key: &str,
         text: Option<String>,
     ) -> Result<Option<Self>, TlsError> {
-        let (place, bytes) = match (properties.get(of_file), text) {
+        let (origin, bytes) = match (properties.get(file_key), text) {
             (None, None) => return Ok(None),
             (Some(_), Some(_)) => {
-                let problem = format!("{of_text} is also set; remove one of them");
-                return Err(TlsError::setting(of_file, problem));
+                let problem = format!("{text_key} is also set; remove one of them");
+                return Err(TlsError::setting(file_key, problem));
             }
-            (None, Some(text)) => (of_text.to_owned(), Ok(text.into_bytes())),
-            (Some(path), None) => (format!("{of_file} {path}"), read_file(path, MAX_STORE_BYTES)),
+            (None, Some(text)) => (text_key.to_owned(), Ok(text.into_bytes())),
+            (Some(path), None) => (format!("{file_key} {path}"), read_file(path, MAX_STORE_BYTES)),
         };
         match bytes.map(Zeroizing::new).map_err(StoreError::Unread) {
-            Ok(bytes) => Ok(Some(Source { place, bytes })),
-            Err(problem) => Err(TlsError::Store { place, problem }),
+            Ok(bytes) => Ok(Some(Source { origin, bytes })),
+            Err(problem) => Err(TlsError::Store { place: origin, problem }),
         }
     }
 
@@ -181,36 +181,39 @@ impl Source {
         source: Option<&Self>,
         open: impl FnOnce(Type, &[u8]) -> Result<T, StoreError>,
     ) -> Result<Option<T>, TlsError> {
-        let Some(Source { place, bytes }) = source else {
+        let Some(Source { origin, bytes }) = source else {
             return Ok(None);
         };
-        let opened = Type::of(bytes).and_then(|kind| open(kind, bytes));
-        let place = place.clone();
-        opened.map(Some).map_err(|problem| TlsError::Store { place, problem })
+        let opened = Type::detect(bytes).and_then(|kind| open(kind, bytes));
+        let origin = origin.clone();
+        opened
+            .map(Some)
+            .map_err(|problem| TlsError::Store { place: origin, problem })
     }
 }
 
 impl Type {
-    fn of(bytes: &[u8]) -> Result<Self, StoreError> {
+    fn detect(bytes: &[u8]) -> Result<Self, StoreError> {
         match bytes.first_chunk() {
             Some(&jks::MAGIC) => Ok(Type::Jks),
             Some(&JCEKS_MAGIC) => Err(StoreError::Unsupported {
                 what: "JCEKS",
                 command: "keytool -importkeystore -srckeystore OLD -destkeystore NEW -deststoretype PKCS12",
             }),
-            _ if pkcs12::is_one(bytes) => Ok(Type::Pkcs12),
-            _ if pem::is_one(bytes) => Ok(Type::Pem),
+            _ if pkcs12::is_pkcs12(bytes) => Ok(Type::Pkcs12),
+            _ if pem::is_pem(bytes) => Ok(Type::Pem),
             _ => Err(StoreError::UnknownType),
         }
     }
 }
 
 impl LocalIdentity {
-    /// Finds the key's certificate, and then issuer after issuer: a store has them in any order, and others beside them.
-    fn of(entry: Entry) -> Result<Self, StoreError> {
+    /// Builds the chain from the key's certificate upwards, because a store may be unordered and contain unrelated
+    /// certificates.
+    fn from_entry(entry: Entry) -> Result<Self, StoreError> {
         let key = any_supported_type(&Zeroizing::new(entry.key)).map_err(|_| StoreError::KindOfKey)?;
         let public = key.public_key().ok_or(StoreError::KindOfKey)?.to_vec();
-        let read = |der: Vec<u8>| Some((CertificateInfo::of(&der)?, CertificateDer::from(der)));
+        let read = |der: Vec<u8>| Some((CertificateInfo::parse(&der)?, CertificateDer::from(der)));
         let rest: Option<Vec<_>> = entry.certificates.into_iter().map(read).collect();
         let mut rest = rest.ok_or(StoreError::Damaged("a certificate"))?;
         let Some(own) = rest.iter().position(|(info, _)| info.key == public) else {

@@ -1,8 +1,8 @@
-//! Whether a peer's certificate is trusted.
+//! Verifies a peer's certificate.
 //!
-//! It is if the trust store contains it, or if webpki or AWS-LC validates its chain. Each of the two rejects certificates that Java
-//! accepts: webpki a leaf with `CA:TRUE`, critical policies or version 1; AWS-LC a path length on a leaf, or a chain that needs
-//! backtracking. If both reject a chain, AWS-LC supplies the reason.
+//! A certificate is trusted if the trust store contains it, or if webpki or AWS-LC validates its chain. Each of the two
+//! rejects certificates that Java accepts: webpki a leaf with `CA:TRUE`, critical policies or version 1; AWS-LC a path
+//! length on a leaf, or a chain that needs backtracking. If both reject a chain, AWS-LC supplies the reason.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use super::rejection::{Problem, Rejection};
 use super::signature::{self, ALGORITHMS, PSS_KEY_SCHEMES, Verified};
 use super::x509::Purpose;
 
-/// Who is trusted, and what is asked beside that.
+/// A certificate verifier: trust anchors and verification options.
 #[derive(Debug, Clone)]
 pub(super) struct Trust {
     /// The trusted CAs, for webpki, and the limits of each.
@@ -28,30 +28,31 @@ pub(super) struct Trust {
     limits: Arc<[IssuerLimits]>,
     /// The same CAs, for AWS-LC.
     anchors: Arc<Anchors>,
-    /// The certificates of a store; none for the system's roots.
+    /// All certificates in the trust store; empty if the system's roots are used.
     listed: Vec<Vec<u8>>,
     /// Whether a CA of the store has name constraints.
     constrains_names: bool,
-    /// By these a client chooses its certificate.
+    /// CA names sent to a client to help it choose its certificate.
     hints: Vec<DistinguishedName>,
-    /// Whether a server's certificate has to be for the host that was dialled.
+    /// Whether to verify the server's host name.
     pub checks_host: bool,
-    /// Whether a client has to show one.
-    pub insists: bool,
-    /// Servers' certificates, and their issuers', that do not count.
+    /// Whether a client certificate is mandatory.
+    pub requires_cert: bool,
+    /// Revoked server certificates and CAs.
     pub revoked: Revoked,
 }
 
 impl Trust {
-    /// `None` where there is none. One that is no issuer's stands for itself alone: else its owner could sign any name.
-    pub(super) fn of_store(listed: Vec<Vec<u8>>) -> Option<Self> {
+    /// Returns `None` if no certificate parses. A non-CA certificate is trusted only as a leaf; otherwise its owner
+    /// could sign any name.
+    pub(super) fn from_store(listed: Vec<Vec<u8>>) -> Option<Self> {
         let (mut issuers, mut hints, mut constrains_names) = (Vec::new(), Vec::new(), false);
-        for (der, info) in listed.iter().filter_map(|it| Some((it, CertificateInfo::of(it)?))) {
-            issuers.extend(info.may_issue.then(|| CertificateDer::from(der.clone())));
-            constrains_names |= info.may_issue && info.constrains_names;
+        for (der, info) in listed.iter().filter_map(|it| Some((it, CertificateInfo::parse(it)?))) {
+            issuers.extend(info.is_ca.then(|| CertificateDer::from(der.clone())));
+            constrains_names |= info.is_ca && info.constrains_names;
             hints.push(DistinguishedName::from(info.encoded_subject));
         }
-        let trust = Self::of_issuers(issuers);
+        let trust = Self::from_issuers(issuers);
         (!hints.is_empty()).then_some(Trust {
             listed,
             constrains_names,
@@ -61,11 +62,11 @@ impl Trust {
     }
 
     /// The roots of the system, or those that `SSL_CERT_FILE` and `SSL_CERT_DIR` name.
-    pub(super) fn of_system() -> Option<Self> {
-        Some(Self::of_issuers(rustls_native_certs::load_native_certs().certs)).filter(|it| !it.roots.is_empty())
+    pub(super) fn from_system() -> Option<Self> {
+        Some(Self::from_issuers(rustls_native_certs::load_native_certs().certs)).filter(|it| !it.roots.is_empty())
     }
 
-    fn of_issuers(issuers: Vec<CertificateDer<'static>>) -> Self {
+    fn from_issuers(issuers: Vec<CertificateDer<'static>>) -> Self {
         let root = |der| {
             Some((
                 anchor_from_trusted_cert(der).ok()?.to_owned(),
@@ -81,7 +82,7 @@ impl Trust {
             constrains_names: false,
             hints: Vec::new(),
             checks_host: true,
-            insists: true,
+            requires_cert: true,
             revoked: Revoked::default(),
         }
     }
@@ -94,13 +95,13 @@ impl Trust {
         purpose: Purpose,
         now: UnixTime,
     ) -> Result<CertificateInfo, Error> {
-        let info = CertificateInfo::of(leaf).ok_or(CertificateError::BadEncoding)?;
+        let info = CertificateInfo::parse(leaf).ok_or(CertificateError::BadEncoding)?;
         let reject = |problem| Rejection::new(&info, problem);
-        if self.revoked.has(leaf) {
+        if self.revoked.contains(leaf) {
             return Err(reject(Problem::Revoked).into());
         }
-        if let Some(issuer) = issuers.iter().find(|it| self.revoked.has(it)) {
-            let issuer = CertificateInfo::of(issuer).ok_or(CertificateError::Revoked)?;
+        if let Some(issuer) = issuers.iter().find(|it| self.revoked.contains(it)) {
+            let issuer = CertificateInfo::parse(issuer).ok_or(CertificateError::Revoked)?;
             return Err(reject(Problem::Revoked).caused_by(&issuer).into());
         }
         if let Some(weakness) = &info.weak_key {
@@ -150,7 +151,7 @@ impl Trust {
 
     /// Name constraints do not cover the common name, so it may stand for a host only if no CA has any.
     fn allows_common_name(&self, issuers: &[CertificateDer]) -> bool {
-        let is_unconstrained = |it: &[u8]| CertificateInfo::of(it).is_some_and(|it| !it.constrains_names);
+        let is_unconstrained = |it: &[u8]| CertificateInfo::parse(it).is_some_and(|it| !it.constrains_names);
         !self.listed.is_empty() && !self.constrains_names && issuers.iter().all(|it| is_unconstrained(it))
     }
 }
@@ -187,7 +188,7 @@ impl ServerCertVerifier for Trust {
 
 impl ClientCertVerifier for Trust {
     fn client_auth_mandatory(&self) -> bool {
-        self.insists
+        self.requires_cert
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {

@@ -110,7 +110,7 @@ pub(super) fn verify(presented: &[X509], anchor: Option<&X509>, unix_seconds: i6
             sys::X509_STORE_CTX_set_flags(context, flags as c_ulong);
             sys::X509_STORE_CTX_set_time_posix(context, 0, unix_seconds);
             sys::X509_STORE_CTX_set_verify_cb(context, Some(exempt_anchor));
-            // A common name is often a user name. The caller never takes it for a host if names are constrained.
+            // A common name is often a user name. The caller never treats it as a host name if names are constrained.
             let host_flags = sys::X509_CHECK_FLAG_NEVER_CHECK_SUBJECT as c_uint;
             sys::X509_VERIFY_PARAM_set_hostflags(sys::X509_STORE_CTX_get0_param(context), host_flags);
 

@@ -7,21 +7,19 @@ use kafka_protocol::protocol::StrBytes;
 use crate::reader::{DecodeError, Reader};
 use crate::{EncodeError, RequestHeader, Response, request};
 
-/// The newest version that the codec has.
-const NEWEST_OF_CODEC: i16 = 4;
+/// The newest version that `kafka-protocol` supports.
+const MAX_CODEC_VERSION: i16 = 4;
 
 /// The broker that a client intends to reach. A valid request has both fields or neither.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IntendedBroker {
-    /// Its cluster's id.
     pub cluster_id: Option<StrBytes>,
-    /// Its node id.
     pub node_id: Option<i32>,
 }
 
 /// Decodes an ApiVersions request, versions 0 to 5.
 pub fn decode(body: &Bytes, version: i16) -> Result<(ApiVersionsRequest, IntendedBroker), DecodeError> {
-    if version <= NEWEST_OF_CODEC {
+    if version <= MAX_CODEC_VERSION {
         return Ok((request::decode(body, version)?, IntendedBroker::default()));
     }
     let mut body = body.clone();
@@ -39,5 +37,5 @@ pub fn decode(body: &Bytes, version: i16) -> Result<(ApiVersionsRequest, Intende
 
 /// Encodes an ApiVersions response, versions 0 to 5.
 pub fn encode(header: &RequestHeader, body: &ApiVersionsResponse) -> Result<Response, EncodeError> {
-    Response::encode_as(header, body, header.api_version.min(NEWEST_OF_CODEC))
+    Response::encode_as(header, body, header.api_version.min(MAX_CODEC_VERSION))
 }

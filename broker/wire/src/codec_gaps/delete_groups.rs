@@ -11,17 +11,17 @@ use crate::reader::{DecodeError, Reader};
 use crate::writer::Writer;
 use crate::{EncodeError, Part, RequestHeader, Response, request};
 
-/// The newest version that the codec has.
-const NEWEST_OF_CODEC: i16 = 2;
+/// The newest version that `kafka-protocol` supports.
+const MAX_CODEC_VERSION: i16 = 2;
 
 /// Decodes a DeleteGroups request, versions 0 to 3.
 pub fn decode(body: &Bytes, version: i16) -> Result<DeleteGroupsRequest, DecodeError> {
-    request::decode(body, version.min(NEWEST_OF_CODEC))
+    request::decode(body, version.min(MAX_CODEC_VERSION))
 }
 
 /// Encodes a DeleteGroups response, versions 0 to 3.
 pub fn encode(header: &RequestHeader, body: &DeleteGroupsResponse) -> Result<Response, EncodeError> {
-    if header.api_version <= NEWEST_OF_CODEC {
+    if header.api_version <= MAX_CODEC_VERSION {
         return Response::encode(header, body);
     }
     let mut out = Writer::new(BytesMut::new(), true);
@@ -37,9 +37,9 @@ pub fn encode(header: &RequestHeader, body: &DeleteGroupsResponse) -> Result<Res
     Response::from_parts(header, vec![Part::Bytes(out.bytes.freeze())])
 }
 
-/// Decodes the body of a response that [`encode`] has written. It does not bound the memory for bytes from elsewhere.
+/// Decodes a response body written by [`encode`]. Not for untrusted input: memory use is unbounded.
 pub fn decode_response(mut body: Bytes, version: i16) -> Result<DeleteGroupsResponse, DecodeError> {
-    if version <= NEWEST_OF_CODEC {
+    if version <= MAX_CODEC_VERSION {
         return DeleteGroupsResponse::decode(&mut body, version).map_err(|error| DecodeError::Codec(error.to_string()));
     }
     let mut reader = Reader::new(&mut body, true);

@@ -1,4 +1,4 @@
-//! DescribeLogDirs 5: its request is that of version 4, its response says of each directory whether it is cordoned.
+//! DescribeLogDirs 5: the request is unchanged from version 4, and the response adds a cordoned flag per directory.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kafka_protocol::messages::{DescribeLogDirsRequest, DescribeLogDirsResponse};
@@ -7,28 +7,28 @@ use crate::reader::DecodeError;
 use crate::writer::Writer;
 use crate::{EncodeError, Part, RequestHeader, Response, request};
 
-/// The newest version that the codec has.
-const NEWEST_OF_CODEC: i16 = 4;
+/// The newest version that `kafka-protocol` supports.
+const MAX_CODEC_VERSION: i16 = 4;
 
 /// Decodes a DescribeLogDirs request, versions 1 to 5.
 pub fn decode(body: &Bytes, version: i16) -> Result<DescribeLogDirsRequest, DecodeError> {
-    request::decode(body, version.min(NEWEST_OF_CODEC))
+    request::decode(body, version.min(MAX_CODEC_VERSION))
 }
 
-/// Encodes a DescribeLogDirs response, versions 1 to 5. `cordoned`: whether each directory is.
+/// Encodes a DescribeLogDirs response, versions 1 to 5. `cordoned` has one flag per directory.
 pub fn encode(
     header: &RequestHeader,
     body: &DescribeLogDirsResponse,
     cordoned: &[bool],
 ) -> Result<Response, EncodeError> {
-    if header.api_version <= NEWEST_OF_CODEC {
+    if header.api_version <= MAX_CODEC_VERSION {
         return Response::encode(header, body);
     }
     let mut out = Writer::new(BytesMut::new(), true);
     out.i32(body.throttle_time_ms);
     out.i16(body.error_code);
     out.length(body.results.len());
-    for (place, result) in body.results.iter().enumerate() {
+    for (index, result) in body.results.iter().enumerate() {
         out.i16(result.error_code);
         out.string(&result.log_dir);
         out.length(result.topics.len());
@@ -46,7 +46,7 @@ pub fn encode(
         }
         out.i64(result.total_bytes);
         out.i64(result.usable_bytes);
-        let is_cordoned = cordoned.get(place) == Some(&true);
+        let is_cordoned = cordoned.get(index) == Some(&true);
         out.bytes.put_u8(u8::from(is_cordoned));
         out.tagged_fields(&result.unknown_tagged_fields);
     }

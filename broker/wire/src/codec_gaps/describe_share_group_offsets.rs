@@ -9,46 +9,42 @@ use crate::reader::DecodeError;
 use crate::writer::Writer;
 use crate::{EncodeError, Part, RequestHeader, Response, request};
 
-/// The newest version that the codec has.
-const NEWEST_OF_CODEC: i16 = 0;
+/// The newest version that `kafka-protocol` supports.
+const MAX_CODEC_VERSION: i16 = 0;
 
 /// One group of a response.
 #[derive(Debug)]
 pub struct Group {
-    /// Its id.
     pub id: GroupId,
-    /// Its topics, or why they are not told.
+    /// The topics, or a group-level error.
     pub topics: Result<Vec<Topic>, ResponseError>,
 }
 
 /// One topic of a group.
 #[derive(Debug)]
 pub struct Topic {
-    /// Its name.
     pub name: TopicName,
-    /// Its id; nil where there is no such topic.
+    /// Nil if the topic does not exist.
     pub id: Uuid,
-    /// Its partitions.
     pub partitions: Vec<Partition>,
 }
 
 /// One partition of a topic.
 #[derive(Debug)]
 pub struct Partition {
-    /// Its index.
     pub index: i32,
-    /// All records below are done with; −1 where delivery has not begun.
+    /// The share-partition start offset; −1 if delivery has not begun.
     pub start_offset: i64,
-    /// Of the leader that last wrote its state.
+    /// The epoch of the leader that last wrote the share state.
     pub leader_epoch: i32,
-    /// Records that are not done with; −1 where that is not known.
+    /// Records not yet acknowledged or archived; −1 if unknown.
     pub lag: i64,
-    /// What went wrong, and words for it.
+    /// The error code and message.
     pub error: Option<(ResponseError, String)>,
 }
 
 impl Group {
-    /// Whether it carries an error code at some level.
+    /// Whether the group or any of its partitions has an error.
     pub fn has_failed(&self) -> bool {
         let Ok(topics) = &self.topics else { return true };
         let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
@@ -57,7 +53,7 @@ impl Group {
 }
 
 impl Partition {
-    /// One of which nothing is known.
+    /// A partition without share state.
     pub fn unknown(index: i32) -> Self {
         Self {
             index,
@@ -71,7 +67,7 @@ impl Partition {
 
 /// Decodes a request of either version.
 pub fn decode(body: &Bytes) -> Result<DescribeShareGroupOffsetsRequest, DecodeError> {
-    request::decode(body, NEWEST_OF_CODEC)
+    request::decode(body, MAX_CODEC_VERSION)
 }
 
 /// Encodes a response of either version.
@@ -92,23 +88,23 @@ pub fn encode(header: &RequestHeader, groups: &[Group]) -> Result<Response, Enco
                 out.i32(partition.index);
                 out.i64(partition.start_offset);
                 out.i32(partition.leader_epoch);
-                if header.api_version > NEWEST_OF_CODEC {
+                if header.api_version > MAX_CODEC_VERSION {
                     out.i64(partition.lag);
                 }
-                end_with(&mut out, partition.error.as_ref());
+                write_error_and_tags(&mut out, partition.error.as_ref());
             }
             out.no_tagged_fields();
         }
         let error = group.topics.as_ref().err().map(|error| (*error, error.to_string()));
-        end_with(&mut out, error.as_ref());
+        write_error_and_tags(&mut out, error.as_ref());
     }
     out.no_tagged_fields();
     Response::from_parts(header, vec![Part::Bytes(out.bytes.freeze())])
 }
 
-fn end_with(out: &mut Writer, error: Option<&(ResponseError, String)>) {
+fn write_error_and_tags(out: &mut Writer, error: Option<&(ResponseError, String)>) {
     out.i16(error.map_or(0, |(error, _)| error.code()));
-    // Kafka has no words for a group that is refused.
+    // Kafka sends a null message with GROUP_AUTHORIZATION_FAILED.
     let error = error.filter(|(error, _)| *error != ResponseError::GroupAuthorizationFailed);
     out.nullable_string(error.map(|(_, message)| message.as_str()));
     out.no_tagged_fields();

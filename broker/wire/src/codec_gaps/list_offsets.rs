@@ -6,15 +6,15 @@ use kafka_protocol::messages::{ListOffsetsRequest, ListOffsetsResponse};
 use crate::reader::DecodeError;
 use crate::{EncodeError, RequestHeader, Response, request};
 
-/// The newest version that the codec has.
-const NEWEST_OF_CODEC: i16 = 10;
+/// The newest version that `kafka-protocol` supports.
+const MAX_CODEC_VERSION: i16 = 10;
 
 /// Decodes a ListOffsets request, versions 1 to 11.
 pub fn decode(body: &Bytes, version: i16) -> Result<ListOffsetsRequest, DecodeError> {
-    request::decode(body, version.min(NEWEST_OF_CODEC))
+    request::decode(body, version.min(MAX_CODEC_VERSION))
 }
 
 /// Encodes a ListOffsets response, versions 1 to 11.
 pub fn encode(header: &RequestHeader, body: &ListOffsetsResponse) -> Result<Response, EncodeError> {
-    Response::encode_as(header, body, header.api_version.min(NEWEST_OF_CODEC))
+    Response::encode_as(header, body, header.api_version.min(MAX_CODEC_VERSION))
 }

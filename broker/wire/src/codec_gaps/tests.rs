@@ -39,7 +39,7 @@ fn offset_commit_10() -> Bytes {
 }
 
 #[test]
-fn offset_commit_by_topic_id() {
+fn decodes_offset_commit_v10_with_topic_ids() {
     let body = offset_commit_10();
     let request = offset_commit::decode(&body, 10).unwrap();
     assert_eq!(
@@ -93,7 +93,7 @@ fn offset_fetch_10() -> Bytes {
 }
 
 #[test]
-fn offset_fetch_by_topic_id() {
+fn decodes_offset_fetch_v10_with_topic_ids() {
     let body = offset_fetch_10();
     let request = offset_fetch::decode(&body, 10).unwrap();
     assert!(request.require_stable);
@@ -119,7 +119,7 @@ fn offset_fetch_by_topic_id() {
 }
 
 #[test]
-fn list_offsets_11() {
+fn list_offsets_v11_uses_v10_layout() {
     let mut body = Writer::new(BytesMut::new(), true);
     body.i32(-1);
     body.bytes.extend_from_slice(&[1]);
@@ -155,7 +155,7 @@ fn list_offsets_11() {
 
 proptest! {
     #[test]
-    fn never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         let bytes = Bytes::from(bytes);
         _ = offset_commit::decode(&bytes, 10);
         _ = offset_fetch::decode(&bytes, 10);

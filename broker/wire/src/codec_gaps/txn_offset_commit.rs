@@ -1,4 +1,5 @@
-//! TxnOffsetCommit, versions 0 to 6, in the structures of OffsetCommit, which have room for the topic ids of version 6 (KIP-1319).
+//! TxnOffsetCommit, versions 0 to 6. It reuses OffsetCommit's structures, which can hold the topic ids of version 6
+//! (KIP-1319).
 
 use bytes::{Bytes, BytesMut};
 use kafka_protocol::messages::offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic};
@@ -21,11 +22,8 @@ pub const TOPIC_ID_VERSION: i16 = 6;
 /// A TxnOffsetCommit request.
 #[derive(Debug, Clone, PartialEq)]
 pub struct TxnOffsetCommit {
-    /// The producer's transactional id.
     pub transactional_id: StrBytes,
-    /// Its producer id.
     pub producer_id: i64,
-    /// Its epoch.
     pub producer_epoch: i16,
     /// The group, the member and the offsets.
     pub commit: OffsetCommitRequest,

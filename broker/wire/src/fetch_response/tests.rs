@@ -26,7 +26,7 @@ fn header(version: i16) -> RequestHeader {
     RequestHeader::decode(&mut frame.freeze()).unwrap()
 }
 
-/// The whole frame as bytes, file ranges read in.
+/// Returns the whole frame, with its file ranges read into memory.
 pub(crate) fn flatten(response: Response) -> Bytes {
     let len = response.len();
     let mut bytes = BytesMut::new();
@@ -97,13 +97,13 @@ fn sample(file: &Arc<dyn DiskFile>) -> FetchResponse {
         session_id: 33,
         topics: vec![
             topic("a", 1, vec![full, empty]),
-            topic("b", 2, vec![FetchPartition::error(0, 6), last(range(10, 20))]),
+            topic("b", 2, vec![FetchPartition::error(0, 6), partition_with(range(10, 20))]),
         ],
         node_endpoints: vec![endpoint],
     }
 }
 
-fn last(records: Part) -> FetchPartition {
+fn partition_with(records: Part) -> FetchPartition {
     FetchPartition {
         records: vec![records],
         aborted_transactions: None,
@@ -112,7 +112,7 @@ fn last(records: Part) -> FetchPartition {
 }
 
 #[test]
-fn the_codec_reads_every_version() {
+fn every_version_decodes_with_kafka_protocol_crate() {
     let content: Vec<u8> = (0..1000).map(|i| (i % 251) as u8).collect();
     let file = file_with(&content);
     for version in 4..=18 {
@@ -161,7 +161,7 @@ fn the_codec_reads_every_version() {
 }
 
 #[test]
-fn empty_and_too_large() {
+fn encodes_empty_response_and_rejects_oversized() {
     let file = file_with(b"");
     for version in [4, 7, 12, 18] {
         let mut bytes = flatten(FetchResponse::default().into_response(&header(version)).unwrap());
@@ -169,7 +169,7 @@ fn empty_and_too_large() {
         assert_eq!(Decoded::decode(&mut bytes, version).unwrap(), Decoded::default());
     }
     let topic = FetchTopic {
-        partitions: vec![last(Part::File {
+        partitions: vec![partition_with(Part::File {
             file,
             position: 0,
             len: 1 << 31,

@@ -14,7 +14,7 @@ fn frame(key: i16, version: i16, rest: &[u8]) -> Bytes {
 }
 
 #[test]
-fn versions_1_and_2() {
+fn decodes_header_v1_and_v2() {
     let mut plain = frame(3, 8, b"\x00\x02meBODY");
     let header = RequestHeader::decode(&mut plain).unwrap();
     assert_eq!(
@@ -32,7 +32,7 @@ fn versions_1_and_2() {
 }
 
 #[test]
-fn what_cannot_be_answered_is_an_error() {
+fn rejects_unsupported_and_malformed_headers() {
     let decode = |mut frame: Bytes| RequestHeader::decode(&mut frame).unwrap_err();
     assert!(matches!(
         decode(frame(4, 0, b"\xff\xff")),
@@ -67,7 +67,7 @@ fn what_cannot_be_answered_is_an_error() {
 }
 
 #[test]
-fn response_headers() {
+fn response_header_version_matches_codec() {
     for spec in &APIS {
         for version in spec.min..=spec.max {
             let mut request = frame(spec.key, version, b"\xff\xff\x00");
@@ -83,12 +83,12 @@ fn response_headers() {
 
 proptest! {
     #[test]
-    fn never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
         _ = RequestHeader::decode(&mut Bytes::from(bytes));
     }
 
     #[test]
-    fn never_panics_behind_a_known_key(api in 0..APIS.len(), up in 0i16..20, rest in proptest::collection::vec(any::<u8>(), 0..64)) {
+    fn random_bytes_after_valid_api_key_never_panic(api in 0..APIS.len(), up in 0i16..20, rest in proptest::collection::vec(any::<u8>(), 0..64)) {
         _ = RequestHeader::decode(&mut frame(APIS[api].key, up, &rest));
     }
 }

@@ -76,7 +76,7 @@ fn every_truncation_is_an_error() {
 }
 
 #[test]
-fn hostile_counts_are_errors() {
+fn rejects_negative_and_excessive_counts() {
     let mut head = BytesMut::new();
     head.put_i16(-1);
     head.put_i16(1);
@@ -102,9 +102,9 @@ fn hostile_counts_are_errors() {
 }
 
 #[test]
-fn few_partitions_may_lack_a_batch() {
+fn limits_partitions_without_a_batch() {
     for batch in [None, Some(Bytes::from_static(&[0; HEADER_LEN - 1]))] {
-        let of = |count: usize| {
+        let decode_with = |count: usize| {
             let partition = PartitionProduceData::default().with_records(batch.clone());
             let topic = TopicProduceData::default().with_partition_data(vec![partition; count]);
             let mut bytes = BytesMut::new();
@@ -112,15 +112,15 @@ fn few_partitions_may_lack_a_batch() {
             request.encode(&mut bytes, 9).unwrap();
             decode(&bytes.freeze(), 9)
         };
-        assert!(of(MAX_WITHOUT_BATCH).is_ok());
+        assert!(decode_with(MAX_WITHOUT_BATCH).is_ok());
         let (count, limit) = (MAX_WITHOUT_BATCH + 1, MAX_WITHOUT_BATCH);
-        assert_eq!(of(count), Err(DecodeError::TooManyElements { count, limit }));
+        assert_eq!(decode_with(count), Err(DecodeError::TooManyElements { count, limit }));
     }
 }
 
 proptest! {
     #[test]
-    fn never_panics(version in 3i16..=13, bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+    fn random_bytes_never_panic(version in 3i16..=13, bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
         _ = decode(&Bytes::from(bytes), version);
     }
 }

@@ -20,7 +20,7 @@ fn header(key: i16, api_version: i16) -> RequestHeader {
 }
 
 #[test]
-fn the_field_is_looked_for_where_kafkas_schemas_have_it() {
+fn throttle_field_position_matches_kafka_schemas() {
     for api in &APIS {
         let title = format!("response {} ", api.key);
         let lines = MESSAGES.lines().skip_while(|line| !line.starts_with(&title)).skip(1);
@@ -33,17 +33,22 @@ fn the_field_is_looked_for_where_kafkas_schemas_have_it() {
         for version in api.min..=api.max {
             let has_it = |at: &usize| fields[*at][2].trim_end_matches('+').parse::<i16>().unwrap() <= version;
             let expected = match found.filter(has_it) {
-                None => FieldPosition::Nowhere,
-                Some(0) => FieldPosition::Behind(0),
-                Some(_) if api.is(ApiKey::Produce) => FieldPosition::OfProduce,
-                Some(_) if api.is(ApiKey::ApiVersions) => FieldPosition::OfApiVersions,
+                None => FieldPosition::Absent,
+                Some(0) => FieldPosition::Offset(0),
+                Some(_) if api.is(ApiKey::Produce) => FieldPosition::InProduce,
+                Some(_) if api.is(ApiKey::ApiVersions) => FieldPosition::InApiVersions,
                 Some(at) if at + 1 == fields.len() => FieldPosition::Last,
                 Some(at) => {
                     assert_eq!((at, fields[0][1]), (1, "int16"), "{}", api.name);
-                    FieldPosition::Behind(2)
+                    FieldPosition::Offset(2)
                 }
             };
-            assert_eq!(place(&header(api.key, version)), expected, "{} {version}", api.name);
+            assert_eq!(
+                field_position(&header(api.key, version)),
+                expected,
+                "{} {version}",
+                api.name
+            );
         }
     }
 }
@@ -77,7 +82,7 @@ where
 }
 
 #[test]
-fn nothing_else_of_a_response_changes() {
+fn throttling_changes_only_throttle_time() {
     check(ApiKey::Produce, 3, |version, pause| {
         let endpoints = vec![NodeEndpoint::default(); usize::from(version >= 10)];
         ProduceResponse::default()
@@ -103,7 +108,7 @@ fn nothing_else_of_a_response_changes() {
 }
 
 #[test]
-fn a_longer_pause_stays_also_in_a_response_of_parts() {
+fn keeps_larger_throttle_time_in_multipart_response() {
     let header = header(ApiKey::Heartbeat as i16, 1);
     let body = Part::Bytes(Bytes::from_static(&[0, 0, 0, 9, 0, 0]));
     let mut response = Response::from_parts(&header, vec![body]).unwrap();

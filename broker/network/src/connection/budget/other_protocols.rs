@@ -6,14 +6,14 @@ use std::sync::Arc;
 
 use super::{Budget, Charge};
 
-/// A part of the budget; given back when it is dropped.
+/// A memory reservation; released on drop.
 #[derive(Debug)]
 pub struct Held {
     charge: Charge,
 }
 
 impl Budget {
-    /// Waits until a request of so many bytes may be read.
+    /// Waits for memory for a request of `bytes`.
     pub async fn hold(self: &Arc<Self>, address: IpAddr, bytes: usize) -> Held {
         let mut held = Held {
             charge: Charge::new(&self.large, address),
@@ -24,7 +24,7 @@ impl Budget {
 }
 
 impl Held {
-    /// Waits until the request may have so many bytes in all.
+    /// Waits until the reservation has grown to `bytes` in total.
     pub async fn grow(&mut self, bytes: usize) {
         let charge = &mut self.charge;
         let cap = charge.pool().frame_cap(bytes);
@@ -38,11 +38,11 @@ impl Held {
     }
 }
 
-/// `None`: for all that is more than an address can hold.
+/// Waits for `bytes`, or for the overdraft if that is `None`.
 async fn wait(charge: &mut Charge, bytes: Option<usize>) {
     if let Some(mut wait) = charge.wait(bytes) {
         let grant = poll_fn(|cx| wait.poll(cx)).await;
-        charge.receive(grant);
+        charge.add_grant(grant);
     }
 }
 
@@ -51,22 +51,22 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_is_held_keeps_others_waiting() {
+    async fn reservation_blocks_others_until_dropped() {
         let budget = Budget::new(1 << 20);
         let address = |last: u8| IpAddr::from([127, 0, 0, last]);
-        let most = budget.large.frame_cap(300 << 10);
-        let (one, other) = (budget.hold(address(1), most).await, budget.hold(address(2), most).await);
-        assert_eq!(budget.in_use(), 2 * most);
+        let cap = budget.large.frame_cap(300 << 10);
+        let (one, other) = (budget.hold(address(1), cap).await, budget.hold(address(2), cap).await);
+        assert_eq!(budget.in_use(), 2 * cap);
         let third = tokio::spawn({
             let budget = budget.clone();
-            async move { budget.hold(address(3), most).await }
+            async move { budget.hold(address(3), cap).await }
         });
         tokio::task::yield_now().await;
         assert!(!third.is_finished());
         drop(one);
         let third = third.await.unwrap();
         drop((other, third));
-        // More than an address can hold goes through alone.
+        // A request above the per-address limit uses the overdraft.
         drop(budget.hold(address(1), 10 << 20).await);
         assert_eq!(budget.in_use(), 0);
     }

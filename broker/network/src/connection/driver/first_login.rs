@@ -1,6 +1,6 @@
-//! What a connection reads before its client has logged in: one frame at a time, each answered before the next.
+//! The request loop before SASL authentication: one frame at a time, without pipelining.
 //!
-//! Invariant: nothing but ApiVersions reaches the service, and nothing is charged to what those share who are let in.
+//! Invariant: only ApiVersions reaches the service, and nothing is charged to the budgets of authenticated clients.
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -19,42 +19,42 @@ use super::super::service::{Outcome, Request, Service};
 use super::{Connection, Ended};
 use crate::authentication::Session;
 
-/// So often a client may ask for the versions: it asks again where its own are too new.
-const MAX_ASKED: usize = 4;
-/// A frame may have so many bytes without a wait for room.
-const SMALL: usize = 16 << 10;
-/// So long a client that is refused may stay, unless it sends more.
-const TO_READ_REFUSAL: Duration = Duration::from_millis(500);
+/// A client retries ApiVersions if its version is too new.
+const MAX_API_VERSIONS_REQUESTS: usize = 4;
+/// Larger frames must reserve memory first.
+const MAX_UNRESERVED_BYTES: usize = 16 << 10;
+/// How long the connection stays open after a failed login, unless the client sends more.
+const FAILURE_LINGER: Duration = Duration::from_millis(500);
 
 impl<S: Service> Connection<S> {
-    /// Reads and answers until the client has logged in.
+    /// Serves requests until the client has authenticated.
     pub(super) async fn log_in(&mut self, session: &Arc<Session>) -> Result<(), Ended> {
-        // What a mechanism makes of a large message may stay until the login is over, and so does its room.
-        let (mut asked, mut rooms) = (0, Vec::new());
+        // A mechanism may retain a large token until the login ends, so its memory permit is kept as long.
+        let (mut version_requests, mut permits) = (0, Vec::new());
         while !session.is_logged_in() {
-            let most = self.most_bytes(session);
-            self.frames.set_limits(most, most);
-            let mut has_room = false;
+            let max_bytes = self.max_login_frame(session);
+            self.frames.set_limits(max_bytes, max_bytes);
+            let mut has_permit = false;
             let frame = loop {
                 match self.frames.next_frame() {
                     Ok(Some(frame)) => break frame,
                     Ok(None) => {}
-                    Err(error) => return Err(self.turn_away(&error, most).await),
+                    Err(error) => return Err(self.handle_frame_error(&error, max_bytes).await),
                 }
                 let declared = self.frames.declared().ok().flatten();
-                if let Some(size) = declared.filter(|size| *size > SMALL && !has_room) {
-                    rooms.push(self.guest.room_for(size).await);
-                    has_room = true;
+                if let Some(size) = declared.filter(|size| *size > MAX_UNRESERVED_BYTES && !has_permit) {
+                    permits.push(self.incoming.room_for(size).await);
+                    has_permit = true;
                 }
                 self.read_some(declared).await?;
             };
             match session.takes_bare_tokens() {
-                true => self.answer_token(session, frame).await?,
-                false => self.answer_stranger(session, frame, &mut asked).await?,
+                true => self.handle_raw_token(session, frame).await?,
+                false => self.handle_login_request(session, frame, &mut version_requests).await?,
             }
             if session.has_failed() {
-                // kafka-python drops an answer that arrives together with the end, and would not say why it is refused.
-                _ = tokio::time::timeout(TO_READ_REFUSAL, self.read_some(None)).await;
+                // kafka-python discards a response that arrives together with EOF, and would not report the reason.
+                _ = tokio::time::timeout(FAILURE_LINGER, self.read_some(None)).await;
                 return Err(Ended::NotLetIn);
             }
         }
@@ -64,10 +64,14 @@ impl<S: Service> Connection<S> {
         Ok(())
     }
 
-    /// Only a mechanism's messages can be large.
-    fn most_bytes(&self, session: &Session) -> usize {
-        let most = self.guest.most_login_bytes();
-        if session.is_new() { most.min(SMALL) } else { most }
+    /// Only SASL tokens may be large.
+    fn max_login_frame(&self, session: &Session) -> usize {
+        let max_bytes = self.incoming.most_login_bytes();
+        if session.is_new() {
+            max_bytes.min(MAX_UNRESERVED_BYTES)
+        } else {
+            max_bytes
+        }
     }
 
     async fn read_some(&mut self, declared: Option<usize>) -> Result<(), Ended> {
@@ -81,32 +85,32 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// What becomes of a connection whose bytes are no frame that is taken.
-    async fn turn_away(&mut self, error: &FrameError, most: usize) -> Ended {
+    /// Handles an invalid frame: hands the connection to another protocol, or rejects it.
+    async fn handle_frame_error(&mut self, error: &FrameError, max_bytes: usize) -> Ended {
         let reason = match error {
-            FrameError::Foreign(foreign) => match (self.shared.doors.of(*foreign, &self.guest), foreign) {
-                (Some(door), _) => return Ended::Elsewhere(door),
+            FrameError::Foreign(foreign) => match (self.shared.doors.handler_for(*foreign, &self.incoming), foreign) {
+                (Some(handler), _) => return Ended::Elsewhere(handler),
                 (None, Foreign::Tls) => {
                     "the client uses TLS, but this listener is SASL_PLAINTEXT: set the client's security.protocol to match"
                         .to_owned()
                 }
                 (None, _) => {
-                    if let Some(farewell) = foreign.answer(self.shared.admin.get().copied()) {
-                        let _ = self.send(Response::whole(farewell.into())).await;
+                    if let Some(message) = foreign.answer(self.shared.admin.get().copied()) {
+                        let _ = self.send(Response::whole(message.into())).await;
                     }
                     error.to_string()
                 }
             },
             FrameError::Size { .. } | FrameError::Request { .. } => {
                 self.shared.metrics.limits.reached(Limit::SaslServerMaxReceiveSize);
-                format!("frames are limited to {most} bytes at this stage of authentication (sasl.server.max.receive.size)")
+                format!("frames are limited to {max_bytes} bytes at this stage of authentication (sasl.server.max.receive.size)")
             }
         };
         Ended::Refused(reason)
     }
 
-    /// After version 0 of SaslHandshake the mechanism's messages have their size before them, and nothing else.
-    async fn answer_token(&mut self, session: &Session, token: Bytes) -> Result<(), Ended> {
+    /// After SaslHandshake v0, SASL tokens have only a size prefix and no header.
+    async fn handle_raw_token(&mut self, session: &Session, token: Bytes) -> Result<(), Ended> {
         let reply = session.step(token).await.map_err(|_| Ended::NotLetIn)?.reply;
         let mut frame = Vec::with_capacity(4 + reply.len());
         frame.put_u32(reply.len() as u32);
@@ -114,11 +118,11 @@ impl<S: Service> Connection<S> {
         self.send(Response::whole(frame.into())).await
     }
 
-    async fn answer_stranger(
+    async fn handle_login_request(
         &mut self,
         session: &Arc<Session>,
         mut frame: Bytes,
-        asked: &mut usize,
+        version_requests: &mut usize,
     ) -> Result<(), Ended> {
         let header = RequestHeader::decode(&mut frame).map_err(|error| Ended::Refused(error.to_string()))?;
         let (api, received_at) = (header.api, Instant::now());
@@ -128,12 +132,13 @@ impl<S: Service> Connection<S> {
             connection: self.info.clone(),
             received_at,
         };
-        let mut outcome = if api.is(ApiKey::ApiVersions) && *asked < MAX_ASKED && session.is_new() {
-            *asked += 1;
-            self.shared.service.call(request)
-        } else {
-            session.take(&request).expect("it lets nothing pass before the login")
-        };
+        let mut outcome =
+            if api.is(ApiKey::ApiVersions) && *version_requests < MAX_API_VERSIONS_REQUESTS && session.is_new() {
+                *version_requests += 1;
+                self.shared.service.call(request)
+            } else {
+                session.take(&request).expect("it lets nothing pass before the login")
+            };
         let response = loop {
             outcome = match outcome {
                 Outcome::Ready(response) => break response,

@@ -1,6 +1,6 @@
-//! A client above its quota is not read for a while, whether it keeps the pause that it was told or not (KIP-219).
+//! Mutes a connection that exceeds its quota, whether or not the client honours the throttle time (KIP-219).
 //!
-//! Invariant: a connection that is muted holds nothing of the memory for requests that others wait for.
+//! Invariant: a muted connection holds no request memory that other connections wait for.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::task::Context;
@@ -11,34 +11,34 @@ use parking_lot::Mutex;
 use super::super::service::Service;
 use super::Connection;
 
-/// A pause that is asked of a connection, until its task has seen it.
+/// A mute request that the connection's task has not picked up yet.
 #[derive(Debug, Default)]
 pub struct Muting {
-    is_asked: AtomicBool,
+    is_requested: AtomicBool,
     until: Mutex<Option<Instant>>,
 }
 
 impl Muting {
-    /// No further request is taken for so long. Ask while a request is answered: the task is not woken.
+    /// Stops reading requests for `pause`. Call it while handling a request, because it does not wake the task.
     pub fn ask(&self, pause: Duration) {
         let mut until = self.until.lock();
         *until = (*until).max(Instant::now().checked_add(pause));
-        self.is_asked.store(true, Relaxed);
+        self.is_requested.store(true, Relaxed);
     }
 
-    /// Until when it was asked for since the last call.
+    /// Takes the latest mute deadline requested since the previous call.
     pub fn take(&self) -> Option<Instant> {
-        if !self.is_asked.load(Relaxed) {
+        if !self.is_requested.load(Relaxed) {
             return None;
         }
         let mut until = self.until.lock();
-        self.is_asked.store(false, Relaxed);
+        self.is_requested.store(false, Relaxed);
         until.take()
     }
 }
 
 impl<S: Service> Connection<S> {
-    /// Begins a pause that was asked for, and ends one that is over. A frame that has memory already is taken first.
+    /// Starts a requested mute or ends an expired one. A frame that already holds memory is dispatched first.
     pub(super) fn poll_mute(&mut self, cx: &mut Context<'_>) {
         if self.charge.is_none()
             && let Some(until) = self.info.muting.take()
@@ -51,10 +51,10 @@ impl<S: Service> Connection<S> {
             && pause.as_mut().poll(cx).is_ready()
         {
             self.muted = None;
-            // A frame that had begun was not late meanwhile.
+            // Muted time does not count toward the frame timeout.
             let now = Instant::now();
-            self.frame_since = self.frame_since.map(|_| now);
-            self.frame_begun = now;
+            self.step_started = self.step_started.map(|_| now);
+            self.frame_started = now;
         }
     }
 }

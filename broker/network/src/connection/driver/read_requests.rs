@@ -1,7 +1,7 @@
 //! Reads a connection's request frames, charges them to the memory budget and calls their handlers.
 //!
-//! Invariant: no byte of a large frame is read, and no whole frame called, before it is charged; and what has to wait for
-//! that is not read meanwhile.
+//! Invariant: memory is reserved before a large frame is read and before a complete frame is dispatched. The connection
+//! is not read while it waits for memory.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,16 +15,16 @@ use weir_wire::{RequestHeader, versions};
 use super::super::budget::{Charge, Grant, Pool};
 use super::super::frames::FrameError;
 use super::super::limits::{DECODED_MULTIPLE, FRAME_STEP, FREE_BYTES, SMALL_FRAME, WAITING_BYTES};
-use super::super::response_memory::{POLL, may_be_large};
+use super::super::response_memory::{POLL_INTERVAL, may_be_large};
 use super::super::service::{Outcome, Request, Service};
-use super::{Connection, Ended, Pending, in_turn, ready_bytes};
+use super::{Connection, Ended, Pending, defer_if_large, ready_bytes};
 use crate::connection::limits::LARGE_REQUEST;
 
 impl<S: Service> Connection<S> {
-    /// The limit that keeps the connection from being read.
-    pub(super) fn full(&self) -> Option<Limit> {
+    /// Returns the limit that currently pauses reading, if any.
+    pub(super) fn blocking_limit(&self) -> Option<Limit> {
         let limits = &self.shared.limits;
-        if self.pending.len() >= limits.max_pipelined || self.waiting >= WAITING_BYTES {
+        if self.pending.len() >= limits.max_pipelined || self.uncharged_bytes >= WAITING_BYTES {
             Some(Limit::MaxPipelinedRequests)
         } else if self.output.memory() + self.ready_memory >= limits.max_connection_response_bytes {
             Some(Limit::MaxConnectionResponseBytes)
@@ -35,75 +35,75 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    fn count_full(&mut self) {
-        let full = self.full();
-        if full != self.held_back
-            && let Some(limit) = full
+    fn record_pause(&mut self) {
+        let blocking = self.blocking_limit();
+        if blocking != self.paused_by
+            && let Some(limit) = blocking
         {
             self.shared.metrics.limits.reached(limit);
             self.tick_soon();
         }
-        self.held_back = full;
+        self.paused_by = blocking;
     }
 
-    /// Calls the requests that have arrived; reads once if there are none.
-    pub(super) fn take_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
-        let mut called = false;
+    /// Dispatches the buffered requests, or reads once if there are none.
+    pub(super) fn dispatch_requests(&mut self, cx: &mut Context<'_>) -> Result<bool, Ended> {
+        let mut dispatched = false;
         self.poll_mute(cx);
-        while self.may_take() {
-            self.held_back = None;
+        while self.may_read() {
+            self.paused_by = None;
             if !self.poll_budget(cx) {
-                return Ok(called);
+                return Ok(dispatched);
             }
-            let is_new = self.whole.is_none();
-            let whole = match self.whole.take() {
+            let is_new = self.parked_frame.is_none();
+            let complete = match self.parked_frame.take() {
                 Some(frame) => Some(frame),
                 None => match self.frames.next_frame() {
                     Ok(frame) => frame,
                     Err(error) => {
-                        self.refuse(&error)?;
+                        self.reject_frame(&error)?;
                         return Ok(true);
                     }
                 },
             };
-            match whole {
-                Some(frame) if may_be_large(key_of(&frame)) && !self.responses.room().is_there() => {
-                    self.whole = Some(frame);
+            match complete {
+                Some(frame) if may_be_large(api_key(&frame)) && !self.responses.room().is_available() => {
+                    self.parked_frame = Some(frame);
                     self.wait_for_response_memory(is_new);
-                    return Ok(called);
+                    return Ok(dispatched);
                 }
                 Some(frame) if self.must_wait(&frame) => {
-                    // It has arrived: its time is over.
-                    self.frame_since = None;
-                    self.whole = Some(frame);
-                    return Ok(called);
+                    // The frame is complete, so stop its timeout.
+                    self.step_started = None;
+                    self.parked_frame = Some(frame);
+                    return Ok(dispatched);
                 }
-                Some(frame) if self.charge_whole(&frame) => {
-                    self.frame_since = None;
-                    self.call(frame);
+                Some(frame) if self.charge_complete_frame(&frame) => {
+                    self.step_started = None;
+                    self.dispatch(frame);
                     self.poll_mute(cx);
-                    called = true;
-                    if Instant::now() >= self.turn_ends {
+                    dispatched = true;
+                    if Instant::now() >= self.yield_at {
                         return Ok(true);
                     }
                 }
-                Some(frame) => self.whole = Some(frame),
-                // What was called is answered before more is read.
-                None if called => return Ok(true),
+                Some(frame) => self.parked_frame = Some(frame),
+                // Send the responses before reading more.
+                None if dispatched => return Ok(true),
                 None => return self.read(cx),
             }
         }
-        self.count_full();
-        Ok(called)
+        self.record_pause();
+        Ok(dispatched)
     }
 
-    /// Whether this frame must not overtake a request that is not done. Only other produces may overtake a produce, so
-    /// that a client that asks behind its produce sees it, as in Kafka, which takes one request of a connection at a
-    /// time; nothing may overtake what is handled in its turn, because it has not even been looked at.
+    /// Whether this frame must wait for an earlier request. Only produces may overtake a produce, so that later
+    /// requests see its effect, as in Kafka, which handles one request per connection at a time. Nothing overtakes a
+    /// deferred large request, which has not even been decoded yet.
     fn must_wait(&self, frame: &Bytes) -> bool {
         let is_later = |pending: &Pending| matches!(pending.outcome, Outcome::Later(_));
         let last = self.pending.back();
-        last.is_some_and(|last| last.is_large && is_later(last))
+        last.is_some_and(|last| last.is_barrier && is_later(last))
             || !is_produce(frame)
                 && self
                     .pending
@@ -111,41 +111,41 @@ impl<S: Service> Connection<S> {
                     .any(|pending| pending.is_produce && is_later(pending))
     }
 
-    /// What is next may have a large answer, while its address's other answers take too much.
+    /// Delays a request that may have a large response while its address holds too much response memory.
     fn wait_for_response_memory(&mut self, is_new: bool) {
         if is_new {
             self.shared.metrics.limits.reached(Limit::MaxResponseBytes);
         }
-        // It has arrived: its time is over.
-        self.frame_since = None;
-        self.held_back = Some(Limit::MaxResponseBytes);
-        // Nobody tells that there is memory again.
-        self.timer.as_mut().reset((Instant::now() + POLL).into());
+        // The frame is complete, so stop its timeout.
+        self.step_started = None;
+        self.paused_by = Some(Limit::MaxResponseBytes);
+        // Poll, because releasing response memory wakes no task.
+        self.timer.as_mut().reset((Instant::now() + POLL_INTERVAL).into());
     }
 
-    /// Whether the connection is not, or no longer, waiting for the budget.
+    /// Returns true if the connection is not waiting for request memory.
     fn poll_budget(&mut self, cx: &mut Context<'_>) -> bool {
-        let Some(wait) = &mut self.wait else { return true };
+        let Some(wait) = &mut self.budget_wait else { return true };
         let Poll::Ready(grant) = wait.poll(cx) else {
             return false;
         };
-        self.wait = None;
+        self.budget_wait = None;
         if let Some(charge) = &mut self.charge {
-            charge.receive(grant);
+            charge.add_grant(grant);
         }
         if grant == Grant::Overdraft {
             self.tick_soon();
         }
         let now = Instant::now();
-        self.frame_begun += now.duration_since(self.wait_since);
-        if self.frame_since.is_some() {
-            self.frame_since = Some(now);
+        self.frame_started += now.duration_since(self.wait_since);
+        if self.step_started.is_some() {
+            self.step_started = Some(now);
         }
         true
     }
 
-    /// Charges a whole frame what it takes while it is handled; false if that has to be waited for.
-    fn charge_whole(&mut self, frame: &Bytes) -> bool {
+    /// Reserves the memory needed to handle a complete frame. Returns false if it must wait.
+    fn charge_complete_frame(&mut self, frame: &Bytes) -> bool {
         let budget = &self.shared.budget;
         let (len, is_produce) = (frame.len(), is_produce(frame));
         if len > SMALL_FRAME {
@@ -177,11 +177,10 @@ impl<S: Service> Connection<S> {
         self.charge_to(&pool.clone(), len, len)
     }
 
-    /// Brings the charge of the current frame, which is to be `whole` in the end, to `total` of a pool; false if that has
-    /// to be waited for.
-    fn charge_to(&mut self, pool: &Arc<Pool>, total: usize, whole: usize) -> bool {
+    /// Raises the current frame's charge to `total`; `needed` is its eventual charge. Returns false if it must wait.
+    fn charge_to(&mut self, pool: &Arc<Pool>, total: usize, needed: usize) -> bool {
         let address = self.address;
-        // Of another pool: this frame's when it was not whole yet.
+        // Drop the charge that the frame had in another pool while it was incomplete.
         if self
             .charge
             .as_ref()
@@ -194,7 +193,7 @@ impl<S: Service> Connection<S> {
             return true;
         }
         let is_large = Arc::ptr_eq(pool, &self.shared.budget.large);
-        let cap = pool.frame_cap(whole);
+        let cap = pool.frame_cap(needed);
         let more = match total.min(cap).saturating_sub(charge.bytes()) {
             _ if is_large && total > cap => None,
             0 => return true,
@@ -203,10 +202,10 @@ impl<S: Service> Connection<S> {
         if more.is_some_and(|more| charge.try_take(more)) {
             return true;
         }
-        // Who has to wait does so for a good part of what is to come, and not with a few bytes at each turn.
-        let rest = cap.min(whole).saturating_sub(charge.bytes());
-        self.wait = charge.wait(more.map(|more| rest.min(pool.turn_bytes()).max(more)));
-        if self.wait.is_none() {
+        // If the frame has to queue, request a large part of the rest, so that it does not queue again for every step.
+        let rest = cap.min(needed).saturating_sub(charge.bytes());
+        self.budget_wait = charge.wait(more.map(|more| rest.min(pool.max_grant_bytes()).max(more)));
+        if self.budget_wait.is_none() {
             if charge.is_overdrawn() {
                 self.tick_soon();
             }
@@ -224,43 +223,43 @@ impl<S: Service> Connection<S> {
         let declared = match self.frames.declared() {
             Ok(declared) => declared,
             Err(error) => {
-                self.refuse(&error)?;
+                self.reject_frame(&error)?;
                 return Ok(true);
             }
         };
         let low = self.shared.budget.arriving.is_low();
         let mut limit = if low { FREE_BYTES } else { SMALL_FRAME };
-        let whole = declared.map_or(0, |size| 4 + size);
+        let frame_len = declared.map_or(0, |size| 4 + size);
         if let Some(size) = declared
             && size > SMALL_FRAME
         {
-            // Charged ahead, step by step; only what came with the size, SMALL_FRAME at most, was read before.
+            // Charge each step before reading it. Only the first read, up to SMALL_FRAME, is uncharged.
             let step_end = (self.frames.buffered() / FRAME_STEP + 1) * FRAME_STEP;
-            let end = step_end.min(whole);
+            let end = step_end.min(frame_len);
             let charged = self.charge.as_ref().map_or(0, Charge::bytes);
             if self.charge.is_none() || self.step_end != end {
                 self.begin_step();
                 self.step_end = end;
             }
             let is_charged = charged >= end || self.charge.as_ref().is_some_and(Charge::is_overdrawn);
-            if !is_charged && !self.charge_to(&self.shared.budget.large.clone(), end, whole) {
+            if !is_charged && !self.charge_to(&self.shared.budget.large.clone(), end, frame_len) {
                 return Ok(true);
             }
             limit = end - self.frames.buffered();
-        } else if whole > FREE_BYTES && self.charge.is_none() {
+        } else if frame_len > FREE_BYTES && self.charge.is_none() {
             self.begin_step();
-            if !self.charge_to(&self.shared.budget.arriving.clone(), whole, whole) {
+            if !self.charge_to(&self.shared.budget.arriving.clone(), frame_len, frame_len) {
                 return Ok(true);
             }
         }
         if low && declared.is_some_and(|size| size <= SMALL_FRAME) {
-            limit = whole - self.frames.buffered();
+            limit = frame_len - self.frames.buffered();
         }
         match self.frames.poll_read(&mut self.stream, cx, declared, limit, low) {
             Poll::Pending => {
                 self.has_read_all = true;
-                if self.frames.buffered() > 0 && self.frame_since.is_none() {
-                    (self.frame_since, self.frame_begun) = (Some(self.received_at), self.received_at);
+                if self.frames.buffered() > 0 && self.step_started.is_none() {
+                    (self.step_started, self.frame_started) = (Some(self.received_at), self.received_at);
                 }
                 Ok(false)
             }
@@ -272,8 +271,8 @@ impl<S: Service> Connection<S> {
                 let now = Instant::now();
                 self.has_read_all = false;
                 (self.received_at, self.active_at) = (now, now);
-                if self.frame_since.is_none() {
-                    (self.frame_since, self.frame_begun) = (Some(now), now);
+                if self.step_started.is_none() {
+                    (self.step_started, self.frame_started) = (Some(now), now);
                 }
                 self.shared.metrics.network.bytes_in.increment(n as u64);
                 Ok(true)
@@ -282,32 +281,32 @@ impl<S: Service> Connection<S> {
         }
     }
 
-    /// A step of a frame begins that is charged.
+    /// Restarts the timeout for the next charged step of a frame.
     fn begin_step(&mut self) {
         let now = Instant::now();
         if self.charge.is_none() {
-            self.frame_begun = self.frame_since.unwrap_or(now);
+            self.frame_started = self.step_started.unwrap_or(now);
             self.tick_soon();
         }
-        self.frame_since = Some(now);
+        self.step_started = Some(now);
     }
 
-    fn call(&mut self, mut frame: Bytes) {
+    fn dispatch(&mut self, mut frame: Bytes) {
         let mut charge = self.charge.take();
-        self.hurried = None;
+        self.overdraft_since = None;
         let (len, is_produce) = (frame.len(), is_produce(&frame));
         if let Some(charge) = &mut charge
             && is_produce
         {
-            // From here on it depends on us how long it takes.
-            charge.settle(len, false);
+            // The client no longer controls how long the memory is held, so it stops counting against its address.
+            charge.finalize(len, false);
         }
         let received_at = self.received_at;
-        let mut is_of_login = false;
+        let mut is_sasl = false;
         let (outcome, api) = match RequestHeader::decode(&mut frame) {
             Ok(header) => {
                 let api = versions::position(header.api.key).unwrap_or(usize::MAX);
-                let is_large = len > LARGE_REQUEST && may_be_large(header.api.key);
+                let is_barrier = len > LARGE_REQUEST && may_be_large(header.api.key);
                 let request = Request {
                     header,
                     body: frame,
@@ -315,9 +314,9 @@ impl<S: Service> Connection<S> {
                     received_at,
                 };
                 let outcome = if let Some(outcome) = self.session.as_ref().and_then(|session| session.take(&request)) {
-                    is_of_login = true;
+                    is_sasl = true;
                     outcome
-                } else if is_large {
+                } else if is_barrier {
                     let shared = self.shared.clone();
                     Outcome::large(move || shared.call(request))
                 } else {
@@ -327,22 +326,22 @@ impl<S: Service> Connection<S> {
             }
             Err(error) => (Outcome::Close(error.to_string().into()), usize::MAX),
         };
-        let is_large = is_of_login || matches!(outcome, Outcome::Large(_));
-        let outcome = in_turn(outcome, &self.responses);
+        let is_barrier = is_sasl || matches!(outcome, Outcome::Large(_));
+        let outcome = defer_if_large(outcome, &self.responses);
         self.refused = matches!(outcome, Outcome::Close(_));
-        let mut waits = 0;
+        let mut uncharged_bytes = 0;
         if !matches!(outcome, Outcome::Later(_)) {
             charge = None;
         } else if !is_produce {
-            // The decoded request has become what a handler holds, and slices of the frame.
+            // After decoding, only the handler's state and slices of the frame remain.
             match &mut charge {
-                Some(charge) => charge.settle(len, true),
-                None => waits = len,
+                Some(charge) => charge.finalize(len, true),
+                None => uncharged_bytes = len,
             }
         }
-        self.waiting += waits;
-        let memory = ready_bytes(&outcome);
-        self.ready_memory += memory;
+        self.uncharged_bytes += uncharged_bytes;
+        let response_bytes = ready_bytes(&outcome);
+        self.ready_memory += response_bytes;
         self.responses.set(self.output.memory() + self.ready_memory);
         self.pending.push_back(Pending {
             outcome,
@@ -350,23 +349,23 @@ impl<S: Service> Connection<S> {
             received_at,
             charge,
             is_produce,
-            is_large,
-            waits,
-            memory,
+            is_barrier,
+            uncharged_bytes,
+            response_bytes,
         });
     }
 
-    /// Refuses what arrived, after the answers to what came before; or ends, for somebody else to go on.
-    fn refuse(&mut self, error: &FrameError) -> Result<(), Ended> {
+    /// Queues a close after the pending responses, or hands the connection to another protocol.
+    fn reject_frame(&mut self, error: &FrameError) -> Result<(), Ended> {
         if let FrameError::Foreign(foreign) = error
-            && let Some(door) = self.shared.doors.of(*foreign, &self.guest)
+            && let Some(handler) = self.shared.doors.handler_for(*foreign, &self.incoming)
         {
-            return Err(Ended::Elsewhere(door));
+            return Err(Ended::Elsewhere(handler));
         }
         let limit = match error {
             FrameError::Foreign(foreign) => {
-                let answer = foreign.answer(self.shared.admin.get().copied());
-                self.farewell = answer.map(Bytes::from);
+                let response = foreign.answer(self.shared.admin.get().copied());
+                self.close_message = response.map(Bytes::from);
                 None
             }
             FrameError::Size { size, .. } => (*size > 0).then_some(Limit::SocketRequestMaxBytes),
@@ -383,19 +382,19 @@ impl<S: Service> Connection<S> {
             received_at: self.received_at,
             charge: None,
             is_produce: false,
-            is_large: false,
-            waits: 0,
-            memory: 0,
+            is_barrier: false,
+            uncharged_bytes: 0,
+            response_bytes: 0,
         });
         Ok(())
     }
 }
 
 fn is_produce(frame: &Bytes) -> bool {
-    key_of(frame) == ApiKey::Produce as i16
+    api_key(frame) == ApiKey::Produce as i16
 }
 
-/// The API key that a frame begins with, or −1.
-fn key_of(frame: &Bytes) -> i16 {
+/// Returns the frame's API key, or −1 if the frame is too short.
+fn api_key(frame: &Bytes) -> i16 {
     frame.first_chunk().map_or(-1, |key| i16::from_be_bytes(*key))
 }

@@ -1,6 +1,6 @@
-//! When a connection has been idle, or a frame under way, for too long.
+//! Idle, frame and slow-reader timeouts.
 //!
-//! Invariant: a client's time runs only while we read from it, or do not because it does not read its answers.
+//! Invariant: the frame timeout stops while reading is paused, unless the client's unread responses are the cause.
 
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
@@ -15,28 +15,28 @@ use super::super::service::Service;
 use super::{Connection, Ended};
 
 impl<S: Service> Connection<S> {
-    /// Ends the connection when it has been idle, or within a frame, for too long.
+    /// Returns the reason to close the connection if a timeout has expired.
     pub(super) fn poll_timer(&mut self, cx: &mut Context<'_>) -> Option<Ended> {
         while self.timer.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
-            if self.is_closed_unread() {
+            if self.closed_while_paused() {
                 return Some(Ended::ByClient);
             }
-            if self.is_unread(now) {
+            if self.is_slow_reader(now) {
                 return Some(Ended::Unread);
             }
-            if self.is_late(now) {
+            if self.has_frame_timed_out(now) {
                 return Some(Ended::FrameTimeout);
             }
             let limits = &self.shared.limits;
-            let nothing_in_the_works = self.pending.is_empty() && self.wait.is_none();
+            let nothing_pending = self.pending.is_empty() && self.budget_wait.is_none();
             let inactive = now.duration_since(self.active_at);
             let is_idle = limits.idle_timeout.is_some_and(|timeout| inactive >= timeout);
-            if is_idle && (nothing_in_the_works || !self.output.is_empty()) {
+            if is_idle && (nothing_pending || !self.output.is_empty()) {
                 return Some(Ended::Idle);
             }
             self.frames.release();
-            let next = tick(limits, self.pace());
+            let next = tick_interval(limits, self.tick_divisor());
             let next = match limits.idle_timeout {
                 Some(timeout) if !is_idle => next.min(timeout - inactive),
                 _ => next,
@@ -47,123 +47,126 @@ impl<S: Service> Connection<S> {
         None
     }
 
-    /// Whether the client reads too little of its answers while all answers together take too much.
-    fn is_unread(&mut self, now: Instant) -> bool {
-        if !self.holds_others_up() {
-            self.unread = None;
+    /// Whether the client reads its responses too slowly while response memory is exhausted.
+    fn is_slow_reader(&mut self, now: Instant) -> bool {
+        if !self.hogs_response_memory() {
+            self.stalled_since = None;
             return false;
         }
-        let (since, had) = *self.unread.get_or_insert((now, self.sent));
-        if self.sent - had >= LEAST_READ {
-            self.unread = Some((now, self.sent));
+        let (since, sent_before) = *self.stalled_since.get_or_insert((now, self.bytes_sent));
+        if self.bytes_sent - sent_before >= LEAST_READ {
+            self.stalled_since = Some((now, self.bytes_sent));
             return false;
         }
-        now.duration_since(since) >= tick(&self.shared.limits, CONTENDED.0)
+        now.duration_since(since) >= tick_interval(&self.shared.limits, CONTENDED.0)
     }
 
-    /// Whether it holds a good part of too much.
-    fn holds_others_up(&self) -> bool {
+    /// Whether response memory is exhausted and this connection holds a significant amount.
+    fn hogs_response_memory(&self) -> bool {
         self.responses.must_drain() && self.output.memory() + self.ready_memory >= LEAST_READ
     }
 
-    /// Others wait for the memory of answers that this client does not read: it is looked at again soon.
-    pub(super) fn tick_while_unread(&mut self) {
+    /// Schedules an early timer check if this client's unread responses hold memory that others need.
+    pub(super) fn watch_slow_reader(&mut self) {
         let now = Instant::now();
-        if self.holds_others_up() {
-            self.unread.get_or_insert((now, self.sent));
-            let soon = now + tick(&self.shared.limits, CONTENDED.0);
+        if self.hogs_response_memory() {
+            self.stalled_since.get_or_insert((now, self.bytes_sent));
+            let soon = now + tick_interval(&self.shared.limits, CONTENDED.0);
             if self.timer.deadline() > soon.into() {
                 self.timer.as_mut().reset(soon.into());
             }
         }
     }
 
-    /// Whether a frame that has begun takes too long.
-    fn is_late(&mut self, now: Instant) -> bool {
+    fn has_frame_timed_out(&mut self, now: Instant) -> bool {
         let timeout = self.shared.limits.frame_timeout;
-        if self.wait.is_some() {
-            // For us.
+        if self.budget_wait.is_some() {
+            // The frame is waiting for the broker's memory budget.
             return false;
         }
-        let Some(since) = self.frame_since else { return false };
-        let is_our_doing = || self.charge.is_none() || !self.does_not_read();
-        if !self.may_take() && is_our_doing() {
-            // Not the client's fault.
-            self.hurried = None;
-            self.frame_since = Some(now);
-            self.frame_begun = (self.frame_begun + now.duration_since(self.ticked_at)).min(now);
+        let Some(since) = self.step_started else { return false };
+        let paused_by_broker = || self.charge.is_none() || !self.is_blocked_on_output();
+        if !self.may_read() && paused_by_broker() {
+            // The broker paused reading, so this time does not count.
+            self.overdraft_since = None;
+            self.step_started = Some(now);
+            self.frame_started = (self.frame_started + now.duration_since(self.ticked_at)).min(now);
             return false;
         }
-        let worth = |bytes: usize, bytes_per_second: usize| {
+        let allowance = |bytes: usize, bytes_per_second: usize| {
             Duration::from_millis((bytes as u64).saturating_mul(1000) / bytes_per_second as u64)
         };
         let buffered = self.frames.buffered();
-        let age = now.saturating_duration_since(self.frame_begun);
-        if now.duration_since(since) >= timeout || age >= timeout + worth(buffered, SLOWEST_BYTES_PER_SECOND) {
+        let age = now.saturating_duration_since(self.frame_started);
+        if now.duration_since(since) >= timeout || age >= timeout + allowance(buffered, SLOWEST_BYTES_PER_SECOND) {
             return true;
         }
         let Some(charge) = self.charge.as_ref().filter(|charge| charge.pool().is_contended()) else {
-            self.hurried = None;
+            self.overdraft_since = None;
             return false;
         };
-        // Others wait for what it holds. Nothing came for a while, or too little.
+        // Other connections wait for this frame's memory: apply the stricter timeout and minimum rate.
         let (divisor, rate) = CONTENDED;
-        let soon = timeout / divisor;
-        if now.saturating_duration_since(since.max(self.received_at)) >= soon || age >= soon + worth(buffered, rate) {
+        let short_timeout = timeout / divisor;
+        if now.saturating_duration_since(since.max(self.received_at)) >= short_timeout
+            || age >= short_timeout + allowance(buffered, rate)
+        {
             return true;
         }
         if !charge.is_overdrawn() {
             return false;
         }
-        let (hurried, had) = *self.hurried.get_or_insert((now, buffered));
+        let (started, received_before) = *self.overdraft_since.get_or_insert((now, buffered));
         let (divisor, rate) = OVERDRAFT;
-        let time = timeout / divisor + worth(buffered.saturating_sub(had), rate);
-        self.has_read_all && now.duration_since(hurried) >= time
+        let time = timeout / divisor + allowance(buffered.saturating_sub(received_before), rate);
+        self.has_read_all && now.duration_since(started) >= time
     }
 
-    /// Whether the connection is not read because its client does not read.
-    fn does_not_read(&self) -> bool {
-        let full = self.full();
-        !self.output.is_empty() && matches!(full, Some(Limit::MaxConnectionResponseBytes | Limit::MaxResponseBytes))
+    /// Whether reading is paused because the client does not read its responses.
+    fn is_blocked_on_output(&self) -> bool {
+        let limit = self.blocking_limit();
+        !self.output.is_empty() && matches!(limit, Some(Limit::MaxConnectionResponseBytes | Limit::MaxResponseBytes))
     }
 
-    /// Whether the client is gone, though we do not read what would say so. One that has only ended its sending may have
-    /// sent what we have not read yet: unless that stands behind a request that waits as long as clients like.
-    fn is_closed_unread(&self) -> bool {
-        if self.wait.is_none() && self.held_back.is_none() {
+    /// Detects a disconnect while reading is paused. A half-closed connection may still have unread requests, so it
+    /// counts as closed only if they are queued behind a long poll.
+    fn closed_while_paused(&self) -> bool {
+        if self.budget_wait.is_none() && self.paused_by.is_none() {
             return false;
         }
         let ready = pin!(self.stream.socket().ready(Interest::READABLE | Interest::WRITABLE));
         let Poll::Ready(Ok(ready)) = ready.poll(&mut Context::from_waker(Waker::noop())) else {
             return false;
         };
-        let waits_for_others = self.wait.is_none() && self.pending.front().is_some_and(|front| !front.is_produce);
-        ready.is_read_closed() && (ready.is_write_closed() || waits_for_others)
+        let in_long_poll = self.budget_wait.is_none() && self.pending.front().is_some_and(|front| !front.is_produce);
+        ready.is_read_closed() && (ready.is_write_closed() || in_long_poll)
     }
 
-    /// By what the frame timeout is divided for the next tick.
-    fn pace(&self) -> u32 {
+    /// The next timer interval is the frame timeout divided by this value.
+    fn tick_divisor(&self) -> u32 {
         match &self.charge {
             Some(charge) if charge.is_overdrawn() => OVERDRAFT.0,
             _ if self.output.memory() + self.ready_memory >= LEAST_READ => CONTENDED.0,
-            _ if self.frame_since.is_some() || self.held_back.is_some() || self.wait.is_some() => CONTENDED.0,
+            _ if self.step_started.is_some() || self.paused_by.is_some() || self.budget_wait.is_some() => CONTENDED.0,
             _ => 1,
         }
     }
 
-    /// A step of a frame begins, or it got the overdraft: it is late soon if others wait for what it holds.
+    /// Moves the timer forward, because a frame that holds memory has a shorter timeout under contention.
     pub(super) fn tick_soon(&mut self) {
         let is_overdrawn = self.charge.as_ref().is_some_and(Charge::is_overdrawn);
         let divisor = if is_overdrawn { OVERDRAFT.0 } else { CONTENDED.0 };
-        let soon = Instant::now() + tick(&self.shared.limits, divisor);
+        let soon = Instant::now() + tick_interval(&self.shared.limits, divisor);
         if self.timer.deadline() > soon.into() {
             self.timer.as_mut().reset(soon.into());
         }
     }
 }
 
-/// How long until a connection is looked at again.
-pub(super) fn tick(limits: &Limits, divisor: u32) -> Duration {
-    let tick = (limits.frame_timeout / divisor).max(Duration::from_millis(1));
-    limits.idle_timeout.map_or(tick, |timeout| tick.min(timeout))
+/// The time until a connection's next timeout check.
+pub(super) fn tick_interval(limits: &Limits, divisor: u32) -> Duration {
+    let tick_interval = (limits.frame_timeout / divisor).max(Duration::from_millis(1));
+    limits
+        .idle_timeout
+        .map_or(tick_interval, |timeout| tick_interval.min(timeout))
 }

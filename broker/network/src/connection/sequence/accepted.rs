@@ -1,7 +1,7 @@
 //! The last batch of a connection that each replicated partition accepted.
 //!
-//! A leader that is deposed may lose what it has taken, and lead again while the producer has not learnt of that yet. The batches
-//! behind the lost one then are as those behind one that was [turned away](super::rejected), and are told to come again.
+//! A deposed leader may lose accepted batches and be re-elected before the producer notices. The batches after a lost
+//! one then get a retriable error, like those after a [rejected](super::rejected) one.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,59 +9,70 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use storage::journal::GroupId;
 use weir_wire::produce::ProducePartition;
 
-use super::{BEHIND, Numbered};
-use crate::connection::MAX_NOTED;
+use super::{BatchSequence, MAX_FOLLOWING};
+use crate::connection::MAX_TRACKED_PARTITIONS;
 
-/// By partition.
 #[derive(Debug, Default)]
-pub(super) struct AcceptedBatches(Mutex<HashMap<GroupId, Note>>);
+pub(super) struct AcceptedBatches(Mutex<HashMap<GroupId, LastAccepted>>);
 
 #[derive(Debug)]
-struct Note {
-    batch: Numbered,
-    /// The epoch in which this node led then.
-    lead: i32,
-    /// So many more may be told to come again.
-    left: u8,
+struct LastAccepted {
+    batch: BatchSequence,
+    leader_epoch: i32,
+    /// How many more batches may get the retriable error.
+    remaining: u8,
 }
 
 impl AcceptedBatches {
-    /// This node has taken a batch while it led in this epoch, or in a later one.
-    pub(super) fn note(&self, partition: GroupId, lead: i32, produced: &ProducePartition) {
-        let Some(batch) = Numbered::of(produced) else { return };
-        let mut notes = self.notes();
-        if notes.len() >= MAX_NOTED && !notes.contains_key(&partition) {
-            notes.clear();
+    /// Records a batch accepted in this leader epoch or a later one.
+    pub(super) fn record(&self, partition: GroupId, leader_epoch: i32, produced: &ProducePartition) {
+        let Some(batch) = BatchSequence::of(produced) else {
+            return;
+        };
+        let mut entries = self.entries();
+        if entries.len() >= MAX_TRACKED_PARTITIONS && !entries.contains_key(&partition) {
+            entries.clear();
         }
-        let left = BEHIND;
-        notes.insert(partition, Note { batch, lead, left });
+        let remaining = MAX_FOLLOWING;
+        entries.insert(
+            partition,
+            LastAccepted {
+                batch,
+                leader_epoch,
+                remaining,
+            },
+        );
     }
 
-    /// Whether a batch follows one of an earlier lead. `leaves_gap` says, by its producer's id, whether that one is lost.
-    pub(super) fn is_behind_lost(
+    /// Whether the batch follows one from an earlier leader epoch that `leaves_gap(producer_id)` reports as lost.
+    pub(super) fn follows_lost_batch(
         &self,
         partition: GroupId,
-        lead: i32,
+        leader_epoch: i32,
         produced: &ProducePartition,
         leaves_gap: impl FnOnce(i64) -> bool,
     ) -> bool {
-        let mut notes = self.notes();
-        let Some(note) = notes.get_mut(&partition).filter(|it| it.lead != lead && it.left > 0) else {
+        let mut entries = self.entries();
+        let Some(last) = entries
+            .get_mut(&partition)
+            .filter(|it| it.leader_epoch != leader_epoch && it.remaining > 0)
+        else {
             return false;
         };
-        let is_so = Numbered::of(produced).is_some_and(|it| it.is_behind(note.batch) && leaves_gap(it.producer.0));
-        note.left -= u8::from(is_so);
-        is_so
+        let follows_lost =
+            BatchSequence::of(produced).is_some_and(|it| it.follows(last.batch) && leaves_gap(it.producer.0));
+        last.remaining -= u8::from(follows_lost);
+        follows_lost
     }
 
-    fn notes(&self) -> MutexGuard<'_, HashMap<GroupId, Note>> {
+    fn entries(&self) -> MutexGuard<'_, HashMap<GroupId, LastAccepted>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::rejected::tests::sent;
+    use super::super::rejected::tests::produce_batch;
     use super::*;
 
     fn partition(partition: i32) -> GroupId {
@@ -70,23 +81,26 @@ mod tests {
     }
 
     #[test]
-    fn a_gap_is_excused_in_a_later_lead_for_as_many_as_can_be_on_their_way() {
-        let taken = AcceptedBatches::default();
-        let is_excused = |lead, sequence| taken.is_behind_lost(partition(0), lead, &sent(0, sequence).1, |_| true);
-        taken.note(partition(0), 3, &sent(0, 5).1);
-        assert!(!is_excused(3, 7), "within a lead nothing is lost");
-        assert!(!is_excused(5, 5), "it is the lost one itself");
-        assert!(!taken.is_behind_lost(partition(0), 5, &sent(0, 6).1, |_| false));
+    fn gap_after_leader_change_is_retriable_for_in_flight_batches() {
+        let accepted = AcceptedBatches::default();
+        let is_retried = |leader_epoch, sequence| {
+            accepted.follows_lost_batch(partition(0), leader_epoch, &produce_batch(0, sequence).1, |_| true)
+        };
+        accepted.record(partition(0), 3, &produce_batch(0, 5).1);
+        assert!(!is_retried(3, 7), "within a lead nothing is lost");
+        assert!(!is_retried(5, 5), "it is the lost one itself");
+        assert!(!accepted.follows_lost_batch(partition(0), 5, &produce_batch(0, 6).1, |_| false));
         assert_eq!(
-            [6, 7, 8, 9, 10].map(|it| is_excused(5, it)),
+            [6, 7, 8, 9, 10].map(|it| is_retried(5, it)),
             [true, true, true, true, false]
         );
     }
 
     #[test]
-    fn a_connection_has_notes_of_so_many_partitions_at_most() {
-        let taken = AcceptedBatches::default();
-        (0..=MAX_NOTED as i32).for_each(|index| taken.note(partition(index), 1, &sent(index, 0).1));
-        assert_eq!(taken.notes().len(), 1);
+    fn bounds_tracked_partitions() {
+        let accepted = AcceptedBatches::default();
+        (0..=MAX_TRACKED_PARTITIONS as i32)
+            .for_each(|index| accepted.record(partition(index), 1, &produce_batch(index, 0).1));
+        assert_eq!(accepted.entries().len(), 1);
     }
 }

@@ -8,89 +8,100 @@ use std::time::{Duration, Instant};
 use kafka_protocol::error::ResponseError;
 use weir_wire::produce::{ProducePartition, ProduceTopic};
 
-use super::{BEHIND, Numbered};
-use crate::connection::MAX_NOTED;
+use super::{BatchSequence, MAX_FOLLOWING};
+use crate::connection::MAX_TRACKED_PARTITIONS;
 
-/// After so long without another refusal none is on its way any more.
-const KEPT: Duration = Duration::from_secs(30);
+/// This long after the last rejection, no affected batch is still in flight.
+const EXPIRY: Duration = Duration::from_secs(30);
 
 /// The partitions for which a batch on this connection was rejected.
 #[derive(Debug, Default)]
-pub(super) struct RejectedBatches(Mutex<Option<Notes>>);
+pub(super) struct RejectedBatches(Mutex<Option<Rejections>>);
 
 #[derive(Debug)]
-struct Notes {
-    /// By a hash of the partition's name.
-    of: HashMap<u64, Note>,
-    last: Instant,
+struct Rejections {
+    /// Keyed by a hash of the topic and partition.
+    by_partition: HashMap<u64, Rejection>,
+    last_rejected_at: Instant,
 }
 
 #[derive(Debug)]
-struct Note {
+struct Rejection {
     error: ResponseError,
-    /// The earliest batch that was turned away.
-    batch: Numbered,
-    /// So many more may be told the error.
-    left: u8,
+    /// The earliest rejected batch.
+    batch: BatchSequence,
+    /// How many more batches may get this error.
+    remaining: u8,
 }
 
-impl Notes {
+impl Rejections {
     fn key(&self, topic: &ProduceTopic, produced: &ProducePartition) -> u64 {
-        self.of.hasher().hash_one((&*topic.name, topic.id, produced.index))
+        self.by_partition
+            .hasher()
+            .hash_one((&*topic.name, topic.id, produced.index))
     }
 }
 
 impl RejectedBatches {
-    /// The error for a batch that follows one which was turned away. `leaves_gap` says, by its producer's id, whether that matters.
-    pub(super) fn error_behind(
+    /// The error for a batch that follows a rejected one, if `leaves_gap(producer_id)` confirms the gap.
+    pub(super) fn inherited_error(
         &self,
         topic: &ProduceTopic,
         produced: &ProducePartition,
         leaves_gap: impl FnOnce(i64) -> bool,
     ) -> Option<ResponseError> {
-        let mut notes = self.notes();
-        let notes = notes.as_mut()?;
-        let (key, batch) = (notes.key(topic, produced), Numbered::of(produced)?);
-        let note = notes.of.get_mut(&key)?;
-        (note.left > 0 && batch.is_behind(note.batch) && leaves_gap(batch.producer.0)).then(|| {
-            note.left -= 1;
-            note.error
+        let mut entries = self.entries();
+        let entries = entries.as_mut()?;
+        let (key, batch) = (entries.key(topic, produced), BatchSequence::of(produced)?);
+        let entry = entries.by_partition.get_mut(&key)?;
+        (entry.remaining > 0 && batch.follows(entry.batch) && leaves_gap(batch.producer.0)).then(|| {
+            entry.remaining -= 1;
+            entry.error
         })
     }
 
-    /// Notes the error code that a batch has got for itself.
-    pub(super) fn note(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
-        // A corrupt batch says nothing of the moment, and librdkafka does not send it again.
-        let passes = |error: &ResponseError| error.is_retriable() && *error != ResponseError::CorruptMessage;
-        let error = ResponseError::try_from_code(code).filter(passes);
-        let mut all = self.notes();
-        if error.is_none() && all.is_none() {
+    /// Records a batch's own result, as opposed to an inherited error.
+    pub(super) fn entry(&self, topic: &ProduceTopic, produced: &ProducePartition, code: i16) {
+        // Corruption affects only that batch, and librdkafka does not retry it.
+        let is_transient = |error: &ResponseError| error.is_retriable() && *error != ResponseError::CorruptMessage;
+        let error = ResponseError::try_from_code(code).filter(is_transient);
+        let mut guard = self.entries();
+        if error.is_none() && guard.is_none() {
             return;
         }
-        let Some(batch) = Numbered::of(produced) else { return };
-        let notes = all.get_or_insert_with(|| Notes {
-            of: HashMap::new(),
-            last: Instant::now(),
+        let Some(batch) = BatchSequence::of(produced) else {
+            return;
+        };
+        let entries = guard.get_or_insert_with(|| Rejections {
+            by_partition: HashMap::new(),
+            last_rejected_at: Instant::now(),
         });
-        let key = notes.key(topic, produced);
-        let noted = notes.of.get(&key).map(|note| note.batch);
+        let key = entries.key(topic, produced);
+        let earliest = entries.by_partition.get(&key).map(|entry| entry.batch);
         match error {
-            Some(error) if noted.is_some() || notes.of.len() < MAX_NOTED => {
-                let batch = noted.filter(|noted| batch.is_behind(*noted)).unwrap_or(batch);
-                let left = BEHIND;
-                notes.of.insert(key, Note { error, batch, left });
-                notes.last = Instant::now();
+            Some(error) if earliest.is_some() || entries.by_partition.len() < MAX_TRACKED_PARTITIONS => {
+                let batch = earliest.filter(|earliest| batch.follows(*earliest)).unwrap_or(batch);
+                let remaining = MAX_FOLLOWING;
+                entries.by_partition.insert(
+                    key,
+                    Rejection {
+                        error,
+                        batch,
+                        remaining,
+                    },
+                );
+                entries.last_rejected_at = Instant::now();
             }
-            // One that was sent before it, and has taken longer, says nothing of it.
-            None if noted.is_some_and(|noted| !noted.is_behind(batch)) => _ = notes.of.remove(&key),
+            // A late result for an earlier batch must not clear the rejection.
+            None if earliest.is_some_and(|earliest| !earliest.follows(batch)) => _ = entries.by_partition.remove(&key),
             _ => {}
         }
     }
 
-    fn notes(&self) -> MutexGuard<'_, Option<Notes>> {
-        let mut notes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        notes.take_if(|notes| notes.of.is_empty() || notes.last.elapsed() > KEPT);
-        notes
+    fn entries(&self) -> MutexGuard<'_, Option<Rejections>> {
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        entries.take_if(|entries| entries.by_partition.is_empty() || entries.last_rejected_at.elapsed() > EXPIRY);
+        entries
     }
 }
 
@@ -104,7 +115,7 @@ pub(super) mod tests {
     const NOT_LEADER: i16 = 6;
     const FULL: i16 = 56;
 
-    pub(in super::super) fn sent(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
+    pub(in super::super) fn produce_batch(index: i32, sequence: i32) -> (ProduceTopic, ProducePartition) {
         let mut batch = BatchBuilder::new(Codec::None).producer(7, 0, sequence);
         batch.push(0, None, Some(b"v"), &[]);
         let topic = ProduceTopic {
@@ -116,50 +127,59 @@ pub(super) mod tests {
         (topic, ProducePartition { index, records })
     }
 
-    fn note(turned: &RejectedBatches, index: i32, sequence: i32, code: i16) {
-        let (topic, produced) = sent(index, sequence);
-        turned.note(&topic, &produced, code);
+    fn record(rejected: &RejectedBatches, index: i32, sequence: i32, code: i16) {
+        let (topic, produced) = produce_batch(index, sequence);
+        rejected.entry(&topic, &produced, code);
     }
 
-    fn told(turned: &RejectedBatches, index: i32, sequence: i32) -> i16 {
-        let (topic, produced) = sent(index, sequence);
-        let error = turned.error_behind(&topic, &produced, |_| true);
+    fn inherited_code(rejected: &RejectedBatches, index: i32, sequence: i32) -> i16 {
+        let (topic, produced) = produce_batch(index, sequence);
+        let error = rejected.inherited_error(&topic, &produced, |_| true);
         error.map_or(0, |error| error.code())
     }
 
     #[test]
-    fn only_as_many_are_told_as_can_be_behind_the_one_turned_away() {
-        let turned = RejectedBatches::default();
-        note(&turned, 0, i32::MAX, NOT_LEADER);
-        assert_eq!([told(&turned, 1, 0), told(&turned, 0, i32::MAX)], [0, 0]);
-        assert_eq!([0, 1, 2, 3, 4].map(|it| told(&turned, 0, it)), [6, 6, 6, 6, 0]);
-    }
-
-    #[test]
-    fn it_ends_when_the_earliest_one_is_taken() {
-        let turned = RejectedBatches::default();
-        note(&turned, 0, 5, NOT_LEADER);
-        note(&turned, 0, 6, FULL);
-        note(&turned, 0, 4, 0);
-        assert_eq!(told(&turned, 0, 6), FULL);
-        note(&turned, 0, 5, 0);
-        assert_eq!(told(&turned, 0, 6), 0);
-        assert!(turned.notes().is_none());
-    }
-
-    #[test]
-    fn what_is_wrong_with_a_batch_is_not_told_to_the_next() {
-        let turned = RejectedBatches::default();
-        note(&turned, 0, 0, ResponseError::CorruptMessage.code());
-        assert_eq!(told(&turned, 0, 1), 0);
-    }
-
-    #[test]
-    fn a_connection_has_notes_of_so_many_partitions_at_most() {
-        let turned = RejectedBatches::default();
-        (0..=MAX_NOTED as i32).for_each(|index| note(&turned, index, 0, NOT_LEADER));
+    fn only_in_flight_batches_inherit_the_error() {
+        let rejected = RejectedBatches::default();
+        record(&rejected, 0, i32::MAX, NOT_LEADER);
         assert_eq!(
-            [told(&turned, 0, 1), told(&turned, MAX_NOTED as i32, 1)],
+            [inherited_code(&rejected, 1, 0), inherited_code(&rejected, 0, i32::MAX)],
+            [0, 0]
+        );
+        assert_eq!(
+            [0, 1, 2, 3, 4].map(|it| inherited_code(&rejected, 0, it)),
+            [6, 6, 6, 6, 0]
+        );
+    }
+
+    #[test]
+    fn accepting_earliest_rejected_batch_clears_the_error() {
+        let rejected = RejectedBatches::default();
+        record(&rejected, 0, 5, NOT_LEADER);
+        record(&rejected, 0, 6, FULL);
+        record(&rejected, 0, 4, 0);
+        assert_eq!(inherited_code(&rejected, 0, 6), FULL);
+        record(&rejected, 0, 5, 0);
+        assert_eq!(inherited_code(&rejected, 0, 6), 0);
+        assert!(rejected.entries().is_none());
+    }
+
+    #[test]
+    fn corrupt_batch_error_is_not_inherited() {
+        let rejected = RejectedBatches::default();
+        record(&rejected, 0, 0, ResponseError::CorruptMessage.code());
+        assert_eq!(inherited_code(&rejected, 0, 1), 0);
+    }
+
+    #[test]
+    fn bounds_tracked_partitions() {
+        let rejected = RejectedBatches::default();
+        (0..=MAX_TRACKED_PARTITIONS as i32).for_each(|index| record(&rejected, index, 0, NOT_LEADER));
+        assert_eq!(
+            [
+                inherited_code(&rejected, 0, 1),
+                inherited_code(&rejected, MAX_TRACKED_PARTITIONS as i32, 1)
+            ],
             [NOT_LEADER, 0]
         );
     }

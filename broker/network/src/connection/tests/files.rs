@@ -1,4 +1,4 @@
-//! Responses around file ranges.
+//! Responses that contain file ranges.
 
 use super::*;
 
@@ -12,9 +12,9 @@ async fn fetch_file(prepare: impl FnOnce(&mut TestFile)) -> (Fixture, Arc<TestFi
     let mut client = fixture.connect().await;
     client.send(&[frame(1, b"F-"), frame(2, b"after")].concat()).await;
     if file.broken.load(SeqCst) {
-        // The size has been sent, so all that can be done is to close.
+        // The frame size was already sent, so the server can only close the connection.
         let mut rest = Vec::new();
-        _ = timeout(PATIENCE, client.stream.read_to_end(&mut rest)).await.unwrap();
+        _ = timeout(TIMEOUT, client.stream.read_to_end(&mut rest)).await.unwrap();
         return (fixture, file, rest.len() < 100);
     }
     let (correlation_id, body) = client.receive().await;
@@ -25,7 +25,7 @@ async fn fetch_file(prepare: impl FnOnce(&mut TestFile)) -> (Fixture, Arc<TestFi
 }
 
 #[tokio::test]
-async fn sendfile_sends_what_is_in_memory() {
+async fn cached_ranges_use_sendfile() {
     let (fixture, file, same) = fetch_file(|_| {}).await;
     assert!(same);
     assert_eq!(file.reads.load(SeqCst), 0, "bytes passed through our memory");
@@ -33,7 +33,7 @@ async fn sendfile_sends_what_is_in_memory() {
 }
 
 #[tokio::test]
-async fn cold_ranges_are_read_in_first() {
+async fn uncached_ranges_are_loaded_before_sendfile() {
     let (fixture, file, same) = fetch_file(|file| *file.cold.get_mut() = true).await;
     assert!(same);
     assert_eq!(file.reads.load(SeqCst) == 0, storage::host::IS_LINUX);
@@ -41,14 +41,14 @@ async fn cold_ranges_are_read_in_first() {
 }
 
 #[tokio::test]
-async fn a_disk_without_descriptors_is_copied() {
+async fn file_without_descriptor_is_copied() {
     let (_, file, same) = fetch_file(|file| file.has_descriptor = false).await;
     assert!(same);
     assert!(file.reads.load(SeqCst) > 0);
 }
 
 #[tokio::test]
-async fn a_file_that_cannot_be_read_closes_the_connection() {
+async fn file_read_error_closes_connection() {
     let (fixture, file, same) = fetch_file(|file| {
         *file.cold.get_mut() = true;
         *file.broken.get_mut() = true;
@@ -56,11 +56,11 @@ async fn a_file_that_cannot_be_read_closes_the_connection() {
     .await;
     assert!(same);
     assert_eq!(file.reads.load(SeqCst), 1, "the file must see the error");
-    fixture.until(|fixture| fixture.server.connections() == 0).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 0).await;
 }
 
 #[tokio::test]
-async fn small_ranges_are_copied_unless_that_would_wait_for_the_disk() {
+async fn small_ranges_are_copied_only_if_cached() {
     for is_cold in [false, true] {
         let (fixture, file) = (start_default().await, Arc::new(TestFile::new(b"0123")));
         file.cold.store(is_cold, SeqCst);

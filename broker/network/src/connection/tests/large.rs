@@ -1,9 +1,9 @@
-//! Answers that take memory or time to build.
+//! Responses that are large or slow to build.
 
 use super::*;
 
 #[tokio::test]
-async fn large_answers_are_built_one_at_a_time_and_overtaken_by_nothing() {
+async fn large_responses_are_built_serially_and_block_later_requests() {
     let fixture = start_default().await;
     let mut clients = [fixture.connect().await, fixture.connect_from("127.0.0.2").await];
     for client in &mut clients {
@@ -12,10 +12,10 @@ async fn large_answers_are_built_one_at_a_time_and_overtaken_by_nothing() {
         client.send(&frame_of(0, 3, 3, b"a produce")).await;
     }
     let building = fixture.service.building.clone();
-    fixture.until(|_| building.0.load(SeqCst) == 1).await;
-    tokio::time::sleep(A_WHILE).await;
+    fixture.wait_until(|_| building.0.load(SeqCst) == 1).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     assert_eq!(fixture.called(), 2);
-    // Those who ask for little are answered meanwhile.
+    // Small requests on other connections are still served.
     let mut other = fixture.connect().await;
     other.send(&frame(4, b"x")).await;
     assert_eq!(other.receive().await.0, 4);
@@ -29,20 +29,20 @@ async fn large_answers_are_built_one_at_a_time_and_overtaken_by_nothing() {
 }
 
 #[tokio::test]
-async fn large_requests_are_handled_in_their_turn() {
+async fn large_request_waits_only_if_its_response_may_be_large() {
     let fixture = start_default().await;
     let (metadata, offset_commit) = (3, 8);
     let large = vec![b'x'; 20_000];
     let mut first = fixture.connect().await;
     first.send(&frame(1, b"H")).await;
     fixture
-        .until(|fixture| fixture.service.building.0.load(SeqCst) == 1)
+        .wait_until(|fixture| fixture.service.building.0.load(SeqCst) == 1)
         .await;
     let mut second = fixture.connect().await;
     second.send(&frame_of(metadata, 1, 2, &large)).await;
-    second.nothing_comes().await;
+    second.assert_no_response().await;
     assert_eq!(fixture.called(), 1);
-    // Its answer is not larger than itself.
+    // An OffsetCommit response is no larger than its request, so it need not wait.
     let mut third = fixture.connect().await;
     third.send(&frame_of(offset_commit, 2, 3, &large)).await;
     assert_eq!(third.receive().await, (3, large.clone()));
@@ -52,12 +52,12 @@ async fn large_requests_are_handled_in_their_turn() {
 }
 
 #[tokio::test]
-async fn who_leaves_before_its_turn_keeps_nobody() {
+async fn disconnected_waiter_does_not_block_large_responses() {
     let fixture = start_default().await;
     let mut first = fixture.connect().await;
     first.send(&frame(1, b"H")).await;
     fixture
-        .until(|fixture| fixture.service.building.0.load(SeqCst) == 1)
+        .wait_until(|fixture| fixture.service.building.0.load(SeqCst) == 1)
         .await;
     for _ in 0..3 {
         let mut gone = fixture.connect().await;
@@ -65,7 +65,7 @@ async fn who_leaves_before_its_turn_keeps_nobody() {
     }
     let mut last = fixture.connect().await;
     last.send(&frame(1, b"H")).await;
-    fixture.until(|fixture| fixture.called() >= 2).await;
+    fixture.wait_until(|fixture| fixture.called() >= 2).await;
     fixture.service.gate.add_permits(5);
     assert_eq!(first.receive().await.0, 1);
     assert_eq!(last.receive().await.0, 1);

@@ -1,4 +1,4 @@
-//! Every limit, reached.
+//! Behaviour at each connection limit.
 
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ async fn pipelining_is_bounded() {
     for i in 0..5 {
         client.send(&frame(i, b"L")).await;
     }
-    fixture.until(|fixture| fixture.called() == 3).await;
-    client.nothing_comes().await;
+    fixture.wait_until(|fixture| fixture.called() == 3).await;
+    client.assert_no_response().await;
     assert_eq!(fixture.called(), 3);
     assert_eq!(fixture.metrics.limits.get(Limit::MaxPipelinedRequests), 1);
     fixture.service.gate.add_permits(5);
@@ -30,7 +30,7 @@ async fn pipelining_is_bounded() {
 }
 
 #[tokio::test]
-async fn a_slow_reader_is_not_read() {
+async fn slow_reader_gets_backpressure() {
     let limits = Limits {
         max_connection_response_bytes: 4 << 20,
         ..limits()
@@ -40,9 +40,9 @@ async fn a_slow_reader_is_not_read() {
     let count = 200;
     let all: Vec<u8> = (0..count).flat_map(|i| frame(i, b"B")).collect();
     client.send(&all).await;
-    fixture.until(|fixture| fixture.called() > 0).await;
-    tokio::time::sleep(A_WHILE).await;
-    // What the kernel's buffers take, and the limit, are far from 200 MB.
+    fixture.wait_until(|fixture| fixture.called() > 0).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
+    // The socket buffers plus the limit hold far less than 200 MB.
     assert!(
         fixture.called() < 40,
         "{} responses of a megabyte each were made",
@@ -55,7 +55,7 @@ async fn a_slow_reader_is_not_read() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_gone_is_noticed_though_nothing_is_read() {
+async fn detects_disconnect_while_reading_is_paused() {
     let limits = Limits {
         max_pipelined: 3,
         frame_timeout: Duration::from_millis(300),
@@ -66,23 +66,23 @@ async fn a_client_that_is_gone_is_noticed_though_nothing_is_read() {
     for i in 0..5 {
         client.send(&frame(i, b"L")).await;
     }
-    fixture.until(|fixture| fixture.called() == 3).await;
+    fixture.wait_until(|fixture| fixture.called() == 3).await;
     drop(client);
-    fixture.until(|fixture| fixture.server.connections() == 0).await;
-    // What was sent before the end, and is to be answered by us, is not lost.
+    fixture.wait_until(|fixture| fixture.server.connections() == 0).await;
+    // Produces sent before a half-close are still dispatched.
     let mut producer = fixture.connect().await;
     for i in 0..5 {
         producer.send(&frame_of(0, 3, i, b"L")).await;
     }
-    fixture.until(|fixture| fixture.called() == 6).await;
+    fixture.wait_until(|fixture| fixture.called() == 6).await;
     producer.stream.shutdown().await.unwrap();
-    tokio::time::sleep(A_WHILE).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     fixture.service.gate.add_permits(5);
-    fixture.until(|fixture| fixture.called() == 8).await;
+    fixture.wait_until(|fixture| fixture.called() == 8).await;
 }
 
 #[tokio::test]
-async fn a_frame_of_a_client_that_does_not_read_is_late() {
+async fn frame_times_out_if_client_does_not_read_responses() {
     let limits = Limits {
         max_connection_response_bytes: 1 << 20,
         frame_timeout: Duration::from_millis(300),
@@ -98,14 +98,14 @@ async fn a_frame_of_a_client_that_does_not_read_is_late() {
     }
     client.send(&frame_of(0, 3, 99, &vec![b'x'; 300_000])[..100_000]).await;
     sent += 100_000;
-    // The last frame has to have begun: once answers wait nothing more is read.
+    // Wait until the last frame has started, because unsent responses will pause reading.
     let bytes_in = |fixture: &Fixture| fixture.metrics.network.count("weir_network_received_bytes_total");
     fixture
-        .until(|fixture| fixture.called() == 30 && bytes_in(fixture) == sent as u64)
+        .wait_until(|fixture| fixture.called() == 30 && bytes_in(fixture) == sent as u64)
         .await;
-    // Answers that nobody reads.
+    // Complete the responses, which the client never reads.
     fixture.service.gate.add_permits(30);
-    fixture.until(|fixture| fixture.server.connections() == 0).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 0).await;
     assert_eq!(fixture.metrics.limits.get(Limit::MaxConnectionResponseBytes), 1);
     assert_eq!(fixture.metrics.limits.get(Limit::FrameTimeoutMs), 1);
     fixture.until_request_memory_is_released().await;
@@ -123,7 +123,7 @@ async fn idle_connections_are_closed() {
     idle.send(&frame(1, b"x")).await;
     idle.receive().await;
     waiting.send(&frame(1, b"L")).await;
-    idle.is_closed().await;
+    idle.assert_closed().await;
     tokio::time::sleep(Duration::from_millis(1500)).await;
     fixture.service.gate.add_permits(1);
     assert_eq!(waiting.receive().await.0, 1);
@@ -132,24 +132,24 @@ async fn idle_connections_are_closed() {
 }
 
 #[tokio::test]
-async fn frames_must_arrive_in_time() {
+async fn incomplete_frame_times_out() {
     let limits = Limits {
         frame_timeout: Duration::from_millis(300),
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
     let mut silent = fixture.connect().await;
-    let mut drips = fixture.connect().await;
-    let mut rides_along = fixture.connect().await;
+    let mut partial = fixture.connect().await;
+    let mut trailing_byte = fixture.connect().await;
     let mut fine = fixture.connect().await;
     fine.send(&frame(1, b"x")).await;
     fine.receive().await;
-    drips.send(&frame(1, b"abc")[..5]).await;
-    rides_along.send(&[&frame(1, b"abc")[..], b"\0"].concat()).await;
-    rides_along.receive().await;
-    drips.is_closed().await;
-    rides_along.is_closed().await;
-    // Between frames, and before the first, it is only the idle timeout that counts.
+    partial.send(&frame(1, b"abc")[..5]).await;
+    trailing_byte.send(&[&frame(1, b"abc")[..], b"\0"].concat()).await;
+    trailing_byte.receive().await;
+    partial.assert_closed().await;
+    trailing_byte.assert_closed().await;
+    // Only the idle timeout applies between frames and before the first.
     tokio::time::sleep(Duration::from_millis(400)).await;
     fine.send(&frame(2, b"x")).await;
     assert_eq!(fine.receive().await.0, 2);
@@ -160,26 +160,26 @@ async fn frames_must_arrive_in_time() {
 }
 
 #[tokio::test]
-async fn a_whole_frame_must_arrive_in_time_however_it_drips() {
+async fn trickling_bytes_does_not_extend_frame_timeout() {
     let limits = Limits {
         frame_timeout: Duration::from_millis(300),
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
     for len in [1000, 50_000, 10_000_000] {
-        let mut drips = fixture.connect().await;
-        drips.send(&frame_of(0, 3, 1, &vec![b'x'; len])[..500]).await;
+        let mut client = fixture.connect().await;
+        client.send(&frame_of(0, 3, 1, &vec![b'x'; len])[..500]).await;
         let started = std::time::Instant::now();
-        // Each piece comes well within the timeout of a step.
-        while started.elapsed() < PATIENCE && drips.stream.write_all(b"x").await.is_ok() {
+        // Each byte arrives well within the frame timeout.
+        while started.elapsed() < TIMEOUT && client.stream.write_all(b"x").await.is_ok() {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        assert!(started.elapsed() < PATIENCE / 2, "{:?}", started.elapsed());
+        assert!(started.elapsed() < TIMEOUT / 2, "{:?}", started.elapsed());
     }
 }
 
 #[tokio::test]
-async fn without_an_idle_timeout_connections_live_on() {
+async fn connections_stay_open_without_idle_timeout() {
     let limits = Limits {
         idle_timeout: None,
         frame_timeout: Duration::from_millis(20),
@@ -187,16 +187,16 @@ async fn without_an_idle_timeout_connections_live_on() {
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
     let mut client = fixture.connect().await;
-    tokio::time::sleep(A_WHILE).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     client.send(&frame(1, b"x")).await;
     client.receive().await;
-    tokio::time::sleep(A_WHILE).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     client.send(&frame(2, b"x")).await;
     assert_eq!(client.receive().await.0, 2);
 }
 
 #[tokio::test]
-async fn small_requests_that_wait_are_not_charged_and_few() {
+async fn pending_small_requests_are_bounded_per_connection() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     let body = [&b"L"[..], &[0; 30_000]].concat();
@@ -204,8 +204,8 @@ async fn small_requests_that_wait_are_not_charged_and_few() {
     for i in 0..10 {
         client.send(&frame_of(offset_commit, version, i, &body)).await;
     }
-    fixture.until(|fixture| fixture.called() == 3).await;
-    client.nothing_comes().await;
+    fixture.wait_until(|fixture| fixture.called() == 3).await;
+    client.assert_no_response().await;
     assert_eq!(fixture.called(), 3);
     fixture.service.gate.add_permits(10);
     for i in 0..10 {
@@ -214,7 +214,7 @@ async fn small_requests_that_wait_are_not_charged_and_few() {
 }
 
 #[tokio::test]
-async fn slow_readers_are_bounded_together() {
+async fn response_memory_is_bounded_across_slow_readers() {
     let limits = Limits {
         max_response_bytes: 6 << 20,
         ..limits()
@@ -228,8 +228,8 @@ async fn slow_readers_are_bounded_together() {
         clients.push(client);
     }
     fixture.until_limit_is_reached(Limit::MaxResponseBytes).await;
-    tokio::time::sleep(A_WHILE).await;
-    // One answer of each beyond the limit.
+    tokio::time::sleep(QUIET_PERIOD).await;
+    // Each connection may exceed the limit by one response.
     let held = gauge(&fixture, "weir_responses_in_memory_bytes ");
     assert!((6 << 20..17 << 20).contains(&held), "{held} bytes are held");
     let mut other = fixture.connect_from("127.0.0.2").await;
@@ -246,12 +246,12 @@ async fn slow_readers_are_bounded_together() {
         read.await.unwrap();
     }
     fixture
-        .until(|fixture| gauge(fixture, "weir_responses_in_memory_bytes ") == 0)
+        .wait_until(|fixture| gauge(fixture, "weir_responses_in_memory_bytes ") == 0)
         .await;
 }
 
 #[tokio::test]
-async fn who_does_not_read_is_closed_while_answers_take_too_much() {
+async fn closes_slow_reader_when_response_memory_is_full() {
     let limits = Limits {
         max_response_bytes: 2 << 20,
         frame_timeout: Duration::from_secs(3),
@@ -262,27 +262,27 @@ async fn who_does_not_read_is_closed_while_answers_take_too_much() {
     let mut client = fixture.connect().await;
     client.send(&all).await;
     fixture
-        .until(|fixture| fixture.metrics.network.count("weir_connections_closed_idle_total") == 1)
+        .wait_until(|fixture| fixture.metrics.network.count("weir_connections_closed_idle_total") == 1)
         .await;
-    fixture.until(|fixture| fixture.server.connections() == 0).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 0).await;
 }
 
 #[tokio::test]
-async fn connections_per_address_and_in_all() {
+async fn enforces_per_ip_and_total_connection_limits() {
     let quotas = ConnectionQuotas {
         max_per_ip: 2,
         ..ConnectionQuotas::default()
     };
     let fixture = start(limits(), quotas).await;
     let (first, _second) = (fixture.connect().await, fixture.connect().await);
-    fixture.connect().await.is_closed().await;
+    fixture.connect().await.assert_closed().await;
     assert_eq!(
         fixture.metrics.network.count("weir_connections_refused_per_ip_total"),
         1
     );
     assert_eq!(fixture.metrics.limits.get(Limit::MaxConnectionsPerIp), 1);
     drop(first);
-    fixture.until(|fixture| fixture.server.connections() == 1).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 1).await;
     let mut third = fixture.connect().await;
     third.send(&frame(1, b"x")).await;
     third.receive().await;
@@ -294,7 +294,7 @@ async fn connections_per_address_and_in_all() {
     };
     let fixture = start(limits(), quotas).await;
     let _first = fixture.connect().await;
-    fixture.connect().await.is_closed().await;
+    fixture.connect().await.assert_closed().await;
 
     let quotas = ConnectionQuotas {
         max_connections: 1,
@@ -307,18 +307,18 @@ async fn connections_per_address_and_in_all() {
     let mut second = fixture.connect().await;
     second.send(&frame(2, b"x")).await;
     fixture.until_limit_is_reached(Limit::MaxConnections).await;
-    second.nothing_comes().await;
+    second.assert_no_response().await;
     assert_eq!(fixture.metrics.limits.get(Limit::MaxConnections), 1);
     drop(first);
     assert_eq!(second.receive().await.0, 2);
-    // The quotas change while it runs.
+    // Change the limits at runtime.
     let mut third = fixture.connect().await;
     third.send(&frame(3, b"x")).await;
-    third.nothing_comes().await;
+    third.assert_no_response().await;
     fixture.server.set_quotas(ConnectionQuotas {
         max_per_ip: 2,
         ..ConnectionQuotas::default()
     });
     assert_eq!(third.receive().await.0, 3);
-    fixture.connect().await.is_closed().await;
+    fixture.connect().await.assert_closed().await;
 }

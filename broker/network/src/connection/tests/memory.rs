@@ -1,4 +1,4 @@
-//! The budget of requests in flight, reached.
+//! Behaviour when the request memory budget is exhausted.
 
 use super::*;
 
@@ -7,25 +7,25 @@ fn limits() -> Limits {
 }
 
 #[tokio::test]
-async fn the_budget_makes_connections_wait_and_closes_none() {
+async fn exhausted_budget_delays_requests_without_closing_connections() {
     let limits = Limits {
         in_flight_bytes: 1 << 20,
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
-    // Twenty clients whose frames hold 200 KB each until they are answered.
+    // Twenty clients whose frames hold 200 KB each until their requests complete.
     let mut clients = Vec::new();
     for i in 0..20 {
         let mut client = fixture.connect().await;
         let body = [&b"L"[..], &vec![0; 200_000]].concat();
         clients.push(tokio::spawn(async move {
             client.send(&frame_of(0, 3, i, &body)).await;
-            let (correlation_id, answer) = client.receive().await;
-            assert!(correlation_id == i && answer == body);
+            let (correlation_id, response) = client.receive().await;
+            assert!(correlation_id == i && response == body);
         }));
     }
-    fixture.until(|fixture| fixture.called() >= 3).await;
-    tokio::time::sleep(A_WHILE).await;
+    fixture.wait_until(|fixture| fixture.called() >= 3).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     assert!(fixture.called() <= 5, "{} frames were let in", fixture.called());
     fixture.service.gate.add_permits(20);
     for client in clients {
@@ -37,10 +37,10 @@ async fn the_budget_makes_connections_wait_and_closes_none() {
 }
 
 #[tokio::test]
-async fn half_frames_cannot_lock_each_other_out() {
+async fn partial_frames_do_not_deadlock() {
     let limits = Limits {
         in_flight_bytes: 1 << 20,
-        frame_timeout: PATIENCE,
+        frame_timeout: TIMEOUT,
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
@@ -52,7 +52,7 @@ async fn half_frames_cannot_lock_each_other_out() {
         client.send(&frame[..400_000]).await;
         clients.push(client);
     }
-    tokio::time::sleep(A_WHILE).await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     let tasks = clients.into_iter().map(|mut client| {
         let rest = frame.slice(400_000..);
         tokio::spawn(async move {
@@ -61,12 +61,12 @@ async fn half_frames_cannot_lock_each_other_out() {
         })
     });
     for task in tasks.collect::<Vec<_>>() {
-        assert_eq!(timeout(PATIENCE, task).await.expect("no deadlock").unwrap(), body.len());
+        assert_eq!(timeout(TIMEOUT, task).await.expect("no deadlock").unwrap(), body.len());
     }
 }
 
 #[tokio::test]
-async fn a_frame_larger_than_the_whole_budget_passes() {
+async fn accepts_frame_larger_than_the_budget() {
     let limits = Limits {
         in_flight_bytes: 100_000,
         ..limits()
@@ -80,17 +80,17 @@ async fn a_frame_larger_than_the_whole_budget_passes() {
 }
 
 #[tokio::test]
-async fn who_has_the_overdraft_must_hurry_while_others_wait() {
+async fn slow_over_budget_frame_times_out_when_others_wait() {
     let limits = Limits {
         in_flight_bytes: 1 << 20,
-        frame_timeout: PATIENCE,
+        frame_timeout: TIMEOUT,
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
     let frame = frame_of(0, 3, 1, &vec![b'x'; 900_000]);
     let mut slow = fixture.connect().await;
     slow.send(&frame[..500_000]).await;
-    // As slow as it likes while nobody waits.
+    // A slow sender is tolerated while no other frame is waiting.
     tokio::time::sleep(Duration::from_secs(1)).await;
     slow.send(b"x").await;
     let mut other = fixture.connect().await;
@@ -102,16 +102,16 @@ async fn who_has_the_overdraft_must_hurry_while_others_wait() {
         }
     });
     assert_eq!(other.receive().await.1.len(), 900_000);
-    assert!(started.elapsed() < PATIENCE / 2, "{:?}", started.elapsed());
+    assert!(started.elapsed() < TIMEOUT / 2, "{:?}", started.elapsed());
     assert_eq!(fixture.metrics.limits.get(Limit::FrameTimeoutMs), 1);
-    timeout(PATIENCE, drip).await.unwrap().unwrap();
+    timeout(TIMEOUT, drip).await.unwrap().unwrap();
 }
 
 #[tokio::test]
-async fn slow_frames_of_others_do_not_hold_up_an_address() {
+async fn slow_senders_do_not_starve_another_address() {
     let limits = Limits {
         in_flight_bytes: 16 << 20,
-        frame_timeout: PATIENCE,
+        frame_timeout: TIMEOUT,
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
@@ -130,24 +130,24 @@ async fn slow_frames_of_others_do_not_hold_up_an_address() {
         }));
     }
     fixture
-        .until(|fixture| fixture.metrics.network.count("weir_request_budget_waits_total") > 10)
+        .wait_until(|fixture| fixture.metrics.network.count("weir_request_budget_waits_total") > 10)
         .await;
     let mut client = fixture.connect().await;
     let started = std::time::Instant::now();
     client.send(&frame).await;
     assert_eq!(client.receive().await.0, 1);
-    assert!(started.elapsed() < PATIENCE / 2, "{:?}", started.elapsed());
+    assert!(started.elapsed() < TIMEOUT / 2, "{:?}", started.elapsed());
     drips.iter().for_each(|drip| drip.abort());
 }
 
 #[tokio::test]
-async fn a_frame_that_fits_waits_for_no_other() {
+async fn frame_within_budget_does_not_wait_for_oversized_frame() {
     let fixture = start_default().await;
     let mut slow = fixture.connect().await;
-    // Larger than an address can hold: it has the overdraft, and comes no further.
+    // This frame exceeds the per-address limit, so it takes the overdraft, and then stalls.
     slow.send(&frame_of(0, 3, 1, &vec![b'x'; 60 << 20])[..6 << 20]).await;
     fixture
-        .until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") > 0)
+        .wait_until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") > 0)
         .await;
     let mut other = fixture.connect().await;
     other.send(&frame_of(0, 3, 2, &vec![b'x'; 10 << 20])).await;
@@ -157,13 +157,13 @@ async fn a_frame_that_fits_waits_for_no_other() {
 }
 
 #[tokio::test]
-async fn requests_that_wait_keep_nothing_from_small_ones() {
+async fn large_and_partial_requests_do_not_starve_small_ones() {
     let limits = Limits {
         in_flight_bytes: 1 << 20,
         ..limits()
     };
     let fixture = start(limits, ConnectionQuotas::default()).await;
-    // Large ones that wait as long as their clients like, and halves of large and of small frames.
+    // Fill the budget with large long polls, and with partial frames both large and small.
     let mut clients = Vec::new();
     for i in 0..12 {
         let mut client = fixture.connect().await;
@@ -179,8 +179,10 @@ async fn requests_that_wait_keep_nothing_from_small_ones() {
         clients.push(client);
     }
     fixture.until_limit_is_reached(Limit::QueuedMaxRequestBytes).await;
-    fixture.until(|fixture| fixture.service.pressed.load(SeqCst) > 0).await;
-    tokio::time::sleep(A_WHILE).await;
+    fixture
+        .wait_until(|fixture| fixture.service.pressure_signals.load(SeqCst) > 0)
+        .await;
+    tokio::time::sleep(QUIET_PERIOD).await;
     let mut bystander = fixture.connect().await;
     for i in 0..10 {
         for request in [frame(i, b"small"), frame_of(0, 3, i, b"small"), frame(i, &[b'x'; 3000])] {
@@ -189,12 +191,12 @@ async fn requests_that_wait_keep_nothing_from_small_ones() {
         }
     }
     drop(clients);
-    fixture.until(|fixture| fixture.server.connections() == 1).await;
+    fixture.wait_until(|fixture| fixture.server.connections() == 1).await;
     fixture.until_request_memory_is_released().await;
 }
 
 #[tokio::test]
-async fn requests_that_keep_nothing_of_their_frames_are_not_charged_while_they_wait() {
+async fn detached_requests_release_memory_while_waiting() {
     let limits = Limits {
         in_flight_bytes: 4 << 20,
         ..limits()
@@ -208,7 +210,7 @@ async fn requests_that_keep_nothing_of_their_frames_are_not_charged_while_they_w
         client.send(&frame_of(join_group, version, i, &body)).await;
         clients.push(client);
     }
-    fixture.until(|fixture| fixture.called() == 20).await;
+    fixture.wait_until(|fixture| fixture.called() == 20).await;
     fixture.until_request_memory_is_released().await;
     let mut other = fixture.connect().await;
     other.send(&frame_of(0, 3, 1, &vec![b'x'; 800_000])).await;
@@ -220,7 +222,7 @@ async fn requests_that_keep_nothing_of_their_frames_are_not_charged_while_they_w
 }
 
 #[tokio::test]
-async fn a_produce_behind_a_request_that_waits_gives_its_bytes_back() {
+async fn produce_behind_long_poll_releases_its_memory() {
     let fixture = start_default().await;
     let mut client = fixture.connect().await;
     client.send(&frame(1, b"L")).await;
@@ -228,9 +230,9 @@ async fn a_produce_behind_a_request_that_waits_gives_its_bytes_back() {
         .send(&frame_of(0, 3, 2, &[&b"D"[..], &vec![0; 300_000]].concat()))
         .await;
     client.send(&frame_of(0, 3, 3, b"D small")).await;
-    fixture.until(|fixture| fixture.called() == 3).await;
+    fixture.wait_until(|fixture| fixture.called() == 3).await;
     fixture.until_request_memory_is_released().await;
-    client.nothing_comes().await;
+    client.assert_no_response().await;
     fixture.service.gate.add_permits(1);
     for i in 1..=3 {
         assert_eq!(client.receive().await.0, i);
@@ -238,7 +240,7 @@ async fn a_produce_behind_a_request_that_waits_gives_its_bytes_back() {
 }
 
 #[tokio::test]
-async fn halves_of_small_frames_are_charged() {
+async fn partial_small_frames_count_against_the_budget() {
     let fixture = start_default().await;
     let mut clients = Vec::new();
     for i in 0..50 {
@@ -247,7 +249,7 @@ async fn halves_of_small_frames_are_charged() {
         clients.push(client);
     }
     fixture
-        .until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") >= 50 * 60_000)
+        .wait_until(|fixture| gauge(fixture, "weir_requests_in_flight_bytes ") >= 50 * 60_000)
         .await;
     for client in &mut clients {
         client.send(&[b'x'; 10_014]).await;

@@ -1,4 +1,4 @@
-//! Learns from reachable nodes what the others lead, so that clients can be sent to a leader that this node cannot reach.
+//! Asks reachable nodes which partitions the unreachable ones lead, so that clients can still be sent to those leaders.
 
 use std::time::Duration;
 
@@ -6,49 +6,52 @@ use node::peers::LeaderReport;
 use storage::journal::GroupId;
 
 use super::Cluster;
-use crate::peers::call::{Lead, PeerRequest, PeerResponse, ask};
+use crate::peers::call::{LedPartition, PeerRequest, PeerResponse, call_peer};
 use crate::peers::handshake::Purpose;
 
-/// Between two rounds of questions; an answer may take as long.
-const ROUND: Duration = Duration::from_secs(1);
+/// Also the timeout of each gossip request.
+const GOSSIP_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Asks, until this node ends.
-    pub(super) fn ask_about_unheard(&self) {
-        while let Some(node) = self.node().filter(|_| !self.is_ending()) {
-            let (heard, unheard) = node.heard_and_unheard();
-            for node_id in unheard {
-                if let Some(led) = heard.iter().find_map(|witness| self.ask_witness(*witness, node_id)) {
+    /// Runs until shutdown.
+    pub(super) fn run_gossip(&self) {
+        while let Some(node) = self.node().filter(|_| !self.is_stopping()) {
+            let (reachable, unreachable) = node.heard_and_unheard();
+            for node_id in unreachable {
+                if let Some(led) = reachable
+                    .iter()
+                    .find_map(|via| self.fetch_leader_reports(*via, node_id))
+                {
                     node.hear_of(node_id, led);
                 }
             }
-            self.pause(ROUND);
+            self.pause(GOSSIP_INTERVAL);
         }
     }
 
-    fn ask_witness(&self, witness: i32, node_id: i32) -> Option<Vec<LeaderReport>> {
-        if self.is_ending() {
+    fn fetch_leader_reports(&self, via: i32, node_id: i32) -> Option<Vec<LeaderReport>> {
+        if self.is_stopping() {
             return None;
         }
-        let question = PeerRequest::LedBy { node_id };
-        match ask(self.dial(witness, Purpose::Call), (&question, &[]), ROUND) {
+        let request = PeerRequest::LedBy { node_id };
+        match call_peer(self.dial(via, Purpose::Call), (&request, &[]), GOSSIP_INTERVAL) {
             Ok((PeerResponse::Leads(leads), _)) => Some(leads.into_iter().map(LeaderReport::from).collect()),
             _ => None,
         }
     }
 
-    /// The answer to [`PeerRequest::LedBy`].
-    pub(super) fn led_by(&self, node_id: i32) -> PeerResponse {
+    /// Handles [`PeerRequest::LedBy`].
+    pub(super) fn handle_led_by(&self, node_id: i32) -> PeerResponse {
         match self.node().and_then(|node| node.led_by(node_id)) {
-            Some(led) => PeerResponse::Leads(led.into_iter().map(Lead::from).collect()),
+            Some(led) => PeerResponse::Leads(led.into_iter().map(LedPartition::from).collect()),
             None => PeerResponse::Later("the node is not reachable from here".to_owned()),
         }
     }
 }
 
-impl From<LeaderReport> for Lead {
+impl From<LeaderReport> for LedPartition {
     fn from(led: LeaderReport) -> Self {
-        Lead {
+        LedPartition {
             partition: (led.group.topic_id, led.group.partition),
             epoch: led.epoch,
             in_sync: led.in_sync,
@@ -57,8 +60,8 @@ impl From<LeaderReport> for Lead {
     }
 }
 
-impl From<Lead> for LeaderReport {
-    fn from(lead: Lead) -> Self {
+impl From<LedPartition> for LeaderReport {
+    fn from(lead: LedPartition) -> Self {
         let (topic_id, partition) = lead.partition;
         LeaderReport {
             group: GroupId { topic_id, partition },

@@ -14,21 +14,20 @@ use node::metadata::record::{BrokerEndpoint, Directory};
 use node::{Committed, Node};
 use uuid::Uuid;
 
-use super::requests::APPLIED_WITHIN;
+use super::requests::APPLY_TIMEOUT;
 use super::{Cluster, roles};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse, RequestOrigin, TableChange};
 
 impl Cluster {
-    /// Answers another node.
-    pub(in crate::peers) fn answer(&self, question: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
-        let answer = match question {
+    pub(in crate::peers) fn handle_request(&self, request: PeerRequest, body: Bytes) -> (PeerResponse, Bytes) {
+        let handle_request = match request {
             PeerRequest::State => {
-                let state = self.told();
+                let state = self.own_state();
                 PeerResponse::State {
                     node_id: state.node_id,
                     cluster_id: state.cluster_id,
                     list: state.list,
-                    life: self.life,
+                    life: self.incarnation,
                 }
             }
             PeerRequest::Join { node_id, directory } => self.runtime.block_on(self.admit(node_id, directory)),
@@ -41,8 +40,8 @@ impl Cluster {
                 further_dirs,
                 settings,
             } => {
-                // The committed metadata is the controller's: who is not in it was taken out.
-                let image = self.controlled_here();
+                // A directory missing from the controller's committed metadata was removed from the cluster.
+                let image = self.controller_image();
                 if let Some(reason) = image.and_then(|image| is_out(&image, node_id, Directory { id, epoch })) {
                     return (PeerResponse::Refused(reason), Bytes::new());
                 }
@@ -59,31 +58,33 @@ impl Cluster {
                     rack,
                 };
                 let declaration = settings.map(Declaration::from);
-                let registering = self.register_here(&registration, further_dirs, declaration.as_ref());
+                let registering = self.handle_register(&registration, further_dirs, declaration.as_ref());
                 self.runtime.block_on(registering)
             }
-            PeerRequest::Request(asker) => return self.answer_request(&asker, body),
-            PeerRequest::Table { topic, change } => return self.runtime.block_on(self.change_here(&topic, change)),
+            PeerRequest::Request(origin) => return self.handle_forwarded(&origin, body),
+            PeerRequest::Table { topic, change } => {
+                return self.runtime.block_on(self.handle_table_change(&topic, change));
+            }
             PeerRequest::Applied { until } => {
-                self.runtime.block_on(self.await_applied(until, APPLIED_WITHIN));
+                self.runtime.block_on(self.await_applied(until, APPLY_TIMEOUT));
                 let applied = self.node().map_or(0, |node| *node.applied().borrow());
                 PeerResponse::Done { applied }
             }
             PeerRequest::AllocateProducerIds { node_id } => self.allocate_producer_ids(node_id),
             PeerRequest::ShareProducerIds => self.share_producer_ids(),
             PeerRequest::DiskUsage => return self.report_disk_usage(),
-            PeerRequest::LedBy { node_id } => self.led_by(node_id),
-            PeerRequest::Stopping { node_id, life } => self.note_stopping(node_id, life),
-            // Answered where the connection is.
+            PeerRequest::LedBy { node_id } => self.handle_led_by(node_id),
+            PeerRequest::Stopping { node_id, life } => self.handle_stopping(node_id, life),
+            // The listener handles these, because it owns the connection.
             PeerRequest::OfLevel2(_) | PeerRequest::Files { .. } | PeerRequest::Relay { .. } => {
                 PeerResponse::Refused("this request needs its own connection".to_owned())
             }
         };
-        (answer, Bytes::new())
+        (handle_request, Bytes::new())
     }
 
-    /// The metadata, where this node decides on it.
-    fn controlled_here(&self) -> Option<Arc<Image>> {
+    /// The metadata image, if this node is the controller.
+    fn controller_image(&self) -> Option<Arc<Image>> {
         let node = self.node().filter(|node| node.is_controller())?;
         Some(node.image().clone())
     }
@@ -100,19 +101,19 @@ impl Cluster {
         Ok((node, service))
     }
 
-    async fn change_here(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
-        let (node, tables) = match self.as_controller(self.served.tables.get()) {
+    async fn handle_table_change(&self, topic: &str, change: TableChange) -> (PeerResponse, Bytes) {
+        let (node, tables) = match self.as_controller(self.services.tables.get()) {
             Ok(ready) => ready,
             Err(response) => return (response, Bytes::new()),
         };
-        let changed = match change.read() {
+        let changed = match change.into_definition() {
             Ok(change) => tables.change_here(topic, &change).await,
             Err(error) => Err(error),
         };
         match changed {
-            Ok(had_it) => {
+            Ok(existed) => {
                 let applied = *node.applied().borrow();
-                (PeerResponse::Done { applied }, vec![u8::from(had_it)].into())
+                (PeerResponse::Done { applied }, vec![u8::from(existed)].into())
             }
             Err(Error::Invalid { reason, .. }) => (PeerResponse::Refused(reason), Bytes::new()),
             Err(error) => (PeerResponse::Later(error.to_string()), Bytes::new()),
@@ -120,15 +121,18 @@ impl Cluster {
     }
 
     async fn admit(&self, node_id: i32, directory: Uuid) -> PeerResponse {
-        // Until the founder has registered, the voters would be chosen without it, and without regard to roles.
+        // Before the bootstrap node has registered, voters would be chosen without it and regardless of roles.
         if self
-            .controlled_here()
+            .controller_image()
             .is_some_and(|image| image.broker(self.node_id).is_none())
         {
             return PeerResponse::Later("the cluster is still being bootstrapped".to_owned());
         }
-        let (admitted, answer) = self.decide_here(|image| admit(image, node_id, directory)).await;
-        let first = self.node().and_then(|node| node.meta().place).map(|place| place.first);
+        let (admitted, response) = self.propose_and_wait(|image| admit(image, node_id, directory)).await;
+        let first = self
+            .node()
+            .and_then(|node| node.meta().place)
+            .map(|member| member.first);
         match (admitted, first) {
             (Some(Ok(directory)), Some(first)) => PeerResponse::Joined {
                 cluster_id: self.cluster_id(),
@@ -136,16 +140,16 @@ impl Cluster {
                 own: member_of(node_id, directory.epoch),
             },
             (Some(Err(refusal)), _) => PeerResponse::Refused(refusal.message),
-            _ => answer,
+            _ => response,
         }
     }
 
-    fn answer_request(&self, asker: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
+    fn handle_forwarded(&self, origin: &RequestOrigin, frame: Bytes) -> (PeerResponse, Bytes) {
         let (node, api) = match self.as_controller(self.api.get()) {
             Ok(ready) => ready,
             Err(response) => return (response, Bytes::new()),
         };
-        match self.runtime.block_on(api.handle(asker, frame)) {
+        match self.runtime.block_on(api.handle(origin, frame)) {
             Ok(response) => {
                 let applied = *node.applied().borrow();
                 (PeerResponse::Done { applied }, response)
@@ -154,42 +158,42 @@ impl Cluster {
         }
     }
 
-    pub(super) async fn register_here(
+    pub(super) async fn handle_register(
         &self,
         registration: &Registration,
         further_dirs: u32,
         declaration: Option<&Declaration>,
     ) -> PeerResponse {
-        // A new cluster has no earlier release to go back to. It gets its features first, because declarations require level 2.
+        // A new cluster needs no downgrade path. Set features first: declared settings need `weir.version` 2.
         let first_features = |image: &Image| {
             let is_new = image.features().next().is_none();
             let features = SUPPORTED.iter().chain([&WEIR]).filter(|_| is_new);
             features.map(|feature| feature.at_max()).collect::<Decision<()>>()
         };
         if self.node().is_some_and(|node| node.image().features().next().is_none())
-            && let (None, refusal) = self.decide_here(first_features).await
+            && let (None, refusal) = self.propose_and_wait(first_features).await
         {
             return refusal;
         }
         let register = |image: &Image| roles::register(image, registration, further_dirs, declaration);
-        match self.decide_here(register).await {
+        match self.propose_and_wait(register).await {
             (Some(Err(reason)), _) => PeerResponse::Refused(reason),
             (_, response) => response,
         }
     }
 
-    /// Decides on the metadata, which this node has to lead, and waits until that is committed and applied.
-    async fn decide_here<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> (Option<R>, PeerResponse) {
+    /// Proposes a metadata change as the controller, and waits until it is committed and applied.
+    async fn propose_and_wait<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> (Option<R>, PeerResponse) {
         let (node, ()) = match self.as_controller(Some(())) {
             Ok(ready) => ready,
             Err(response) => return (None, response),
         };
-        let seen = node.metadata_partition().end();
+        let log_end = node.metadata_partition().end();
         let proposal = match node.propose(decide) {
             Ok(proposal) => proposal,
             Err(error) => return (None, PeerResponse::Later(error.to_string())),
         };
-        let end = proposal.end.unwrap_or(seen);
+        let end = proposal.end.unwrap_or(log_end);
         if !matches!(node.metadata_partition().committed(end).await, Ok(Committed::Yes)) {
             let reason = "another node has become the controller";
             return (None, PeerResponse::Later(reason.to_owned()));

@@ -1,4 +1,4 @@
-//! How a node comes into its cluster: its data directory gets its place, and its broker registers.
+//! Joining a cluster: assigns the data directory a cluster identity and registers the broker.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -17,7 +17,7 @@ use storage::disk::{Disk, read_file, replace_file};
 use uuid::Uuid;
 use weir_config::HostPort;
 
-use super::{Cluster, ClusterError, Joined, PEER_LISTENER, ROUND, roles, spawn};
+use super::{Cluster, ClusterError, Joined, PEER_LISTENER, RETRY_INTERVAL, roles, spawn};
 use crate::peers::bootstrap::{Decision, decide};
 use crate::peers::call::{Endpoint, PeerRequest, PeerResponse};
 use crate::peers::dial::UNREACHABLE_GRACE;
@@ -26,18 +26,17 @@ const LOG_TARGET: &str = "broker::peers::cluster::join";
 
 /// How long a restarted broker waits for a controller before it serves without one.
 const CONTROLLER_TIMEOUT: Duration = Duration::from_secs(10);
-/// So long a start waits to hear who leads: the others connect anew, and may have to elect.
-const LEADERS_HEARD_WITHIN: Duration = Duration::from_secs(3);
-/// Between two looks at that.
-const LEADERS_LOOK: Duration = Duration::from_millis(10);
+/// How long startup waits to learn the partition leaders. Peers must reconnect and may need elections.
+const LEADER_WAIT_TIMEOUT: Duration = Duration::from_secs(3);
+const LEADER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a controller-only node waits to learn that its replicas have moved away.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
-/// So many different reasons are said why other nodes are not met.
-const MAX_REFUSALS: usize = 32;
+/// Maximum distinct connection errors logged while joining.
+const MAX_LOGGED_ERRORS: usize = 32;
 
 impl Cluster {
-    /// Sees to it that the data directory belongs to the cluster: one that does is opened as it is, an empty one joins the others,
-    /// or founds the cluster with them. One with seeded partitions and no metadata only joins. Waits for as long as that takes.
+    /// Blocks until the data directory belongs to the cluster. An existing member is left unchanged. An empty directory
+    /// joins or bootstraps the cluster. One with seeded partitions and no metadata can only join.
     pub fn join(&self, disk: &dyn Disk, data_dir: &Path) -> Result<Joined, ClusterError> {
         let meta = read_meta(disk, data_dir)?;
         if let Some(meta) = meta.as_ref().filter(|meta| meta.node_id != self.node_id) {
@@ -50,9 +49,9 @@ impl Cluster {
         let seeded = ClusterIdentity::joining_id(disk, data_dir)?;
         if let Some(meta) = meta.filter(|_| seeded.is_none()) {
             self.cluster_id.store(Arc::new(meta.cluster_id.clone()));
-            let (answers, _) = self.ask_all();
-            let answers = answers.into_iter();
-            let mut others = answers.filter_map(|(address, told)| Some((address, told?.cluster_id?)));
+            let (responses, _) = self.poll_bootstrap_nodes();
+            let responses = responses.into_iter();
+            let mut others = responses.filter_map(|(address, state)| Some((address, state?.cluster_id?)));
             if let Some((address, theirs)) = others.find(|(_, theirs)| *theirs != meta.cluster_id) {
                 return Err(ClusterError::OfAnother {
                     dir: data_dir.to_owned(),
@@ -62,40 +61,40 @@ impl Cluster {
                 });
             }
             if meta.place.is_none() {
-                // It was alone until now.
-                self.write_place(disk, data_dir, &meta.cluster_id, None)?;
+                // A standalone node becomes the first member of a cluster.
+                self.write_identity(disk, data_dir, &meta.cluster_id, None)?;
             }
             return Ok(Joined(()));
         }
-        let (mut said, mut refusals) = (String::new(), BTreeSet::new());
+        let (mut logged, mut logged_errors) = (String::new(), BTreeSet::new());
         let mut warn_at = Some(Instant::now() + UNREACHABLE_GRACE);
         loop {
-            let (answers, is_listed) = self.ask_all();
-            let reason = match decide(&self.told(), is_listed, &answers) {
-                Decision::Found if seeded.is_some() => {
+            let (responses, is_listed) = self.poll_bootstrap_nodes();
+            let reason = match decide(&self.own_state(), is_listed, &responses) {
+                Decision::Bootstrap if seeded.is_some() => {
                     "no node in --cluster has the metadata of this node's adopted or restored partitions".to_owned()
                 }
-                Decision::Found => {
+                Decision::Bootstrap => {
                     let cluster_id = topic_id::encode(Uuid::new_v4());
-                    self.write_place(disk, data_dir, &cluster_id, None)?;
+                    self.write_identity(disk, data_dir, &cluster_id, None)?;
                     self.cluster_id.store(Arc::new(cluster_id.clone()));
                     tracing::info!(target: LOG_TARGET, cluster_id, "bootstrapping a new cluster");
                     return Ok(Joined(()));
                 }
                 Decision::Join(cluster_id) => {
                     let directory = seeded.map_or_else(|| directory_id(disk, data_dir), Ok)?;
-                    let question = PeerRequest::Join {
+                    let request = PeerRequest::Join {
                         node_id: self.node_id,
                         directory,
                     };
-                    match self.ask_controller(&question) {
+                    match self.send_to_controller(&request) {
                         Some(PeerResponse::Joined {
-                            cluster_id: of,
+                            cluster_id: joined_id,
                             first,
                             own,
-                        }) if of == cluster_id => {
-                            let place = ClusterIdentity { directory, first, own };
-                            self.write_place(disk, data_dir, &cluster_id, Some(place))?;
+                        }) if joined_id == cluster_id => {
+                            let identity = ClusterIdentity { directory, first, own };
+                            self.write_identity(disk, data_dir, &cluster_id, Some(identity))?;
                             self.cluster_id.store(Arc::new(cluster_id.clone()));
                             tracing::info!(target: LOG_TARGET, cluster_id, "joining a cluster");
                             return Ok(Joined(()));
@@ -106,33 +105,33 @@ impl Cluster {
                 }
                 Decision::Wait(reason) => reason,
             };
-            let refusal = self.keys.refusal.lock().take();
-            if let Some(error) = refusal.filter(|_| refusals.len() < MAX_REFUSALS)
-                && refusals.insert(error.clone())
+            let last_error = self.auth.last_error.lock().take();
+            if let Some(error) = last_error.filter(|_| logged_errors.len() < MAX_LOGGED_ERRORS)
+                && logged_errors.insert(error.clone())
             {
                 tracing::warn!(target: LOG_TARGET, error, "cannot connect to another node");
             }
             if warn_at.take_if(|at| *at <= Instant::now()).is_some() {
                 tracing::warn!(target: LOG_TARGET, reason, "cannot join the cluster yet: check that all nodes have started and that --cluster has their peer addresses");
             }
-            if said != reason {
+            if logged != reason {
                 tracing::info!(target: LOG_TARGET, reason, "waiting for the other nodes");
-                said = reason;
+                logged = reason;
             }
-            self.pause(ROUND);
+            self.pause(RETRY_INTERVAL);
         }
     }
 
-    /// Without a place the node is the first one.
-    fn write_place(
+    /// Without an `identity`, this node is the bootstrap node.
+    fn write_identity(
         &self,
         disk: &dyn Disk,
         dir: &Path,
         cluster_id: &str,
-        place: Option<ClusterIdentity>,
+        identity: Option<ClusterIdentity>,
     ) -> Result<(), ClusterError> {
         let founder = member_of(self.node_id, FOUNDER);
-        let place = place.unwrap_or_else(|| ClusterIdentity {
+        let identity = identity.unwrap_or_else(|| ClusterIdentity {
             directory: Uuid::new_v4(),
             first: founder,
             own: founder,
@@ -140,14 +139,14 @@ impl Cluster {
         let meta = Meta {
             cluster_id: cluster_id.to_owned(),
             node_id: self.node_id,
-            place: Some(place),
+            place: Some(identity),
         };
         Ok(write_meta(disk, dir, &meta)?)
     }
 
-    /// Registers this broker with the addresses that clients are told, and waits until all nodes that found the cluster have done
-    /// so, and enough of them keep the metadata: until then new topics would get too few replicas, and a node that dies could take
-    /// the cluster with it.
+    /// Registers this broker's advertised addresses, then waits until all bootstrap nodes have registered and enough of
+    /// them are metadata voters. Before that, new topics would get too few replicas, and one failure could take down
+    /// the cluster.
     ///
     /// Without a controller, a broker that is registered with the same addresses returns after [`CONTROLLER_TIMEOUT`], because its
     /// partitions need it. It registers when there is a controller again.
@@ -160,17 +159,17 @@ impl Cluster {
             port: own_address.port,
             security_protocol: 0,
         });
-        let (tell, registered) = mpsc::channel();
+        let (sender, registered) = mpsc::channel();
         let (cluster, own, wanted) = (self.clone(), node.clone(), registration.clone());
 
         let register = move || {
-            _ = tell.send(cluster.register_with_controller(&own, &wanted));
+            _ = sender.send(cluster.register_with_controller(&own, &wanted));
             cluster.declare_after_upgrade(&own, &wanted);
         };
         spawn("weir-register", register).map_err(ClusterError::Threads)?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let registered_until = loop {
-            match registered.recv_timeout(ROUND) {
+            match registered.recv_timeout(RETRY_INTERVAL) {
                 Ok(applied) => break applied,
                 Err(error) => assert_eq!(
                     error,
@@ -179,20 +178,20 @@ impl Cluster {
                 ),
             }
             if self.config.roles == Roles::Controller
-                && begun.elapsed() >= CATCH_UP_TIMEOUT
-                && let Some(reason) = roles::refuse_controller(&node.image(), self.node_id)
+                && started.elapsed() >= CATCH_UP_TIMEOUT
+                && let Some(reason) = roles::controller_only_error(&node.image(), self.node_id)
             {
                 return Err(ClusterError::Refused(reason));
             }
-            if begun.elapsed() < CONTROLLER_TIMEOUT || !node.lacks_controller() {
+            if started.elapsed() < CONTROLLER_TIMEOUT || !node.lacks_controller() {
                 continue;
             }
-            // A node that no other one connects to may have been replaced.
+            // If no peer connects to this node, it may have been replaced.
             if is_registered(&node.image(), &registration) && !node.heard_and_unheard().0.is_empty() {
                 tracing::warn!(target: LOG_TARGET, "there is no controller: serving with the metadata on this node's disk");
                 return Ok(());
             }
-            // Clients cannot reach it, so it must not lead.
+            // Clients cannot reach this node yet, so it must not lead.
             node.hand_over(&mut node.begin_hand_over());
         };
         let mut applied = node.applied();
@@ -202,7 +201,7 @@ impl Cluster {
         self.await_seeded_brokers(&node);
         let is_known = |it: &&Broker| !it.endpoints.is_empty() || it.directory.is_some_and(|it| it.is_given_up());
         let wanted = self.config.founders.len();
-        let mut said = false;
+        let mut logged = false;
         loop {
             let image = node.image().clone();
             let may_be_listed = image.brokers().filter(|it| image.roles(it.id) != Roles::Broker);
@@ -211,7 +210,7 @@ impl Cluster {
                 self.await_leaders(&node);
                 return Ok(());
             }
-            if !std::mem::replace(&mut said, true) {
+            if !std::mem::replace(&mut logged, true) {
                 tracing::info!(
                     target: LOG_TARGET,
                     known,
@@ -219,103 +218,102 @@ impl Cluster {
                     "waiting for all nodes in --cluster to register and become voters; remove any node that has left from the list"
                 );
             }
-            self.pause(ROUND);
+            self.pause(RETRY_INTERVAL);
         }
     }
 
-    /// Asks until a controller has registered this broker. Returns the metadata offset below which that is recorded.
+    /// Retries until a controller has registered this broker. Returns the metadata offset just after the registration.
     fn register_with_controller(&self, node: &Node, registration: &Registration) -> i64 {
         let declaration = self.declaration();
-        let question = question_of(
+        let request = register_request(
             registration,
             self.identity().directory,
             node.further_dirs(),
             &declaration,
         );
-        let mut said = false;
+        let mut logged = false;
         loop {
-            let here = || self.register_here(registration, node.further_dirs(), Some(&declaration));
-            let answer = match node.is_controller() {
-                _ if self.is_ending() => return 0,
+            let here = || self.handle_register(registration, node.further_dirs(), Some(&declaration));
+            let response = match node.is_controller() {
+                _ if self.is_stopping() => return 0,
                 true => Some(self.runtime.block_on(here())),
-                false => self.ask_controller(&question),
+                false => self.send_to_controller(&request),
             };
-            match answer {
+            match response {
                 Some(PeerResponse::Done { applied }) => return applied,
                 Some(PeerResponse::Refused(reason)) if node.may_say("registering", &reason).is_some() => {
                     tracing::error!(target: LOG_TARGET, reason, "the controller rejected this node");
                 }
                 _ => {}
             }
-            if !std::mem::replace(&mut said, true) {
+            if !std::mem::replace(&mut logged, true) {
                 tracing::info!(target: LOG_TARGET, "waiting for the controller");
             }
-            self.pause(ROUND);
+            self.pause(RETRY_INTERVAL);
         }
     }
 
-    /// A registration below level 2 of `weir.version` stores no declaration, so it is repeated after the cluster's upgrade.
+    /// Registers again after the upgrade to `weir.version` 2, which first stores the node's declared settings.
     fn declare_after_upgrade(&self, node: &Node, registration: &Registration) {
-        while !self.is_ending() && !has_level_2(&node.image()) {
-            self.pause(ROUND);
+        while !self.is_stopping() && !has_level_2(&node.image()) {
+            self.pause(RETRY_INTERVAL);
         }
-        if !self.is_ending() && !self.declaration().records(&node.image(), self.node_id).is_empty() {
+        if !self.is_stopping() && !self.declaration().records(&node.image(), self.node_id).is_empty() {
             self.register_with_controller(node, registration);
         }
     }
 
     /// Waits until all brokers of an adopted or restored cluster have joined. Only then is it known that they had the same input.
     fn await_seeded_brokers(&self, node: &Node) {
-        let mut said = Vec::new();
+        let mut logged = Vec::new();
         loop {
             let brokers = seeding::awaited_brokers(&node.image());
             if brokers.is_empty() {
                 return;
             }
-            if brokers != said {
+            if brokers != logged {
                 tracing::info!(target: LOG_TARGET, ?brokers, "waiting for brokers to join with their adopted or restored partitions");
-                said = brokers;
+                logged = brokers;
             }
-            self.pause(ROUND);
+            self.pause(RETRY_INTERVAL);
         }
     }
 
-    /// So that the first clients are told the leaders.
+    /// Waits briefly to learn the partition leaders, so that the first clients get complete metadata.
     fn await_leaders(&self, node: &Node) {
-        let begun = Instant::now();
-        while !node.has_heard_all_leaders() && begun.elapsed() < LEADERS_HEARD_WITHIN && !self.is_ending() {
-            self.pause(LEADERS_LOOK);
+        let started = Instant::now();
+        while !node.has_heard_all_leaders() && started.elapsed() < LEADER_WAIT_TIMEOUT && !self.is_stopping() {
+            self.pause(LEADER_POLL_INTERVAL);
         }
     }
 
-    /// Where the others reach this node: the address of the list that leads here, where it listens on every address.
+    /// This node's peer address. With a wildcard listener, it is the bootstrap address that reaches this node.
     fn reachable_address(&self) -> HostPort {
-        let mut said = false;
+        let mut logged = false;
         loop {
             let own = self.own_address.lock().clone();
-            if !matches!(own.host.as_str(), "" | "0.0.0.0" | "::" | "[::]") || self.ask_all().1 {
+            if !matches!(own.host.as_str(), "" | "0.0.0.0" | "::" | "[::]") || self.poll_bootstrap_nodes().1 {
                 return self.own_address.lock().clone();
             }
-            if !std::mem::replace(&mut said, true) {
+            if !std::mem::replace(&mut logged, true) {
                 tracing::warn!(
                     target: LOG_TARGET,
                     "no address in --cluster leads to this node, so the other nodes cannot reach it: set --peer-listen HOST:PORT"
                 );
             }
-            self.pause(ROUND);
+            self.pause(RETRY_INTERVAL);
         }
     }
 }
 
-/// Whether clients of other brokers are already told these addresses, and there is something to serve.
+/// Whether the broker is already registered with these endpoints, in a fully formed cluster that has topics.
 fn is_registered(image: &Image, registration: &Registration) -> bool {
     let known = image.broker(registration.node_id);
     let has_formed = image.topic_count() > 0 && seeding::awaited_brokers(image).is_empty();
     has_formed && known.is_some_and(|known| known.endpoints == registration.endpoints)
 }
 
-/// The id of this data directory, which is on the disk before anybody is asked to admit it: who is killed before the answer comes
-/// asks for the same again.
+/// Reads or creates the directory id. It is persisted before joining, so a retry after a crash reuses it.
 fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> {
     let path = data_dir.join("directory.id");
     let known = match read_file(disk, &path) {
@@ -334,7 +332,7 @@ fn directory_id(disk: &dyn Disk, data_dir: &Path) -> Result<Uuid, DataDirError> 
     Ok(new)
 }
 
-fn question_of(
+fn register_request(
     registration: &Registration,
     directory: Directory,
     further_dirs: u32,
@@ -356,7 +354,7 @@ fn question_of(
         settings: Some(declaration.into()),
     };
     match declaration.roles {
-        // A controller of an earlier release would place replicas on it.
+        // A controller of an earlier release would assign replicas to this controller-only node.
         Roles::Controller => PeerRequest::OfLevel2(Box::new(register)),
         _ => register,
     }

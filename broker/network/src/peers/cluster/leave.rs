@@ -1,7 +1,8 @@
-//! How a node leaves the cluster, and when the others stop naming it to clients.
+//! Node shutdown, and when peers drop the node from Metadata responses.
 //!
-//! A node that stops in order leaves Metadata at once. A crashed leader stays until it is fenced, as in Kafka: librdkafka's
-//! `send_offsets_to_transaction` can hang if its coordinator leaves while it looks for the next one.
+//! After a graceful shutdown a node disappears from Metadata immediately. A crashed leader stays until it is fenced, as
+//! in Kafka: librdkafka's `send_offsets_to_transaction` can hang if its coordinator disappears while it looks for the
+//! next one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -14,41 +15,41 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::{Cluster, spawn};
-use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
 use crate::peers::handshake::Purpose;
 
-/// How long a stop waits to hear its successors, and for the other nodes to close their streams; and how often it looks.
+/// How long shutdown waits for new leaders, and for peers to close their streams.
 const LEAVE_TIMEOUT: Duration = Duration::from_millis(500);
 const LEAVE_POLL: Duration = Duration::from_millis(5);
-/// How long it waits for the other nodes to acknowledge that it stops.
+/// How long to wait for peers to acknowledge the shutdown.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long they take to dial again.
+/// Time for peers to redial and find the port closed.
 const REDIAL_TIME: Duration = Duration::from_millis(100);
 
-/// How the other nodes' processes have ended.
+/// Tracks which peers stopped gracefully and which crashed.
 #[derive(Debug, Default)]
 pub(super) struct Departures {
-    /// The last process of each node that has announced its stop.
+    /// Each node's latest incarnation that announced a shutdown.
     announced: BTreeMap<i32, Uuid>,
-    /// The nodes whose last process ended unannounced while it led a partition that others can take over.
+    /// Nodes that crashed while leading a partition that can fail over.
     crashed_leaders: BTreeSet<i32>,
 }
 
 impl Cluster {
-    /// Whether a broker's process has ended, and it can leave Metadata before it is fenced.
+    /// Whether a broker has stopped and can be dropped from Metadata before it is fenced.
     pub fn has_left(&self, node_id: i32) -> bool {
         self.node().is_some_and(|node| node.has_stopped(node_id))
             && !self.departures.lock().crashed_leaders.contains(&node_id)
     }
 
-    /// Whether the process `life` of another node has announced an orderly shutdown.
-    pub(in crate::peers) fn has_announced_stop(&self, peer: i32, life: Uuid) -> bool {
-        self.departures.lock().announced.get(&peer) == Some(&life)
+    /// Whether this incarnation of a peer announced a graceful shutdown.
+    pub(in crate::peers) fn has_announced_stop(&self, peer: i32, incarnation: Uuid) -> bool {
+        self.departures.lock().announced.get(&peer) == Some(&incarnation)
     }
 
-    /// The process `life` of another node has just ended.
-    pub(in crate::peers) fn note_death(&self, node: &Node, peer: i32, life: Uuid) {
-        let crashed_as_leader = leads_replicated(node, peer) && !self.has_announced_stop(peer, life);
+    /// Records that a peer's process has exited.
+    pub(in crate::peers) fn record_exit(&self, node: &Node, peer: i32, incarnation: Uuid) {
+        let crashed_as_leader = leads_replicated(node, peer) && !self.has_announced_stop(peer, incarnation);
         let mut departures = self.departures.lock();
         match crashed_as_leader {
             true => departures.crashed_leaders.insert(peer),
@@ -56,15 +57,15 @@ impl Cluster {
         };
     }
 
-    /// The answer to [`PeerRequest::Stopping`].
-    pub(super) fn note_stopping(&self, node_id: i32, life: Uuid) -> PeerResponse {
+    /// Handles [`PeerRequest::Stopping`].
+    pub(super) fn handle_stopping(&self, node_id: i32, incarnation: Uuid) -> PeerResponse {
         if self.address_of(node_id).is_some() {
-            self.departures.lock().announced.insert(node_id, life);
+            self.departures.lock().announced.insert(node_id, incarnation);
         }
         PeerResponse::Done { applied: 0 }
     }
 
-    /// Tells the other nodes that this one stops in order, and then [ends](Self::end).
+    /// Announces a graceful shutdown to the peers, then calls [`Self::end`].
     pub fn leave(self: &Arc<Self>) {
         if let Some(node) = self.node() {
             // New leaders announce themselves at their next tick. Until then clients would find no leader.
@@ -74,38 +75,41 @@ impl Cluster {
         self.end();
     }
 
-    /// Ends the connections that this node has made, and refuses new ones. The other nodes take that for its death, and stop naming it
-    /// to clients. Returns when they have had the time for that, so that it happens before the process ends.
+    /// Closes outgoing peer connections and refuses new ones, so that peers consider this node stopped and drop it from
+    /// Metadata. Gives them time to do so before the process exits.
     pub fn end(&self) {
-        self.ending.store(true, Ordering::Release);
-        self.ended.1.notify_all();
+        self.stopping.store(true, Ordering::Release);
+        self.stop_signal.1.notify_all();
         self.peer_port.interrupt();
         let Some(node) = self.node() else { return };
         let peers = node.peers().connected();
         peers.iter().for_each(|peer| node.doubt_peer(*peer));
-        // Each one closes its own stream, and dials again.
-        wait_until(|| !peers.iter().any(|peer| self.streams.is_heard(*peer)));
+        // Each peer closes its own stream and redials.
+        wait_until(|| !peers.iter().any(|peer| self.streams.is_alive(*peer)));
         sleep(REDIAL_TIME);
     }
 
-    /// A node that does not acknowledge this takes the stop for a crash, at worst.
+    /// Best effort: a peer that misses this treats the shutdown as a crash.
     fn announce_stop(self: &Arc<Self>, node: &Node) {
-        let (asking, all_answered) = mpsc::channel::<()>();
+        let (pending, all_done) = mpsc::channel::<()>();
         for peer in node.peers().connected() {
-            let (cluster, asking) = (self.clone(), asking.clone());
+            let (cluster, pending) = (self.clone(), pending.clone());
             _ = spawn("weir-leave", move || {
-                let (node_id, life) = (cluster.node_id, cluster.life);
-                let question = PeerRequest::Stopping { node_id, life };
-                _ = ask(cluster.dial(peer, Purpose::Call), (&question, &[]), ANNOUNCE_TIMEOUT);
-                drop(asking);
+                let (node_id, incarnation) = (cluster.node_id, cluster.incarnation);
+                let request = PeerRequest::Stopping {
+                    node_id,
+                    life: incarnation,
+                };
+                _ = call_peer(cluster.dial(peer, Purpose::Call), (&request, &[]), ANNOUNCE_TIMEOUT);
+                drop(pending);
             });
         }
-        drop(asking);
-        _ = all_answered.recv_timeout(ANNOUNCE_TIMEOUT);
+        drop(pending);
+        _ = all_done.recv_timeout(ANNOUNCE_TIMEOUT);
     }
 }
 
-/// Whether a node is said to lead a partition that has a majority without it.
+/// Whether a node is the known leader of a partition that keeps a quorum without it.
 fn leads_replicated(node: &Node, node_id: i32) -> bool {
     let leads = |topic_id, partition| {
         let known = node.peers().leaders().of(GroupId { topic_id, partition });
@@ -118,8 +122,8 @@ fn leads_replicated(node: &Node, node_id: i32) -> bool {
 }
 
 fn wait_until(is_done: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_done() && begun.elapsed() < LEAVE_TIMEOUT {
+    let started = Instant::now();
+    while !is_done() && started.elapsed() < LEAVE_TIMEOUT {
         sleep(LEAVE_POLL);
     }
 }

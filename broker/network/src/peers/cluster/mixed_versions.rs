@@ -7,8 +7,8 @@ use super::Cluster;
 use crate::peers::handshake::Identity;
 
 impl Cluster {
-    /// Why the node that has greeted cannot take part with the release that it runs.
-    pub(in crate::peers) fn is_too_old(&self, peer: &Identity) -> Option<String> {
+    /// Returns an error message if the peer's release does not support the cluster's `weir.version`.
+    pub(in crate::peers) fn version_error(&self, peer: &Identity) -> Option<String> {
         let needed = self.node()?.image().feature_level(WEIR_VERSION);
         (peer.level < needed).then(|| {
             format!(
@@ -18,8 +18,8 @@ impl Cluster {
         })
     }
 
-    /// Why `weir.version` cannot be raised to this level now. What a node said when it last ran proves nothing, for it may have been
-    /// stopped to go back: each has to be heard.
+    /// Returns why `weir.version` cannot be raised to `level` now. Every node must be connected, because a stopped node
+    /// may be in the middle of a downgrade.
     pub fn holds_back(&self, image: &Image, level: i16) -> Option<String> {
         let is_given_up = |broker: &Broker| broker.directory.is_some_and(|it| it.is_given_up());
         let others = image.brokers().filter(|it| it.id != self.node_id && !is_given_up(it));
@@ -27,7 +27,9 @@ impl Cluster {
             None => Some(format!(
                 "node {id} is unreachable: start it, or remove it from the cluster"
             )),
-            Some(has) => (has < level).then(|| format!("node {id} runs an earlier release: upgrade it first")),
+            Some(supported) => {
+                (supported < level).then(|| format!("node {id} runs an earlier release: upgrade it first"))
+            }
         });
         let reasons: Vec<String> = reasons.collect();
         (!reasons.is_empty()).then(|| reasons.join("; "))

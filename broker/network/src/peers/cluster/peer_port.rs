@@ -8,7 +8,7 @@ use weir_config::{ClusterConfig, HostPort};
 
 use super::ClusterError;
 
-/// The socket, and this node's address. That may have a wildcard for its host, until the node finds itself in the list.
+/// Returns the listener and peer address. The host may be a wildcard until it is resolved from the bootstrap list.
 pub(super) fn open(config: &ClusterConfig, node_id: i32) -> Result<(TcpListener, HostPort), ClusterError> {
     let listen = &config.peer_listen;
     let host = match listen.host.as_str() {
@@ -85,7 +85,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_interrupt_wakes_the_accepting_thread() {
+    fn interrupt_wakes_accept_thread() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let handle = Handle::new(&listener).unwrap();
         let (woke, has_woken) = std::sync::mpsc::channel();

@@ -1,30 +1,34 @@
-//! How brokers get producer ids for their reserves: from the controller, or from each other. Requires level 2 of `weir.version`.
+//! Refills a broker's reserve of producer ids from the controller or from other brokers. Requires `weir.version` 2.
 
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::Cluster;
-use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
 use crate::peers::handshake::Purpose;
 
-/// How long a broker waits for another one's ids.
+/// Timeout for borrowing ids from another broker.
 const BORROW_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Cluster {
     /// Asks the controller for a new block of producer ids.
     pub async fn request_producer_ids(self: &Arc<Self>) -> Option<Range<i64>> {
         let (cluster, node_id) = (self.clone(), self.node_id);
-        let request = move || ids_of(cluster.ask_controller(&PeerRequest::AllocateProducerIds { node_id })?);
+        let request = move || ids_of(cluster.send_to_controller(&PeerRequest::AllocateProducerIds { node_id })?);
         tokio::task::spawn_blocking(request).await.ok()?
     }
 
-    /// Asks the connected nodes in turn for a part of their reserve.
+    /// Asks each connected node for some of its reserved ids, until one has any.
     pub async fn borrow_producer_ids(self: &Arc<Self>) -> Option<Range<i64>> {
         let (cluster, peers) = (self.clone(), self.node()?.peers().connected());
         let borrow = move |peer| {
             let request = (&PeerRequest::ShareProducerIds, &[][..]);
-            ids_of(ask(cluster.dial(peer, Purpose::Call), request, BORROW_TIMEOUT).ok()?.0)
+            ids_of(
+                call_peer(cluster.dial(peer, Purpose::Call), request, BORROW_TIMEOUT)
+                    .ok()?
+                    .0,
+            )
         };
         tokio::task::spawn_blocking(move || peers.into_iter().find_map(borrow))
             .await

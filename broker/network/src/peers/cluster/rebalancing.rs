@@ -11,32 +11,32 @@ use node::metadata::rebalance::{DiskUsage, Preview, Settings, decode, encode};
 use parking_lot::Mutex;
 
 use super::Cluster;
-use crate::peers::call::{PeerRequest, PeerResponse, ask};
+use crate::peers::call::{PeerRequest, PeerResponse, call_peer};
 use crate::peers::handshake::Purpose;
 
-/// Between two passes while a rebalance runs, and otherwise.
+/// The interval between passes while a rebalance runs.
 const BUSY_PAUSE: Duration = Duration::from_millis(200);
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 /// How long a broker may take to report its disk usage.
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Brokers that are asked at the same time.
+/// Maximum concurrent disk usage requests.
 const MAX_CALLS: usize = 8;
 
 impl Cluster {
     /// Runs until this node stops.
-    pub(super) fn keep_balanced(&self, node: &Node) {
-        while !self.is_ending() {
+    pub(super) fn run_rebalancer(&self, node: &Node) {
+        while !self.is_stopping() {
             if self.config.leads_return_each.is_some() {
                 node.return_first_leads();
             }
-            // Dynamic settings are in force only once the node serves requests.
+            // Dynamic settings take effect only once the node serves requests.
             let is_busy = self.api.get().is_some()
                 && node.rebalance(&self.rebalance_settings(), &|ids| self.disk_usage_of(node, ids));
             self.pause(if is_busy { BUSY_PAUSE } else { IDLE_PAUSE });
         }
     }
 
-    /// The settings `weir.rebalance.*` that are in force.
+    /// The current `weir.rebalance.*` settings.
     pub fn rebalance_settings(&self) -> Settings {
         let config = self.live_config();
         config.map_or_else(Settings::default, |config| Settings::new(config.settings()))
@@ -54,14 +54,14 @@ impl Cluster {
             while let Some(&id) = ids.get(next.fetch_add(1, Ordering::Relaxed)) {
                 let usage = match id == self.node_id {
                     true => Some(node.disk_usage()),
-                    false => self.ask_disk_usage(id),
+                    false => self.fetch_disk_usage(id),
                 };
                 reports.lock().extend(usage.map(|usage| (id, usage)));
             }
         };
         scope(|scope| {
             for _ in 1..ids.len().min(MAX_CALLS) {
-                // The other threads do the work of one that cannot be started.
+                // If a thread cannot be started, the others do its work.
                 _ = Builder::new()
                     .name("weir-usage".to_owned())
                     .spawn_scoped(scope, collect);
@@ -71,8 +71,8 @@ impl Cluster {
         reports.into_inner()
     }
 
-    fn ask_disk_usage(&self, id: i32) -> Option<DiskUsage> {
-        match ask(
+    fn fetch_disk_usage(&self, id: i32) -> Option<DiskUsage> {
+        match call_peer(
             self.dial(id, Purpose::Call),
             (&PeerRequest::DiskUsage, &[]),
             USAGE_TIMEOUT,

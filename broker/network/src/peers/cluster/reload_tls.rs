@@ -12,16 +12,15 @@ use super::spawn;
 
 const LOG_TARGET: &str = "broker::peers::cluster::renew";
 
-/// So often files and settings are looked at.
-const INTERVAL: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// What this node shows to the others, if they speak TLS.
+    /// The TLS configuration for peer connections, if enabled.
     pub fn tls(&self) -> Option<Arc<tls::Server>> {
-        self.keys.tls.clone()
+        self.auth.tls.clone()
     }
 
-    /// Takes the stores that requests have named in an earlier life, before the others are dialled: those of the file may have expired.
+    /// Applies the stored dynamic TLS settings before dialling, because the static certificates may have expired.
     pub fn recall_tls(&self, stored: &BrokerConfig) {
         let wanted = stored.cluster.as_ref().and_then(|cluster| cluster.tls.as_ref());
         if let (Some(tls), Some(wanted)) = (self.tls(), wanted.filter(|it| Some(*it) != self.config.tls.as_ref()))
@@ -34,7 +33,7 @@ impl Cluster {
         }
     }
 
-    pub(super) fn keep_tls_fresh(self: &Arc<Self>) -> io::Result<()> {
+    pub(super) fn spawn_tls_reloader(self: &Arc<Self>) -> io::Result<()> {
         let (Some(tls), Some(config)) = (self.tls(), self.config.tls.clone()) else {
             return Ok(());
         };
@@ -45,29 +44,29 @@ impl Cluster {
                  all nodes use TLS"
             );
         }
-        let (cluster, mut said) = (self.clone(), None);
-        let renew = move || {
-            while !cluster.is_ending() {
-                cluster.pause(INTERVAL);
+        let (cluster, mut last_error) = (self.clone(), None);
+        let reload = move || {
+            while !cluster.is_stopping() {
+                cluster.pause(RELOAD_INTERVAL);
                 let config = cluster.api.get().map(|api| api.config());
                 let wanted = config.as_ref().and_then(|config| config.cluster.as_ref()?.tls.as_ref());
                 let changed = wanted.map(|it| &it.properties).filter(|it| !tls.goes_by(it));
-                let taken = changed.map(|changed| tls.reconfigure(changed));
-                let read = tls.reload();
-                if matches!(taken, Some(Ok(()))) || matches!(read, Ok(true)) {
+                let applied = changed.map(|changed| tls.reconfigure(changed));
+                let reloaded = tls.reload();
+                if matches!(applied, Some(Ok(()))) || matches!(reloaded, Ok(true)) {
                     tracing::info!(target: LOG_TARGET, "reloaded certificates and keys for peer connections");
                 }
-                let problem = taken
+                let problem = applied
                     .and_then(Result::err)
-                    .or(read.err())
+                    .or(reloaded.err())
                     .map(|error| error.to_string());
-                if let Some(problem) = problem.as_ref().filter(|_| problem != said) {
+                if let Some(problem) = problem.as_ref().filter(|_| problem != last_error) {
                     tracing::error!(target: LOG_TARGET, "cannot reload TLS for peer connections: {problem}; the previous \
                         configuration stays in effect");
                 }
-                said = problem;
+                last_error = problem;
             }
         };
-        spawn("weir-peer-keys", renew)
+        spawn("weir-peer-keys", reload)
     }
 }

@@ -1,4 +1,4 @@
-//! A node's roles and node list on their way into the metadata: see [`Declaration`].
+//! Stores a node's roles and bootstrap list in the metadata: see [`Declaration`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
@@ -39,7 +39,7 @@ impl From<DeclaredSettings> for Declaration {
 }
 
 impl Cluster {
-    /// This node's declaration. A broker that answers at an address of the list is a controller too, like one whose id is in it.
+    /// This node's declared settings. A broker in the bootstrap list, by address or id, is also a controller.
     pub(super) fn declaration(&self) -> Declaration {
         let mut declaration = self.config.declaration.clone();
         if declaration.roles == Roles::Broker && self.is_listed.load(Ordering::Relaxed) {
@@ -49,8 +49,7 @@ impl Cluster {
     }
 }
 
-/// Registers a node and, from level 2 of `weir.version` on, stores its declaration in the same batch. The error is the reason for a
-/// refusal.
+/// Registers a node and, from `weir.version` 2, stores its declared settings in the same batch.
 pub(super) fn register(
     image: &Image,
     registration: &Registration,
@@ -60,7 +59,7 @@ pub(super) fn register(
     let node_id = registration.node_id;
     if declaration.is_some_and(|it| it.roles == Roles::Controller) {
         let too_early = || (!has_level_2(image)).then(|| format!("process.roles=controller: {NEEDS_LEVEL_2}"));
-        if let Some(reason) = refuse_controller(image, node_id).or_else(too_early) {
+        if let Some(reason) = controller_only_error(image, node_id).or_else(too_early) {
             return Decision::without_records(Err(reason));
         }
     }
@@ -75,7 +74,7 @@ pub(super) fn register(
 }
 
 /// Why a node cannot give up the broker role.
-pub(super) fn refuse_controller(image: &Image, node_id: i32) -> Option<String> {
+pub(super) fn controller_only_error(image: &Image, node_id: i32) -> Option<String> {
     let partitions = image.topics().flat_map(|topic| &topic.partitions);
     let held = partitions.filter(|it| it.replicas.contains(&node_id)).count();
     (held > 0).then(|| {

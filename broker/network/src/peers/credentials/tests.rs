@@ -12,7 +12,7 @@ use super::*;
 fn identity(node_id: i32) -> Identity {
     Identity {
         node_id,
-        life: Uuid::from_u128(node_id as u128),
+        incarnation: Uuid::from_u128(node_id as u128),
         directory: Directory {
             id: Uuid::from_u128(7),
             epoch: 3,
@@ -22,27 +22,27 @@ fn identity(node_id: i32) -> Identity {
     }
 }
 
-/// A certificate that all who have this show, and trust.
-fn certified() -> PeerTls {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+/// TLS settings that both present and trust a new self-signed certificate.
+fn self_signed_tls() -> PeerTls {
+    let generated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     PeerTls {
         listener: "CONTROLLER".to_owned(),
         properties: Properties::from_iter([
-            ("ssl.keystore.key", made.signing_key.serialize_pem()),
-            ("ssl.keystore.certificate.chain", made.cert.pem()),
-            ("ssl.truststore.certificates", made.cert.pem()),
+            ("ssl.keystore.key", generated.signing_key.serialize_pem()),
+            ("ssl.keystore.certificate.chain", generated.cert.pem()),
+            ("ssl.truststore.certificates", generated.cert.pem()),
         ]),
         allows_plaintext: false,
     }
 }
 
-fn keys(secret: &str, tls: Option<&PeerTls>) -> Keys {
-    rotating(secret, None, tls)
+fn peer_auth(secret: &str, tls: Option<&PeerTls>) -> PeerAuth {
+    with_secrets(secret, None, tls)
 }
 
-fn rotating(current: &str, accepted: Option<&str>, tls: Option<&PeerTls>) -> Keys {
+fn with_secrets(current: &str, accepted: Option<&str>, tls: Option<&PeerTls>) -> PeerAuth {
     let (current, accepted) = (current.into(), accepted.map(Vec::from));
-    Keys::new(Secrets { current, accepted }, tls).unwrap()
+    PeerAuth::new(Secrets { current, accepted }, tls).unwrap()
 }
 
 fn listen() -> (TcpListener, HostPort) {
@@ -51,84 +51,84 @@ fn listen() -> (TcpListener, HostPort) {
     (listener, address)
 }
 
-/// Both ends, or what the dialler is told.
-fn meet(dialling: &Keys, listening: &Keys) -> Result<(Wire, Wire), String> {
+/// Runs a handshake. Returns both ends, or the dialler's error.
+fn connect_pair(dialling: &PeerAuth, listening: &PeerAuth) -> Result<(PeerSocket, PeerSocket), String> {
     let (listener, address) = listen();
     listener.set_nonblocking(true).unwrap();
     thread::scope(|scope| {
         let dialler = scope.spawn(|| dialling.dial(&address, &identity(1), Purpose::Call));
-        let mut answered = None;
+        let mut accepted = None;
         while !dialler.is_finished() {
             let Ok((socket, _)) = listener.accept() else {
                 thread::sleep(Duration::from_millis(1));
                 continue;
             };
             socket.set_nonblocking(false).unwrap();
-            let mut wire = Wire::new(socket);
-            if let Ok(greeted) = listening.answer(&mut wire, &identity(2), true) {
+            let mut wire = PeerSocket::new(socket);
+            if let Ok(greeted) = listening.accept(&mut wire, &identity(2), true) {
                 assert_eq!(greeted, (identity(1), Purpose::Call));
-                answered = Some(wire);
+                accepted = Some(wire);
             }
         }
         let dialled = dialler.join().unwrap();
-        assert_eq!(dialled.is_ok(), answered.is_some());
+        assert_eq!(dialled.is_ok(), accepted.is_some());
         let (wire, peer) = dialled.map_err(|error| error.to_string())?;
         assert_eq!(peer, identity(2));
-        Ok((wire, answered.unwrap()))
+        Ok((wire, accepted.unwrap()))
     })
 }
 
 /// The two ends of a connection with TLS.
-pub(in crate::peers) fn encrypted() -> (Wire, Wire) {
-    let keys = keys("the same", Some(&certified()));
-    meet(&keys, &keys).unwrap()
+pub(in crate::peers) fn tls_pair() -> (PeerSocket, PeerSocket) {
+    let keys = peer_auth("the same", Some(&self_signed_tls()));
+    connect_pair(&keys, &keys).unwrap()
 }
 
 #[test]
-fn the_secret_is_needed_with_a_certificate_and_without() {
-    for tls in [None, Some(&certified())] {
-        let (wire, _) = meet(&keys("the same", tls), &keys("the same", tls)).unwrap();
+fn secret_is_required_with_and_without_tls() {
+    for tls in [None, Some(&self_signed_tls())] {
+        let (wire, _) = connect_pair(&peer_auth("the same", tls), &peer_auth("the same", tls)).unwrap();
         assert_eq!(wire.plain().is_none(), tls.is_some());
-        let refusal = meet(&keys("guessed", tls), &keys("the same", tls)).unwrap_err();
+        let refusal = connect_pair(&peer_auth("guessed", tls), &peer_auth("the same", tls)).unwrap_err();
         assert!(refusal.contains("does not know this cluster's secret"), "{refusal}");
     }
 }
 
 #[test]
-fn nodes_meet_if_they_are_at_most_one_step_of_a_rotation_apart() {
+fn nodes_connect_across_adjacent_secret_rotation_steps() {
     let steps = [("old", None), ("old", Some("new")), ("new", Some("old")), ("new", None)];
-    for tls in [None, Some(&certified())] {
-        let nodes = steps.map(|(current, accepted)| rotating(current, accepted, tls));
+    for tls in [None, Some(&self_signed_tls())] {
+        let nodes = steps.map(|(current, accepted)| with_secrets(current, accepted, tls));
         for pair in nodes.windows(2) {
-            meet(&pair[0], &pair[1]).unwrap();
-            meet(&pair[1], &pair[0]).unwrap();
+            connect_pair(&pair[0], &pair[1]).unwrap();
+            connect_pair(&pair[1], &pair[0]).unwrap();
         }
-        meet(&nodes[0], &nodes[3]).unwrap_err();
-        meet(&nodes[3], &nodes[0]).unwrap_err();
-        meet(&rotating("guessed", Some("again"), tls), &nodes[1]).unwrap_err();
+        connect_pair(&nodes[0], &nodes[3]).unwrap_err();
+        connect_pair(&nodes[3], &nodes[0]).unwrap_err();
+        connect_pair(&with_secrets("guessed", Some("again"), tls), &nodes[1]).unwrap_err();
     }
 }
 
 #[test]
-fn the_secret_does_not_stand_for_a_certificate() {
-    let (ours, mut theirs) = (certified(), certified());
+fn rejects_untrusted_certificate_despite_valid_secret() {
+    let (ours, mut theirs) = (self_signed_tls(), self_signed_tls());
     let trusted = "ssl.truststore.certificates";
     let both = [&ours, &theirs]
         .map(|it| it.properties.get(trusted).unwrap())
         .join("\n");
     theirs.properties.set(trusted, both);
-    let (ours, theirs) = (keys("the same", Some(&ours)), keys("the same", Some(&theirs)));
-    assert!(meet(&theirs, &ours).is_err());
-    assert!(meet(&ours, &theirs).unwrap_err().contains("untrusted issuer"));
+    let (ours, theirs) = (peer_auth("the same", Some(&ours)), peer_auth("the same", Some(&theirs)));
+    assert!(connect_pair(&theirs, &ours).is_err());
+    assert!(connect_pair(&ours, &theirs).unwrap_err().contains("untrusted issuer"));
 }
 
 #[test]
-fn plain_text_is_spoken_with_a_node_that_has_tls_only_while_that_is_allowed() {
-    let mut tls = certified();
-    let (plain, strict) = (keys("the same", None), keys("the same", Some(&tls)));
+fn tls_node_accepts_plaintext_only_if_allowed() {
+    let mut tls = self_signed_tls();
+    let (plain, strict) = (peer_auth("the same", None), peer_auth("the same", Some(&tls)));
     tls.allows_plaintext = true;
-    let moving = keys("the same", Some(&tls));
-    let is_encrypted = |one, other| meet(one, other).map(|(wire, _)| wire.plain().is_none());
+    let moving = peer_auth("the same", Some(&tls));
+    let is_encrypted = |one, other| connect_pair(one, other).map(|(wire, _)| wire.plain().is_none());
     for (one, other, expected) in [
         (&plain, &moving, false),
         (&moving, &moving, true),
@@ -143,25 +143,25 @@ fn plain_text_is_spoken_with_a_node_that_has_tls_only_while_that_is_allowed() {
 }
 
 #[test]
-fn a_proof_is_worth_nothing_in_another_session() {
-    let (keys, (listener, address)) = (keys("the same", Some(&certified())), listen());
+fn channel_binding_rejects_man_in_the_middle() {
+    let (keys, (listener, address)) = (peer_auth("the same", Some(&self_signed_tls())), listen());
     thread::scope(|scope| {
         let dialler = scope.spawn(|| keys.dial(&address, &identity(1), Purpose::Call).map(drop));
-        // A proxy with a good certificate, which passes the greeting on and the answer back.
-        let mut front = Wire::new(listener.accept().unwrap().0);
+        // A proxy with a trusted certificate forwards the handshake messages.
+        let mut front = PeerSocket::new(listener.accept().unwrap().0);
         front
-            .encrypt(
+            .start_tls(
                 ServerConnection::new(keys.tls.as_ref().unwrap().config())
                     .unwrap()
                     .into(),
             )
             .unwrap();
         scope.spawn(|| {
-            keys.answer(&mut Wire::new(listener.accept().unwrap().0), &identity(2), true)
+            keys.accept(&mut PeerSocket::new(listener.accept().unwrap().0), &identity(2), true)
                 .unwrap_err()
         });
         let (mut back, mut bytes) = (keys.open(&|| super::connect(&address), &address).unwrap(), [0; 1024]);
-        let mut pass = |from: &mut Wire, to: &mut Wire| {
+        let mut pass = |from: &mut PeerSocket, to: &mut PeerSocket| {
             let length = from.read(&mut bytes).unwrap();
             to.write_all(&bytes[..length]).unwrap();
         };
@@ -172,14 +172,14 @@ fn a_proof_is_worth_nothing_in_another_session() {
 }
 
 #[test]
-fn what_a_full_socket_does_not_take_at_once_comes_with_the_flush() {
-    let (mut sending, receiving) = encrypted();
-    let (mut sent, mut has_left) = (Vec::new(), true);
-    while has_left {
+fn flush_sends_bytes_buffered_by_try_send() {
+    let (mut sending, receiving) = tls_pair();
+    let (mut sent, mut is_flushed) = (Vec::new(), true);
+    while is_flushed {
         let bytes = [(sent.len() % 251) as u8; 40_001];
         let (taken, all) = sending.try_send(&bytes).unwrap();
         sent.extend_from_slice(&bytes[..taken]);
-        has_left = all;
+        is_flushed = all;
     }
     let sender = thread::spawn(move || sending.flush().unwrap());
     let mut received = Vec::new();
@@ -189,20 +189,20 @@ fn what_a_full_socket_does_not_take_at_once_comes_with_the_flush() {
 }
 
 #[tokio::test]
-async fn tasks_go_on_where_threads_have_stopped() {
-    let keys = keys("the same", Some(&certified()));
-    let (mut dialled, mut answered) = meet(&keys, &keys).unwrap();
+async fn tls_session_survives_switch_to_async() {
+    let keys = peer_auth("the same", Some(&self_signed_tls()));
+    let (mut dialled, mut accepted) = connect_pair(&keys, &keys).unwrap();
     dialled.write_all(b"early").unwrap();
-    assert_eq!(answered.peek().unwrap(), Some(b'e'));
-    let mut dialled = keys.for_task(dialled).await.unwrap();
-    let (socket, session) = keys.hand_over(answered);
+    assert_eq!(accepted.peek().unwrap(), Some(b'e'));
+    let mut dialled = keys.make_async(dialled).await.unwrap();
+    let (socket, session) = keys.split_accepted(accepted);
     socket.set_nonblocking(true).unwrap();
     let socket = tokio::net::TcpStream::from_std(socket).unwrap();
-    let (mut answered, mut read) = (session.unwrap().over(socket).await.unwrap(), [0; 5]);
-    answered.read_exact(&mut read).await.unwrap();
-    answered.write_all(&read).await.unwrap();
-    answered.flush().await.unwrap();
-    drop(answered);
+    let (mut accepted, mut read) = (session.unwrap().over(socket).await.unwrap(), [0; 5]);
+    accepted.read_exact(&mut read).await.unwrap();
+    accepted.write_all(&read).await.unwrap();
+    accepted.flush().await.unwrap();
+    drop(accepted);
     let mut echo = String::new();
     dialled.read_to_string(&mut echo).await.unwrap();
     assert_eq!(echo, "early");

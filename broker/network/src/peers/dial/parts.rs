@@ -1,19 +1,19 @@
-//! Frames on their way into a socket: bytes from memory, and between them batches from their files.
+//! Writes frames that interleave bytes from memory with record batches from files.
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 
 use storage::log::Slice;
 
-use crate::peers::socket::Wire;
+use crate::peers::socket::PeerSocket;
 
-/// Bytes that are read at once where the system does not send a file by itself.
-const PIECE: u64 = 256 << 10;
+/// Read size when `sendfile` cannot be used.
+const COPY_CHUNK_BYTES: u64 = 256 << 10;
 
-/// Sends the bytes, and each slice at its place among them.
-pub(in crate::peers) fn send(stream: &mut Wire, bytes: &[u8], in_files: &[(usize, Slice)]) -> io::Result<()> {
+/// Sends `bytes`, inserting each file slice at its offset.
+pub(in crate::peers) fn send(stream: &mut PeerSocket, bytes: &[u8], slices: &[(usize, Slice)]) -> io::Result<()> {
     let mut sent = 0;
-    for (at, slice) in in_files {
+    for (at, slice) in slices {
         let mut rest = slice.clone();
         let before = match stream.plain() {
             Some(socket) => send_uncopied(socket, &bytes[sent..*at], &mut rest)?,
@@ -26,7 +26,7 @@ pub(in crate::peers) fn send(stream: &mut Wire, bytes: &[u8], in_files: &[(usize
     stream.write_all(&bytes[sent..])
 }
 
-/// Sends `before`, then as much of `rest` as the system sends by itself. Answers what is left of `before`.
+/// Sends `before`, then as much of `rest` as `sendfile` accepts. Returns the unsent part of `before`.
 #[cfg(all(target_os = "linux", not(weir_portable)))]
 fn send_uncopied<'b>(stream: &TcpStream, mut before: &'b [u8], rest: &mut Slice) -> io::Result<&'b [u8]> {
     use rustix::net::SendFlags;
@@ -38,7 +38,7 @@ fn send_uncopied<'b>(stream: &TcpStream, mut before: &'b [u8], rest: &mut Slice)
     while !before.is_empty() {
         before = &before[rustix::io::retry_on_intr(|| rustix::net::send(stream, before, flags))?..];
     }
-    // Whether an error is the file's or the socket's shows when the rest is copied.
+    // On an error, the copying fallback finds out whether the file or the socket failed.
     while rest.len > 0
         && let Ok(sent @ 1..) = rustix::fs::sendfile(stream, &*file, Some(&mut rest.position), rest.len as usize)
     {
@@ -52,11 +52,11 @@ fn send_uncopied<'b>(_: &TcpStream, before: &'b [u8], _: &mut Slice) -> io::Resu
     Ok(before)
 }
 
-/// Zeroes stand for what was cut meanwhile, or cannot be read: the frame keeps its length, the other node drops that one message, and
-/// no other group notices.
-fn send_copied(stream: &mut Wire, mut rest: Slice) -> io::Result<()> {
+/// Sends zeroes for a truncated or unreadable range. The frame keeps its length, so the peer drops only that message
+/// and other Raft groups are unaffected.
+fn send_copied(stream: &mut PeerSocket, mut rest: Slice) -> io::Result<()> {
     while rest.len > 0 {
-        let len = rest.len.min(PIECE);
+        let len = rest.len.min(COPY_CHUNK_BYTES);
         let piece = Slice { len, ..rest.clone() };
         let Ok(bytes) = piece.read() else {
             return io::copy(&mut io::repeat(0).take(rest.len), stream).map(drop);
@@ -75,10 +75,10 @@ mod tests {
     use storage::disk::{Disk, RealDisk};
 
     use super::*;
-    use crate::peers::credentials::tests::encrypted;
+    use crate::peers::credentials::tests::tls_pair;
 
     #[test]
-    fn batches_stand_in_their_places_and_a_cut_one_keeps_its_length() {
+    fn interleaves_file_slices_and_pads_truncated_ones() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join("log"), "0123456789").unwrap();
         let disk = RealDisk::new(100);
@@ -90,8 +90,8 @@ mod tests {
         };
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let socket = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let plain = (Wire::new(socket), Wire::new(listener.accept().unwrap().0));
-        for (mut stream, other_end) in [plain, encrypted()] {
+        let plain = (PeerSocket::new(socket), PeerSocket::new(listener.accept().unwrap().0));
+        for (mut stream, other_end) in [plain, tls_pair()] {
             send(&mut stream, b"abc", &[(1, slice(2, 3)), (2, slice(10, 2))]).unwrap();
             send_copied(&mut stream, slice(7, 2)).unwrap();
             drop(stream);

@@ -9,46 +9,49 @@ use node::peers::{Courier, Outbox};
 use parking_lot::Mutex;
 
 use super::parts;
-use crate::peers::socket::Wire;
+use crate::peers::socket::PeerSocket;
 
-/// A buffer that a large batch has made larger than this is given back.
-const USUAL_BUFFER: usize = 4 << 20;
-/// Where messages follow each other faster, the time that the thread needs to wake up is one in which more come that it takes along.
-const QUIET: Duration = Duration::from_micros(200);
-
-#[derive(Debug)]
-pub(super) struct PeerSender(Mutex<Sending>);
+/// A buffer that has grown beyond this is freed after use.
+const MAX_RETAINED_BUFFER: usize = 4 << 20;
+/// Messages closer together than this go through the sender thread, whose wake-up delay batches them.
+const MIN_INLINE_INTERVAL: Duration = Duration::from_micros(200);
 
 #[derive(Debug)]
-struct Sending {
-    stream: Wire,
-    /// Frames that were taken from the outbox, and not by the socket yet.
+pub(super) struct PeerSender(Mutex<SenderState>);
+
+#[derive(Debug)]
+struct SenderState {
+    stream: PeerSocket,
+    /// Frames taken from the outbox but not yet written.
     buffer: BytesMut,
-    /// When something was sent last.
-    last: Instant,
+    last_sent: Instant,
 }
 
 impl PeerSender {
-    pub(super) fn new(stream: Wire) -> Self {
-        PeerSender(Mutex::new(Sending {
+    pub(super) fn new(stream: PeerSocket) -> Self {
+        PeerSender(Mutex::new(SenderState {
             stream,
             buffer: BytesMut::new(),
-            last: Instant::now(),
+            last_sent: Instant::now(),
         }))
     }
 
-    /// Sends what was left, and some of what waits.
+    /// Sends any buffered bytes and the next messages from the outbox.
     pub(super) fn send(&self, outbox: &Outbox) -> io::Result<()> {
-        let Sending { stream, buffer, last } = &mut *self.0.lock();
-        let mut in_files = Vec::new();
-        outbox.take_in_parts(buffer, &mut in_files);
-        parts::send(stream, buffer, &in_files)?;
+        let SenderState {
+            stream,
+            buffer,
+            last_sent,
+        } = &mut *self.0.lock();
+        let mut slices = Vec::new();
+        outbox.take_in_parts(buffer, &mut slices);
+        parts::send(stream, buffer, &slices)?;
         stream.flush()?;
         buffer.clear();
-        if buffer.capacity() > USUAL_BUFFER {
+        if buffer.capacity() > MAX_RETAINED_BUFFER {
             *buffer = BytesMut::new();
         }
-        *last = Instant::now();
+        *last_sent = Instant::now();
         Ok(())
     }
 }
@@ -56,18 +59,22 @@ impl PeerSender {
 impl Courier for PeerSender {
     fn carry(&self, outbox: &Outbox) -> bool {
         let now = Instant::now();
-        let Some(mut sending) = self.0.try_lock().filter(|it| it.last + QUIET <= now) else {
+        let Some(mut state) = self.0.try_lock().filter(|it| it.last_sent + MIN_INLINE_INTERVAL <= now) else {
             return false;
         };
-        let Sending { stream, buffer, last } = &mut *sending;
+        let SenderState {
+            stream,
+            buffer,
+            last_sent,
+        } = &mut *state;
         outbox.take_light(buffer);
-        // The thread meets an error again.
+        // Ignore errors: the sender thread will hit them too.
         if !buffer.is_empty()
-            && let Ok((taken, has_left)) = stream.try_send(buffer)
+            && let Ok((taken, is_flushed)) = stream.try_send(buffer)
         {
             buffer.advance(taken);
-            *last = now;
-            return has_left && buffer.is_empty();
+            *last_sent = now;
+            return is_flushed && buffer.is_empty();
         }
         buffer.is_empty()
     }

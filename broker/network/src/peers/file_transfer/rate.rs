@@ -1,6 +1,6 @@
-//! How fast files go between nodes: all of them by `weir.install.bytes.per.second`, those that a rebalance moves by its throttle,
-//! and those of the replicas that a topic names by Kafka's `*.replication.throttled.rate`, as `kafka-reassign-partitions --throttle`
-//! sets them. The metadata log is exempt.
+//! Rate limits for file transfers. `weir.install.bytes.per.second` applies to all, the rebalance throttle to partitions
+//! being moved, and Kafka's `*.replication.throttled.rate` to a topic's throttled replicas
+//! (`kafka-reassign-partitions --throttle`). The metadata log is exempt.
 
 use std::io;
 use std::time::Instant;
@@ -11,11 +11,11 @@ use node::{METADATA_TOPIC_ID, Node};
 use parking_lot::Mutex;
 use storage::journal::GroupId;
 
-use super::PATIENCE;
+use super::STALL_TIMEOUT;
 use crate::peers::Cluster;
 use crate::rate_limit::RateLimiter;
 
-/// A burst goes at full speed and delays clients, so it is a hundredth of a second's bytes. But each one costs a round trip.
+/// Bursts run at full speed and delay clients, so they are small, but each costs a round trip.
 const BURSTS_PER_SECOND: f64 = 100.0;
 const MIN_BURST_BYTES: u64 = 512 << 10;
 
@@ -27,7 +27,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// Whether the partition's topic names the replica of this node among those that are throttled on this side.
+    /// Whether the topic's `*.replication.throttled.replicas` for this side includes the replica on `node_id`.
     pub(super) fn throttles(self, node: &Node, group: GroupId, node_id: i32) -> bool {
         let list = match self {
             Side::Leader => "leader.replication.throttled.replicas",
@@ -36,39 +36,39 @@ impl Side {
         let image = node.image();
         let topic = image.topic_by_id(group.topic_id);
         let replicas = topic.and_then(|topic| image.overrides(ResourceType::Topic, &topic.name).get(list));
-        replicas.is_some_and(|replicas| names(replicas, group.partition, node_id))
+        replicas.is_some_and(|replicas| contains_replica(replicas, group.partition, node_id))
     }
 }
 
-/// Of all transfers in one direction.
+/// The rate limiters for all transfers in one direction.
 #[derive(Debug)]
-pub(super) struct Rate {
+pub(super) struct TransferLimiter {
     side: Side,
     all: Mutex<RateLimiter>,
     throttled: Mutex<RateLimiter>,
     rebalancing: Mutex<RateLimiter>,
 }
 
-impl Rate {
+impl TransferLimiter {
     pub(super) fn new(side: Side) -> Self {
-        let pace = || Mutex::new(RateLimiter::new(Instant::now()));
-        Rate {
+        let limiter = || Mutex::new(RateLimiter::new(Instant::now()));
+        TransferLimiter {
             side,
-            all: pace(),
-            throttled: pace(),
-            rebalancing: pace(),
+            all: limiter(),
+            throttled: limiter(),
+            rebalancing: limiter(),
         }
     }
 
-    /// Waits until bytes of a partition may go; how many of those that are wanted. An error when the cluster is left, or the
-    /// other side has given up.
-    pub(super) fn allow(&self, cluster: &Cluster, group: GroupId, wanted: u64) -> io::Result<u64> {
-        let begun = Instant::now();
-        while !cluster.is_ending() && begun.elapsed() < PATIENCE {
+    /// Waits for the rate limits, and returns how many of the `wanted` bytes may be transferred. Fails at shutdown, or
+    /// once the peer would have timed out.
+    pub(super) fn acquire(&self, cluster: &Cluster, group: GroupId, wanted: u64) -> io::Result<u64> {
+        let started = Instant::now();
+        while !cluster.is_stopping() && started.elapsed() < STALL_TIMEOUT {
             let limits = self.limits(cluster, group);
             let waits = limits
                 .iter()
-                .filter_map(|(pace, rate)| pace.lock().wait(Instant::now(), *rate));
+                .filter_map(|(limiter, rate)| limiter.lock().wait(Instant::now(), *rate));
             match waits.max() {
                 Some(wait) => cluster.pause(wait),
                 None => {
@@ -79,26 +79,26 @@ impl Rate {
         Err(io::Error::other("the node is stopping, or its transfer rate is zero"))
     }
 
-    /// So many go.
-    pub(super) fn count(&self, cluster: &Cluster, group: GroupId, bytes: u64) {
-        for (pace, _) in self.limits(cluster, group) {
-            pace.lock().add(bytes);
+    /// Charges transferred bytes to the limiters.
+    pub(super) fn record(&self, cluster: &Cluster, group: GroupId, bytes: u64) {
+        for (limiter, _) in self.limits(cluster, group) {
+            limiter.lock().add(bytes);
         }
     }
 
-    /// Whether Kafka's rate, or that of a rebalance, holds for a partition.
+    /// Whether Kafka's replication throttle or a rebalance throttle applies.
     pub(super) fn has_throttle(&self, cluster: &Cluster, group: GroupId) -> bool {
         self.is_throttled(cluster, group) || cluster.node().is_some_and(|node| is_moving(&node.image(), group))
     }
 
-    /// Whether Kafka's rate holds for a partition.
+    /// Whether Kafka's replication throttle applies.
     fn is_throttled(&self, cluster: &Cluster, group: GroupId) -> bool {
         cluster
             .node()
             .is_some_and(|node| self.side.throttles(&node, group, cluster.node_id))
     }
 
-    /// Those that hold for a partition now, with their bytes a second.
+    /// The limiters that apply to a partition, with their rates in bytes per second.
     fn limits(&self, cluster: &Cluster, group: GroupId) -> Vec<(&Mutex<RateLimiter>, f64)> {
         if group.topic_id == METADATA_TOPIC_ID {
             return Vec::new();
@@ -124,8 +124,8 @@ fn burst(rate: f64) -> u64 {
     RateLimiter::step(rate).min(MIN_BURST_BYTES.max((rate / BURSTS_PER_SECOND) as u64))
 }
 
-/// Whether a list of `PARTITION:BROKER`, or `*`, has this replica.
-fn names(list: &str, partition: i32, node_id: i32) -> bool {
+/// Whether a list of `PARTITION:BROKER` entries, or `*`, includes this replica.
+fn contains_replica(list: &str, partition: i32, node_id: i32) -> bool {
     list.split(',').map(str::trim).any(|entry| match entry.split_once(':') {
         Some((index, node)) => (index.parse(), node.parse()) == (Ok(partition), Ok(node_id)),
         None => entry == "*",
@@ -143,8 +143,8 @@ mod tests {
     }
 
     #[test]
-    fn a_list_names_replicas_or_all() {
-        assert!(names("0:1, 2:3", 2, 3) && names("*", 7, 7));
-        assert!(!names("0:1,2:3", 0, 3) && !names("", 0, 0) && !names("12:3", 2, 3));
+    fn replica_list_matches_entries_and_wildcard() {
+        assert!(contains_replica("0:1, 2:3", 2, 3) && contains_replica("*", 7, 7));
+        assert!(!contains_replica("0:1,2:3", 0, 3) && !contains_replica("", 0, 0) && !contains_replica("12:3", 2, 3));
     }
 }

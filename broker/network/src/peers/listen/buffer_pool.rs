@@ -6,14 +6,13 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// The allocator keeps memory for smaller frames by itself.
-const LEAST: usize = 64 << 10;
-/// Room that a frame gets before it has come: beyond, it grows with what arrives, and is not kept.
-const MAX: usize = 2 << 20;
-/// So many buffers are kept,
-const KEPT: usize = 16;
-/// until no large frame has come for so long.
-const IDLE: Duration = Duration::from_secs(1);
+/// The allocator already caches smaller buffers.
+const MIN_POOLED: usize = 64 << 10;
+/// Also the maximum preallocation: a larger buffer grows as bytes arrive.
+const MAX_POOLED: usize = 2 << 20;
+const MAX_BUFFERS: usize = 16;
+/// The pool is emptied after this long without a large frame.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 type Buffers = Arc<Mutex<Vec<Vec<u8>>>>;
 
@@ -21,50 +20,53 @@ type Buffers = Arc<Mutex<Vec<Vec<u8>>>>;
 #[derive(Debug, Default)]
 pub(super) struct BufferPool {
     buffers: Buffers,
-    /// When one was wanted last, while any may be kept.
-    wanted: Option<Instant>,
+    /// `None` if no pooled buffer was requested since the last reset.
+    last_used: Option<Instant>,
 }
 
-/// A buffer that comes back when nobody has its bytes any more.
-struct Lent(Vec<u8>, Buffers);
+/// Returns its buffer to the pool on drop.
+struct PooledBuffer(Vec<u8>, Buffers);
 
 impl BufferPool {
     /// An empty buffer for a frame of this length, at most twice as large.
     pub(super) fn take(&mut self, len: usize) -> Vec<u8> {
-        if !(LEAST..=MAX).contains(&len) {
-            if self.wanted.is_some_and(|wanted| wanted.elapsed() > IDLE) {
+        if !(MIN_POOLED..=MAX_POOLED).contains(&len) {
+            if self
+                .last_used
+                .is_some_and(|last_used| last_used.elapsed() > IDLE_TIMEOUT)
+            {
                 *self = BufferPool::default();
             }
-            return Vec::with_capacity(len.min(MAX));
+            return Vec::with_capacity(len.min(MAX_POOLED));
         }
-        self.wanted = Some(Instant::now());
-        let (mut buffers, room) = (self.buffers.lock(), len.next_power_of_two());
-        match buffers.iter().rposition(|buffer| buffer.capacity() == room) {
-            Some(place) => buffers.remove(place),
-            None => Vec::with_capacity(room),
+        self.last_used = Some(Instant::now());
+        let (mut buffers, capacity) = (self.buffers.lock(), len.next_power_of_two());
+        match buffers.iter().rposition(|buffer| buffer.capacity() == capacity) {
+            Some(index) => buffers.remove(index),
+            None => Vec::with_capacity(capacity),
         }
     }
 
-    /// The bytes of a buffer that was taken.
-    pub(super) fn lend(&self, buffer: Vec<u8>) -> Bytes {
-        match (LEAST..=MAX).contains(&buffer.len()) {
-            true => Bytes::from_owner(Lent(buffer, self.buffers.clone())),
+    /// Converts a filled buffer into `Bytes` that return it to the pool when dropped.
+    pub(super) fn freeze(&self, buffer: Vec<u8>) -> Bytes {
+        match (MIN_POOLED..=MAX_POOLED).contains(&buffer.len()) {
+            true => Bytes::from_owner(PooledBuffer(buffer, self.buffers.clone())),
             false => buffer.into(),
         }
     }
 }
 
-impl AsRef<[u8]> for Lent {
+impl AsRef<[u8]> for PooledBuffer {
     fn as_ref(&self) -> &[u8] {
         &self.0
     }
 }
 
-impl Drop for Lent {
+impl Drop for PooledBuffer {
     fn drop(&mut self) {
         self.0.clear();
         let mut buffers = self.1.lock();
-        if buffers.len() == KEPT {
+        if buffers.len() == MAX_BUFFERS {
             buffers.remove(0);
         }
         buffers.push(std::mem::take(&mut self.0));
@@ -76,23 +78,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_is_used_again_once_nobody_has_its_bytes() {
-        let mut spares = BufferPool::default();
+    fn reuses_buffer_after_last_reference_is_dropped() {
+        let mut pool = BufferPool::default();
         let mut frame = |len: usize| {
-            let mut buffer = spares.take(len);
+            let mut buffer = pool.take(len);
             assert!(buffer.is_empty() && buffer.capacity() <= 2 * len);
             buffer.resize(len, 7);
-            spares.lend(buffer)
+            pool.freeze(buffer)
         };
         let first = frame(1_000_000);
-        let (place, batch) = (first.as_ptr(), first.slice(10..));
+        let (address, batch) = (first.as_ptr(), first.slice(10..));
         drop(first);
         let second = frame(1_000_000);
-        assert_ne!(second.as_ptr(), place);
+        assert_ne!(second.as_ptr(), address);
         drop(batch);
-        assert_ne!(frame(100_000).as_ptr(), place);
-        assert_eq!(frame(900_000).as_ptr(), place);
-        drop(Vec::from_iter((0..2 * KEPT).map(|_| frame(LEAST))));
-        assert_eq!(spares.buffers.lock().len(), KEPT);
+        assert_ne!(frame(100_000).as_ptr(), address);
+        assert_eq!(frame(900_000).as_ptr(), address);
+        drop(Vec::from_iter((0..2 * MAX_BUFFERS).map(|_| frame(MIN_POOLED))));
+        assert_eq!(pool.buffers.lock().len(), MAX_BUFFERS);
     }
 }

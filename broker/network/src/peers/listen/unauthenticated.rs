@@ -8,14 +8,13 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 
-/// So many there are at most.
-const MAX_STRANGERS: usize = 64;
+const MAX_PENDING: usize = 64;
 
 /// The unauthenticated connections, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct PendingHandshakes {
-    places: Mutex<BTreeMap<u64, (IpAddr, TcpStream)>>,
-    left: Condvar,
+    slots: Mutex<BTreeMap<u64, (IpAddr, TcpStream)>>,
+    slot_freed: Condvar,
 }
 
 /// The slot of one connection; released on drop.
@@ -23,34 +22,34 @@ pub(super) struct PendingHandshakes {
 pub(super) struct HandshakeSlot(Arc<PendingHandshakes>, u64);
 
 impl PendingHandshakes {
-    /// Where no place is free another connection is ended, and its thread waited for.
+    /// Takes a slot. If none is free, closes another connection and waits for its thread to release its slot.
     pub(super) fn admit(self: &Arc<Self>, stream: &TcpStream) -> io::Result<HandshakeSlot> {
-        let stranger = (stream.peer_addr()?.ip(), stream.try_clone()?);
-        let mut places = self.places.lock();
-        while places.len() >= MAX_STRANGERS {
-            let addresses: Vec<IpAddr> = places.values().map(|(address, _)| *address).collect();
-            if let Some((_, stream)) = gives_way(&addresses).and_then(|place| places.values().nth(place)) {
+        let entry = (stream.peer_addr()?.ip(), stream.try_clone()?);
+        let mut slots = self.slots.lock();
+        while slots.len() >= MAX_PENDING {
+            let addresses: Vec<IpAddr> = slots.values().map(|(address, _)| *address).collect();
+            if let Some((_, stream)) = eviction_victim(&addresses).and_then(|index| slots.values().nth(index)) {
                 _ = stream.shutdown(Shutdown::Both);
             }
-            self.left.wait(&mut places);
+            self.slot_freed.wait(&mut slots);
         }
-        let number = places.last_key_value().map_or(0, |(last, _)| last + 1);
-        places.insert(number, stranger);
+        let number = slots.last_key_value().map_or(0, |(last, _)| last + 1);
+        slots.insert(number, entry);
         Ok(HandshakeSlot(self.clone(), number))
     }
 }
 
 impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        self.0.places.lock().remove(&self.1);
-        self.0.left.notify_one();
+        self.0.slots.lock().remove(&self.1);
+        self.0.slot_freed.notify_one();
     }
 }
 
-/// The first of the address that has most.
-fn gives_way(addresses: &[IpAddr]) -> Option<usize> {
-    let alike = |place: &usize| addresses.iter().filter(|it| **it == addresses[*place]).count();
-    (0..addresses.len()).min_by_key(|place| Reverse(alike(place)))
+/// The index of the oldest connection of the address that has the most.
+fn eviction_victim(addresses: &[IpAddr]) -> Option<usize> {
+    let same_address = |index: &usize| addresses.iter().filter(|it| **it == addresses[*index]).count();
+    (0..addresses.len()).min_by_key(|index| Reverse(same_address(index)))
 }
 
 #[cfg(test)]
@@ -58,8 +57,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_of_the_address_with_most_gives_way() {
-        let from = |hosts: [u8; 4]| gives_way(&hosts.map(|host| IpAddr::from([127, 0, 0, host])));
+    fn evicts_oldest_connection_of_busiest_address() {
+        let from = |hosts: [u8; 4]| eviction_victim(&hosts.map(|host| IpAddr::from([127, 0, 0, host])));
         assert_eq!(from([1, 2, 3, 2]), Some(1));
         assert_eq!(from([4, 3, 2, 1]), Some(0));
     }

@@ -23,12 +23,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, Runtime};
 
-use super::{END_TIMEOUT, mark_as_worker};
+use super::{SHUTDOWN_TIMEOUT, mark_as_worker};
 
 const LOG_TARGET: &str = "broker::server::workers";
 /// A thread that is in the same poll at two successive checks is replaced.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// How many threads of one worker may be blocked. Requests for a hung disk are refused after a few seconds, so fewer are.
+/// Per worker. In practice fewer threads block, because requests for a hung disk are rejected after a few seconds.
 const MAX_BLOCKED_THREADS: usize = 128;
 /// Polls between two checks for events, as in tokio.
 const POLLS_PER_ROUND: usize = 61;
@@ -42,25 +42,25 @@ type BoxedFuture = Pin<Box<dyn Future<Output = ()> + Send>>;
 /// The tasks and the reactor of one worker.
 pub(super) struct Executor {
     name: String,
-    /// `None` after the end.
+    /// `None` after shutdown.
     runtime: Mutex<Option<Runtime>>,
     handle: Handle,
     queue: Mutex<Queue>,
-    /// Odd during a poll. Whoever makes it even again, the polling thread or its successor, continues with the queue.
-    turn: AtomicU64,
+    /// Odd during a poll. The thread that makes it even again, the poller or its replacement, continues with the queue.
+    poll_seq: AtomicU64,
     blocked_threads: AtomicUsize,
-    has_ended: AtomicBool,
+    has_stopped: AtomicBool,
 }
 
 #[derive(Default)]
 struct Queue {
     ready: VecDeque<Arc<Task>>,
-    /// All unfinished tasks, so that the end can drop them.
+    /// All unfinished tasks, so that shutdown can drop them.
     tasks: HashMap<u64, Arc<Task>>,
     next_id: u64,
     /// Set while the thread waits for events.
     reactor: Option<Waker>,
-    is_ending: bool,
+    is_stopping: bool,
 }
 
 struct Task {
@@ -85,26 +85,26 @@ impl Wake for Task {
 }
 
 impl Executor {
-    /// Starts its first thread, which has this name, as will the later ones.
+    /// Starts the first thread. Replacement threads get the same name.
     pub(super) fn start(name: String, runtime: Runtime) -> io::Result<Arc<Self>> {
         let executor = Arc::new(Executor {
             name,
             handle: runtime.handle().clone(),
             runtime: Mutex::new(Some(runtime)),
             queue: Mutex::default(),
-            turn: AtomicU64::new(0),
+            poll_seq: AtomicU64::new(0),
             blocked_threads: AtomicUsize::new(0),
-            has_ended: AtomicBool::new(false),
+            has_stopped: AtomicBool::new(false),
         });
         executor.start_thread(None)?;
         Ok(executor)
     }
 
-    /// Runs a task. After the end it is dropped.
+    /// Runs a task, or drops it if the executor is stopping.
     pub(super) fn spawn(self: &Arc<Self>, future: impl Future<Output = ()> + Send + 'static) {
         let mut future = Some(Box::pin(future) as BoxedFuture);
         self.change_queue(|queue| {
-            if queue.is_ending {
+            if queue.is_stopping {
                 return;
             }
             queue.next_id += 1;
@@ -129,13 +129,13 @@ impl Executor {
         }
     }
 
-    /// `blocked_turn`: that of the thread to be replaced. It is taken only once the new thread exists.
-    fn start_thread(self: &Arc<Self>, blocked_turn: Option<u64>) -> io::Result<()> {
+    /// `blocked_seq` identifies the blocked poll. The new thread claims it itself, so a failed spawn changes nothing.
+    fn start_thread(self: &Arc<Self>, blocked_seq: Option<u64>) -> io::Result<()> {
         let executor = self.clone();
         let run = move || {
-            if let Some(turn) = blocked_turn {
+            if let Some(poll_seq) = blocked_seq {
                 executor.blocked_threads.fetch_add(1, Relaxed);
-                if !executor.end_turn(turn) {
+                if !executor.try_finish_poll(poll_seq) {
                     executor.blocked_threads.fetch_sub(1, Relaxed);
                     return;
                 }
@@ -147,18 +147,20 @@ impl Executor {
         std::thread::Builder::new().name(self.name.clone()).spawn(run).map(drop)
     }
 
-    /// Whether the caller is the first to end this turn.
-    fn end_turn(&self, turn: u64) -> bool {
-        self.turn.compare_exchange(turn, turn + 1, AcqRel, Acquire).is_ok()
+    /// Marks a poll as finished. Returns whether the caller was first, and so owns the queue.
+    fn try_finish_poll(&self, poll_seq: u64) -> bool {
+        self.poll_seq
+            .compare_exchange(poll_seq, poll_seq + 1, AcqRel, Acquire)
+            .is_ok()
     }
 
-    /// Returns at the end, or after this thread was replaced.
+    /// Returns at shutdown, or after this thread was replaced.
     fn run(&self) {
         while self.await_ready() {
             for task in std::iter::from_fn(|| self.queue.lock().ready.pop_front()).take(POLLS_PER_ROUND) {
-                let turn = self.turn.fetch_add(1, AcqRel) + 1;
+                let poll_seq = self.poll_seq.fetch_add(1, AcqRel) + 1;
                 self.poll(task);
-                if !self.end_turn(turn) {
+                if !self.try_finish_poll(poll_seq) {
                     self.blocked_threads.fetch_sub(1, Relaxed);
                     return;
                 }
@@ -167,22 +169,22 @@ impl Executor {
         self.shut_down();
     }
 
-    /// Drives the reactor and tokio's own tasks until a task is ready. Returns `false` at the end.
+    /// Drives the reactor and tokio's own tasks until a task is ready. Returns `false` at shutdown.
     fn await_ready(&self) -> bool {
         let runtime = self.runtime.lock();
         let runtime = runtime.as_ref().expect("only this thread ends it");
         runtime.block_on(async {
             if !self.queue.lock().ready.is_empty() {
-                // Busy tasks must not keep events from being seen.
+                // Busy tasks must not starve the reactor.
                 tokio::task::yield_now().await;
             }
             poll_fn(|cx| {
                 let mut queue = self.queue.lock();
-                if queue.ready.is_empty() && !queue.is_ending {
+                if queue.ready.is_empty() && !queue.is_stopping {
                     queue.reactor = Some(cx.waker().clone());
                     return Poll::Pending;
                 }
-                Poll::Ready(!queue.is_ending)
+                Poll::Ready(!queue.is_stopping)
             })
             .await
         })
@@ -219,29 +221,30 @@ impl Executor {
             self.drop_future(task.future.try_lock().and_then(|mut future| future.take()));
         }
         let runtime = self.runtime.lock().take();
-        runtime.into_iter().for_each(|it| it.shutdown_timeout(END_TIMEOUT));
-        self.has_ended.store(true, Release);
+        runtime.into_iter().for_each(|it| it.shutdown_timeout(SHUTDOWN_TIMEOUT));
+        self.has_stopped.store(true, Release);
     }
 }
 
-/// Replaces the blocked threads of `executors`. Once `is_ending`, it ends them, and returns after that or [`END_TIMEOUT`].
-pub(super) fn supervise(executors: &[Arc<Executor>], is_ending: impl Fn() -> bool) {
+/// Replaces the blocked threads of `executors`. Once `is_stopping`, stops the executors and waits up to
+/// [`SHUTDOWN_TIMEOUT`] for them.
+pub(super) fn supervise(executors: &[Arc<Executor>], is_stopping: impl Fn() -> bool) {
     let mut seen = vec![0; executors.len()];
-    let mut ending_for = Duration::ZERO;
-    while ending_for <= END_TIMEOUT && !executors.iter().all(|it| it.has_ended.load(Acquire)) {
-        if is_ending() {
-            ending_for += CHECK_INTERVAL;
+    let mut stopping_for = Duration::ZERO;
+    while stopping_for <= SHUTDOWN_TIMEOUT && !executors.iter().all(|it| it.has_stopped.load(Acquire)) {
+        if is_stopping() {
+            stopping_for += CHECK_INTERVAL;
             for executor in executors {
-                executor.change_queue(|queue| queue.is_ending = true);
+                executor.change_queue(|queue| queue.is_stopping = true);
             }
         }
         std::thread::sleep(CHECK_INTERVAL);
         for (executor, seen) in executors.iter().zip(&mut seen) {
-            let turn = executor.turn.load(Acquire);
-            let is_blocked = std::mem::replace(seen, turn) == turn && turn % 2 == 1;
+            let poll_seq = executor.poll_seq.load(Acquire);
+            let is_blocked = std::mem::replace(seen, poll_seq) == poll_seq && poll_seq % 2 == 1;
             if is_blocked
                 && executor.blocked_threads.load(Relaxed) < MAX_BLOCKED_THREADS
-                && let Err(error) = executor.start_thread(Some(turn))
+                && let Err(error) = executor.start_thread(Some(poll_seq))
             {
                 tracing::debug!(target: LOG_TARGET, %error, "cannot replace a blocked connection thread");
             }

@@ -1,4 +1,4 @@
-//! What a token has to say, once its signature is known to be good.
+//! Validates a token's claims after its signature has been verified.
 
 use std::slice;
 
@@ -6,17 +6,17 @@ use serde_json::Value;
 
 use crate::Proof;
 use crate::sasl::Login;
-use crate::sasl::login::shown;
+use crate::sasl::login::sanitize;
 
 /// The claims that a token must have.
 #[derive(Debug)]
 pub(super) struct ExpectedClaims {
     pub(super) issuer: Option<String>,
-    /// One of them has to be named. Where there are none, the token may name none.
+    /// `aud` must contain one of these. If empty, the token must have no `aud`.
     pub(super) audiences: Vec<String>,
     /// The `aud` claim is not checked.
     pub(super) allows_any_audience: bool,
-    /// How far the provider's clock may be from ours.
+    /// The allowed clock skew with the provider.
     pub(super) skew_ms: i64,
     /// The claim that names the user.
     pub(super) subject: String,
@@ -27,18 +27,18 @@ impl ExpectedClaims {
         claims[&self.subject].as_str().filter(|user| !user.trim().is_empty())
     }
 
-    /// The login, or the reason for the log.
+    /// Validates the claims. The error is meant for the log.
     pub(super) fn check(&self, claims: &Value, now_ms: i64) -> Result<Login, String> {
         if let Some(issuer) = &self.issuer
             && claims["iss"].as_str() != Some(issuer)
         {
-            let found = shown(&claims["iss"].to_string());
+            let found = sanitize(&claims["iss"].to_string());
             return Err(format!(
                 "the token's issuer is {found}, but sasl.oauthbearer.expected.issuer is {issuer}"
             ));
         }
-        if !self.allows_any_audience && !self.is_for_us(&claims["aud"]) {
-            let found = shown(&claims["aud"].to_string());
+        if !self.allows_any_audience && !self.matches_audience(&claims["aud"]) {
+            let found = sanitize(&claims["aud"].to_string());
             return Err(format!(
                 "the token's audience is {found}, which is not in sasl.oauthbearer.expected.audience"
             ));
@@ -61,12 +61,12 @@ impl ExpectedClaims {
         }
         let user = self.user(claims);
         let user = user.ok_or_else(|| format!("the token's claim {:?} has no user name", self.subject))?;
-        // A session must not be over before it begins.
+        // A token accepted only thanks to clock skew must not yield an already expired session.
         let until_ms = if now_ms < expires_ms { expires_ms } else { last_ms };
         Ok(Login::new(user, Proof::Bearer, Some(until_ms)))
     }
 
-    fn is_for_us(&self, audience: &Value) -> bool {
+    fn matches_audience(&self, audience: &Value) -> bool {
         let named = match audience {
             Value::Null => return self.audiences.is_empty(),
             Value::Array(many) => many.as_slice(),
@@ -76,7 +76,7 @@ impl ExpectedClaims {
     }
 }
 
-/// A claim in seconds, as milliseconds.
+/// Reads a timestamp claim, converting seconds to milliseconds.
 fn time(claims: &Value, name: &str) -> Result<Option<i64>, String> {
     let Some(value) = claims.get(name) else {
         return Ok(None);

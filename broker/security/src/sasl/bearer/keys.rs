@@ -1,18 +1,18 @@
 //! A provider's public keys (RFC 7517), and the signatures made with them (RFC 7515).
 //!
-//! Invariant: the key says how a signature is checked, and the token can only choose among the ways of that key. There is no way
-//! without a signature, none with a shared secret, and no key that a token brings along or points to.
+//! Invariant: a token can only choose among the algorithms that the provider's key supports. Unsigned tokens, HMAC
+//! algorithms, and keys embedded in or referenced by a token are never accepted.
 
 use aws_lc_rs::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::sasl::login::shown;
+use crate::sasl::login::sanitize;
 
-/// A token without a key's id is tried with each that could have signed it.
+/// Bounded because a token without a `kid` is tried against every key.
 const MAX_KEYS: usize = 256;
-/// Of a modulus of 2048 bits.
+/// A 2048-bit modulus.
 const MIN_RSA_BYTES: usize = 256;
 
 const RSA: [(&str, &RsaParameters); 6] = [
@@ -23,7 +23,7 @@ const RSA: [(&str, &RsaParameters); 6] = [
     ("PS384", &signature::RSA_PSS_2048_8192_SHA384),
     ("PS512", &signature::RSA_PSS_2048_8192_SHA512),
 ];
-/// An algorithm, the curve of its keys, and its check.
+/// (JWS algorithm, curve, verifier)
 const CURVES: [(&str, &str, &dyn VerificationAlgorithm); 5] = [
     ("ES256", "P-256", &signature::ECDSA_P256_SHA256_FIXED),
     ("ES384", "P-384", &signature::ECDSA_P384_SHA384_FIXED),
@@ -32,9 +32,9 @@ const CURVES: [(&str, &str, &dyn VerificationAlgorithm); 5] = [
     ("Ed25519", "Ed25519", &signature::ED25519),
 ];
 
-/// Why a token's signature does not count.
+/// Why signature verification failed.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(in crate::sasl) enum Unverified {
+pub(in crate::sasl) enum VerifyError {
     #[error("the token is not a signed JSON Web Token")]
     Malformed,
     #[error(
@@ -55,13 +55,13 @@ pub(in crate::sasl) struct KeySet(Vec<Key>);
 #[derive(Debug, PartialEq, Eq)]
 struct Key {
     id: Option<String>,
-    /// The one that it may be used with.
+    /// If set, the only algorithm allowed with this key.
     algorithm: Option<String>,
-    public: Public,
+    public: PublicKey,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Public {
+enum PublicKey {
     Rsa { n: Vec<u8>, e: Vec<u8> },
     Point { curve: String, point: Vec<u8> },
 }
@@ -74,7 +74,7 @@ struct Header {
 }
 
 impl KeySet {
-    /// Reads `{"keys": […]}`. What is not a public key for signatures is left out, so there may be none.
+    /// Parses a JWKS document. Skips anything that is not a public signing key, so the set may be empty.
     pub(in crate::sasl) fn read(json: &[u8]) -> Result<Self, String> {
         let set: Value =
             serde_json::from_slice(json).map_err(|error| format!("the key set is not valid JSON: {error}"))?;
@@ -91,34 +91,34 @@ impl KeySet {
         self.0.len()
     }
 
-    /// What `token` says, if one of the keys has signed it.
-    pub(in crate::sasl) fn verify(&self, token: &str) -> Result<Vec<u8>, Unverified> {
-        let (signed, signature) = token.rsplit_once('.').ok_or(Unverified::Malformed)?;
-        let (header, payload) = signed.split_once('.').ok_or(Unverified::Malformed)?;
+    /// Verifies the token's signature and returns its payload.
+    pub(in crate::sasl) fn verify(&self, token: &str) -> Result<Vec<u8>, VerifyError> {
+        let (signed, signature) = token.rsplit_once('.').ok_or(VerifyError::Malformed)?;
+        let (header, payload) = signed.split_once('.').ok_or(VerifyError::Malformed)?;
         let header = decode(header).and_then(|json| serde_json::from_slice(&json).ok());
-        let Header { alg, kid, crit } = header.ok_or(Unverified::Malformed)?;
+        let Header { alg, kid, crit } = header.ok_or(VerifyError::Malformed)?;
         if !RSA.iter().any(|it| it.0 == alg) && !CURVES.iter().any(|it| it.0 == alg) {
-            return Err(Unverified::Algorithm(shown(&alg)));
+            return Err(VerifyError::Algorithm(sanitize(&alg)));
         }
         if crit.is_some() {
-            return Err(Unverified::Critical);
+            return Err(VerifyError::Critical);
         }
-        let signature = decode(signature).ok_or(Unverified::Malformed)?;
+        let signature = decode(signature).ok_or(VerifyError::Malformed)?;
         let mut named = self.0.iter().filter(|key| kid.is_none() || key.id == kid).peekable();
         if let (None, Some(id)) = (named.peek(), &kid) {
-            return Err(Unverified::UnknownKey(shown(id)));
+            return Err(VerifyError::UnknownKey(sanitize(id)));
         }
         if !named.any(|key| key.has_signed(&alg, signed.as_bytes(), &signature)) {
-            return Err(Unverified::Signature);
+            return Err(VerifyError::Signature);
         }
-        decode(payload).ok_or(Unverified::Malformed)
+        decode(payload).ok_or(VerifyError::Malformed)
     }
 }
 
 impl Key {
     fn read(key: &Value) -> Option<Self> {
         let text = |name: &str| key[name].as_str();
-        // Some providers pad their numbers, which they should not.
+        // Some providers add base64 padding, although they should not.
         let bytes = |name: &str| decode(text(name)?.trim_end_matches('='));
         let number = |name: &str| Some(Vec::from_iter(bytes(name)?.into_iter().skip_while(|byte| *byte == 0)));
         let may_verify = |operations: &Vec<Value>| operations.iter().any(|it| it == "verify");
@@ -129,10 +129,10 @@ impl Key {
             let curve = text("crv")
                 .filter(|curve| CURVES.iter().any(|it| it.1 == *curve))?
                 .to_owned();
-            Some(Public::Point { curve, point })
+            Some(PublicKey::Point { curve, point })
         };
         let public = match text("kty")? {
-            "RSA" => Public::Rsa {
+            "RSA" => PublicKey::Rsa {
                 n: number("n").filter(|n| n.len() >= MIN_RSA_BYTES)?,
                 e: number("e")?,
             },
@@ -152,13 +152,13 @@ impl Key {
             return false;
         }
         match &self.public {
-            Public::Rsa { n, e } => RSA.iter().any(|(name, parameters)| {
+            PublicKey::Rsa { n, e } => RSA.iter().any(|(name, parameters)| {
                 *name == algorithm
                     && RsaPublicKeyComponents { n, e }
                         .verify(parameters, signed, signature)
                         .is_ok()
             }),
-            Public::Point { curve, point } => CURVES.iter().any(|(name, its_curve, check)| {
+            PublicKey::Point { curve, point } => CURVES.iter().any(|(name, its_curve, check)| {
                 (*name, *its_curve) == (algorithm, curve)
                     && UnparsedPublicKey::new(*check, point).verify(signed, signature).is_ok()
             }),

@@ -1,7 +1,8 @@
 //! OAUTHBEARER (RFC 7628) with signed JSON Web Tokens (RFC 7519): one message, `n,[a=NAME],^Aauth=Bearer TOKEN^A[name=value^A…]^A`.
 //!
-//! A bad token is refused at once. The RFC has the server send its error as a challenge first, which a client need not answer:
-//! that failure would be in no log, and some clients take the challenge for a success. Extensions are read and have no effect.
+//! An invalid token is rejected immediately. The RFC sends the error as a challenge first, but a client need not
+//! respond, so the failure would not be logged, and some clients mistake the challenge for success. Extensions are
+//! ignored.
 
 mod claims;
 mod key_source;
@@ -9,15 +10,15 @@ mod keys;
 mod validator;
 
 #[cfg(test)]
-pub(super) use keys::{KeySet, Unverified};
+pub(super) use keys::{KeySet, VerifyError};
 pub(super) use validator::Validator;
 
-use super::scram::read_header;
+use super::scram::parse_gs2_header;
 use super::{Login, Mechanism, Refusal};
 
 const SEPARATOR: char = '\x01';
 
-/// The client's message.
+/// Encodes the client's initial response.
 pub(super) fn message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
     let mut message = format!("n,,{SEPARATOR}auth=Bearer {token}{SEPARATOR}");
     for (name, value) in extensions {
@@ -28,24 +29,24 @@ pub(super) fn message(token: &str, extensions: &[(String, String)]) -> Vec<u8> {
     message.into_bytes()
 }
 
-/// Reads the client's message, and has its token checked.
-pub(super) fn check(message: &[u8], token: impl FnOnce(&str) -> Result<Login, Refusal>) -> Result<Login, Refusal> {
+/// Parses the client's message and validates its token.
+pub(super) fn check(message: &[u8], validate: impl FnOnce(&str) -> Result<Login, Refusal>) -> Result<Login, Refusal> {
     let malformed = || Refusal::invalid(Mechanism::Bearer.name(), "malformed OAUTHBEARER message");
-    let (acting_for, given) = read(message).ok_or_else(malformed)?;
-    let login = token(given)?;
+    let (authzid, given) = parse(message).ok_or_else(malformed)?;
+    let login = validate(given)?;
     let user = &login.identity.principal.name;
-    match acting_for {
-        Some(other) if other != *user => Err(Refusal::acts_for_another(user)),
+    match authzid {
+        Some(other) if other != *user => Err(Refusal::authzid_mismatch(user)),
         _ => Ok(login),
     }
 }
 
-/// Whom the client wants to act for, and its token.
-pub(super) fn read(message: &[u8]) -> Option<(Option<String>, &str)> {
-    let (acting_for, rest) = read_header(str::from_utf8(message).ok()?)?;
+/// Returns the authorization id and the token.
+pub(super) fn parse(message: &[u8]) -> Option<(Option<String>, &str)> {
+    let (authzid, rest) = parse_gs2_header(str::from_utf8(message).ok()?)?;
     let pairs = rest.strip_prefix(SEPARATOR)?.strip_suffix("\x01\x01")?;
     let mut given = pairs.split(SEPARATOR).filter_map(|pair| pair.strip_prefix("auth="));
     let (scheme, token) = given.next()?.split_once(' ')?;
     let is_one_bearer = scheme.eq_ignore_ascii_case("bearer") && given.next().is_none();
-    is_one_bearer.then_some((acting_for, token.trim_start_matches(' ')))
+    is_one_bearer.then_some((authzid, token.trim_start_matches(' ')))
 }

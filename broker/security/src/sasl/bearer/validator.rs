@@ -1,24 +1,24 @@
-//! Which bearer tokens a listener takes.
+//! Validates bearer tokens for a listener.
 
 use serde_json::Value;
 
 use super::claims::ExpectedClaims;
 use super::key_source::KeySource;
-use super::keys::Unverified;
+use super::keys::VerifyError;
 use crate::Properties;
 use crate::sasl::endpoint::{Endpoint, Timeouts};
 use crate::sasl::jaas::Jaas;
 use crate::sasl::mechanism::{check_class, number};
 use crate::sasl::{Login, Refusal, SaslError};
 
-const KEYS: &str = "sasl.oauthbearer.jwks.endpoint.url";
+const JWKS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
 const ISSUER: &str = "sasl.oauthbearer.expected.issuer";
 const AUDIENCE: &str = "sasl.oauthbearer.expected.audience";
 const UNVERIFIED_ISSUER: &str = "sasl.oauthbearer.allow.unverified.issuer";
 const UNVERIFIED_AUDIENCE: &str = "sasl.oauthbearer.allow.unverified.audience";
 const VALIDATOR: &str = "sasl.oauthbearer.jwt.validator.class";
 
-/// RFC 7628's word for all that can be wrong with a token.
+/// RFC 7628's error status for any invalid token.
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
 /// Tokens that list many groups reach some kilobytes.
 const MAX_TOKEN_BYTES: usize = 64 * 1024;
@@ -44,7 +44,7 @@ impl Validator {
                 .unwrap_or("sub")
                 .to_owned(),
         };
-        // Keys in a file are the operator's own choice. A provider signs for many services, and often for many companies.
+        // A key file is under the operator's control, but a provider signs for many services and often many tenants.
         if !endpoint.is_file() {
             if expected.issuer.is_none() && !allows_any_issuer {
                 let problem = format!(
@@ -75,13 +75,13 @@ impl Validator {
         Ok(Validator { keys, expected })
     }
 
-    /// Where the keys come from. Nothing is requested yet.
+    /// Parses the JWKS location without contacting it.
     pub(in crate::sasl) fn endpoint(settings: &Properties, jaas: &Jaas) -> Result<Endpoint, SaslError> {
         check_class(settings, VALIDATOR, &["DefaultJwtValidator", "BrokerJwtValidator"])?;
-        Endpoint::of(settings, KEYS, jaas, Timeouts::default())?.ok_or_else(|| {
+        Endpoint::from_setting(settings, JWKS_URL, jaas, Timeouts::default())?.ok_or_else(|| {
             let problem = "is not set, but OAUTHBEARER accepts only signed tokens: set it to the identity provider's key set, as \
                  https://HOST/PATH or file:/PATH";
-            SaslError::setting(KEYS, problem)
+            SaslError::setting(JWKS_URL, problem)
         })
     }
 
@@ -91,16 +91,17 @@ impl Validator {
             return Err(refused(format!("the token is longer than {MAX_TOKEN_BYTES} bytes")));
         }
         let payload = self.keys.current().verify(token).map_err(|unverified| {
-            // A token that names no key may be of a new one too.
-            if matches!(unverified, Unverified::UnknownKey(_) | Unverified::Signature) {
+            // A token without a `kid` may also be signed with a new key.
+            if matches!(unverified, VerifyError::UnknownKey(_) | VerifyError::Signature) {
                 self.keys.request_refresh();
             }
             refused(unverified.to_string())
         })?;
-        let claims: Value = serde_json::from_slice(&payload).map_err(|_| refused(Unverified::Malformed.to_string()))?;
+        let claims: Value =
+            serde_json::from_slice(&payload).map_err(|_| refused(VerifyError::Malformed.to_string()))?;
         let checked = self.expected.check(&claims, now_ms);
         checked.map_err(|reason| match self.expected.user(&claims) {
-            Some(user) => refused(reason).of(user),
+            Some(user) => refused(reason).with_user(user),
             None => refused(reason),
         })
     }

@@ -12,7 +12,7 @@ const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
 /// Java's `extension_NAME` options of the login module, overridden by librdkafka's list of `NAME=VALUE`.
 pub(super) fn read(properties: &Properties, jaas: &Jaas) -> Result<Vec<(String, String)>, SaslError> {
     let listed = split(properties.get(EXTENSIONS).unwrap_or_default());
-    let mut extensions: BTreeMap<_, _> = jaas.behind("extension_").collect();
+    let mut extensions: BTreeMap<_, _> = jaas.with_prefix("extension_").collect();
     for entry in listed.iter().map(|it| it.trim()).filter(|it| !it.is_empty()) {
         let pair = entry.split_once('=').filter(|(name, value)| is_valid(name, value));
         let problem = "must be a comma-separated list of NAME=VALUE, with names of letters other than auth, and printable ASCII values";
@@ -22,7 +22,7 @@ pub(super) fn read(properties: &Properties, jaas: &Jaas) -> Result<Vec<(String, 
     Ok(extensions.into_iter().map(owned).collect())
 }
 
-/// Whether Kafka's broker would accept it.
+/// Whether a Kafka broker would accept this extension.
 fn is_valid(name: &str, value: &str) -> bool {
     let is_name = !name.is_empty() && name != "auth" && name.bytes().all(|it| it.is_ascii_alphabetic());
     is_name

@@ -14,11 +14,11 @@ use super::mechanism::check_class;
 use super::scram::{ScramClient, new_nonce};
 use super::{Hash, Mechanism, SaslError, bearer, plain};
 use crate::Properties;
-use tokens::Tokens;
+use tokens::TokenSource;
 
 const MECHANISM: &str = "sasl.mechanism";
 
-/// What a client logs in with. Clones share the token that was got last.
+/// A client's SASL mechanism and credentials. Clones share the cached token.
 #[derive(Clone)]
 pub struct Client {
     mechanism: Mechanism,
@@ -31,11 +31,12 @@ enum Secret {
         password: Zeroizing<String>,
         is_token: bool,
     },
-    Bearer(Box<Tokens>),
+    Bearer(Box<TokenSource>),
 }
 
 impl Client {
-    /// Of a client's settings. Without `sasl.mechanism` the login module says which it is; SCRAM is then SCRAM-SHA-512.
+    /// Reads a client's SASL settings. Without `sasl.mechanism`, the login module selects the mechanism, with
+    /// SCRAM-SHA-512 for SCRAM.
     pub fn new(properties: &Properties) -> Result<Self, SaslError> {
         for (name, class) in [
             ("sasl.login.callback.handler.class", "OAuthBearerLoginCallbackHandler"),
@@ -46,11 +47,11 @@ impl Client {
         }
         let jaas = Jaas::of(properties)?;
         let mechanism = match properties.get(MECHANISM).or(properties.get("sasl.mechanisms")) {
-            Some(name) => Mechanism::named(MECHANISM, name)?,
+            Some(name) => Mechanism::parse(MECHANISM, name)?,
             None => jaas.mechanism.unwrap_or(Mechanism::Scram(Hash::Sha512)),
         };
         let secret = Arc::new(match mechanism {
-            Mechanism::Bearer => Secret::Bearer(Box::new(Tokens::new(properties, &jaas)?)),
+            Mechanism::Bearer => Secret::Bearer(Box::new(TokenSource::new(properties, &jaas)?)),
             _ => password(properties, &jaas)?,
         });
         Ok(Client { mechanism, secret })
@@ -61,7 +62,7 @@ impl Client {
         self.mechanism.name()
     }
 
-    /// Begins a login, and gives the first message. With OAUTHBEARER it may have to get a token.
+    /// Starts an exchange and returns the first message. OAUTHBEARER may have to fetch a token.
     pub async fn begin(&self) -> Result<(ClientExchange, Vec<u8>), SaslError> {
         let (scram, first) = match (&*self.secret, self.mechanism) {
             (Secret::Bearer(tokens), _) => (None, bearer::message(&tokens.get().await?, &tokens.extensions)),
@@ -81,7 +82,7 @@ impl Client {
         Ok((ClientExchange(scram), first))
     }
 
-    /// The same credentials as the value of HTTP's header `Authorization`. A password is in it as it is, also with SCRAM.
+    /// The credentials as an HTTP `Authorization` header. It contains the plain password, even with SCRAM.
     pub async fn authorization(&self) -> Result<String, SaslError> {
         match &*self.secret {
             Secret::Bearer(tokens) => Ok(format!("Bearer {}", *tokens.get().await?)),
@@ -96,16 +97,16 @@ impl fmt::Debug for Client {
     }
 }
 
-/// One login of a client whose first message is sent.
+/// The client's state in a SASL exchange, after its first message.
 pub struct ClientExchange(Option<ScramClient>);
 
 impl ClientExchange {
-    /// Takes the server's answer, and gives the next message; `None` when the client is in. May compute for milliseconds.
-    pub fn step(&mut self, answer: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
+    /// Processes the server's reply and returns the next message, or `None` on success. May use milliseconds of CPU.
+    pub fn step(&mut self, reply: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         match &mut self.0 {
-            Some(scram) => scram.step(answer),
-            None if answer.is_empty() => Ok(None),
-            // How Kafka refuses a bearer token.
+            Some(scram) => scram.step(reply),
+            None if reply.is_empty() => Ok(None),
+            // Kafka rejects a bearer token with a non-empty challenge.
             None => Err(SaslError::Server(
                 "the server rejected the credentials; see its log for the reason",
             )),

@@ -1,5 +1,5 @@
-//! A client's bearer tokens: read from a file for each login, or got by client credentials (RFC 6749, section 4.4) and kept for most
-//! of their life.
+//! A client's bearer tokens: read from a file at each login, or fetched with the client credentials grant (RFC 6749,
+//! section 4.4) and cached for most of their lifetime.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::sasl::endpoint::{Endpoint, Form, Timeouts};
 use crate::sasl::jaas::Jaas;
 use crate::sasl::mechanism::{check_class, number};
 
-const WHAT: &str = "a token";
+const RESOURCE: &str = "a token";
 const ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
 const CLIENT_ID: &str = "sasl.oauthbearer.client.credentials.client.id";
 const CLIENT_SECRET: &str = "sasl.oauthbearer.client.credentials.client.secret";
@@ -26,14 +26,14 @@ const RETRIEVERS: [&str; 3] = [
     "FileJwtRetriever",
 ];
 
-/// No token is kept for longer, whatever the provider says.
-const MAX_KEPT: Duration = Duration::from_secs(3600);
+/// Applies regardless of the token's `expires_in`.
+const MAX_CACHE_TIME: Duration = Duration::from_secs(3600);
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
 
-pub(super) struct Tokens {
+pub(super) struct TokenSource {
     endpoint: Endpoint,
-    /// What the provider is asked with; a file is not.
+    /// The `Authorization` header for the provider; `None` for a token file.
     authorization: Option<Zeroizing<String>>,
     scope: Option<String>,
     pub(super) extensions: Vec<(String, String)>,
@@ -41,7 +41,7 @@ pub(super) struct Tokens {
     first_backoff: Duration,
     /// No attempt starts later than this after the first.
     retry_period: Duration,
-    /// Locked while a token is got, so that many connections ask once.
+    /// Locked during a fetch, so that concurrent logins share one request.
     last: Mutex<Option<Fetched>>,
 }
 
@@ -57,7 +57,7 @@ enum Fetched {
     },
 }
 
-impl Tokens {
+impl TokenSource {
     pub(super) fn new(properties: &Properties, jaas: &Jaas) -> Result<Self, SaslError> {
         check_class(properties, "sasl.oauthbearer.jwt.retriever.class", &RETRIEVERS)?;
         let millis = |name, default: u32| number(properties, name, default).map(|it| Duration::from_millis(it.into()));
@@ -67,18 +67,16 @@ impl Tokens {
             connect: timeout("sasl.login.connect.timeout.ms")?,
             read: timeout("sasl.login.read.timeout.ms")?,
         };
-        let endpoint = Endpoint::of(properties, ENDPOINT, jaas, timeouts)?.ok_or_else(|| {
+        let endpoint = Endpoint::from_setting(properties, ENDPOINT, jaas, timeouts)?.ok_or_else(|| {
             let problem =
                 "is not set: use the identity provider's URL (https://HOST/PATH), or a token file (file:/PATH)";
             SaslError::setting(ENDPOINT, problem)
         })?;
         let setting = |name: &str, option: &str| properties.get(name).or(jaas.options.get(option));
         let encodes = properties.is_true("sasl.oauthbearer.header.urlencode");
-        let credential = |name: &str, option: &str, librdkafkas: &str| {
+        let credential = |name: &str, option: &str, alias: &str| {
             let missing = || SaslError::setting(name, "is not set, but the identity provider requires it");
-            let value = setting(name, option)
-                .or(properties.get(librdkafkas))
-                .ok_or_else(missing)?;
+            let value = setting(name, option).or(properties.get(alias)).ok_or_else(missing)?;
             Ok::<_, SaslError>(Zeroizing::new(if encodes { encode(value) } else { value.to_owned() }))
         };
         let mut authorization = None;
@@ -87,7 +85,7 @@ impl Tokens {
             let secret = credential(CLIENT_SECRET, "clientSecret", "sasl.oauthbearer.client.secret")?;
             authorization = Some(Zeroizing::new(basic(&id, &secret)));
         }
-        Ok(Tokens {
+        Ok(TokenSource {
             endpoint,
             authorization,
             scope: setting("sasl.oauthbearer.scope", "scope").map(encode),
@@ -100,7 +98,7 @@ impl Tokens {
 
     pub(super) async fn get(&self) -> Result<Zeroizing<String>, SaslError> {
         let Some(authorization) = &self.authorization else {
-            let bytes = Zeroizing::new(self.endpoint.ask(WHAT, None).await?);
+            let bytes = Zeroizing::new(self.endpoint.fetch(RESOURCE, None).await?);
             return self.token(str::from_utf8(&bytes).ok());
         };
         let arrived = Instant::now();
@@ -121,33 +119,33 @@ impl Tokens {
         fetched.map(|(token, _)| token)
     }
 
-    /// A new token, and until when to use it.
+    /// Returns a new token and the time at which to refresh it.
     async fn fetch(&self, authorization: &str) -> Result<(Zeroizing<String>, Instant), SaslError> {
-        let asked = Instant::now();
+        let started = Instant::now();
         let scope = self.scope.as_ref().map(|scope| format!("&scope={scope}"));
         let form = Form {
             authorization: authorization.to_owned(),
             body: format!("grant_type=client_credentials{}", scope.unwrap_or_default()),
         };
-        let answer = Zeroizing::new(self.post_with_retries(form).await?);
-        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
-        let token = self.token(answer["access_token"].as_str())?;
-        let life = Duration::from_secs(answer["expires_in"].as_u64().unwrap_or(0));
-        Ok((token, asked + (life / 5 * 4).min(MAX_KEPT)))
+        let response = Zeroizing::new(self.post_with_retries(form).await?);
+        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
+        let token = self.token(response["access_token"].as_str())?;
+        let lifetime = Duration::from_secs(response["expires_in"].as_u64().unwrap_or(0));
+        Ok((token, started + (lifetime / 5 * 4).min(MAX_CACHE_TIME)))
     }
 
     async fn post_with_retries(&self, form: Form) -> Result<Vec<u8>, SaslError> {
         let (began, mut backoff) = (Instant::now(), self.first_backoff);
         loop {
             match self.endpoint.attempt(Some(form.clone())).await {
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(failure) if failure.is_transient && began.elapsed() + backoff < self.retry_period => {
                     tracing::debug!(
                         "{}; retrying in {backoff:?}",
-                        self.endpoint.failed(WHAT, failure.problem)
+                        self.endpoint.error(RESOURCE, failure.problem)
                     );
                 }
-                Err(failure) => return Err(self.endpoint.failed(WHAT, failure.problem)),
+                Err(failure) => return Err(self.endpoint.error(RESOURCE, failure.problem)),
             }
             sleep(backoff).await;
             backoff *= 2;
@@ -157,7 +155,7 @@ impl Tokens {
     fn token(&self, found: Option<&str>) -> Result<Zeroizing<String>, SaslError> {
         let is_token = |text: &&str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
         let token = found.map(str::trim).filter(is_token);
-        let token = token.ok_or_else(|| self.endpoint.failed(WHAT, "the response or file contains no token"))?;
+        let token = token.ok_or_else(|| self.endpoint.error(RESOURCE, "the response or file contains no token"))?;
         Ok(Zeroizing::new(token.to_owned()))
     }
 }

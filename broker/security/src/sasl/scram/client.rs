@@ -1,4 +1,4 @@
-//! The client's steps. It believes in the server only when that has shown that it knows the credential.
+//! The SCRAM client. It succeeds only after verifying the server's signature.
 
 use std::ops::RangeInclusive;
 
@@ -9,21 +9,22 @@ use super::messages::{ServerFirst, escape, server_final};
 use super::{Credential, Hash};
 use crate::sasl::{SaslError, same_secret};
 
-/// With fewer, a false server would get a proof that is cheap to guess the password from; with more it would hold the client up.
+/// With fewer, a malicious server could cheaply brute-force the password from the proof. With more, it could stall the
+/// client.
 const ACCEPTED_ITERATIONS: RangeInclusive<u32> = 4096..=1_000_000;
 
 pub(in crate::sasl) struct ScramClient {
     hash: Hash,
     password: Zeroizing<String>,
     nonce: String,
-    /// The signed part of the first message.
+    /// `client-first-message-bare`, which is part of the signed data.
     bare: String,
-    /// Known once the proof is sent.
+    /// The expected signature, computed together with the client's proof.
     server_signature: Option<Vec<u8>>,
 }
 
 impl ScramClient {
-    /// With its first message.
+    /// Returns the client and its first message.
     pub(in crate::sasl) fn new(
         hash: Hash,
         user: &str,
@@ -44,7 +45,7 @@ impl ScramClient {
         (client, first)
     }
 
-    /// The next message; `None` when the server has proved itself.
+    /// Returns the next message, or `None` after the server's signature was verified.
     pub(in crate::sasl) fn step(&mut self, message: &[u8]) -> Result<Option<Vec<u8>>, SaslError> {
         let Some(expected) = &self.server_signature else {
             return self.prove(message).map(Some);
@@ -75,9 +76,9 @@ impl ScramClient {
         let credential = Credential::of_salted(hash, &salted, &first.salt, first.iterations);
         // `biws` is the header `n,,` in Base64.
         let signed = format!("c=biws,r={}", first.nonce);
-        let conversation = format!("{},{},{signed}", self.bare, first.whole);
-        let proof = hash.masked(&hash.client_key(&salted), &credential.stored_key, &conversation);
-        self.server_signature = Some(hash.hmac(&credential.server_key, conversation.as_bytes()));
+        let auth_message = format!("{},{},{signed}", self.bare, first.raw);
+        let proof = hash.xor_signature(&hash.client_key(&salted), &credential.stored_key, &auth_message);
+        self.server_signature = Some(hash.hmac(&credential.server_key, auth_message.as_bytes()));
         Ok(format!("{signed},p={}", BASE64_STANDARD.encode(&*proof)).into_bytes())
     }
 }

@@ -1,4 +1,4 @@
-//! What is kept of a password, and the arithmetic of SCRAM.
+//! Stored SCRAM credentials and key derivation.
 
 use std::fmt;
 use std::num::NonZeroU32;
@@ -11,37 +11,34 @@ use crate::sasl::{Credentials, random, same_secret};
 
 /// The iterations that a stored credential may have.
 pub const ITERATIONS: RangeInclusive<u32> = 4096..=16384;
-/// Those that Kafka's tools choose, and Weir's.
+/// The default in Kafka's and Weir's tools.
 pub const USUAL_ITERATIONS: u32 = 4096;
 
-/// Kafka's tools make salts of so many letters and digits, most often. Ours look the same, and so do decoys.
+/// Kafka's tools usually generate alphanumeric salts of this length. Our real and fake salts look the same.
 const SALT_LENGTH: usize = 25;
 const SALT_ALPHABET: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
-/// The hash of a SCRAM mechanism, with its number in requests and in the metadata.
+/// A SCRAM hash function. The discriminant is its id in requests and metadata records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Hash {
-    /// Of SCRAM-SHA-256.
     Sha256 = 1,
-    /// Of SCRAM-SHA-512.
     Sha512 = 2,
 }
 
 impl Hash {
-    /// Both.
     pub const ALL: [Hash; 2] = [Hash::Sha256, Hash::Sha512];
 
-    /// The one of this number.
+    /// Returns the hash with this mechanism id.
     pub fn with_id(id: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|hash| hash.id() == id)
     }
 
-    /// Its number.
+    /// The mechanism id in the Kafka protocol.
     pub fn id(self) -> i8 {
         self as i8
     }
 
-    /// The bytes of a digest.
+    /// The digest length in bytes.
     pub fn length(self) -> usize {
         match self {
             Hash::Sha256 => 32,
@@ -49,7 +46,8 @@ impl Hash {
         }
     }
 
-    /// What AlterUserScramCredentials carries in the place of a password. Takes a millisecond or more.
+    /// Derives `SaltedPassword`, which AlterUserScramCredentials sends instead of the password. Takes a millisecond or
+    /// more.
     pub fn salted_password(self, password: &str, salt: &[u8], iterations: u32) -> Zeroizing<Vec<u8>> {
         let algorithm = match self {
             Hash::Sha256 => pbkdf2::PBKDF2_HMAC_SHA256,
@@ -81,28 +79,27 @@ impl Hash {
         Zeroizing::new(self.hmac(salted_password, b"Client Key"))
     }
 
-    /// `key`, hidden by the signature of the conversation; or shown again.
-    pub(super) fn masked(self, key: &[u8], stored_key: &[u8], conversation: &str) -> Zeroizing<Vec<u8>> {
-        let signature = self.hmac(stored_key, conversation.as_bytes());
+    /// XORs `key` with `ClientSignature`, which converts between `ClientKey` and `ClientProof`.
+    pub(super) fn xor_signature(self, key: &[u8], stored_key: &[u8], auth_message: &str) -> Zeroizing<Vec<u8>> {
+        let signature = self.hmac(stored_key, auth_message.as_bytes());
         Zeroizing::new(key.iter().zip(signature).map(|(a, b)| a ^ b).collect())
     }
 }
 
-/// What a server keeps of a password: enough to check it, and not enough to log in with.
+/// A stored SCRAM credential: enough to verify a password, but not to log in.
 #[derive(Clone)]
 pub struct Credential {
-    /// Told to who asks.
+    /// Not secret: every client gets the salt and iteration count in its challenge.
     pub salt: Vec<u8>,
-    /// The same.
     pub iterations: u32,
-    /// Checks the client.
+    /// Verifies the client's proof.
     pub stored_key: Vec<u8>,
-    /// Shows the client that this is the server.
+    /// Proves the server's identity to the client.
     pub server_key: Vec<u8>,
 }
 
 impl Credential {
-    /// Of a password.
+    /// Derives a credential from a password.
     pub fn new(hash: Hash, password: &str, salt: &[u8], iterations: u32) -> Self {
         Self::of_salted(
             hash,
@@ -112,7 +109,7 @@ impl Credential {
         )
     }
 
-    /// Of what [`Hash::salted_password`] has made of one.
+    /// Derives a credential from the result of [`Hash::salted_password`].
     pub fn of_salted(hash: Hash, salted_password: &[u8], salt: &[u8], iterations: u32) -> Self {
         Credential {
             salt: salt.to_vec(),
@@ -122,7 +119,7 @@ impl Credential {
         }
     }
 
-    /// Stands for a user who does not exist: always the same salt, and a key that no password fits.
+    /// A fake credential for an unknown user, with a stable salt and a key that matches no password.
     pub(in crate::sasl) fn decoy(stored: &dyn Credentials, hash: Hash, user: &str) -> Self {
         Credential {
             salt: salt_of(&hash.hmac(&stored.decoy_seed(), user.as_bytes())),
@@ -132,7 +129,7 @@ impl Credential {
         }
     }
 
-    pub(in crate::sasl) fn fits(&self, hash: Hash, password: &str) -> bool {
+    pub(in crate::sasl) fn matches(&self, hash: Hash, password: &str) -> bool {
         let given = Self::new(hash, password, &self.salt, self.iterations);
         same_secret(&given.stored_key, &self.stored_key)
     }

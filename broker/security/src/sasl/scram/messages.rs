@@ -1,4 +1,4 @@
-//! The messages of SCRAM, read. Each is text: attributes `name=value`, with commas between them.
+//! Parses SCRAM messages: comma-separated `name=value` attributes.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
@@ -9,10 +9,10 @@ const MAX_MESSAGE_BYTES: usize = 4096;
 
 /// `n,[a=NAME],n=NAME,r=NONCE[,tokenauth=true]`
 pub(super) struct ClientFirst<'a> {
-    /// What stands before `bare`.
+    /// The GS2 header.
     pub(super) header: &'a str,
-    pub(super) acting_for: Option<String>,
-    /// From the name on: the part that is signed.
+    pub(super) authzid: Option<String>,
+    /// The message without the GS2 header; part of the signed data.
     pub(super) bare: &'a str,
     pub(super) user: String,
     pub(super) nonce: &'a str,
@@ -22,7 +22,7 @@ pub(super) struct ClientFirst<'a> {
 impl<'a> ClientFirst<'a> {
     pub(super) fn read(message: &'a [u8]) -> Option<Self> {
         let message = text(message)?;
-        let (acting_for, bare) = read_header(message)?;
+        let (authzid, bare) = parse_gs2_header(message)?;
         let mut attributes = bare.split(',');
         let user = unescape(attributes.next()?.strip_prefix("n=")?)?;
         let nonce = nonce(attributes.next()?)?;
@@ -33,7 +33,7 @@ impl<'a> ClientFirst<'a> {
         }
         Some(ClientFirst {
             header: &message[..message.len() - bare.len()],
-            acting_for,
+            authzid,
             bare,
             user,
             nonce,
@@ -44,7 +44,7 @@ impl<'a> ClientFirst<'a> {
 
 /// `r=NONCE,s=SALT,i=ITERATIONS`
 pub(super) struct ServerFirst<'a> {
-    pub(super) whole: &'a str,
+    pub(super) raw: &'a str,
     pub(super) nonce: &'a str,
     pub(super) salt: Vec<u8>,
     pub(super) iterations: u32,
@@ -52,10 +52,10 @@ pub(super) struct ServerFirst<'a> {
 
 impl<'a> ServerFirst<'a> {
     pub(super) fn read(message: &'a [u8]) -> Option<Self> {
-        let whole = text(message)?;
-        let mut attributes = whole.split(',');
+        let raw = text(message)?;
+        let mut attributes = raw.split(',');
         Some(ServerFirst {
-            whole,
+            raw,
             nonce: nonce(attributes.next()?)?,
             salt: bytes(attributes.next()?, "s=")?,
             iterations: attributes.next()?.strip_prefix("i=")?.parse().ok()?,
@@ -65,7 +65,7 @@ impl<'a> ServerFirst<'a> {
 
 /// `c=HEADER,r=NONCE,p=PROOF`
 pub(super) struct ClientFinal<'a> {
-    /// All but the proof.
+    /// The message without the proof.
     pub(super) signed: &'a str,
     pub(super) header: Vec<u8>,
     pub(super) nonce: &'a str,
@@ -90,19 +90,19 @@ pub(super) fn server_final(message: &[u8]) -> Option<Vec<u8>> {
     bytes(text(message)?.split(',').next()?, "v=")
 }
 
-/// The header of GS2 (RFC 5801), which OAUTHBEARER has too: whom the client wants to act for, and what follows. `y` is a client
-/// that could bind to the channel and sees that we do not.
-pub(in crate::sasl) fn read_header(message: &str) -> Option<(Option<String>, &str)> {
+/// Parses a GS2 header (RFC 5801), also used by OAUTHBEARER. Returns the authorization id and the rest. `y` means that
+/// the client supports channel binding but assumes the server does not.
+pub(in crate::sasl) fn parse_gs2_header(message: &str) -> Option<(Option<String>, &str)> {
     let (binding, rest) = message.split_once(',')?;
-    let (acting_for, rest) = rest.split_once(',')?;
-    let acting_for = match acting_for {
+    let (authzid, rest) = rest.split_once(',')?;
+    let authzid = match authzid {
         "" => None,
         named => Some(unescape(named.strip_prefix("a=")?)?),
     };
-    matches!(binding, "n" | "y").then_some((acting_for, rest))
+    matches!(binding, "n" | "y").then_some((authzid, rest))
 }
 
-/// One end's part of a nonce: about 129 random bits.
+/// The client's or server's half of a nonce: about 129 random bits.
 pub(in crate::sasl) fn new_nonce() -> String {
     new_salt().into_iter().map(char::from).collect()
 }

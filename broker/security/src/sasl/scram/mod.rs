@@ -10,5 +10,5 @@ mod server;
 
 pub(super) use client::ScramClient;
 pub use credential::{Credential, Hash, ITERATIONS, USUAL_ITERATIONS, new_salt};
-pub(super) use messages::{new_nonce, read_header};
-pub(super) use server::Challenged;
+pub(super) use messages::{new_nonce, parse_gs2_header};
+pub(super) use server::ScramServer;

@@ -1,4 +1,5 @@
-//! The server's two steps. Everybody gets a challenge, and is judged by what is stored when the proof comes.
+//! The SCRAM server. Even unknown users get a challenge. The proof is checked against the credential stored when it
+//! arrives.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 
@@ -7,24 +8,24 @@ use super::{Credential, Hash, USUAL_ITERATIONS};
 use crate::Proof;
 use crate::sasl::{Credentials, Login, Mechanism, Refusal, Step, same_secret};
 
-/// The header of a client that acts for itself.
-const PLAIN_HEADER: &[u8] = b"n,,";
+/// The GS2 header without an authorization id.
+const DEFAULT_HEADER: &[u8] = b"n,,";
 
-/// A server that has sent its challenge.
-pub(in crate::sasl) struct Challenged {
+/// The server's state after sending its challenge.
+pub(in crate::sasl) struct ScramServer {
     hash: Hash,
     user: String,
     is_token: bool,
     header: String,
     client_nonce: String,
-    /// The client's part, then ours.
+    /// The client nonce followed by the server nonce.
     nonce: String,
-    /// The first two messages, as they are signed.
-    said: String,
+    /// The first two messages, as they appear in `AuthMessage`.
+    transcript: String,
 }
 
-impl Challenged {
-    /// Takes the client's first message, and gives the challenge.
+impl ScramServer {
+    /// Processes the client-first message and returns the challenge.
     pub(in crate::sasl) fn new(
         stored: &dyn Credentials,
         hash: Hash,
@@ -32,8 +33,8 @@ impl Challenged {
         server_nonce: &str,
     ) -> Result<(Self, Vec<u8>), Refusal> {
         let first = ClientFirst::read(message).ok_or_else(|| refusal(hash, "malformed SCRAM client-first message"))?;
-        if first.acting_for.is_some_and(|other| other != first.user) {
-            return Err(Refusal::acts_for_another(&first.user));
+        if first.authzid.is_some_and(|other| other != first.user) {
+            return Err(Refusal::authzid_mismatch(&first.user));
         }
         let decoy = Credential::decoy(stored, hash, &first.user);
         let (salt, iterations) = if first.is_token {
@@ -44,54 +45,57 @@ impl Challenged {
         };
         let nonce = format!("{}{server_nonce}", first.nonce);
         let challenge = format!("r={nonce},s={},i={iterations}", BASE64_STANDARD.encode(salt));
-        let challenged = Challenged {
+        let challenged = ScramServer {
             hash,
             user: first.user,
             is_token: first.is_token,
             header: first.header.to_owned(),
             client_nonce: first.nonce.to_owned(),
             nonce,
-            said: format!("{},{challenge}", first.bare),
+            transcript: format!("{},{challenge}", first.bare),
         };
         Ok((challenged, challenge.into_bytes()))
     }
 
-    /// Takes the client's proof.
+    /// Processes the client-final message.
     pub(in crate::sasl) fn finish(
         &self,
         stored: &dyn Credentials,
         message: &[u8],
         now_ms: i64,
     ) -> Result<Step, Refusal> {
-        let judged = self.judge(stored, message, now_ms);
-        judged.map_err(|reason| refusal(self.hash, reason).of(&self.user))
+        let verified = self.verify(stored, message, now_ms);
+        verified.map_err(|reason| refusal(self.hash, reason).with_user(&self.user))
     }
 
-    fn judge(&self, stored: &dyn Credentials, message: &[u8], now_ms: i64) -> Result<Step, &'static str> {
+    fn verify(&self, stored: &dyn Credentials, message: &[u8], now_ms: i64) -> Result<Step, &'static str> {
         let last = ClientFinal::read(message).ok_or("malformed SCRAM client-final message")?;
-        // librdkafka before 2.6.1 writes its own part once more before the whole nonce.
+        // librdkafka before 2.6.1 prepends the client nonce a second time.
         if last.nonce != self.nonce && last.nonce.strip_prefix(&self.client_nonce) != Some(&self.nonce) {
             return Err("the nonce does not match this exchange");
         }
-        // Some clients repeat the plain header whatever they have sent; it can have named nobody but the user.
-        if last.header != self.header.as_bytes() && last.header != PLAIN_HEADER {
+        // Some clients always send the default header here. That is safe, because an authorization id must equal the
+        // user.
+        if last.header != self.header.as_bytes() && last.header != DEFAULT_HEADER {
             return Err("the GS2 header differs from that of the client-first message");
         }
-        let (credential, login) = self.expected(stored, now_ms);
-        let conversation = format!("{},{}", self.said, last.signed);
-        let client_key = self.hash.masked(&last.proof, &credential.stored_key, &conversation);
-        let fits = same_secret(&self.hash.digest(&client_key), &credential.stored_key);
+        let (credential, login) = self.look_up(stored, now_ms);
+        let auth_message = format!("{},{}", self.transcript, last.signed);
+        let client_key = self
+            .hash
+            .xor_signature(&last.proof, &credential.stored_key, &auth_message);
+        let is_match = same_secret(&self.hash.digest(&client_key), &credential.stored_key);
         let login = login?;
-        if !fits || last.proof.len() != self.hash.length() {
+        if !is_match || last.proof.len() != self.hash.length() {
             return Err("wrong password");
         }
-        let signature = self.hash.hmac(&credential.server_key, conversation.as_bytes());
+        let signature = self.hash.hmac(&credential.server_key, auth_message.as_bytes());
         let reply = format!("v={}", BASE64_STANDARD.encode(signature)).into_bytes();
         Ok(Step::Done { reply, login })
     }
 
-    /// What the proof is checked against, and what comes of it if it fits.
-    fn expected(&self, stored: &dyn Credentials, now_ms: i64) -> (Credential, Result<Login, &'static str>) {
+    /// The credential to verify the proof against, and the login result if it matches.
+    fn look_up(&self, stored: &dyn Credentials, now_ms: i64) -> (Credential, Result<Login, &'static str>) {
         let decoy = Credential::decoy(stored, self.hash, &self.user);
         if self.is_token {
             let token = stored.delegation_token(&self.user);

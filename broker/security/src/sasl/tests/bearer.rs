@@ -7,7 +7,7 @@ use tempfile::NamedTempFile;
 
 use super::*;
 use crate::Proof;
-use crate::sasl::bearer::{KeySet, Unverified, message, read};
+use crate::sasl::bearer::{KeySet, VerifyError, message, parse};
 
 const NOW: i64 = NOW_MS / 1000;
 
@@ -24,7 +24,7 @@ impl Signer {
         json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": self.0, "x": x}]}).to_string()
     }
 
-    /// A good token of alice's, but for `changes`; null takes a claim out.
+    /// A valid token for alice with `changes` applied; null removes a claim.
     pub(super) fn token(&self, changes: Value) -> String {
         self.sign(&json!({"alg": "EdDSA", "kid": self.0}), changes)
     }
@@ -43,7 +43,7 @@ fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
 }
 
-pub(super) fn trusting(url: &str, more: &[(&str, &str)]) -> Result<Server, SaslError> {
+pub(super) fn bearer_server(url: &str, more: &[(&str, &str)]) -> Result<Server, SaslError> {
     let usual = [
         ("sasl.enabled.mechanisms", "OAUTHBEARER"),
         ("oauthbearer.sasl.oauthbearer.jwks.endpoint.url", url),
@@ -51,18 +51,21 @@ pub(super) fn trusting(url: &str, more: &[(&str, &str)]) -> Result<Server, SaslE
         ("sasl.oauthbearer.expected.audience", "kafka, weir"),
         ("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms", "10"),
     ];
-    Server::new(&properties(&[&usual, more].concat()), Stored::with("alice", "secret"))
+    Server::new(
+        &properties(&[&usual, more].concat()),
+        TestStore::with("alice", "secret"),
+    )
 }
 
 fn with_keys(keys: &str, more: &[(&str, &str)]) -> Result<Server, SaslError> {
     let file = NamedTempFile::new().unwrap();
     fs::write(&file, keys).unwrap();
-    trusting(&format!("file://{}", file.path().display()), more)
+    bearer_server(&format!("file://{}", file.path().display()), more)
 }
 
-/// `vectors.json` says where each is from.
+/// `vectors.json` gives the source of each vector.
 #[test]
-fn published_signatures_are_judged_as_published() {
+fn verifies_published_jws_test_vectors() {
     let vectors: Value = serde_json::from_str(include_str!("vectors.json")).unwrap();
     let keys = KeySet::read(vectors.to_string().as_bytes()).unwrap();
     let tokens = |kind: &str| {
@@ -77,23 +80,23 @@ fn published_signatures_are_judged_as_published() {
         let payload = String::from_utf8(keys.verify(token).expect(from)).unwrap();
         assert!(payload.contains("Frodo") || payload.contains("\"joe\""), "{from}");
         let changed = token.replacen(".", ".AAAA", 1);
-        assert_eq!(keys.verify(&changed), Err(Unverified::Signature), "{from}");
+        assert_eq!(keys.verify(&changed), Err(VerifyError::Signature), "{from}");
     }
     for (from, token) in tokens("refused") {
-        assert!(matches!(keys.verify(token), Err(Unverified::Algorithm(_))), "{from}");
+        assert!(matches!(keys.verify(token), Err(VerifyError::Algorithm(_))), "{from}");
     }
 }
 
 /// The first example of RFC 7628, section 4.1 (IETF Trust, W. Mills, T. Showalter and H. Tschofenig, 2015).
 #[test]
-fn the_message_is_that_of_rfc_7628() {
+fn message_format_matches_rfc_7628() {
     let example = "bixhPXVzZXJAZXhhbXBsZS5jb20sAWhvc3Q9c2VydmVyLmV4YW1wbGUuY29tAXBvcnQ9MTQzAWF1dGg9QmVhcmVyIHZGOWRmdDRxbVRjMk52YjNSbGNrQmhiSFJoZG1semRHRXVZMjl0Q2c9PQEB";
     let (user, token) = (
         "user@example.com".to_owned(),
         "vF9dft4qmTc2Nvb3RlckBhbHRhdmlzdGEuY29tCg==",
     );
     assert_eq!(
-        read(&BASE64_STANDARD.decode(example).unwrap()),
+        parse(&BASE64_STANDARD.decode(example).unwrap()),
         Some((Some(user), token))
     );
     let ours = message("t", &[("a".to_owned(), "b".to_owned())]);
@@ -104,12 +107,12 @@ fn the_message_is_that_of_rfc_7628() {
         "n,,\x01auth=Basic t\x01\x01",
         "n,,\x01auth=Bearer t\x01auth=Bearer u\x01\x01",
     ] {
-        assert_eq!(read(bad.as_bytes()), None, "{bad:?}");
+        assert_eq!(parse(bad.as_bytes()), None, "{bad:?}");
     }
 }
 
 #[test]
-fn a_token_has_to_be_ours_and_of_now() {
+fn validates_issuer_audience_lifetime_and_subject() {
     let signer = Signer::new("one");
     let server = with_keys(&signer.keys(), &[]).unwrap();
     for (changes, until) in [
@@ -143,20 +146,20 @@ fn a_token_has_to_be_ours_and_of_now() {
 }
 
 #[test]
-fn only_the_providers_signature_counts() {
-    let (signer, stranger) = (Signer::new("one"), Signer::new("one"));
+fn rejects_tokens_not_signed_by_the_provider() {
+    let (signer, attacker) = (Signer::new("one"), Signer::new("one"));
     let server = with_keys(&signer.keys(), &[]).unwrap();
     let unsigned = |header: Value| signer.sign(&header, json!({})).rsplit_once('.').unwrap().0.to_owned();
     let shared = unsigned(json!({"alg": "HS256", "kid": "one"}));
     let mac = Hash::Sha256.hmac(signer.1.public_key().as_ref(), shared.as_bytes());
-    let brought: Value = serde_json::from_str(&stranger.keys()).unwrap();
+    let embedded: Value = serde_json::from_str(&attacker.keys()).unwrap();
     for (token, reason) in [
         (format!("{}.", unsigned(json!({"alg": "none"}))), "algorithm"),
         (format!("{}.", unsigned(json!({"alg": "EdDSA"}))), "signature"),
         (format!("{shared}.{}", encode(mac)), "algorithm"),
-        (stranger.token(json!({})), "signature"),
+        (attacker.token(json!({})), "signature"),
         (
-            stranger.sign(&json!({"alg": "EdDSA", "jwk": brought["keys"][0]}), json!({})),
+            attacker.sign(&json!({"alg": "EdDSA", "jwk": embedded["keys"][0]}), json!({})),
             "signature",
         ),
         (signer.sign(&json!({"alg": "ES256"}), json!({})), "signature"),
@@ -167,7 +170,7 @@ fn only_the_providers_signature_counts() {
         ),
         ("opaque".to_owned(), "not a signed"),
     ] {
-        let refusal = let_in(&server, "OAUTHBEARER", &message(&token, &[])).unwrap_err();
+        let refusal = authenticate(&server, "OAUTHBEARER", &message(&token, &[])).unwrap_err();
         assert!(
             refusal.reason.contains(reason) && refusal.user.is_none(),
             "{reason}: {refusal:?}"
@@ -176,7 +179,7 @@ fn only_the_providers_signature_counts() {
 }
 
 #[test]
-fn the_user_is_who_the_chosen_claim_names_and_acts_for_nobody_else() {
+fn user_comes_from_configured_claim_and_must_match_authzid() {
     let signer = Signer::new("one");
     let settings = [
         ("sasl.oauthbearer.sub.claim.name", "email"),
@@ -185,7 +188,7 @@ fn the_user_is_who_the_chosen_claim_names_and_acts_for_nobody_else() {
     let server = with_keys(&signer.keys(), &settings).unwrap();
     let token = signer.token(json!({"email": "a@b", "aud": null}));
     let acting_for = |user: &str| {
-        let_in(
+        authenticate(
             &server,
             "OAUTHBEARER",
             format!("n,a={user},\x01auth=Bearer {token}\x01\x01").as_bytes(),
@@ -198,7 +201,7 @@ fn the_user_is_who_the_chosen_claim_names_and_acts_for_nobody_else() {
 }
 
 #[test]
-fn there_is_no_start_without_a_public_key_for_signatures() {
+fn startup_fails_without_a_usable_signing_key() {
     let for_encryption = Signer::new("one").keys().replace("\"kty\"", "\"use\":\"enc\",\"kty\"");
     let short = json!({"keys": [{"kty": "RSA", "e": "AQAB", "n": encode([255; 128])}]}).to_string();
     for keys in [

@@ -14,7 +14,7 @@ empty.KafkaServer { };
 "#;
 
 #[test]
-fn a_listener_gets_its_own_section_or_the_general_one() {
+fn listener_section_overrides_default_section() {
     let file = JaasFile::parse(FILE).unwrap();
     let [plain, scram] = file.of_listener("INTERNAL").unwrap() else {
         panic!("two modules")
@@ -30,7 +30,7 @@ fn a_listener_gets_its_own_section_or_the_general_one() {
 }
 
 #[test]
-fn a_syntax_error_names_the_section_and_no_password() {
+fn syntax_errors_name_the_section_but_not_the_password() {
     for (text, expected) in [
         (r#"A { m required p="hunter2" };"#, "section A needs a semicolon"),
         (r#"A { m required p="hunter2";"#, "section A has no closing brace"),
@@ -46,7 +46,7 @@ fn a_syntax_error_names_the_section_and_no_password() {
 }
 
 #[test]
-fn written_options_are_read_back() {
+fn options_round_trip() {
     let options = properties(&[("user_a b\"", " \\\"; x=\"y\n1\t\u{7f}é "), ("user_{c}", "'")]);
     assert_eq!(parse_options(&write_options(&options)).unwrap(), options);
     let module = LoginModule::new(Mechanism::Plain, options.clone());

@@ -1,4 +1,4 @@
-//! What the tests of SASL share: stored users, and a login from end to end.
+//! Shared SASL test fixtures: an in-memory credential store and login helpers.
 
 mod bearer;
 mod jaas_file;
@@ -18,14 +18,14 @@ use crate::Properties;
 const NOW_MS: i64 = 1_800_000_000_000;
 
 #[derive(Default)]
-struct Stored {
+struct TestStore {
     users: Mutex<BTreeMap<(String, Hash), Credential>>,
     tokens: Mutex<BTreeMap<String, DelegationToken>>,
 }
 
-impl Stored {
+impl TestStore {
     fn with(user: &str, password: &str) -> Arc<Self> {
-        let stored = Arc::new(Stored::default());
+        let stored = Arc::new(TestStore::default());
         stored.set(user, password);
         stored
     }
@@ -37,7 +37,7 @@ impl Stored {
         }
     }
 
-    /// Makes a token of alice's, and gives its password.
+    /// Creates a delegation token for alice and returns its password.
     fn issue(&self, id: &str, expires_ms: i64) -> String {
         let token = DelegationToken {
             owner: "alice".to_owned(),
@@ -50,7 +50,7 @@ impl Stored {
     }
 }
 
-impl Credentials for Stored {
+impl Credentials for TestStore {
     fn scram(&self, user: &str, hash: Hash) -> Option<Credential> {
         self.users.lock().get(&(user.to_owned(), hash)).cloned()
     }
@@ -73,7 +73,7 @@ fn properties(pairs: &[(&str, &str)]) -> Properties {
     pairs.iter().copied().collect()
 }
 
-fn server(mechanisms: &str, stored: &Arc<Stored>) -> Server {
+fn server(mechanisms: &str, stored: &Arc<TestStore>) -> Server {
     Server::new(&properties(&[("sasl.enabled.mechanisms", mechanisms)]), stored.clone()).unwrap()
 }
 
@@ -100,8 +100,8 @@ async fn log_in(client: &Client, server: &Server) -> Result<Login, Refusal> {
     }
 }
 
-/// The user that one message lets in.
-fn let_in(server: &Server, mechanism: &str, message: &[u8]) -> Result<String, Refusal> {
+/// Runs a single-message exchange and returns the authenticated user.
+fn authenticate(server: &Server, mechanism: &str, message: &[u8]) -> Result<String, Refusal> {
     match server.begin(mechanism).unwrap().step(message, NOW_MS)? {
         Step::Done { login, .. } => Ok(login.identity.principal.name),
         Step::Challenge(_) => panic!("one message is enough"),

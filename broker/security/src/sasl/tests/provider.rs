@@ -1,4 +1,4 @@
-//! Keys and tokens from an identity provider, which is a thread of the test.
+//! Fetching keys and tokens from a mock identity provider.
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -12,34 +12,34 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::bearer::{Signer, trusting};
+use super::bearer::{Signer, bearer_server};
 use super::*;
 use crate::tls::tests::Authority;
 
-/// In the place of a status: the connection is closed without a response.
+/// A pseudo status that closes the connection without a response.
 const HANG_UP: u16 = 0;
 
 #[derive(Default)]
 struct Provider {
     /// Status and body.
-    answer: Mutex<(u16, String)>,
-    /// Statuses for the next requests, before `answer` applies again.
+    response: Mutex<(u16, String)>,
+    /// Statuses for the next requests, before `response` applies again.
     failures: Mutex<VecDeque<u16>>,
-    asked: Mutex<Vec<String>>,
+    requests: Mutex<Vec<String>>,
 }
 
 impl Provider {
-    /// With its address.
+    /// Returns the provider and its URL.
     fn start(body: String, tls: Option<Arc<ServerConfig>>) -> (Arc<Self>, String) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let scheme = if tls.is_some() { "https" } else { "http" };
         let url = format!("{scheme}://{}/path?secret", listener.local_addr().unwrap());
         let provider = Arc::new(Provider::default());
-        *provider.answer.lock() = (200, body);
+        *provider.response.lock() = (200, body);
         let serving = provider.clone();
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                // A client that does not trust us hangs up.
+                // Ignore errors: a client that rejects our certificate disconnects.
                 let _ = match &tls {
                     Some(tls) => serving.serve(StreamOwned::new(ServerConnection::new(tls.clone()).unwrap(), stream)),
                     None => serving.serve(stream),
@@ -55,72 +55,72 @@ impl Provider {
         let length = request.lines().find_map(|line| line.strip_prefix("content-length: "));
         let length = length.map_or(0, |length| length.parse().unwrap());
         stream.by_ref().take(length).read_to_string(&mut request).ok()?;
-        self.asked.lock().push(request);
+        self.requests.lock().push(request);
         let (status, body) = match self.failures.lock().pop_front() {
             Some(HANG_UP) => return None,
             Some(status) => (status, String::new()),
-            None => self.answer.lock().clone(),
+            None => self.response.lock().clone(),
         };
-        let answer = format!(
+        let response = format!(
             "HTTP/1.1 {status} X\r\nlocation: /moved\r\ncontent-length: {}\r\n\r\n{body}",
             body.len()
         );
-        stream.get_mut().write_all(answer.as_bytes()).ok()
+        stream.get_mut().write_all(response.as_bytes()).ok()
     }
 }
 
-fn keep_fresh(server: &Server) {
+fn spawn_key_refresh(server: &Server) {
     let server = server.clone();
     tokio::spawn(async move { server.keep_fresh().await });
 }
 
-fn takes(server: &Server, signer: &Signer) -> bool {
+fn accepts_signer(server: &Server, signer: &Signer) -> bool {
     server.check_bearer(&signer.token(json!({})), NOW_MS).is_ok()
 }
 
-async fn until(mut it_is_so: impl FnMut() -> bool) {
+async fn until(mut condition: impl FnMut() -> bool) {
     let began = Instant::now();
-    while !it_is_so() {
+    while !condition() {
         assert!(began.elapsed() < Duration::from_secs(60));
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 #[tokio::test]
-async fn a_new_key_is_fetched_for_its_first_token_and_strangers_cannot_repeat_that() {
-    let (old, new, stranger) = (Signer::new("old"), Signer::new("new"), Signer::new("stranger"));
+async fn unknown_key_id_triggers_rate_limited_refresh() {
+    let (old, new, unknown) = (Signer::new("old"), Signer::new("new"), Signer::new("stranger"));
     let (provider, url) = Provider::start(old.keys(), None);
-    let server = trusting(&url, &[]).unwrap();
-    keep_fresh(&server);
-    assert!(takes(&server, &old));
-    provider.answer.lock().1 = new.keys();
+    let server = bearer_server(&url, &[]).unwrap();
+    spawn_key_refresh(&server);
+    assert!(accepts_signer(&server, &old));
+    provider.response.lock().1 = new.keys();
     let began = Instant::now();
-    until(|| takes(&server, &new)).await;
-    assert!(!takes(&server, &old));
+    until(|| accepts_signer(&server, &new)).await;
+    assert!(!accepts_signer(&server, &old));
     for _ in 0..20 {
-        assert!(!takes(&server, &stranger));
+        assert!(!accepts_signer(&server, &unknown));
         tokio::time::sleep(Duration::from_millis(2)).await;
     }
-    assert!(provider.asked.lock().len() as u64 <= 2 + began.elapsed().as_secs() / 10);
+    assert!(provider.requests.lock().len() as u64 <= 2 + began.elapsed().as_secs() / 10);
 }
 
 #[tokio::test]
-async fn keys_stay_while_the_provider_fails_and_go_when_it_revokes_them() {
+async fn keys_survive_provider_outage_but_not_revocation() {
     let signer = Signer::new("one");
     let (provider, url) = Provider::start(signer.keys(), None);
-    let server = trusting(&url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
-    *provider.answer.lock() = (503, String::new());
-    let error = trusting(&url, &[]).unwrap_err().to_string();
+    let server = bearer_server(&url, &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
+    *provider.response.lock() = (503, String::new());
+    let error = bearer_server(&url, &[]).unwrap_err().to_string();
     assert!(error.ends_with("/path: HTTP 503 Service Unavailable"), "{error}");
-    keep_fresh(&server);
-    until(|| provider.asked.lock().len() > 4).await;
-    assert!(takes(&server, &signer));
-    *provider.answer.lock() = (200, r#"{"keys": []}"#.to_owned());
-    until(|| !takes(&server, &signer)).await;
+    spawn_key_refresh(&server);
+    until(|| provider.requests.lock().len() > 4).await;
+    assert!(accepts_signer(&server, &signer));
+    *provider.response.lock() = (200, r#"{"keys": []}"#.to_owned());
+    until(|| !accepts_signer(&server, &signer)).await;
 }
 
 #[test]
-fn keys_come_by_https_only_from_who_is_trusted() {
+fn jwks_endpoint_needs_trusted_certificate() {
     let certify = || rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let (ours, other, signer) = (certify(), certify(), Signer::new("one"));
     let key = PrivateKeyDer::try_from(ours.signing_key.serialize_der()).unwrap();
@@ -136,17 +136,17 @@ fn keys_come_by_https_only_from_who_is_trusted() {
              ssl.truststore.location=\"{}\";",
             file.path().display()
         );
-        trusting(&url, &[("oauthbearer.sasl.jaas.config", &jaas)])
+        bearer_server(&url, &[("oauthbearer.sasl.jaas.config", &jaas)])
     };
-    assert!(takes(&trusting_only(ours.cert.pem()).unwrap(), &signer));
+    assert!(accepts_signer(&trusting_only(ours.cert.pem()).unwrap(), &signer));
     let error = trusting_only(other.cert.pem()).unwrap_err().to_string();
     assert!(error.contains("certificate"), "{error}");
 }
 
 #[tokio::test]
-async fn a_token_comes_only_from_a_provider_that_the_given_ca_has_signed() {
+async fn token_endpoint_is_verified_against_configured_ca() {
     let (root, file) = (Authority::new("root"), NamedTempFile::new().unwrap());
-    let tls = crate::tls::Server::new(&root.end("provider", &["127.0.0.1"])).unwrap();
+    let tls = crate::tls::Server::new(&root.issue("provider", &["127.0.0.1"])).unwrap();
     let (_, url) = Provider::start(json!({"access_token": "token"}).to_string(), Some(tls.config()));
     let pem = |of: &Authority| of.trusted().get("ssl.truststore.certificates").unwrap().to_owned();
     let client = |ca| {
@@ -179,9 +179,9 @@ async fn a_token_comes_only_from_a_provider_that_the_given_ca_has_signed() {
 }
 
 #[tokio::test]
-async fn a_client_gets_a_token_by_its_credentials_and_keeps_it() {
+async fn fetches_and_caches_token_with_client_credentials() {
     let signer = Signer::new("one");
-    let server = trusting(&Provider::start(signer.keys(), None).1, &[]).unwrap();
+    let server = bearer_server(&Provider::start(signer.keys(), None).1, &[]).unwrap();
     let (provider, url) = Provider::start(String::new(), None);
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required clientId=\"Aladdin\" \
                 clientSecret=\"open sesame\" scope=\"a b\" extension_cluster=\"c\";";
@@ -191,23 +191,25 @@ async fn a_client_gets_a_token_by_its_credentials_and_keeps_it() {
     ];
     let client = Client::new(&properties(&settings)).unwrap();
 
-    *provider.answer.lock() = (401, r#"{"error": "invalid_client", "got": "open sesame"}"#.to_owned());
+    *provider.response.lock() = (401, r#"{"error": "invalid_client", "got": "open sesame"}"#.to_owned());
     let error = client.begin().await.unwrap_err().to_string();
     assert!(error.ends_with("401 Unauthorized (invalid_client)"), "{error}");
 
-    let answer = json!({"access_token": signer.token(json!({})), "expires_in": 3600});
-    *provider.answer.lock() = (200, answer.to_string());
+    let response = json!({"access_token": signer.token(json!({})), "expires_in": 3600});
+    *provider.response.lock() = (200, response.to_string());
     for _ in 0..2 {
         assert_eq!(log_in(&client, &server).await.unwrap().identity.principal.name, "alice");
     }
-    let asked = provider.asked.lock();
-    assert_eq!(asked.len(), 2);
-    assert!(asked[1].starts_with("POST /path?secret ") && asked[1].contains("Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ=="));
-    assert!(asked[1].ends_with("\r\ngrant_type=client_credentials&scope=a%20b"));
+    let requests = provider.requests.lock();
+    assert_eq!(requests.len(), 2);
+    assert!(
+        requests[1].starts_with("POST /path?secret ") && requests[1].contains("Basic QWxhZGRpbjpvcGVuIHNlc2FtZQ==")
+    );
+    assert!(requests[1].ends_with("\r\ngrant_type=client_credentials&scope=a%20b"));
 }
 
 #[tokio::test]
-async fn a_redirect_or_an_oversized_response_is_an_error_without_the_query() {
+async fn redirect_and_oversized_response_fail_without_leaking_url_query() {
     let (provider, url) = Provider::start(String::new(), None);
     let settings = [
         ("sasl.mechanism", "OAUTHBEARER"),
@@ -216,32 +218,32 @@ async fn a_redirect_or_an_oversized_response_is_an_error_without_the_query() {
         ("sasl.oauthbearer.client.secret", "password"),
     ];
     let client = Client::new(&properties(&settings)).unwrap();
-    for (answer, expected) in [
+    for (response, expected) in [
         ((307, String::new()), "/path: HTTP 307 Temporary Redirect"),
         (
             (200, " ".repeat((1 << 20) + 1)),
             "/path: the response is larger than 1048576 bytes",
         ),
     ] {
-        *provider.answer.lock() = answer;
+        *provider.response.lock() = response;
         let error = client.authorization().await.unwrap_err().to_string();
         assert!(error.ends_with(expected), "{error}");
     }
-    assert_eq!(provider.asked.lock().len(), 2);
+    assert_eq!(provider.requests.lock().len(), 2);
     // Not a status code, so the HTTP client itself fails.
-    *provider.answer.lock() = (7, String::new());
+    *provider.response.lock() = (7, String::new());
     let client = token_client(&url, &[("sasl.login.retry.backoff.max.ms", "0")]).unwrap();
     let error = client.authorization().await.unwrap_err().to_string();
     assert!(!error.contains("secret"), "{error}");
 }
 
 #[tokio::test]
-async fn files_of_keys_and_of_a_token_are_read_again() {
+async fn key_and_token_files_are_reloaded() {
     let (keys, token) = (NamedTempFile::new().unwrap(), NamedTempFile::new().unwrap());
     let url = |file: &NamedTempFile| format!("file:{}", file.path().display());
     fs::write(&keys, Signer::new("first").keys()).unwrap();
-    let server = trusting(&url(&keys), &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
-    keep_fresh(&server);
+    let server = bearer_server(&url(&keys), &[("sasl.oauthbearer.jwks.endpoint.refresh.ms", "10")]).unwrap();
+    spawn_key_refresh(&server);
     let settings = [
         ("sasl.mechanism", "OAUTHBEARER"),
         ("sasl.oauthbearer.token.endpoint.url", &url(&token)),
@@ -250,7 +252,7 @@ async fn files_of_keys_and_of_a_token_are_read_again() {
     for signer in [Signer::new("second"), Signer::new("third")] {
         fs::write(&keys, signer.keys()).unwrap();
         fs::write(&token, signer.token(json!({})) + "\n").unwrap();
-        until(|| takes(&server, &signer)).await;
+        until(|| accepts_signer(&server, &signer)).await;
         log_in(&client, &server).await.unwrap();
     }
 }
@@ -273,19 +275,19 @@ async fn only_transient_failures_of_the_token_endpoint_are_retried() {
     let client = token_client(&url, &[("sasl.login.read.timeout.ms", "30000")]).unwrap();
     provider.failures.lock().extend([503, 429, HANG_UP, 408]);
     assert_eq!(client.authorization().await.unwrap(), "Bearer token");
-    assert_eq!(provider.asked.lock().drain(..).count(), 5);
+    assert_eq!(provider.requests.lock().drain(..).count(), 5);
     for status in [400, 401, 403, 404, 501] {
         provider.failures.lock().push_back(status);
         let error = client.authorization().await.unwrap_err().to_string();
         assert!(error.contains(&format!("HTTP {status}")), "{error}");
-        assert_eq!(provider.asked.lock().drain(..).count(), 1);
+        assert_eq!(provider.requests.lock().drain(..).count(), 1);
     }
 }
 
 #[tokio::test]
 async fn retries_end_and_waiting_logins_share_the_failure() {
     let (provider, url) = Provider::start(String::new(), None);
-    *provider.answer.lock() = (503, String::new());
+    *provider.response.lock() = (503, String::new());
     let client = token_client(&url, &[("sasl.login.retry.backoff.max.ms", "100")]).unwrap();
     let logins = [(); 8].map(|()| {
         let client = client.clone();
@@ -295,8 +297,8 @@ async fn retries_end_and_waiting_logins_share_the_failure() {
         assert!(login.await.unwrap().unwrap_err().to_string().contains("HTTP 503"));
     }
     // After waits of 10, 20 and 40 ms, the next one would end too late.
-    assert!(provider.asked.lock().len() <= 4);
-    *provider.answer.lock() = (200, json!({"access_token": "token"}).to_string());
+    assert!(provider.requests.lock().len() <= 4);
+    *provider.response.lock() = (200, json!({"access_token": "token"}).to_string());
     assert_eq!(client.authorization().await.unwrap(), "Bearer token");
 }
 
@@ -314,10 +316,10 @@ async fn a_silent_token_endpoint_times_out() {
 }
 
 #[tokio::test]
-async fn extensions_of_both_clients_are_sent_and_accepted() {
+async fn sends_java_and_librdkafka_style_extensions() {
     const EXTENSIONS: &str = "sasl.oauthbearer.extensions";
     let signer = Signer::new("one");
-    let server = trusting(&Provider::start(signer.keys(), None).1, &[]).unwrap();
+    let server = bearer_server(&Provider::start(signer.keys(), None).1, &[]).unwrap();
     let (_, url) = Provider::start(json!({"access_token": signer.token(json!({}))}).to_string(), None);
     let jaas = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required extension_a=\"1\" extension_pool=\"old\";";
     let settings = [
@@ -342,7 +344,7 @@ async fn extensions_of_both_clients_are_sent_and_accepted() {
 }
 
 #[test]
-fn audience_and_issuer_are_unverified_only_on_request() {
+fn skipping_audience_or_issuer_check_needs_explicit_opt_out() {
     let signer = Signer::new("one");
     let (_, url) = Provider::start(signer.keys(), None);
     for (claim, name) in [("aud", "audience"), ("iss", "issuer")] {
@@ -350,11 +352,11 @@ fn audience_and_issuer_are_unverified_only_on_request() {
             format!("sasl.oauthbearer.expected.{name}"),
             format!("sasl.oauthbearer.allow.unverified.{name}"),
         );
-        let error = trusting(&url, &[(&expected, "")]).unwrap_err().to_string();
+        let error = bearer_server(&url, &[(&expected, "")]).unwrap_err().to_string();
         assert!(error.contains(&opt_out), "{error}");
         let accepts = |server: &Server, changes| server.check_bearer(&signer.token(changes), NOW_MS).is_ok();
-        let unverified = trusting(&url, &[(&expected, ""), (&opt_out, "true")]).unwrap();
-        let verified = trusting(&url, &[(&opt_out, "true")]).unwrap();
+        let unverified = bearer_server(&url, &[(&expected, ""), (&opt_out, "true")]).unwrap();
+        let verified = bearer_server(&url, &[(&opt_out, "true")]).unwrap();
         for changes in [json!({claim: null}), json!({claim: "other"})] {
             assert!(accepts(&unverified, changes.clone()) && !accepts(&verified, changes));
         }

@@ -3,7 +3,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Proof;
-use crate::sasl::scram::{Challenged, ScramClient};
+use crate::sasl::scram::{ScramClient, ScramServer};
 
 // The example of RFC 7677, section 3 (IETF Trust and T. Hansen, 2015).
 const FIRST: &[u8] = b"n,,n=user,r=rOprNGfwEbeRWgbNEkqO";
@@ -13,9 +13,9 @@ const PROOF: &[u8] =
     b"c=biws,r=rOprNGfwEbeRWgbNEkqO%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0,p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ=";
 const SIGNATURE: &[u8] = b"v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=";
 
-fn of_the_rfc() -> Stored {
+fn rfc_store() -> TestStore {
     let salt = BASE64_STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
-    let stored = Stored::default();
+    let stored = TestStore::default();
     let credential = Credential::new(Hash::Sha256, "pencil", &salt, 4096);
     stored
         .users
@@ -24,14 +24,14 @@ fn of_the_rfc() -> Stored {
     stored
 }
 
-fn client_of_the_rfc() -> (ScramClient, Vec<u8>) {
+fn rfc_client() -> (ScramClient, Vec<u8>) {
     ScramClient::new(Hash::Sha256, "user", "pencil", false, "rOprNGfwEbeRWgbNEkqO".to_owned())
 }
 
-/// A login as the RFC's user with messages of the caller's making, and a proof that is right for them.
-fn converse(header: &str, bare: &str, signed: &str) -> Result<Step, Refusal> {
-    let (hash, stored) = (Hash::Sha256, of_the_rfc());
-    let (server, challenge) = Challenged::new(&stored, hash, format!("{header}{bare}").as_bytes(), "SERVER")?;
+/// Logs in as the RFC's user with custom messages and a proof that is valid for them.
+fn run_exchange(header: &str, bare: &str, signed: &str) -> Result<Step, Refusal> {
+    let (hash, stored) = (Hash::Sha256, rfc_store());
+    let (server, challenge) = ScramServer::new(&stored, hash, format!("{header}{bare}").as_bytes(), "SERVER")?;
     let conversation = format!("{bare},{},{signed}", String::from_utf8(challenge).unwrap());
     let credential = stored.scram("user", hash).unwrap();
     let key = hash.hmac(&hash.salted_password("pencil", &credential.salt, 4096), b"Client Key");
@@ -42,21 +42,21 @@ fn converse(header: &str, bare: &str, signed: &str) -> Result<Step, Refusal> {
 }
 
 #[test]
-fn both_ends_say_what_rfc_7677_says() {
-    let stored = of_the_rfc();
-    let (server, challenge) = Challenged::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
+fn client_and_server_match_rfc_7677_example() {
+    let stored = rfc_store();
+    let (server, challenge) = ScramServer::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
     assert_eq!(challenge, CHALLENGE);
     let (reply, login) = (SIGNATURE.to_vec(), Login::new("user", Proof::Password, None));
     assert_eq!(server.finish(&stored, PROOF, NOW_MS), Ok(Step::Done { reply, login }));
 
-    let (mut client, first) = client_of_the_rfc();
+    let (mut client, first) = rfc_client();
     assert_eq!(first, FIRST);
     assert_eq!(client.step(CHALLENGE), Ok(Some(PROOF.to_vec())));
     assert_eq!(client.step(SIGNATURE), Ok(None));
 }
 
 #[test]
-fn the_ways_of_real_clients_are_taken() {
+fn accepts_message_variants_of_real_clients() {
     for (who, header, bare, signed) in [
         ("Java", "n,,", "n=user,r=abc", "c=biws,r=abcSERVER"),
         (
@@ -86,12 +86,15 @@ fn the_ways_of_real_clients_are_taken() {
             "c=biws,r=abcSERVER,z=1",
         ),
     ] {
-        assert!(matches!(converse(header, bare, signed), Ok(Step::Done { .. })), "{who}");
+        assert!(
+            matches!(run_exchange(header, bare, signed), Ok(Step::Done { .. })),
+            "{who}"
+        );
     }
 }
 
 #[test]
-fn a_right_proof_does_not_mend_wrong_messages() {
+fn rejects_invalid_messages_despite_valid_proof() {
     for (reason, header, bare, signed) in [
         ("nonce", "n,,", "n=user,r=abc", "c=biws,r=abcOTHER"),
         ("nonce", "n,,", "n=user,r=abc", "c=biws,r=abc"),
@@ -109,14 +112,14 @@ fn a_right_proof_does_not_mend_wrong_messages() {
             "c=biws,r=abcSERVER",
         ),
     ] {
-        let refusal = converse(header, bare, signed).unwrap_err();
+        let refusal = run_exchange(header, bare, signed).unwrap_err();
         assert!(refusal.reason.contains(reason), "{header}{bare} {signed}: {refusal:?}");
     }
 }
 
 #[test]
-fn a_recorded_login_does_not_work_again() {
-    let mut exchange = server("", &Arc::new(of_the_rfc())).begin("SCRAM-SHA-256").unwrap();
+fn rejects_replayed_exchange() {
+    let mut exchange = server("", &Arc::new(rfc_store())).begin("SCRAM-SHA-256").unwrap();
     assert_ne!(exchange.step(FIRST, NOW_MS), Ok(Step::Challenge(CHALLENGE.to_vec())));
     assert!(exchange.step(PROOF, NOW_MS).unwrap_err().reason.contains("nonce"));
     assert!(
@@ -129,15 +132,15 @@ fn a_recorded_login_does_not_work_again() {
 }
 
 #[test]
-fn a_user_who_is_deleted_during_the_exchange_stays_out() {
-    let stored = of_the_rfc();
-    let (server, _) = Challenged::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
+fn rejects_user_deleted_during_exchange() {
+    let stored = rfc_store();
+    let (server, _) = ScramServer::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
     stored.users.lock().clear();
     assert!(server.finish(&stored, PROOF, NOW_MS).is_err());
 }
 
 #[test]
-fn the_client_does_not_believe_a_false_server() {
+fn client_rejects_bad_challenge_or_server_signature() {
     for challenge in [
         "r=otherSERVER,s=c2FsdA==,i=4096",
         "r=rOprNGfwEbeRWgbNEkqO,s=c2FsdA==,i=4096",
@@ -145,7 +148,7 @@ fn the_client_does_not_believe_a_false_server() {
         "r=rOprNGfwEbeRWgbNEkqOx,s=c2FsdA==,i=2000000000",
         "",
     ] {
-        assert!(client_of_the_rfc().0.step(challenge.as_bytes()).is_err(), "{challenge}");
+        assert!(rfc_client().0.step(challenge.as_bytes()).is_err(), "{challenge}");
     }
     for last in [
         "",
@@ -153,15 +156,15 @@ fn the_client_does_not_believe_a_false_server() {
         "e=other-error",
         "v=7rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=",
     ] {
-        let (mut client, _) = client_of_the_rfc();
+        let (mut client, _) = rfc_client();
         client.step(CHALLENGE).unwrap();
         assert!(client.step(last.as_bytes()).is_err(), "{last}");
     }
 }
 
 #[tokio::test]
-async fn who_does_not_exist_is_answered_as_who_has_a_wrong_password() {
-    let stored = Stored::with("a,b=ü", "sécret");
+async fn unknown_user_and_wrong_password_get_same_error() {
+    let stored = TestStore::with("a,b=ü", "sécret");
     for mechanism in ["SCRAM-SHA-256", "SCRAM-SHA-512", "PLAIN"] {
         let server = server(mechanism, &stored);
         let login = log_in(&client(mechanism, "a,b=ü", "sécret"), &server).await;
@@ -179,8 +182,8 @@ async fn who_does_not_exist_is_answered_as_who_has_a_wrong_password() {
 }
 
 #[test]
-fn who_does_not_exist_has_a_salt_like_any_other() {
-    let stored = Stored::default();
+fn unknown_user_gets_stable_realistic_salt() {
+    let stored = TestStore::default();
     let credential = Credential::new(Hash::Sha512, "secret", &new_salt(), 8192);
     stored
         .users
@@ -188,7 +191,7 @@ fn who_does_not_exist_has_a_salt_like_any_other() {
         .insert(("alice".to_owned(), Hash::Sha512), credential);
     let challenge = |user: &str| {
         let first = format!("n,,n={user},r=abc");
-        let (_, challenge) = Challenged::new(&stored, Hash::Sha512, first.as_bytes(), "SERVER").unwrap();
+        let (_, challenge) = ScramServer::new(&stored, Hash::Sha512, first.as_bytes(), "SERVER").unwrap();
         String::from_utf8(challenge).unwrap()
     };
     assert_eq!(challenge("bob"), challenge("bob"));
@@ -199,7 +202,7 @@ fn who_does_not_exist_has_a_salt_like_any_other() {
 
 #[tokio::test]
 async fn a_delegation_token_logs_in_as_its_owner_until_it_expires() {
-    let stored = Arc::new(Stored::default());
+    let stored = Arc::new(TestStore::default());
     let (good, old) = (stored.issue("good", NOW_MS), stored.issue("old", NOW_MS - 1));
     let server = server("", &stored);
     let with = |id: &str, password: &str| {
@@ -218,9 +221,9 @@ async fn a_delegation_token_logs_in_as_its_owner_until_it_expires() {
     }
     assert!(log_in(&client("SCRAM-SHA-512", "good", &good), &server).await.is_err());
 
-    // The work for a token that does not exist is done with the empty password.
+    // An unknown token is checked against the empty password, which must not log in.
     let (mut client, first) = ScramClient::new(Hash::Sha256, "none", "", true, "abc".to_owned());
-    let (challenged, challenge) = Challenged::new(&*stored, Hash::Sha256, &first, "SERVER").unwrap();
+    let (challenged, challenge) = ScramServer::new(&*stored, Hash::Sha256, &first, "SERVER").unwrap();
     let proof = client.step(&challenge).unwrap().unwrap();
     assert!(challenged.finish(&*stored, &proof, NOW_MS).is_err());
 }
@@ -229,17 +232,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn no_changed_byte_of_a_proof_gets_in(at in 0..PROOF.len(), by in 1..=255_u8, cut: bool) {
-        let stored = of_the_rfc();
+    fn rejects_tampered_proof(at in 0..PROOF.len(), by in 1..=255_u8, cut: bool) {
+        let stored = rfc_store();
         let mut proof = PROOF.to_vec();
         proof[at] ^= by;
         proof.truncate(if cut { at } else { PROOF.len() });
-        let (server, _) = Challenged::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
+        let (server, _) = ScramServer::new(&stored, Hash::Sha256, FIRST, SERVER_NONCE).unwrap();
         prop_assert!(server.finish(&stored, &proof, NOW_MS).is_err());
     }
 
     #[test]
-    fn no_first_message_gets_in_or_panics(message in "[nyp],(a=)?[=23CDé]{0,3},n=[=23CDé\\x00]{0,6},r=[a,=é]{0,6}") {
+    fn first_message_never_authenticates_or_panics(message in "[nyp],(a=)?[=23CDé]{0,3},n=[=23CDé\\x00]{0,6},r=[a,=é]{0,6}") {
         let mut exchange = server("", &Arc::default()).begin("SCRAM-SHA-512").unwrap();
         let is_in = matches!(exchange.step(message.as_bytes(), NOW_MS), Ok(Step::Done { .. }));
         prop_assert!(!is_in);

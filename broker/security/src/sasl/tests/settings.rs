@@ -8,7 +8,7 @@ fn jaas(text: &str) -> Result<Jaas, SaslError> {
 }
 
 #[test]
-fn a_listener_has_scram_unless_it_names_others() {
+fn mechanisms_default_to_scram() {
     let stored = Arc::default();
     assert_eq!(server("", &stored).mechanisms(), ["SCRAM-SHA-256", "SCRAM-SHA-512"]);
     assert_eq!(server("plain, PLAIN", &stored).mechanisms(), ["PLAIN"]);
@@ -16,7 +16,7 @@ fn a_listener_has_scram_unless_it_names_others() {
 }
 
 #[test]
-fn what_would_not_be_as_safe_as_it_reads_is_refused() {
+fn rejects_unsupported_or_unsafe_server_settings() {
     let bearer = ("sasl.enabled.mechanisms", "OAUTHBEARER");
     let keys = ("sasl.oauthbearer.jwks.endpoint.url", "http://127.0.0.1/keys");
     let unsecured =
@@ -48,13 +48,13 @@ fn what_would_not_be_as_safe_as_it_reads_is_refused() {
         ),
     ];
     for (settings, words) in cases {
-        let error = Server::new(&properties(settings), Arc::new(Stored::default())).unwrap_err();
+        let error = Server::new(&properties(settings), Arc::new(TestStore::default())).unwrap_err();
         assert!(error.to_string().contains(words), "{error}");
     }
 }
 
 #[test]
-fn jaas_is_read_as_java_reads_it() {
+fn parses_jaas_comments_quotes_and_escapes() {
     let text =
         format!("{MODULE} REQUIRED // one\n a=word /* two * */ b = 'it\"s; = //' \"c d\"=\"\\\"\\\\\\t\\101\\477\" ;");
     let read = jaas(&text).unwrap();
@@ -64,7 +64,7 @@ fn jaas_is_read_as_java_reads_it() {
 }
 
 #[test]
-fn nothing_that_is_printed_has_a_password() {
+fn errors_and_debug_output_omit_passwords() {
     for text in [
         "hunter2".to_owned(),
         "hunter2 required;".to_owned(),
@@ -83,7 +83,7 @@ fn nothing_that_is_printed_has_a_password() {
 }
 
 #[test]
-fn a_client_is_told_what_it_lacks() {
+fn client_errors_name_the_missing_setting() {
     let bearer = ("sasl.mechanism", "OAUTHBEARER");
     let cases: [(&[(&str, &str)], &str); 5] = [
         (&[], "has no username"),

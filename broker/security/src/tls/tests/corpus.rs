@@ -35,7 +35,8 @@ const STRICTER: [&str; 14] = [
     // Java lets a version 1 leaf issue certificates if it has the name of its CA.
     "below-namesake namesake",
 ];
-/// The reverse: webpki ignores key usage, and AWS-LC understands Netscape's certificate type.
+/// The chains that Weir accepts and Java does not: webpki ignores key usage, and AWS-LC understands Netscape's
+/// certificate type.
 const MORE_LENIENT: [&str; 2] = ["encipher-only", "critical-netscape"];
 
 /// A row of `cases.tsv`. Each pair is for a client's certificate and a server's.
@@ -90,11 +91,11 @@ impl Case {
     }
 
     fn subject(&self) -> String {
-        CertificateInfo::of(&self.certificates()[0]).unwrap().subject
+        CertificateInfo::parse(&self.certificates()[0]).unwrap().subject
     }
 
-    /// What a listener says about it as a client's certificate.
-    fn of_client(&self, version: &str) -> String {
+    /// Presents the chain as a client certificate. Returns the listener's error, or [`OK`].
+    fn verify_as_client(&self, version: &str) -> String {
         let server = Server::new(&Properties::from_iter([
             ("ssl.keystore.key", &*pem("p256.key")),
             ("ssl.keystore.certificate.chain", &pem("plain")),
@@ -105,47 +106,47 @@ impl Case {
         let (server, trusted) = (server.unwrap(), [("ssl.truststore.certificates", pem("root"))]);
         let mut client = Arc::unwrap_or_clone(client_config(&Properties::from_iter(trusted)).unwrap());
         client.client_auth_cert_resolver = self.identity();
-        let (met, accepting) = handshake(server.config(), Arc::new(client), "localhost");
-        if !met.server_says.is_empty() {
-            return met.server_says;
+        let (result, accepting) = handshake(server.config(), Arc::new(client), "localhost");
+        if !result.server_error.is_empty() {
+            return result.server_error;
         }
-        assert_eq!(met.client_says, "", "{self:?}");
+        assert_eq!(result.client_error, "", "{self:?}");
         let identity = server.identity(accepting.peer_certificates()).unwrap();
         assert_eq!(identity.principal.name, self.subject());
         OK.to_owned()
     }
 
-    /// What a client with these further settings says about it as the certificate of `host`.
-    fn of_server(&self, host: &str, more: &[(&str, &str)]) -> String {
+    /// Presents the chain as the server certificate of `host`. Returns the client's error, or [`OK`].
+    fn verify_as_server(&self, host: &str, more: &[(&str, &str)]) -> String {
         let server = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()));
         let server = server.with_safe_default_protocol_versions().unwrap();
         let server = server.with_no_client_auth().with_cert_resolver(self.identity());
         let client = Properties::from_iter([("ssl.truststore.certificates", pem(self.trusted))]);
-        let (met, _) = handshake(Arc::new(server), client_config(&with(&client, more)).unwrap(), host);
-        if !met.client_says.is_empty() {
-            return met.client_says;
+        let (result, _) = handshake(Arc::new(server), client_config(&with(&client, more)).unwrap(), host);
+        if !result.client_error.is_empty() {
+            return result.client_error;
         }
-        assert_eq!(met.server_says, "", "{self:?}");
+        assert_eq!(result.server_error, "", "{self:?}");
         OK.to_owned()
     }
 
-    /// The failures among its handshakes in both roles and versions.
+    /// The results that differ from the expected verdict, over both roles and TLS versions.
     fn unexpected(&self) -> Vec<String> {
         let name = format!("the peer's certificate ({})", self.subject());
         let mut unexpected = Vec::new();
         for version in VERSIONS {
-            let mut said = vec![self.of_client(version)];
+            let mut verdict = vec![self.verify_as_client(version)];
             // rustls has no TLS 1.2 cipher suite for a server with an RSA-PSS key.
             if (self.chain, version) != ("pss-leaf", "TLSv1.2") {
-                said.push(self.of_server("localhost", &[("ssl.enabled.protocols", version)]));
+                verdict.push(self.verify_as_server("localhost", &[("ssl.enabled.protocols", version)]));
             }
-            for (said, expected) in said.iter().zip(self.weir) {
+            for (verdict, expected) in verdict.iter().zip(self.weir) {
                 let is_expected = match expected {
-                    OK => said == OK,
-                    reason => said.starts_with(&name) && said.contains(reason),
+                    OK => verdict == OK,
+                    reason => verdict.starts_with(&name) && verdict.contains(reason),
                 };
                 if !is_expected {
-                    unexpected.push(format!("{} with {}, {version}: {said}", self.chain, self.trusted));
+                    unexpected.push(format!("{} with {}, {version}: {verdict}", self.chain, self.trusted));
                 }
             }
         }
@@ -188,7 +189,7 @@ fn each_chain_gets_its_verdict_and_each_rejection_names_the_certificate() {
 }
 
 #[test]
-fn verdicts_are_those_of_java_except_where_listed() {
+fn verdicts_match_java_except_for_listed_chains() {
     for case in cases() {
         for (java, weir) in case.java.into_iter().zip(case.weir) {
             let differences = (java == OK && weir != OK, java != OK && weir == OK);
@@ -221,13 +222,14 @@ fn a_valid_certificate_is_useless_without_its_key() {
 fn host_names_and_revocation_apply_to_chains_that_only_aws_lc_accepts() {
     let crl = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&crl, pem("root.crl")).unwrap();
-    let with_crl = |chain| case(chain).of_server("localhost", &[("ssl.crl.location", crl.path().to_str().unwrap())]);
-    assert_says(with_crl("ca-true"), "(CN=ca-true) is revoked");
-    assert_says(with_crl("v1-below-middle middle"), "(CN=middle) that is revoked");
+    let with_crl =
+        |chain| case(chain).verify_as_server("localhost", &[("ssl.crl.location", crl.path().to_str().unwrap())]);
+    assert_contains(with_crl("ca-true"), "(CN=ca-true) is revoked");
+    assert_contains(with_crl("v1-below-middle middle"), "(CN=middle) that is revoked");
     assert_eq!(with_crl("critical-policy"), OK);
     for chain in ["ca-true", "v1", "namesake"] {
-        let said = case(chain).of_server("example.org", &[]);
-        assert_says(said, "is not valid for example.org, but for localhost");
+        let verdict = case(chain).verify_as_server("example.org", &[]);
+        assert_contains(verdict, "is not valid for example.org, but for localhost");
     }
 }
 
@@ -251,7 +253,7 @@ fn a_certificate_with_any_byte_changed_is_rejected() {
     use rustls::server::danger::ClientCertVerifier;
 
     let root = CertificateDer::from_pem_slice(pem("root").as_bytes()).unwrap();
-    let trust = crate::tls::trust::Trust::of_store(vec![root.to_vec()]).unwrap();
+    let trust = crate::tls::trust::Trust::from_store(vec![root.to_vec()]).unwrap();
     let chain = case("ca-true-below-middle middle").certificates();
     let verify =
         |chain: &[CertificateDer]| trust.verify_client_cert(&chain[0], &chain[1..], rustls::pki_types::UnixTime::now());
@@ -285,7 +287,7 @@ fn every_ca_needs_the_key_usage_and_the_path_length_for_what_it_signs() {
         let admin = params("admin", &["localhost"])
             .signed_by(&KeyPair::generate().unwrap(), &user)
             .unwrap();
-        let trust = crate::tls::trust::Trust::of_store(vec![root.0.der().to_vec()]).unwrap();
+        let trust = crate::tls::trust::Trust::from_store(vec![root.0.der().to_vec()]).unwrap();
         let (issuers, now) = (
             [user.der().clone(), root.0.der().clone()],
             rustls::pki_types::UnixTime::now(),
@@ -300,11 +302,11 @@ fn every_ca_needs_the_key_usage_and_the_path_length_for_what_it_signs() {
 }
 
 #[test]
-fn a_name_cannot_forge_a_line_of_the_log() {
+fn certificate_name_cannot_inject_log_lines() {
     let (root, name) = (Authority::new("root"), format!("a\nb{}", "c".repeat(5000)));
-    let said = meet(&Authority::new(&name).end(&name, &[]), &root.trusted()).client_says;
+    let verdict = connect(&Authority::new(&name).issue(&name, &[]), &root.trusted()).client_error;
     assert!(
-        said.contains("(CN=a?bc") && !said.contains('\n') && said.len() < 700,
-        "{said}"
+        verdict.contains("(CN=a?bc") && !verdict.contains('\n') && verdict.len() < 700,
+        "{verdict}"
     );
 }

@@ -1,33 +1,33 @@
-//! Who gets through, and what both ends say of who does not.
+//! Which handshakes succeed, and the error messages on both sides.
 
 use rcgen::{CertificateRevocationListParams, GeneralSubtree, KeyIdMethod, NameConstraints, RevokedCertParams};
 
 use super::*;
 
 #[test]
-fn client_auth_says_who_needs_a_certificate() {
+fn client_auth_setting_controls_certificate_requirement() {
     let root = Authority::new("root");
-    let server = |auth| with(&root.end("broker", &["localhost"]), &[("ssl.client.auth", auth)]);
-    let user = |auth, client: &Properties| meet(&server(auth), client).user;
-    let (ann, nobody) = (root.end("ann", &[]), root.trusted());
+    let server = |auth| with(&root.issue("broker", &["localhost"]), &[("ssl.client.auth", auth)]);
+    let user = |auth, client: &Properties| connect(&server(auth), client).user;
+    let (ann, nobody) = (root.issue("ann", &[]), root.trusted());
     assert_eq!(user("none", &ann).unwrap(), "ANONYMOUS");
     assert_eq!(user("requested", &ann).unwrap(), "CN=ann");
     assert_eq!(user("requested", &nobody).unwrap(), "ANONYMOUS");
     assert_eq!(user("required", &ann).unwrap(), "CN=ann");
-    let met = meet(&server("required"), &nobody);
-    assert_says(met.server_says, "presented no certificate");
-    assert_says(met.client_says, "requires a client certificate");
+    let result = connect(&server("required"), &nobody);
+    assert_contains(result.server_error, "presented no certificate");
+    assert_contains(result.client_error, "requires a client certificate");
 
-    let stranger = with(
-        &Authority::new("other").end("ann", &[]),
+    let untrusted = with(
+        &Authority::new("other").issue("ann", &[]),
         &nobody.iter().collect::<Vec<_>>(),
     );
-    let met = meet(&server("requested"), &stranger);
-    assert_says(met.server_says, "an untrusted issuer");
-    assert_says(met.client_says, "does not trust the issuer");
-    let met = meet(&server("required"), &root.end_in((2020, 2021), "ann", &[]));
-    assert_says(met.server_says, "expired on 2021-01-01 00:00:00 UTC");
-    assert_says(met.client_says, "the local certificate has expired");
+    let result = connect(&server("requested"), &untrusted);
+    assert_contains(result.server_error, "an untrusted issuer");
+    assert_contains(result.client_error, "does not trust the issuer");
+    let result = connect(&server("required"), &root.issue_for_years((2020, 2021), "ann", &[]));
+    assert_contains(result.server_error, "expired on 2021-01-01 00:00:00 UTC");
+    assert_contains(result.client_error, "the local certificate has expired");
 }
 
 #[test]
@@ -43,7 +43,7 @@ fn a_client_refuses_a_revoked_certificate() {
         ])
     };
     let client = with(&root.trusted(), &[("ssl.crl.location", file.path().to_str().unwrap())]);
-    assert_says(
+    assert_contains(
         client_config(&client).unwrap_err(),
         "must contain certificate revocation lists",
     );
@@ -61,119 +61,126 @@ fn a_client_refuses_a_revoked_certificate() {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     std::fs::write(&file, list.signed_by(&root.0).unwrap().pem().unwrap()).unwrap();
-    assert_says(meet(&server(200), &client).client_says, "is revoked");
-    assert_eq!(meet(&server(201), &client).user.unwrap(), "ANONYMOUS");
+    assert_contains(connect(&server(200), &client).client_error, "is revoked");
+    assert_eq!(connect(&server(201), &client).user.unwrap(), "ANONYMOUS");
 }
 
 #[test]
-fn a_client_says_what_is_wrong_with_a_certificate() {
+fn client_explains_rejected_server_certificate() {
     let root = Authority::new("root");
-    let says = |server: Properties| meet(&server, &root.trusted()).client_says;
-    assert_says(
-        says(root.end_in((2020, 2021), "b", &["localhost"])),
+    let error = |server: Properties| connect(&server, &root.trusted()).client_error;
+    assert_contains(
+        error(root.issue_for_years((2020, 2021), "b", &["localhost"])),
         "expired on 2021-01-01",
     );
-    assert_says(
-        says(root.end_in((2998, 2999), "b", &["localhost"])),
+    assert_contains(
+        error(root.issue_for_years((2998, 2999), "b", &["localhost"])),
         "not valid before 2998-01-01",
     );
-    assert_says(
-        says(root.end("b", &["b.example", "10.0.0.1"])),
+    assert_contains(
+        error(root.issue("b", &["b.example", "10.0.0.1"])),
         "not valid for localhost, but for b.example, 10.0.0.1",
     );
-    assert_says(
-        says(Authority::new("other").end("b", &["localhost"])),
+    assert_contains(
+        error(Authority::new("other").issue("b", &["localhost"])),
         "(CN=b) has an untrusted issuer (CN=other)",
     );
-    assert_says(
-        says(Authority::new("root").end("b", &["localhost"])),
+    assert_contains(
+        error(Authority::new("root").issue("b", &["localhost"])),
         "has been reissued",
     );
 }
 
 #[test]
-fn hosts_are_checked_as_java_does() {
+fn host_name_verification_matches_java() {
     let root = Authority::new("root");
-    let fits = |name, hosts: &[&str], host| {
-        let server = Server::new(&root.end(name, hosts)).unwrap();
-        meet_at(&server, &root.trusted(), host).user.is_some()
+    let accepts = |name, hosts: &[&str], host| {
+        let server = Server::new(&root.issue(name, hosts)).unwrap();
+        connect_to(&server, &root.trusted(), host).user.is_some()
     };
-    assert!(fits("b", &["*.kafka.example"], "B1.kafka.example"));
-    assert!(!fits("b", &["*.kafka.example"], "a.b1.kafka.example"));
-    assert!(fits("b", &["*.kafka-headless"], "kafka-0.kafka-headless"));
-    assert!(fits("b", &["kafka-*.example"], "kafka-0.example"));
-    assert!(!fits("b", &["kafka-*.example"], "other-0.example"));
-    assert!(!fits("b", &["*"], "kafka"));
-    assert!(fits("b", &["::1"], "[::1]"));
-    assert!(fits("b.example", &[], "b.example"));
-    assert!(!fits("b.example", &["c.example"], "b.example"));
-    assert!(!fits("127.0.0.1", &[], "127.0.0.1"));
+    assert!(accepts("b", &["*.kafka.example"], "B1.kafka.example"));
+    assert!(!accepts("b", &["*.kafka.example"], "a.b1.kafka.example"));
+    assert!(accepts("b", &["*.kafka-headless"], "kafka-0.kafka-headless"));
+    assert!(accepts("b", &["kafka-*.example"], "kafka-0.example"));
+    assert!(!accepts("b", &["kafka-*.example"], "other-0.example"));
+    assert!(!accepts("b", &["*"], "kafka"));
+    assert!(accepts("b", &["::1"], "[::1]"));
+    assert!(accepts("b.example", &[], "b.example"));
+    assert!(!accepts("b.example", &["c.example"], "b.example"));
+    assert!(!accepts("127.0.0.1", &[], "127.0.0.1"));
 
     let unchecked = with(&root.trusted(), &[("ssl.endpoint.identification.algorithm", "")]);
-    assert!(meet(&root.end("b", &[]), &unchecked).user.is_some());
-    assert!(meet(&Authority::new("other").end("b", &[]), &unchecked).user.is_none());
+    assert!(connect(&root.issue("b", &[]), &unchecked).user.is_some());
+    assert!(
+        connect(&Authority::new("other").issue("b", &[]), &unchecked)
+            .user
+            .is_none()
+    );
 }
 
 #[test]
-fn an_issuer_vouches_for_no_more_than_it_may() {
+fn enforces_issuer_name_constraints_and_ca_flag() {
     let constrained = Authority::with("root", |params| {
         params.name_constraints = Some(NameConstraints {
             permitted_subtrees: vec![GeneralSubtree::DnsName("example".to_owned())],
             excluded_subtrees: Vec::new(),
         });
     });
-    assert_says(
-        meet(&constrained.end("localhost", &[]), &constrained.trusted()).client_says,
+    assert_contains(
+        connect(&constrained.issue("localhost", &[]), &constrained.trusted()).client_error,
         "not valid for localhost",
     );
     let no_issuer = Authority::with("ann", |params| params.is_ca = IsCa::NoCa);
-    assert_says(
-        meet(&no_issuer.end("b", &["localhost"]), &no_issuer.trusted()).client_says,
+    assert_contains(
+        connect(&no_issuer.issue("b", &["localhost"]), &no_issuer.trusted()).client_error,
         "untrusted issuer",
     );
 }
 
 #[test]
-fn the_server_chooses_among_the_versions_and_suites_that_are_set() {
+fn negotiates_configured_versions_and_suites_in_server_order() {
     let root = Authority::new("root");
-    let (server, client) = (root.end("b", &["localhost"]), root.trusted());
+    let (server, client) = (root.issue("b", &["localhost"]), root.trusted());
     let (protocols, suites) = ("ssl.enabled.protocols", "ssl.cipher.suites");
-    let met = |of_server: &[_], of_client: &[_]| meet(&with(&server, of_server), &with(&client, of_client));
+    let negotiate = |of_server: &[_], of_client: &[_]| connect(&with(&server, of_server), &with(&client, of_client));
     let two = [(suites, "TLS_AES_256_GCM_SHA384,TLS_CHACHA20_POLY1305_SHA256")];
-    let turned = [(suites, "TLS_CHACHA20_POLY1305_SHA256,TLS_AES_256_GCM_SHA384")];
-    assert_eq!(met(&two, &turned).suite, "TLS13_AES_256_GCM_SHA384");
+    let reversed = [(suites, "TLS_CHACHA20_POLY1305_SHA256,TLS_AES_256_GCM_SHA384")];
+    assert_eq!(negotiate(&two, &reversed).suite, "TLS13_AES_256_GCM_SHA384");
     let old = [(
         suites,
         "TLS_RSA_WITH_AES_128_CBC_SHA, TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
     )];
-    assert_eq!(met(&old, &[]).suite, "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384");
-    assert_says(met(&two, &[(suites, "TLS_AES_128_GCM_SHA256")]).server_says, suites);
-    let apart = met(&[(protocols, "TLSv1.3")], &[(protocols, "TLSv1.2,TLSv1.1")]);
-    assert_says(apart.server_says, protocols);
-    assert_says(apart.client_says, protocols);
-    assert_says(
+    assert_eq!(negotiate(&old, &[]).suite, "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384");
+    assert_contains(
+        negotiate(&two, &[(suites, "TLS_AES_128_GCM_SHA256")]).server_error,
+        suites,
+    );
+    let apart = negotiate(&[(protocols, "TLSv1.3")], &[(protocols, "TLSv1.2,TLSv1.1")]);
+    assert_contains(apart.server_error, protocols);
+    assert_contains(apart.client_error, protocols);
+    assert_contains(
         Server::new(&with(&server, &[(protocols, "TLSv1.1")])).unwrap_err(),
         "TLSv1.2 or TLSv1.3",
     );
-    assert_says(
+    assert_contains(
         Server::new(&with(&server, &[(suites, "RC4")])).unwrap_err(),
         "TLS_AES_128_GCM_SHA256",
     );
 }
 
 #[test]
-fn plain_text_is_called_that() {
-    let server = Server::new(&Authority::new("root").end("b", &[])).unwrap();
+fn reports_plaintext_client_as_not_using_tls() {
+    let server = Server::new(&Authority::new("root").issue("b", &[])).unwrap();
     for plain in [
         &b"\0\0\0\x0a\0\x12\0\0\0\0\0\x01\xff\xff"[..],
         b"GET / HTTP/1.1\r\n\r\n",
     ] {
-        let mut says = String::new();
+        let mut error = String::new();
         receive(
             plain,
             &mut ServerConnection::new(server.config()).unwrap().into(),
-            &mut says,
+            &mut error,
         );
-        assert_says(says, "does not use TLS");
+        assert_contains(error, "does not use TLS");
     }
 }

@@ -1,4 +1,4 @@
-//! Subjects, and the users that rules make of them.
+//! Subject formatting and principal mapping rules.
 
 use std::fs;
 
@@ -8,15 +8,15 @@ use crate::tls::pem;
 use crate::tls::principal_mapping::Rules;
 
 #[test]
-fn a_subject_is_written_as_java_does() {
-    let certificate = pem::certificates(&fs::read(made("odd-name.pem")).unwrap()).unwrap();
+fn formats_subject_like_java() {
+    let certificate = pem::certificates(&fs::read(fixture("odd-name.pem")).unwrap()).unwrap();
     // What `getSubjectX500Principal().getName()` of OpenJDK 17 gives.
     let java = r#"1.2.840.113549.1.9.1=#16077a40782e6f7267,CN=Zoë,2.5.4.5=#130137,OU=x\+y+UID=u\\v,O=A\, \"B\" \<C\>\;,STREET=\#1,L=\ Köln\ ,ST=a\=b,C=DE,DC=org"#;
-    assert_eq!(CertificateInfo::of(&certificate[0]).unwrap().subject, java);
+    assert_eq!(CertificateInfo::parse(&certificate[0]).unwrap().subject, java);
 }
 
 #[test]
-fn the_first_rule_that_matches_all_of_a_subject_names_its_user() {
+fn first_fully_matching_rule_maps_the_subject() {
     let several = "RULE:^CN=(.*?),OU=Services.*$/$1/L, RULE:^CN=([^,]*),OU=(\\w+)/$1@$2/U ,DEFAULT";
     for (rules, subject, user) in [
         (several, "CN=Billing,OU=Services,O=X", Some("billing")),
@@ -27,7 +27,7 @@ fn the_first_rule_that_matches_all_of_a_subject_names_its_user() {
         (r"RULE:CN=(a)\/(b)/$2\/$1/", "CN=a/b", Some("b/a")),
         (r"RULE:CN=(a)/$1_x$12$4\$1/", "CN=a", Some("a_xa2$4$1")),
         ("RULE:CN=(?<who>.*)/${who}/", "CN=a", Some("a")),
-        // Java replaces the empty rest, too.
+        // Java also replaces the empty match at the end.
         ("RULE:.*/x/", "CN=a", Some("xx")),
     ] {
         assert_eq!(
@@ -39,7 +39,7 @@ fn the_first_rule_that_matches_all_of_a_subject_names_its_user() {
 }
 
 #[test]
-fn rules_that_do_not_read_are_refused() {
+fn rejects_malformed_mapping_rules() {
     for rules in [
         "default",
         "DEFAULT/L",
@@ -49,18 +49,18 @@ fn rules_that_do_not_read_are_refused() {
         "RULE:(?=a)/b/",
         "DEFAULT,x",
     ] {
-        assert_says(Rules::parse(rules).err().unwrap(), "ssl.principal.mapping.rules: at `");
+        assert_contains(Rules::parse(rules).err().unwrap(), "ssl.principal.mapping.rules: at `");
     }
 }
 
 #[test]
-fn a_client_that_no_rule_names_is_nobody() {
+fn rejects_client_that_matches_no_mapping_rule() {
     let root = Authority::new("root");
     let rules = [
         ("ssl.client.auth", "required"),
         ("ssl.principal.mapping.rules", "RULE:CN=(a.*)/$1/"),
     ];
-    let server = with(&root.end("broker", &["localhost"]), &rules);
-    assert_eq!(meet(&server, &root.end("ann", &[])).user.unwrap(), "ann");
-    assert_says(meet(&server, &root.end("bob", &[])).server_says, "matches CN=bob");
+    let server = with(&root.issue("broker", &["localhost"]), &rules);
+    assert_eq!(connect(&server, &root.issue("ann", &[])).user.unwrap(), "ann");
+    assert_contains(connect(&server, &root.issue("bob", &[])).server_error, "matches CN=bob");
 }

@@ -1,15 +1,15 @@
-//! Other stores for a listener that serves.
+//! Reloading the stores of a running listener.
 
 use std::fs;
 
 use super::*;
 
 #[test]
-fn a_changed_file_is_taken_if_it_is_good() {
+fn reload_applies_only_valid_key_store() {
     let (root, dir) = (Authority::new("root"), tempfile::tempdir().unwrap());
     let file = dir.path().join("broker.pem");
     let put = |years, name, hosts: &[&str]| {
-        let end = root.end_in(years, name, hosts);
+        let end = root.issue_for_years(years, name, hosts);
         let parts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"].map(|it| end.exact(it).unwrap());
         fs::write(&file, parts.concat()).unwrap();
     };
@@ -23,9 +23,9 @@ fn a_changed_file_is_taken_if_it_is_good() {
     assert!(!server.reload().unwrap());
 
     let refused = |why| {
-        assert_says(server.reload().unwrap_err(), why);
+        assert_contains(server.reload().unwrap_err(), why);
         assert_eq!(server.expires_at(), first_end);
-        assert!(meet_at(&server, &root.trusted(), "localhost").user.is_some());
+        assert!(connect_to(&server, &root.trusted(), "localhost").user.is_some());
     };
     fs::write(&file, "-----BEGIN PRIVATE KEY-----\nMIG").unwrap();
     refused("truncated");
@@ -43,23 +43,23 @@ fn a_changed_file_is_taken_if_it_is_good() {
     put((2020, 2999), "B", &["localhost", "b.example"]);
     assert!(server.reload().unwrap());
     assert_eq!(server.expires_at() - first_end, 365 * 86_400_000);
-    assert!(meet_at(&server, &root.trusted(), "b.example").user.is_some());
+    assert!(connect_to(&server, &root.trusted(), "b.example").user.is_some());
 }
 
 #[test]
-fn a_check_changes_nothing_and_other_names_can_be_allowed() {
+fn check_is_a_dry_run_and_name_changes_can_be_allowed() {
     let root = Authority::new("root");
     let allowed = [("ssl.allow.dn.changes", "true"), ("ssl.allow.san.changes", "true")];
-    let server = Server::new(&with(&root.end("b", &["localhost"]), &allowed)).unwrap();
-    let other = root.end("c", &["c.example"]);
+    let server = Server::new(&with(&root.issue("b", &["localhost"]), &allowed)).unwrap();
+    let other = root.issue("c", &["c.example"]);
     server.check(&other).unwrap();
-    assert!(meet_at(&server, &root.trusted(), "c.example").user.is_none());
+    assert!(connect_to(&server, &root.trusted(), "c.example").user.is_none());
     server.reconfigure(&other).unwrap();
-    assert!(meet_at(&server, &root.trusted(), "c.example").user.is_some());
+    assert!(connect_to(&server, &root.trusted(), "c.example").user.is_some());
 }
 
 #[test]
-fn nodes_change_their_issuer_by_way_of_trusting_both() {
+fn peer_ca_rotation_requires_trusting_both_cas() {
     let (old, new, trusted) = (
         Authority::new("old"),
         Authority::new("new"),
@@ -71,14 +71,14 @@ fn nodes_change_their_issuer_by_way_of_trusting_both() {
             &[(trusted, &issuers.iter().map(|it| it.0.pem()).collect::<String>())],
         )
     };
-    assert_says(
-        Server::between_nodes(&trusting(old.end("b", &[]), &[&new])).unwrap_err(),
+    assert_contains(
+        Server::between_nodes(&trusting(old.issue("b", &[]), &[&new])).unwrap_err(),
         "would not accept each other",
     );
-    let server = Server::between_nodes(&old.end("b", &["localhost"])).unwrap();
-    assert!(meet_at(&server, &old.trusted(), "localhost").user.is_none());
-    let end = |issuer: &Authority| issuer.end("b", &["localhost"]);
-    assert_says(server.check(&end(&new)).unwrap_err(), "would not accept each other");
+    let server = Server::between_nodes(&old.issue("b", &["localhost"])).unwrap();
+    assert!(connect_to(&server, &old.trusted(), "localhost").user.is_none());
+    let end = |issuer: &Authority| issuer.issue("b", &["localhost"]);
+    assert_contains(server.check(&end(&new)).unwrap_err(), "would not accept each other");
     for step in [
         trusting(end(&old), &[&old, &new]),
         trusting(end(&new), &[&old, &new]),
@@ -89,17 +89,17 @@ fn nodes_change_their_issuer_by_way_of_trusting_both() {
 }
 
 #[test]
-fn a_new_beginning_takes_any_certificate_but_one_that_has_expired() {
+fn startup_reconfiguration_allows_new_subject_but_not_expired_certificate() {
     let (root, other) = (Authority::new("root"), Authority::new("other"));
-    let server = Server::new(&root.end("b", &["localhost"])).unwrap();
-    let expired = root.end_in((2020, 2021), "b", &["localhost"]);
-    assert_says(server.begin_anew(&expired).unwrap_err(), "expired on 2021");
-    server.begin_anew(&other.end("c", &["c.example"])).unwrap();
-    assert!(meet_at(&server, &other.trusted(), "c.example").user.is_some());
+    let server = Server::new(&root.issue("b", &["localhost"])).unwrap();
+    let expired = root.issue_for_years((2020, 2021), "b", &["localhost"]);
+    assert_contains(server.begin_anew(&expired).unwrap_err(), "expired on 2021");
+    server.begin_anew(&other.issue("c", &["c.example"])).unwrap();
+    assert!(connect_to(&server, &other.trusted(), "c.example").user.is_some());
 }
 
 #[test]
-fn a_refused_key_store_does_not_hold_back_the_trust_store() {
+fn trust_store_reloads_despite_rejected_key_store() {
     let (old, new, dir) = (
         Authority::new("old"),
         Authority::new("new"),
@@ -107,7 +107,7 @@ fn a_refused_key_store_does_not_hold_back_the_trust_store() {
     );
     let [keys, trusted] = ["node.pem", "trusted.pem"].map(|name| dir.path().join(name));
     let put = |root: &Authority, year| {
-        let end = root.end_in((2020, year), "b", &["localhost"]);
+        let end = root.issue_for_years((2020, year), "b", &["localhost"]);
         let parts = ["ssl.keystore.key", "ssl.keystore.certificate.chain"].map(|it| end.exact(it).unwrap());
         fs::write(&keys, parts.concat()).unwrap();
     };
@@ -121,7 +121,7 @@ fn a_refused_key_store_does_not_hold_back_the_trust_store() {
     .unwrap();
     let first_end = server.expires_at();
     put(&new, 2999);
-    assert_says(server.reload().unwrap_err(), "would not accept each other");
+    assert_contains(server.reload().unwrap_err(), "would not accept each other");
     fs::write(&trusted, pem(&old) + &pem(&new)).unwrap();
     assert!(server.reload().unwrap());
     assert!(server.expires_at() > first_end);
@@ -131,7 +131,7 @@ fn a_refused_key_store_does_not_hold_back_the_trust_store() {
 fn values_are_reloaded_from_their_sources() {
     let (root, dir) = (Authority::new("root"), tempfile::tempdir().unwrap());
     let put = |year| {
-        let end = root.end_in((2020, year), "b", &["localhost"]);
+        let end = root.issue_for_years((2020, year), "b", &["localhost"]);
         end.iter()
             .for_each(|(name, text)| fs::write(dir.path().join(name), text).unwrap());
         end
@@ -150,25 +150,25 @@ fn values_are_reloaded_from_their_sources() {
     put(2998);
     assert!(server.reload().unwrap() && server.expires_at() > first_end);
 
-    // A change of another setting does not bring back the certificate of the start.
+    // Changing another setting must not restore the startup certificate.
     properties.set("ssl.client.auth", "requested");
     server.reconfigure(&properties).unwrap();
     assert!(server.expires_at() > first_end);
 
     fs::remove_file(dir.path().join("ssl.keystore.key")).unwrap();
-    assert_says(server.reload().unwrap_err(), "ssl.keystore.key: gone");
-    assert!(meet_at(&server, &root.trusted(), "localhost").user.is_some());
+    assert_contains(server.reload().unwrap_err(), "ssl.keystore.key: gone");
+    assert!(connect_to(&server, &root.trusted(), "localhost").user.is_some());
 }
 
 #[test]
-fn a_password_that_arrives_after_its_store_is_used() {
+fn password_change_alone_triggers_reload() {
     let password = Arc::new(parking_lot::Mutex::new("store-secret"));
-    let mut properties = Properties::from_iter([("ssl.keystore.location", made("openssl.p12"))]);
+    let mut properties = Properties::from_iter([("ssl.keystore.location", fixture("openssl.p12"))]);
     let source = password.clone();
     properties.set_source("ssl.keystore.password", Arc::new(move || Ok(source.lock().to_string())));
     let server = Server::new(&properties).unwrap();
     *password.lock() = "outdated";
-    assert_says(server.reload().unwrap_err(), "wrong password");
+    assert_contains(server.reload().unwrap_err(), "wrong password");
     *password.lock() = "store-secret";
     assert!(server.reload().unwrap());
 }

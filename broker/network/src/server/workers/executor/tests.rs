@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use crate::server::Workers;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to a task that echoes what it receives.
 fn echo_on(workers: &Workers) -> TcpStream {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-    client.set_read_timeout(Some(PATIENCE)).unwrap();
+    client.set_read_timeout(Some(TIMEOUT)).unwrap();
     let (served, _) = listener.accept().unwrap();
     served.set_nonblocking(true).unwrap();
     workers.spawn(async move {
@@ -40,7 +40,7 @@ fn block(workers: &Workers) -> (mpsc::Sender<()>, mpsc::Receiver<()>) {
             report.send(()).unwrap();
         });
     });
-    reports.recv_timeout(PATIENCE).unwrap();
+    reports.recv_timeout(TIMEOUT).unwrap();
     (release, reports)
 }
 
@@ -55,7 +55,7 @@ fn connections_are_served_while_threads_of_their_worker_are_blocked() {
     }
     for (release, reports) in blocked {
         drop(release);
-        reports.recv_timeout(PATIENCE).expect("the blocked task continues");
+        reports.recv_timeout(TIMEOUT).expect("the blocked task continues");
         ping(&mut client);
     }
 }
@@ -73,7 +73,7 @@ fn neither_a_panic_nor_a_busy_task_stops_the_others() {
 }
 
 #[test]
-fn the_end_closes_connections_and_waits_for_no_blocked_thread() {
+fn shutdown_closes_connections_without_waiting_for_blocked_threads() {
     let workers = Workers::start_replaceable(1).unwrap();
     let mut client = echo_on(&workers);
     ping(&mut client);
