@@ -17,36 +17,34 @@ use crate::metadata::image::{Overrides, Partition, ResourceType};
 use crate::metadata::record::{ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
 use crate::{Clock, Node, NodeThreads, OpenNode, PartitionSettings, SystemClock, TopicSettings};
 
-/// The id of a test node.
 pub(crate) const NODE_ID: i32 = 1;
 
 /// A running node. Stops when dropped.
 pub(crate) struct TestNode {
     pub(crate) node: Arc<Node>,
-    /// Cause failures with it.
+    /// For injecting disk faults.
     pub(crate) disk: SimulatedDisk,
     threads: Option<NodeThreads>,
 }
 
 impl TestNode {
-    /// Starts a node.
     pub(crate) fn start() -> Self {
         Self::restart(SimulatedDisk::new(1))
     }
 
-    /// Starts a node on a disk that another one left.
+    /// Starts a node on the disk of an earlier node.
     pub(crate) fn restart(disk: SimulatedDisk) -> Self {
         Self::open(disk, 0)
     }
 
-    /// Starts a node that keeps some bytes of the disk in reserve.
+    /// Starts a node with reserved disk space.
     pub(crate) fn open(disk: SimulatedDisk, reserve_bytes: u64) -> Self {
-        Self::open_at(disk, reserve_bytes, Arc::new(SystemClock::default()))
+        Self::open_with_clock(disk, reserve_bytes, Arc::new(SystemClock::default()))
     }
 
-    /// The same, with a clock of the test's own.
-    pub(crate) fn open_at(disk: SimulatedDisk, reserve_bytes: u64, clock: Arc<dyn Clock>) -> Self {
-        let node = Self::opening(&disk, reserve_bytes, clock).run().unwrap();
+    /// Like `open`, with a custom clock.
+    pub(crate) fn open_with_clock(disk: SimulatedDisk, reserve_bytes: u64, clock: Arc<dyn Clock>) -> Self {
+        let node = Self::open_options(&disk, reserve_bytes, clock).run().unwrap();
         let threads = NodeThreads::start(&node).unwrap();
         TestNode {
             node,
@@ -55,15 +53,14 @@ impl TestNode {
         }
     }
 
-    /// What it is started with.
-    pub(crate) fn opening(disk: &SimulatedDisk, reserve_bytes: u64, clock: Arc<dyn Clock>) -> OpenNode {
+    pub(crate) fn open_options(disk: &SimulatedDisk, reserve_bytes: u64, clock: Arc<dyn Clock>) -> OpenNode {
         OpenNode {
             disk: Arc::new(disk.clone()),
             data_dir: "/data".into(),
             clock,
             node_id: NODE_ID,
             new_cluster_id: "test-cluster".into(),
-            settings: Arc::new(Few),
+            settings: Arc::new(TestSettings),
             metadata_settings: settings(LogConfig {
                 delete: false,
                 ..LogConfig::default()
@@ -74,22 +71,22 @@ impl TestNode {
         }
     }
 
-    /// From here on nothing is synced, or committed, but by `node.flusher().pass()`.
+    /// After this, only an explicit `node.flusher().pass()` syncs or commits anything.
     pub(crate) fn stop_flusher(&mut self) {
         if let Some(threads) = &mut self.threads {
             threads.stop_flushers();
         }
     }
 
-    /// The same, and no follower is told anything any more.
+    /// Stops the flusher and the threads that notify subscribers.
     pub(crate) fn stop_threads(&mut self) {
         self.threads = None;
     }
 
-    /// Creates a topic, and waits until it takes batches.
+    /// Creates a topic, and waits until it is writable.
     pub(crate) async fn create_topic(&self, topic: &str, partitions: i32, configs: &[(&str, &str)]) {
         let topic_id = Uuid::from_u128((self.node.image().offset() + 1_001) as u128);
-        let made = Partition::created(&[NODE_ID], &[NODE_ID]);
+        let created = Partition::created(&[NODE_ID], &[NODE_ID]);
         let head = Record::Topic(TopicRecord {
             name: topic.to_owned(),
             topic_id,
@@ -102,8 +99,8 @@ impl TestNode {
                 value: Some((*value).to_owned()),
             })
         });
-        let made = (0..partitions).map(|index| Record::Partition(made.record(topic_id, index)));
-        self.change(std::iter::once(head).chain(configs).chain(made).collect())
+        let created = (0..partitions).map(|index| Record::Partition(created.record(topic_id, index)));
+        self.commit_metadata(std::iter::once(head).chain(configs).chain(created).collect())
             .await;
         for index in 0..partitions {
             let partition = self.node.topics().partition(topic, index).expect("it was made");
@@ -114,11 +111,11 @@ impl TestNode {
     /// Deletes a topic, and waits until it is gone.
     pub(crate) async fn delete_topic(&self, topic: &str) {
         let topic_id = self.node.image().topic(topic).expect("it is there").id;
-        self.change(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })])
+        self.commit_metadata(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })])
             .await;
     }
 
-    async fn change(&self, records: Vec<Record>) {
+    async fn commit_metadata(&self, records: Vec<Record>) {
         let proposal = self.node.propose(|_| Decision { records, response: () }).unwrap();
         let end = proposal.end.expect("there are records");
         let mut applied = self.node.applied();
@@ -135,28 +132,28 @@ impl Drop for TestNode {
     }
 }
 
-/// Settings of topics by the few properties that the tests set.
-struct Few;
+/// Topic settings that support only the properties used by the tests.
+struct TestSettings;
 
-impl TopicSettings for Few {
+impl TopicSettings for TestSettings {
     fn partition_settings(&self, _: &str, overrides: &Overrides, _: &Overrides) -> Arc<PartitionSettings> {
         let number = |name: &str| overrides.get(name).map(|value| value.parse::<i64>().unwrap());
         let compact = overrides
             .get("cleanup.policy")
             .is_some_and(|policy| policy == "compact");
         let ratio = overrides.get("min.cleanable.dirty.ratio");
-        let usual = LogConfig::default();
+        let defaults = LogConfig::default();
         Arc::new(settings(LogConfig {
-            segment_bytes: number("segment.bytes").map_or(usual.segment_bytes, |bytes| bytes as u64),
-            retention_ms: number("retention.ms").unwrap_or(usual.retention_ms),
+            segment_bytes: number("segment.bytes").map_or(defaults.segment_bytes, |bytes| bytes as u64),
+            retention_ms: number("retention.ms").unwrap_or(defaults.retention_ms),
             delete: !compact,
             compact,
             compaction: CompactionConfig {
-                min_dirty_ratio: ratio.map_or(usual.compaction.min_dirty_ratio, |ratio| ratio.parse().unwrap()),
-                max_lag_ms: number("max.compaction.lag.ms").unwrap_or(usual.compaction.max_lag_ms),
-                ..usual.compaction
+                min_dirty_ratio: ratio.map_or(defaults.compaction.min_dirty_ratio, |ratio| ratio.parse().unwrap()),
+                max_lag_ms: number("max.compaction.lag.ms").unwrap_or(defaults.compaction.max_lag_ms),
+                ..defaults.compaction
             },
-            ..usual
+            ..defaults
         }))
     }
 }
@@ -180,13 +177,13 @@ fn settings(log: LogConfig) -> PartitionSettings {
     }
 }
 
-/// Runs a scenario that returns whether all is well: without the defect it is, and with it the scenario says no, or panics.
-pub(crate) fn catches(defect: Defect, scenario: impl Fn() -> bool) {
+/// Asserts that `scenario` returns true normally, and returns false or panics with the defect injected.
+pub(crate) fn assert_detects(defect: Defect, scenario: impl Fn() -> bool) {
     assert!(scenario());
     Defect::plant(Some(defect));
-    let is_well = catch_unwind(AssertUnwindSafe(scenario)).unwrap_or(false);
+    let passed = catch_unwind(AssertUnwindSafe(scenario)).unwrap_or(false);
     Defect::plant(None);
-    assert!(!is_well, "{defect:?} is not caught");
+    assert!(!passed, "{defect:?} is not caught");
 }
 
 /// A batch of one record without a key.

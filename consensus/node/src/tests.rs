@@ -1,4 +1,4 @@
-//! What a node does with a replica that broke, and how it opens many partitions after a kill.
+//! Reopening a failed replica, and opening many partitions after a process kill.
 
 mod clock;
 mod deleted;
@@ -27,12 +27,12 @@ async fn append(node: &TestNode, value: &[u8]) -> i64 {
 fn break_replica(node: &TestNode) {
     let partition = node.node.topics().partition("t", 0).expect("it is open");
     let broken = partition.with_replica(|replica| replica.with_log::<()>(|_| panic!("planted")));
-    assert!(broken.is_none() && partition.to_be_reopened().is_some());
+    assert!(broken.is_none() && partition.recoverable_failure().is_some());
     assert!(partition.out_of_service().is_some());
 }
 
 #[tokio::test]
-async fn a_replica_that_panicked_is_opened_anew() {
+async fn reopens_replica_after_panic() {
     let node = TestNode::start();
     node.create_topic("t", 1, &[]).await;
     assert_eq!(append(&node, b"before").await, 0);
@@ -41,25 +41,25 @@ async fn a_replica_that_panicked_is_opened_anew() {
         .node
         .topics()
         .partition("t", 0)
-        .is_some_and(|it| it.to_be_reopened().is_some())
+        .is_some_and(|it| it.recoverable_failure().is_some())
     {
-        node.node.reconciler.rebuild_failed();
+        node.node.reconciler.reopen_failed();
     }
     assert_eq!(append(&node, b"after").await, 1);
     assert!(node.node.out_of_service().is_empty());
 }
 
 #[tokio::test]
-async fn releases_without_transactions_are_kept_out_once_there_may_be_some() {
+async fn creating_transaction_state_topic_raises_format() {
     let mut node = TestNode::start();
     let disk = node.disk.clone();
     let meta = node.node.context.data_dir.join("weir.meta");
-    let says = |format: &[u8]| storage::disk::read_file(&disk, &meta).unwrap().starts_with(format);
+    let has_format = |format: &[u8]| storage::disk::read_file(&disk, &meta).unwrap().starts_with(format);
     node.create_topic("t", 1, &[]).await;
-    assert!(says(b"format=1\n"));
+    assert!(has_format(b"format=1\n"));
     node.create_topic(crate::metadata::topic_name::TRANSACTION_STATE_TOPIC, 1, &[])
         .await;
-    assert!(says(b"format=3\n"));
+    assert!(has_format(b"format=3\n"));
     node.stop_flusher();
     disk.kill(false);
     drop(node);
@@ -67,7 +67,7 @@ async fn releases_without_transactions_are_kept_out_once_there_may_be_some() {
 }
 
 #[tokio::test]
-async fn many_partitions_are_synced_at_once_after_a_kill() {
+async fn recovers_many_partitions_after_process_kill() {
     let mut node = TestNode::start();
     node.create_topic("t", 20, &[]).await;
     assert_eq!(append(&node, b"before").await, 0);
@@ -80,23 +80,23 @@ async fn many_partitions_are_synced_at_once_after_a_kill() {
     assert_eq!(append(&node, b"after").await, 1);
 }
 
-/// A pass that has partitions to sync, which need nothing of the journal, syncs it all the same.
+/// A pass syncs overdue journal records even if its partitions do not need the journal.
 #[tokio::test]
-async fn marks_are_synced_in_time_whatever_else_is_in_the_pass() {
+async fn flush_pass_syncs_overdue_progress_marks() {
     let mut node = TestNode::start();
     node.create_topic("t", 1, &[]).await;
     append(&node, b"marked").await;
     node.stop_flusher();
     let broker = node.node.clone();
     broker.flusher.write_marks();
-    let noted = broker.journal().lazy_since().expect("a mark waits");
+    let written_ms = broker.journal().lazy_since().expect("a mark waits");
     let partition = broker.topics().partition("t", 0).expect("it is open");
     broker.append(&partition, &batch(b"in the pass")).expect("appended");
-    broker.flusher.flush_due(noted);
+    broker.flusher.flush_due(written_ms);
     assert!(broker.flusher().pass());
-    assert_eq!(broker.journal().lazy_since(), Some(noted), "it is not time yet");
+    assert_eq!(broker.journal().lazy_since(), Some(written_ms), "it is not time yet");
     broker.append(&partition, &batch(b"in the next")).expect("appended");
-    broker.flusher.flush_due(noted + 1_000);
+    broker.flusher.flush_due(written_ms + 1_000);
     assert!(broker.flusher().pass());
     assert_eq!(broker.journal().lazy_since(), None);
 }

@@ -1,4 +1,4 @@
-//! Time, as an argument: the broker's comes from the system, the simulation's from its schedule.
+//! The clock abstraction. The broker uses the system clock, and the simulation a virtual one.
 
 pub(crate) mod agreement;
 pub(crate) mod cluster;
@@ -6,10 +6,10 @@ pub(crate) mod jump_detection;
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-/// Raft's clock ticks this often; and so often the members of the metadata's group are seen to.
+/// The interval of Raft ticks, and of membership checks for the metadata Raft group.
 pub(crate) const TICK_MS: u64 = 100;
 
-/// Where the node gets its time from.
+/// The node's time source.
 pub trait Clock: Send + Sync + 'static {
     /// Wall clock, in milliseconds since the epoch: for timestamps and deadlines.
     fn wall_ms(&self) -> i64;

@@ -4,44 +4,43 @@ use std::collections::HashMap;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-/// The same is said again after so long.
+/// The minimum interval between identical messages.
 const INTERVAL: Duration = Duration::from_secs(60);
-/// So many different things are said within it, of all addresses together.
-const MAX: usize = 200;
+/// The maximum number of distinct messages per interval, across all addresses.
+const MAX_MESSAGES: usize = 200;
 
 /// The messages that were logged recently.
 #[derive(Debug, Default)]
 pub struct LogLimiter {
-    said: HashMap<(Option<IpAddr>, String), LastLogged>,
+    recent: HashMap<(Option<IpAddr>, String), LastLogged>,
 }
 
 #[derive(Debug)]
 struct LastLogged {
     at: Instant,
-    /// How often it was not said since.
-    unsaid: u64,
+    suppressed: u64,
 }
 
 impl LogLimiter {
-    /// Whether this is to be logged, of an address where it is about one; if so, how often it was not since the last time, where
-    /// there was any.
+    /// Returns `None` if the message, keyed by `address` and `reason`, should be suppressed. Otherwise returns the
+    /// number of repeats suppressed since it was last logged, if any.
     pub fn say(&mut self, address: impl Into<Option<IpAddr>>, reason: &str, now: Instant) -> Option<Option<u64>> {
         let key = (address.into(), reason.to_owned());
-        if let Some(said) = self.said.get_mut(&key) {
-            if now.duration_since(said.at) < INTERVAL {
-                said.unsaid += 1;
+        if let Some(last) = self.recent.get_mut(&key) {
+            if now.duration_since(last.at) < INTERVAL {
+                last.suppressed += 1;
                 return None;
             }
-            said.at = now;
-            return Some(Some(std::mem::take(&mut said.unsaid)).filter(|unsaid| *unsaid > 0));
+            last.at = now;
+            return Some(Some(std::mem::take(&mut last.suppressed)).filter(|suppressed| *suppressed > 0));
         }
-        if self.said.len() >= MAX {
-            self.said.retain(|_, said| now.duration_since(said.at) < INTERVAL);
-            if self.said.len() >= MAX {
+        if self.recent.len() >= MAX_MESSAGES {
+            self.recent.retain(|_, last| now.duration_since(last.at) < INTERVAL);
+            if self.recent.len() >= MAX_MESSAGES {
                 return None;
             }
         }
-        self.said.insert(key, LastLogged { at: now, unsaid: 0 });
+        self.recent.insert(key, LastLogged { at: now, suppressed: 0 });
         Some(None)
     }
 }
@@ -51,31 +50,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_same_is_said_once_a_minute() {
-        let mut repeats = LogLimiter::default();
+    fn logs_identical_message_once_per_minute() {
+        let mut limiter = LogLimiter::default();
         let (one, other) = (IpAddr::from([10, 0, 0, 1]), IpAddr::from([10, 0, 0, 2]));
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
-        assert_eq!(repeats.say(one, "TLS", at(0)), Some(None));
-        assert_eq!(repeats.say(one, "TLS", at(1)), None);
-        assert_eq!(repeats.say(one, "TLS", at(59)), None);
-        assert_eq!(repeats.say(one, "HTTP", at(59)), Some(None));
-        assert_eq!(repeats.say(other, "TLS", at(59)), Some(None));
-        assert_eq!(repeats.say(one, "TLS", at(60)), Some(Some(2)));
-        assert_eq!(repeats.say(one, "TLS", at(61)), None);
-        assert_eq!(repeats.say(one, "TLS", at(120)), Some(Some(1)));
+        assert_eq!(limiter.say(one, "TLS", at(0)), Some(None));
+        assert_eq!(limiter.say(one, "TLS", at(1)), None);
+        assert_eq!(limiter.say(one, "TLS", at(59)), None);
+        assert_eq!(limiter.say(one, "HTTP", at(59)), Some(None));
+        assert_eq!(limiter.say(other, "TLS", at(59)), Some(None));
+        assert_eq!(limiter.say(one, "TLS", at(60)), Some(Some(2)));
+        assert_eq!(limiter.say(one, "TLS", at(61)), None);
+        assert_eq!(limiter.say(one, "TLS", at(120)), Some(Some(1)));
     }
 
     #[test]
-    fn who_always_has_another_reason_is_not_heard_for_ever() {
-        let mut repeats = LogLimiter::default();
+    fn limits_number_of_distinct_messages() {
+        let mut limiter = LogLimiter::default();
         let (address, now) = (IpAddr::from([10, 0, 0, 1]), Instant::now());
-        let said = |repeats: &mut LogLimiter, now| {
-            let each = (0..10 * MAX).filter(|size| repeats.say(address, &format!("{size} bytes"), now).is_some());
+        let logged = |limiter: &mut LogLimiter, now| {
+            let each =
+                (0..10 * MAX_MESSAGES).filter(|size| limiter.say(address, &format!("{size} bytes"), now).is_some());
             each.count()
         };
-        assert_eq!(said(&mut repeats, now), MAX);
-        assert_eq!(said(&mut repeats, now + Duration::from_secs(1)), 0);
-        assert_eq!(said(&mut repeats, now + INTERVAL), MAX);
+        assert_eq!(logged(&mut limiter, now), MAX_MESSAGES);
+        assert_eq!(logged(&mut limiter, now + Duration::from_secs(1)), 0);
+        assert_eq!(logged(&mut limiter, now + INTERVAL), MAX_MESSAGES);
     }
 }

@@ -25,7 +25,7 @@ pub(crate) struct MetadataLease {
     /// Every change acknowledged before this time is applied; 0 until the first confirmation.
     confirmed_ms: AtomicU64,
     /// A deletion is waiting, so the next request is sent at once.
-    is_wanted: AtomicBool,
+    is_urgent: AtomicBool,
     renewal: Mutex<Renewal>,
 }
 
@@ -49,9 +49,9 @@ enum Renewal {
 pub(crate) trait MetadataSource {
     /// Sends a ReadIndex request: see [`Partition::readable`](crate::Partition::readable).
     fn read_index(&self) -> Option<oneshot::Receiver<()>>;
-    /// The end of what the local replica knows to be committed.
+    /// The committed end offset, as known to the local replica.
     fn committed_end(&self) -> i64;
-    /// The end of what is in force on this node.
+    /// The end offset of the metadata that this node has applied.
     fn applied_end(&self) -> i64;
 }
 
@@ -60,7 +60,7 @@ impl MetadataLease {
         MetadataLease {
             is_standalone,
             confirmed_ms: AtomicU64::new(0),
-            is_wanted: AtomicBool::new(false),
+            is_urgent: AtomicBool::new(false),
             renewal: Mutex::new(Renewal::Idle { due_ms: 0 }),
         }
     }
@@ -76,7 +76,7 @@ impl MetadataLease {
             || self.confirmed_ms.load(Ordering::Acquire) > decided_ms
             || Defect::DeletesOnUnconfirmedSettings.is_planted();
         if !is_confirmed {
-            self.is_wanted.store(true, Ordering::Relaxed);
+            self.is_urgent.store(true, Ordering::Relaxed);
         }
         is_confirmed
     }
@@ -88,7 +88,7 @@ impl MetadataLease {
         }
         let mut renewal = self.renewal.lock();
         if let Renewal::Idle { due_ms } = *renewal
-            && (self.is_wanted.swap(false, Ordering::Relaxed) || now_ms >= due_ms)
+            && (self.is_urgent.swap(false, Ordering::Relaxed) || now_ms >= due_ms)
         {
             *renewal = Renewal::Requested {
                 sent_ms: now_ms,
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn the_lease_needs_the_commit_index_applied_and_counts_from_the_request() {
+    fn lease_starts_at_request_and_requires_applied_commit_index() {
         let (lease, source) = (MetadataLease::new(false), Source::default());
         lease.renew(100, &source);
         source.committed.set(7);

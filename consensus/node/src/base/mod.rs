@@ -1,4 +1,4 @@
-//! Basics that need nothing else of the node: time, ids and logging.
+//! Basics that depend on no other module of this crate: time, ids and logging.
 
 pub(crate) mod clock;
 pub(crate) mod log;
@@ -9,5 +9,5 @@ pub(crate) mod watchdog;
 
 /// Name of the topic that holds the cluster metadata.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Its fixed id, as in Kafka.
+/// The fixed id of the metadata topic, as in Kafka.
 pub const METADATA_TOPIC_ID: uuid::Uuid = uuid::Uuid::from_u128(1);

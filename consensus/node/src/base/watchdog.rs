@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 pub struct Work {
     /// The `kind` of the health finding.
     pub kind: &'static str,
-    /// What is wrong if it stalls.
+    /// The symptom to report if the work stalls.
     pub symptom: &'static str,
     /// What the operator should do.
     pub advice: &'static str,
@@ -19,20 +19,16 @@ pub struct Work {
 /// Identifies a piece of work on one node.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Task {
-    /// Its kind.
     pub work: &'static Work,
     /// The cluster link that it belongs to, whose name replaces `LINK` in the work's texts.
     pub link: Option<String>,
-    /// Its topic.
     pub topic: Option<String>,
-    /// Its partition.
     pub partition: Option<i32>,
 }
 
 /// A task that has something to do at the time of a sample.
 #[derive(Debug, Clone)]
 pub struct Pending {
-    /// The task.
     pub task: Task,
     /// Changes when the task advances.
     position: i64,
@@ -44,7 +40,6 @@ pub struct Pending {
 /// A task that has not advanced.
 #[derive(Debug, Clone)]
 pub struct Stall {
-    /// The task.
     pub task: Task,
     /// Whether the timeout has passed. Before that, only failing tasks are reported.
     pub is_overdue: bool,
@@ -57,7 +52,7 @@ pub struct Watchdog {
 }
 
 impl Work {
-    /// This work is pending at a position.
+    /// Creates a pending task of this kind at `position`.
     pub fn at(&'static self, position: i64) -> Pending {
         Pending {
             task: Task {
@@ -75,13 +70,13 @@ impl Work {
 }
 
 impl Pending {
-    /// It belongs to a partition.
+    /// Associates the task with a partition.
     pub fn of(mut self, topic: &str, partition: i32) -> Self {
         (self.task.topic, self.task.partition) = (Some(topic.to_owned()), Some(partition));
         self
     }
 
-    /// It may wait this much longer by design, for example for a periodic check.
+    /// Extends the task's timeout by an expected delay, such as the interval of a periodic check.
     pub fn after(self, delay_ms: u64) -> Self {
         Pending {
             delay_ms: self.delay_ms.saturating_add(delay_ms),
@@ -89,7 +84,8 @@ impl Pending {
         }
     }
 
-    /// It queues for a worker whose `activity` changes while it is busy, and stalls only if that worker is mostly idle.
+    /// Marks the task as queued for a worker whose `activity` changes while it is busy. The task stalls only if that
+    /// worker is mostly idle.
     pub fn queued(self, activity: u64) -> Self {
         Pending {
             worker: activity,
@@ -97,7 +93,7 @@ impl Pending {
         }
     }
 
-    /// Its last attempt failed.
+    /// Records that the task's last attempt failed.
     pub fn failing(self) -> Self {
         Pending {
             is_failing: true,
@@ -162,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_busy_worker_excuses_waiting_and_an_occasional_job_does_not() {
+    fn queued_task_stalls_only_if_worker_is_mostly_idle() {
         assert_eq!(verdicts(|tick| Some(WORK.at(0).queued(tick as u64 / 2))), "..........");
         assert_eq!(verdicts(|tick| Some(WORK.at(0).queued(tick as u64 / 5))), "...XXXXXXX");
     }

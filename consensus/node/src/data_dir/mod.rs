@@ -1,9 +1,10 @@
-//! The data directory: whose it is, and in which format.
+//! The identity and format version of the data directory.
 //!
-//! `weir.meta` is a text of `key=value` lines: `format` (of everything in the directory), `cluster.id`, `node.id`; and of a node
-//! among several `directory.id`, `metadata.first` and `metadata.own` ([`ClusterIdentity`]). It is written before anything else,
-//! but for the keyring of an encrypted directory. Each write-ahead ring that a start has to read has a line `ring=<directory id> <ring id>`.
-//! A directory that has seeded partitions but no metadata has the line `joining=<directory id>` until its cluster has admitted it.
+//! `weir.meta` consists of `key=value` lines: `format` (of the whole directory), `cluster.id` and `node.id`; on a
+//! cluster node also `directory.id`, `metadata.first` and `metadata.own` ([`ClusterIdentity`]). It is the first file
+//! written, except for the keyring of an encrypted directory. Each write-ahead ring that startup must replay has a line
+//! `ring=<directory id> <ring id>`. A directory with seeded partitions but no metadata has the line
+//! `joining=<directory id>` until its cluster has admitted it.
 
 pub(crate) mod new_dir;
 pub(crate) mod partition_dir;
@@ -22,69 +23,67 @@ const LOG_TARGET: &str = "broker::node::start::data_dir";
 
 /// The newest format that this release reads.
 pub const FORMAT: u32 = WITH_LEVEL_2;
-/// The format of metadata that may use level 2 of `weir.version`, which older releases would take for corruption.
+/// The metadata may use level 2 of `weir.version`, which older releases would mistake for corruption.
 pub(crate) const WITH_LEVEL_2: u32 = 6;
-/// The format of a node whose partitions may lie in other directories, where older releases would miss them.
+/// Partitions may be in other log directories, where older releases would not find them.
 pub(crate) const WITH_SEVERAL_DIRS: u32 = 5;
-/// The format of metadata that may have users, access rules and quotas, whose records older releases would take for damage.
+/// The metadata may contain users, ACLs and quotas, which older releases would mistake for corruption.
 pub(crate) const WITH_SECURITY: u32 = 4;
-/// The format of logs with transactions. Older releases would show aborted records as committed, and let them take the place of others
-/// when they clean.
+/// Logs may contain transactions. Older releases would treat aborted records as committed, even in compaction.
 pub(crate) const WITH_TRANSACTIONS: u32 = 3;
-/// The format of a node among several.
-const AMONG_SEVERAL: u32 = 2;
-/// The format of a node that is alone, which older releases read as well.
-const ALONE: u32 = 1;
-/// Is added to the format of a directory whose files are encrypted, which earlier releases would take for damage.
+/// The minimum format of a cluster node.
+const CLUSTERED: u32 = 2;
+/// The minimum format of a standalone node, which older releases can also read.
+const STANDALONE: u32 = 1;
+/// Added to the format number if the files are encrypted, which older releases would mistake for corruption.
 const ENCRYPTED: u32 = 100;
-/// Is added to the format while a write-ahead ring may have records that the segments lack. An orderly stop takes it away.
+/// Added to the format while a write-ahead ring may hold records that the segments lack. A clean shutdown removes it.
 const WITH_RING: u32 = 1_000;
 
-/// The file that says whose a directory is.
+/// The file that identifies a directory's cluster and node.
 pub const META: &str = "weir.meta";
-/// What it has while a directory is being made of a backup, or of Kafka's. No release starts on that.
+/// The content of `weir.meta` during a restore or a conversion from Kafka. Every release refuses to start on it.
 pub(super) const UNFINISHED: &str = "unfinished=restore\n";
-/// Kafka's file of the same kind.
+/// Kafka's equivalent of `weir.meta`.
 pub(crate) const KAFKA_META: &str = "meta.properties";
 
-/// Whose data it is.
+/// The cluster and node that own a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Meta {
-    /// The cluster's id, made once.
     pub cluster_id: String,
-    /// `node.id`.
     pub node_id: i32,
-    /// Its place in a cluster of several nodes.
+    /// `None` on a standalone node.
     pub place: Option<ClusterIdentity>,
 }
 
 /// The identity of a node in a cluster, known before it has read the metadata.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterIdentity {
-    /// The random id of the data directory: what is lost with the disk, and comes back with no other.
+    /// The random id of the data directory. A replacement disk always gets a new one.
     pub directory: Uuid,
-    /// The metadata's first member: see [`consensus::member_of`].
+    /// The Raft id of the metadata group's first member: see [`consensus::member_of`].
     pub first: u64,
-    /// The metadata's replica in this directory.
+    /// The Raft id of the metadata replica in this directory.
     pub own: u64,
 }
 
 impl ClusterIdentity {
-    /// If a directory has seeded partitions and has yet to join the node with their metadata: the id that it joins with.
+    /// Returns the directory id to join with, if the directory has seeded partitions and has not yet joined the node
+    /// with their metadata.
     pub fn joining_id(disk: &dyn Disk, dir: &Path) -> Result<Option<Uuid>, DataDirError> {
-        Ok(format_of(disk, dir)?.joining)
+        Ok(read_format(disk, dir)?.joining)
     }
 }
 
 /// A write-ahead ring that may have records which the segments lack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ListedRing {
-    /// The id of its directory; nil for the first.
+    /// The id of the ring's log directory; nil for the first directory.
     pub(crate) dir: Uuid,
     pub(crate) id: Uuid,
 }
 
-/// What the number after `format=` says, with the rings that are the reason for [`WITH_RING`].
+/// The decoded `format=` number, and the rings that require [`WITH_RING`].
 #[derive(Debug, Clone, Default)]
 struct Format {
     version: u32,
@@ -95,7 +94,7 @@ struct Format {
 }
 
 impl Format {
-    fn of(number: u32, text: &str) -> Self {
+    fn parse(number: u32, text: &str) -> Self {
         let ring = |line: &str| {
             let (dir, id) = line.strip_prefix("ring=")?.trim().split_once(' ')?;
             let (dir, id) = (dir.parse().ok()?, id.parse().ok()?);
@@ -118,84 +117,57 @@ impl Format {
 /// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
-    /// Apache Kafka's.
     #[error(
         "{0} contains Apache Kafka data: choose another --data-dir, or create one from this data with `weir adopt`"
     )]
     Kafka(PathBuf),
-    /// A newer release's.
     #[error(
         "{dir} was written by a newer release of Weir (format {found}; this release reads up to {FORMAT}): use that release"
     )]
-    Future {
-        /// The directory.
-        dir: PathBuf,
-        /// Its format.
-        found: u32,
-    },
-    /// Encrypted, and the disk is not.
+    Future { dir: PathBuf, found: u32 },
+    /// The directory is encrypted, but no key is configured.
     #[error(
         "{0} is encrypted: set weir.encryption.key.file or weir.encryption.key.command for `weir serve`, or decrypt it with `weir \
          log decrypt`"
     )]
     Encrypted(PathBuf),
-    /// Plain, and the disk encrypts.
     #[error("{0} is not encrypted, but an encryption key is set: first run `weir log encrypt` with that key")]
     NotEncrypted(PathBuf),
-    /// Another node's.
     #[error(
         "{dir} belongs to node {found}, but node.id is {configured}: set node.id={found} or choose another --data-dir"
     )]
-    OtherNode {
-        /// The directory.
-        dir: PathBuf,
-        /// The node that it belongs to.
-        found: i32,
-        /// The configured `node.id`.
-        configured: i32,
-    },
-    /// Partitions or a journal without `weir.meta`.
+    OtherNode { dir: PathBuf, found: i32, configured: i32 },
     #[error(
         "{dir} contains Weir data ({found}) but no {META}: restore that file from a backup, or choose an empty --data-dir"
     )]
     MetaLost {
-        /// The directory.
         dir: PathBuf,
-        /// What else is there.
+        /// The name of the entry that was found.
         found: String,
     },
-    /// One of a node's directories beyond the first.
     #[error("{0} is not the first of its node's log.dirs; the first, which holds the journal, was {1}")]
     NotFirst(PathBuf, PathBuf),
-    /// The first directory has nothing, and the other one has.
+    /// The first log directory is empty, but another one contains partitions.
     #[error(
         "{0}, the first of log.dirs, has no data, but {1} contains partitions: mount the first disk. If it is lost, so is the \
          journal, and the other directories cannot be used: see docs/operating/disks.md"
     )]
     FirstLost(PathBuf, PathBuf),
-    /// It cannot be one of the directories beyond the first, or be given up as one; and why.
+    /// The path cannot be used or replaced as a log directory, for the given reason.
     #[error("cannot use {0} in this node's log.dirs: {1}")]
     Unfit(PathBuf, String),
-    /// It is being made, or that broke off.
     #[error(
         "{0} contains an unfinished restore: if `weir restore` or `weir adopt` is no longer running, empty the directory and run \
          it again"
     )]
     Unfinished(PathBuf),
-    /// Not Weir's file, or damaged.
     #[error("{0} is not a valid Weir file: restore it from a backup, or choose an empty --data-dir")]
     Unreadable(PathBuf),
-    /// The disk refused.
     #[error("cannot use {path} as a data directory: {source}; check that it exists and is writable by this user")]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The system's answer.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
-/// Reads whose data directory this is, and changes nothing; `None` where it is none of Weir's.
+/// Reads `weir.meta` without changing anything. Returns `None` if the file does not exist.
 pub fn read(disk: &dyn Disk, dir: &Path) -> Result<Option<Meta>, DataDirError> {
     Ok(read_with_format(disk, dir)?.map(|(meta, _)| meta))
 }
@@ -217,7 +189,7 @@ fn read_with_format(disk: &dyn Disk, dir: &Path) -> Result<Option<(Meta, Format)
     }
 }
 
-/// Opens the data directory, or makes it one with `new_cluster_id`. Also returns the write-ahead rings that have to be read.
+/// Opens the data directory, or initializes it with `new_cluster_id`. Also returns the write-ahead rings to replay.
 pub(crate) fn open(
     disk: &dyn Disk,
     dir: &Path,
@@ -229,7 +201,7 @@ pub(crate) fn open(
         move |source| DataDirError::Io { path, source }
     };
     disk.create_dir_all(dir).map_err(io(dir))?;
-    // At each start: the first may have ended before this.
+    // Sync the parent on every startup, because the first startup may have crashed before doing so.
     let parent = match dir.parent() {
         Some(parent) if parent.as_os_str().is_empty() => Path::new("."),
         Some(parent) => parent,
@@ -237,7 +209,7 @@ pub(crate) fn open(
     };
     use io::ErrorKind::{PermissionDenied, ReadOnlyFilesystem};
     match disk.sync_dir(parent) {
-        // Whoever made the directory for us sees to its name; and where nothing can be written no name is under way.
+        // Whoever else created the directory must sync its entry. A read-only filesystem has nothing to sync.
         Err(error) if matches!(error.kind(), PermissionDenied | ReadOnlyFilesystem) => {}
         synced => synced.map_err(io(parent))?,
     }
@@ -275,22 +247,22 @@ pub(crate) fn open(
     }
 }
 
-/// Writes whose directory this is; on return it is durable. Its format never goes down.
+/// Durably writes `weir.meta`. Never lowers the format version.
 pub fn write(disk: &dyn Disk, dir: &Path, meta: &Meta) -> Result<(), DataDirError> {
-    let least = if meta.place.is_some() { AMONG_SEVERAL } else { ALONE };
-    let mut format = format_of(disk, dir)?;
-    (format.version, format.is_encrypted) = (format.version.max(least), disk.is_encrypted());
-    write_as(disk, dir, meta, format)
+    let min_version = if meta.place.is_some() { CLUSTERED } else { STANDALONE };
+    let mut format = read_format(disk, dir)?;
+    (format.version, format.is_encrypted) = (format.version.max(min_version), disk.is_encrypted());
+    write_with_format(disk, dir, meta, format)
 }
 
-/// Gives the directory a [joining id](ClusterIdentity::joining_id); on return that is durable.
+/// Durably sets the directory's [joining id](ClusterIdentity::joining_id).
 pub(crate) fn mark_joining(disk: &dyn Disk, dir: &Path, id: Uuid) -> Result<(), DataDirError> {
     change_format(disk, dir, |stored| stored.joining = Some(id))
 }
 
-/// Keeps releases out that do not read this format; on return that is durable. Logs the upgrade unless the directory is new.
+/// Durably raises the format version, which locks out older releases. Logs the upgrade unless the directory is new.
 pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: bool) -> Result<(), DataDirError> {
-    if format_of(disk, dir)?.version >= format {
+    if read_format(disk, dir)?.version >= format {
         return Ok(());
     }
     change_format(disk, dir, |stored| stored.version = format)?;
@@ -303,7 +275,7 @@ pub(crate) fn raise_format(disk: &dyn Disk, dir: &Path, format: u32, is_new: boo
     Ok(())
 }
 
-/// Changes the list of write-ahead rings; on return that is durable.
+/// Durably updates the list of write-ahead rings.
 pub(crate) fn change_rings(
     disk: &dyn Disk,
     dir: &Path,
@@ -312,39 +284,39 @@ pub(crate) fn change_rings(
     change_format(disk, dir, |stored| change(&mut stored.rings))
 }
 
-/// The write-ahead rings that a start has to read.
+/// The write-ahead rings that startup must replay.
 pub(crate) fn listed_rings(disk: &dyn Disk, dir: &Path) -> Result<Vec<ListedRing>, DataDirError> {
-    Ok(format_of(disk, dir)?.rings)
+    Ok(read_format(disk, dir)?.rings)
 }
 
 fn change_format(disk: &dyn Disk, dir: &Path, change: impl FnOnce(&mut Format)) -> Result<(), DataDirError> {
     let (meta, mut format) = read_with_format(disk, dir)?.ok_or_else(|| DataDirError::Unreadable(dir.join(META)))?;
     change(&mut format);
-    write_as(disk, dir, &meta, format)
+    write_with_format(disk, dir, &meta, format)
 }
 
-/// Says that the files of a directory are encrypted, or that they are not, for who converts them; on return that is durable.
+/// Durably records whether the directory's files are encrypted. Used by the conversion tools.
 pub fn note_encryption(disk: &dyn Disk, dir: &Path, is_encrypted: bool) -> Result<(), DataDirError> {
     let path = dir.join(META);
     let (meta, format) = match read_file(disk, &path) {
         Ok(content) => parse(&String::from_utf8_lossy(&content), dir, &path)?,
         Err(source) => return Err(DataDirError::Io { path, source }),
     };
-    write_as(disk, dir, &meta, Format { is_encrypted, ..format })
+    write_with_format(disk, dir, &meta, Format { is_encrypted, ..format })
 }
 
-/// The format that the directory says it has; version 0 where it says none.
-fn format_of(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
+/// Reads the format from `weir.meta`. The version is 0 if there is none.
+fn read_format(disk: &dyn Disk, dir: &Path) -> Result<Format, DataDirError> {
     let path = dir.join(META);
-    let text = roster::text_of(disk, &path).map_err(|source| DataDirError::Io { path, source })?;
+    let text = roster::read_text(disk, &path).map_err(|source| DataDirError::Io { path, source })?;
     let text = text.unwrap_or_default();
     let format = text
         .lines()
         .find_map(|line| line.strip_prefix("format=")?.trim().parse().ok());
-    Ok(Format::of(format.unwrap_or(0), &text))
+    Ok(Format::parse(format.unwrap_or(0), &text))
 }
 
-fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
+fn write_with_format(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<(), DataDirError> {
     let (format, rings, joining) = (format.number(), format.rings, format.joining);
     let Meta {
         cluster_id,
@@ -362,7 +334,6 @@ fn write_as(disk: &dyn Disk, dir: &Path, meta: &Meta, format: Format) -> Result<
     replace_file(disk, &path, text.as_bytes()).map_err(|source| DataDirError::Io { path, source })
 }
 
-/// Whose it is, and its format.
 fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirError> {
     if text == UNFINISHED {
         return Err(DataDirError::Unfinished(dir.to_path_buf()));
@@ -372,8 +343,8 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirE
     let found: u32 = value("format")
         .and_then(|value| value.parse().ok())
         .ok_or_else(unreadable)?;
-    let format = Format::of(found, text);
-    if found > FORMAT && !(format.number() == found && (ALONE..=FORMAT).contains(&format.version)) {
+    let format = Format::parse(found, text);
+    if found > FORMAT && !(format.number() == found && (STANDALONE..=FORMAT).contains(&format.version)) {
         return Err(DataDirError::Future {
             dir: dir.to_path_buf(),
             found,
@@ -402,7 +373,7 @@ fn parse(text: &str, dir: &Path, path: &Path) -> Result<(Meta, Format), DataDirE
     Ok((meta, format))
 }
 
-/// A path from the root on, without a slash at its end.
+/// Returns the absolute path without a trailing slash.
 pub fn whole(path: &Path) -> PathBuf {
     let whole = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     whole.components().collect()

@@ -1,7 +1,8 @@
-//! The directory that a [`Seed`](crate::Seed) is made in. It may be where a volume is mounted, so it cannot get its name last; its `weir.meta` can.
+//! The target directory of a [`Seed`](crate::Seed). It may be a mount point, so the atomic last step renames
+//! `weir.meta`, not the directory.
 //!
-//! Order: a `weir.meta` that no release starts on is durable before anything else is made. The node's files are written in a folder
-//! inside, and moved up; these names are synced; then their `weir.meta` takes the place of the first.
+//! Order: first a placeholder `weir.meta` that prevents startup is synced. The node's files are written in a staging
+//! subdirectory and moved up, and the directory is synced. Finally the real `weir.meta` replaces the placeholder.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -11,57 +12,49 @@ use storage::disk::DirLock;
 
 use super::{META, UNFINISHED};
 
-/// Where the files are until all are there.
-const INNER: &str = "restoring";
-/// What a filesystem has by itself, and what a broker leaves that did not get to start.
-const NO_DATA: [&str; 2] = ["lost+found", ".lock"];
+const STAGING_DIR: &str = "restoring";
+/// Entries that do not count as data: created by the filesystem, or left by a broker that failed to start.
+const IGNORED_ENTRIES: [&str; 2] = ["lost+found", ".lock"];
 
-/// Why there is no such directory.
 #[derive(Debug, thiserror::Error)]
 pub enum NewDirError {
-    /// Files of two origins must not mix.
+    /// The new files must not be mixed with existing ones.
     #[error("{0} is not empty: choose a new or empty directory")]
     NotEmpty(PathBuf),
-    /// The disk refused.
     #[error("cannot write to {path}: {source}")]
-    Io {
-        /// The directory.
-        path: PathBuf,
-        /// The system's answer.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
 }
 
-/// A directory that is locked, and not whole. What was made in it goes when this is dropped.
+/// A locked, incomplete data directory. Dropping it before `finish` removes its contents.
 pub struct NewDir {
     path: PathBuf,
-    was_there: bool,
+    existed: bool,
     is_finished: bool,
     _lock: DirLock,
 }
 
 impl NewDir {
-    /// An error unless it is empty, or not there.
+    /// Fails unless the directory is empty or missing.
     pub fn check_empty(path: &Path) -> Result<(), NewDirError> {
-        match names(path) {
+        match list_entries(path) {
             Ok(names) if names.is_empty() => Ok(()),
             Ok(_) => Err(NewDirError::NotEmpty(path.to_owned())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(failed(path, error)),
+            Err(error) => Err(io_error(path, error)),
         }
     }
 
-    /// Takes such a one.
+    /// Creates the directory if necessary, locks it, and marks it as unfinished. It must be empty.
     pub fn begin(path: &Path) -> Result<Self, NewDirError> {
-        let path = std::path::absolute(path).map_err(|error| failed(path, error))?;
+        let path = std::path::absolute(path).map_err(|error| io_error(path, error))?;
         let missing: Vec<&Path> = path.ancestors().take_while(|it| !it.exists()).collect();
         let lock = fs::create_dir_all(&path)
-            .and_then(|()| missing.iter().filter_map(|made| made.parent()).try_for_each(sync))
+            .and_then(|()| missing.iter().filter_map(|created| created.parent()).try_for_each(sync))
             .and_then(|()| DirLock::acquire(&path).map_err(io::Error::other));
-        let lock = lock.map_err(|error| failed(&path, error))?;
+        let lock = lock.map_err(|error| io_error(&path, error))?;
         NewDir::check_empty(&path)?;
         let directory = NewDir {
-            was_there: missing.is_empty(),
+            existed: missing.is_empty(),
             path: path.clone(),
             is_finished: false,
             _lock: lock,
@@ -73,40 +66,40 @@ impl NewDir {
             sync(&path)?;
             fs::create_dir(directory.inner())
         };
-        mark().map_err(|error| failed(&path, error))?;
+        mark().map_err(|error| io_error(&path, error))?;
         Ok(directory)
     }
 
-    /// Where the node's files are to be written.
+    /// The staging directory in which to write the node's files.
     pub fn inner(&self) -> PathBuf {
-        self.path.join(INNER)
+        self.path.join(STAGING_DIR)
     }
 
-    /// They are durable there.
+    /// Moves the staged files into place. They must already be durable.
     pub fn finish(mut self) -> Result<(), NewDirError> {
         let inner = self.inner();
         let move_up = || {
-            for name in names(&inner)?.into_iter().filter(|name| name != META) {
+            for name in list_entries(&inner)?.into_iter().filter(|name| name != META) {
                 fs::rename(inner.join(&name), self.path.join(&name))?;
             }
             sync(&self.path)?;
             fs::rename(inner.join(META), self.path.join(META))
         };
-        move_up().map_err(|error| failed(&self.path, error))?;
+        move_up().map_err(|error| io_error(&self.path, error))?;
         self.is_finished = true;
         let tidied = fs::remove_dir(&inner).and_then(|()| sync(&self.path));
-        tidied.map_err(|error| failed(&self.path, error))
+        tidied.map_err(|error| io_error(&self.path, error))
     }
 
-    /// `weir.meta` goes last: as long as anything else is there, nothing starts.
+    /// Removes `weir.meta` last, so that no broker starts on partial data.
     fn clear(&self) -> io::Result<()> {
-        for name in names(&self.path)?.into_iter().filter(|name| name != META) {
+        for name in list_entries(&self.path)?.into_iter().filter(|name| name != META) {
             let path = self.path.join(name);
             fs::remove_dir_all(&path).or_else(|_| fs::remove_file(&path))?;
         }
         fs::remove_file(self.path.join(META))?;
         fs::remove_file(self.path.join(".lock"))?;
-        match self.was_there {
+        match self.existed {
             true => Ok(()),
             false => fs::remove_dir(&self.path),
         }
@@ -116,16 +109,16 @@ impl NewDir {
 impl Drop for NewDir {
     fn drop(&mut self) {
         if !self.is_finished {
-            // The error that led here is the one to tell.
+            // Ignore cleanup errors: the caller reports the original error.
             _ = self.clear();
         }
     }
 }
 
-fn names(dir: &Path) -> io::Result<Vec<std::ffi::OsString>> {
+fn list_entries(dir: &Path) -> io::Result<Vec<std::ffi::OsString>> {
     let entries = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name()));
     let mut names = entries.collect::<io::Result<Vec<_>>>()?;
-    names.retain(|name| NO_DATA.iter().all(|other| name != other));
+    names.retain(|name| IGNORED_ENTRIES.iter().all(|other| name != other));
     Ok(names)
 }
 
@@ -133,7 +126,7 @@ fn sync(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn failed(path: &Path, source: io::Error) -> NewDirError {
+fn io_error(path: &Path, source: io::Error) -> NewDirError {
     NewDirError::Io {
         path: path.to_owned(),
         source,

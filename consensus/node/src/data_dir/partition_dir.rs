@@ -1,7 +1,7 @@
 //! Partition directories: which topic each belongs to, and how one is moved aside.
 //!
-//! Invariant: data goes only where the metadata says that its topic was deleted. Anything else is kept, aside: the metadata
-//! may have lost what it knew.
+//! Invariant: data is removed only if the metadata records that its topic was deleted. Any other unknown directory is
+//! renamed and kept, because the metadata may have lost records.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,21 +17,20 @@ use crate::base::{log, topic_id};
 const LOG_TARGET: &str = "broker::node::partition::directory";
 /// Suffix of the directory of a deleted topic, which waits for its removal.
 pub(crate) const DELETE_SUFFIX: &str = "-delete";
-/// Suffix of a directory that was found and belongs to no topic, as in Kafka. It is for the operator to remove.
+/// Suffix of a directory that belongs to no known topic, as in Kafka. Only the operator removes it.
 pub(crate) const STRAY_SUFFIX: &str = "-stray";
-/// So many directories of one name are kept.
-const MAX_OF_A_NAME: u32 = 1_000;
-/// What ext4 has in its root.
+const MAX_STRAYS_PER_NAME: u32 = 1_000;
+/// Created by ext4 in the root of a filesystem.
 const LOST_AND_FOUND: &str = "lost+found";
-/// The number of the tagged field.
+/// The tag of the stray directory count in DescribeLogDirs.
 const STRAYS_TAG: i32 = 10_002;
 
-/// Clears a directory out of the way: it is removed if its topic was deleted, else kept under another name.
+/// Removes the directory if its topic was deleted, otherwise renames it to a stray name.
 pub(crate) fn move_aside(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_deleted: bool) -> io::Result<()> {
     let id = id.unwrap_or_default();
     if is_deleted {
-        // Nobody reads there any more. By that name the next start knows what a removal that is cut short has left.
-        let aside = name_aside(dir, id, DELETE_SUFFIX);
+        // No readers are left. Rename first, so that the next startup recognizes the remains of an interrupted removal.
+        let aside = retired_path(dir, id, DELETE_SUFFIX);
         return match disk.rename(dir, &aside) {
             Ok(()) => disk.remove_dir_all(&aside),
             Err(_) => disk.remove_dir_all(dir),
@@ -45,14 +44,14 @@ pub(crate) fn move_aside(disk: &dyn Disk, dir: &Path, id: Option<Uuid>, is_delet
     move_dir(disk, dir, &aside)
 }
 
-/// What a partition's directory is called once it is out of use.
-pub(crate) fn name_aside(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
+/// The path to which a partition directory is renamed when it is no longer in use.
+pub(crate) fn retired_path(dir: &Path, topic_id: Uuid, suffix: &str) -> PathBuf {
     name_beside(dir, &format!(".{}{suffix}", topic_id.simple()))
 }
 
-/// Keeps a log, if it is there, for the operator: the partition whose directory is `dir` was founded anew without it.
-pub(crate) fn keep_left_out(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: Uuid) -> io::Result<()> {
-    if matches!(is_there(disk, log), Ok(false)) {
+/// Keeps `log`, if it exists, as a stray directory, after unclean recovery restarted the partition in `dir` without it.
+pub(crate) fn keep_as_stray(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: Uuid) -> io::Result<()> {
+    if matches!(dir_exists(disk, log), Ok(false)) {
         return Ok(());
     }
     let kept = stray_name(disk, dir, topic_id);
@@ -61,16 +60,16 @@ pub(crate) fn keep_left_out(disk: &dyn Disk, log: &Path, dir: &Path, topic_id: U
     disk.sync_dir(dir.parent().unwrap_or(Path::new(".")))
 }
 
-/// A free name under which a directory is kept for the operator.
+/// Returns an unused name for a stray directory.
 fn stray_name(disk: &dyn Disk, dir: &Path, topic_id: Uuid) -> PathBuf {
-    let name = |suffix: &str| name_aside(dir, topic_id, suffix);
-    let is_free = |aside: &PathBuf| matches!(is_there(disk, aside), Ok(false));
-    let numbered = (2..MAX_OF_A_NAME).map(|number| name(&format!(".{number}{STRAY_SUFFIX}")));
+    let name = |suffix: &str| retired_path(dir, topic_id, suffix);
+    let is_free = |aside: &PathBuf| matches!(dir_exists(disk, aside), Ok(false));
+    let numbered = (2..MAX_STRAYS_PER_NAME).map(|number| name(&format!(".{number}{STRAY_SUFFIX}")));
     let mut names = std::iter::once(name(STRAY_SUFFIX)).chain(numbered);
     names.find(is_free).unwrap_or_else(|| name(STRAY_SUFFIX))
 }
 
-/// Whether a directory has only what a log makes before there are records, and a filesystem by itself.
+/// Whether the directory contains only the files of an empty log and `lost+found`.
 pub(crate) fn has_no_records(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     for entry in disk.list(dir)? {
         if entry.name == LOST_AND_FOUND {
@@ -87,7 +86,7 @@ pub(crate) fn has_no_records(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// How many directories are kept that belong to no topic.
+/// Counts the stray directories, which belong to no known topic.
 pub fn count_strays(disk: &dyn Disk, data_dir: &Path) -> io::Result<u32> {
     let entries = disk.list(data_dir)?;
     let strays = entries
@@ -96,19 +95,19 @@ pub fn count_strays(disk: &dyn Disk, data_dir: &Path) -> io::Result<u32> {
     Ok(strays.count() as u32)
 }
 
-/// The tagged field of a data directory in DescribeLogDirs that says how many; `None` for none.
+/// Encodes the stray directory count as a tagged field of DescribeLogDirs; `None` if it is 0.
 pub fn tagged_strays(count: u32) -> Option<(i32, Bytes)> {
     (count > 0).then(|| (STRAYS_TAG, Bytes::copy_from_slice(&count.to_be_bytes())))
 }
 
-/// What such a field says.
+/// Decodes the field written by [`tagged_strays`].
 pub fn strays_of(fields: &BTreeMap<i32, Bytes>) -> u32 {
     let field = fields.get(&STRAYS_TAG).and_then(|field| field.as_ref().try_into().ok());
     field.map_or(0, u32::from_be_bytes)
 }
 
-/// The topic that a partition's directory says it belongs to; `None` where it says nothing that makes sense. A disk that
-/// refuses the read is an error: a directory in doubt is not for removal.
+/// Reads the topic id from `partition.metadata`; `None` if the file is missing or invalid. A failed read is an error,
+/// so that an unidentified directory is never removed.
 pub fn topic_id_of(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Uuid>> {
     let content = match read_file(disk, &dir.join(PARTITION_METADATA)) {
         Ok(content) => content,
@@ -122,21 +121,20 @@ pub fn topic_id_of(disk: &dyn Disk, dir: &Path) -> io::Result<Option<Uuid>> {
         .and_then(topic_id::decode))
 }
 
-/// `<topic>-<number>`: what a partition's directory is called.
+/// Whether the name has the form of a partition directory, `<topic>-<number>`.
 pub fn is_partition_name(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(topic, index)| {
         !topic.is_empty() && !index.is_empty() && index.bytes().all(|byte| byte.is_ascii_digit())
     })
 }
 
-/// `<topic>-<number>.<topic id>-delete`: what we call the directory of a deleted topic.
+/// Whether the name has the form of a deleted partition's directory, `<topic>-<number>.<topic id>-delete`.
 pub(crate) fn is_deleted_name(name: &str) -> bool {
     let parts = name.strip_suffix(DELETE_SUFFIX).and_then(|name| name.rsplit_once('.'));
     parts.is_some_and(|(partition, id)| is_partition_name(partition) && id.len() == 32 && Uuid::try_parse(id).is_ok())
 }
 
-/// Whether the directory exists.
-pub(crate) fn is_there(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
+pub(crate) fn dir_exists(disk: &dyn Disk, dir: &Path) -> io::Result<bool> {
     match disk.list(dir) {
         Ok(_) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),

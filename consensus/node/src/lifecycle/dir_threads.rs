@@ -11,120 +11,119 @@ use crate::node::Node;
 use crate::node::dirs::moves::Mover;
 use crate::store::dirs::LogDir;
 
-/// Between two looks for what is due.
-const LOOK: Duration = Duration::from_millis(50);
-/// The locks of all partitions are sampled at every so many looks.
-const LOOKS_PER_SAMPLE: u64 = 5;
-/// Between two questions to a directory whether it is there.
-const PROBE: Duration = Duration::from_secs(1);
-/// Threads of a further directory that write followers' batches.
-const FOLLOWERS: usize = 2;
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const POLLS_PER_LOCK_SAMPLE: u64 = 5;
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The number of threads per secondary directory that write replicated batches.
+const WORKER_THREADS: usize = 2;
 
-/// Threads, each with the directory that it waits for.
+/// Each thread is paired with the directory whose I/O can block it.
 type Threads = Vec<(Arc<LogDir>, JoinHandle<()>)>;
 
 /// The threads for directories. With a single directory, a node of a cluster has only the watcher, and a standalone node has none.
 #[derive(Default)]
 pub(crate) struct DirThreads {
-    is_ending: Arc<AtomicBool>,
+    is_stopping: Arc<AtomicBool>,
     maintenance: Threads,
     flushers: Threads,
-    followers: Threads,
+    workers: Threads,
     is_watched: Arc<AtomicBool>,
     watcher: Option<JoinHandle<()>>,
 }
 
 impl DirThreads {
     pub(crate) fn start(&mut self, node: &Arc<Node>) -> io::Result<()> {
-        let are_several = node.context.dirs.are_several();
+        let are_several = node.context.dirs.has_multiple();
         if !are_several && node.meta().place.is_none() {
             return Ok(());
         }
         self.is_watched.store(true, Ordering::Relaxed);
         let (watched, is_watched) = (node.clone(), self.is_watched.clone());
         self.watcher = Some(Builder::new().name("weir-dirs".to_owned()).spawn(move || {
-            let (dirs, look_ms) = (&watched.context.dirs, LOOK.as_millis() as u64);
-            for look in (1..).take_while(|_| is_watched.load(Ordering::Relaxed)) {
-                sleep(LOOK);
-                dirs.watch(look_ms, &watched.hosted);
+            let (dirs, poll_ms) = (&watched.context.dirs, POLL_INTERVAL.as_millis() as u64);
+            for poll in (1..).take_while(|_| is_watched.load(Ordering::Relaxed)) {
+                sleep(POLL_INTERVAL);
+                dirs.check_timeouts(poll_ms, &watched.hosted);
                 // Housekeeping does this too, but may itself be waiting for a stalled partition.
-                watched.flusher.requeue_set_aside();
-                if look % LOOKS_PER_SAMPLE == 0 {
-                    dirs.watch_locks(LOOKS_PER_SAMPLE * look_ms, &watched.hosted);
+                watched.flusher.requeue_stalled();
+                if poll % POLLS_PER_LOCK_SAMPLE == 0 {
+                    dirs.watch_locks(POLLS_PER_LOCK_SAMPLE * poll_ms, &watched.hosted);
                 }
             }
         })?);
         for dir in node.context.dirs.online().filter(|_| are_several) {
             let mut mover = Mover::default();
-            self.repeat(node, dir, "move", LOOK, move |node, dir| node.move_on(dir, &mut mover))?;
-            let Some(errands) = &dir.errands else { continue };
-            self.repeat(node, dir, "probe", PROBE, |_, dir| {
+            self.spawn_loop(node, dir, "move", POLL_INTERVAL, move |node, dir| {
+                node.advance_moves(dir, &mut mover)
+            })?;
+            let Some(errands) = &dir.tasks else { continue };
+            self.spawn_loop(node, dir, "probe", PROBE_INTERVAL, |_, dir| {
                 dir.probe();
                 false
             })?;
-            let schedule = node.schedule.like();
-            schedule.retention.begin(node.context.clock.monotonic_ms());
-            self.repeat(node, dir, "tend", LOOK, move |node, dir| {
+            let schedule = node.schedule.fresh_copy();
+            schedule.retention.reset(node.context.clock.monotonic_ms());
+            self.spawn_loop(node, dir, "tend", POLL_INTERVAL, move |node, dir| {
                 node.maintain_dir(dir, &schedule);
                 false
             })?;
             if dir.ring.is_enabled() {
                 let (node, own) = (node.clone(), dir.clone());
                 self.flushers
-                    .push(spawn(dir, "ring", move || node.flusher.of(&own).run_ring())?);
+                    .push(spawn(dir, "ring", move || node.flusher.for_dir(&own).run_ring())?);
             }
             for _ in 0..super::threads::flusher_count(node) {
                 let (node, own) = (node.clone(), dir.clone());
                 self.flushers
-                    .push(spawn(dir, "flush", move || node.flusher.of(&own).run())?);
+                    .push(spawn(dir, "flush", move || node.flusher.for_dir(&own).run())?);
             }
-            for errands in std::iter::repeat_n(errands.clone(), FOLLOWERS) {
-                self.followers.push(spawn(dir, "follow", move || errands.run())?);
+            for errands in std::iter::repeat_n(errands.clone(), WORKER_THREADS) {
+                self.workers.push(spawn(dir, "follow", move || errands.run())?);
             }
         }
         Ok(())
     }
 
-    /// Does something again and again while a directory is online: at once where it says so, else after a pause.
-    fn repeat(
+    /// Spawns a thread that calls `step` while the directory is online, and pauses whenever it returns false.
+    fn spawn_loop(
         &mut self,
         node: &Arc<Node>,
         dir: &Arc<LogDir>,
         name: &str,
         pause: Duration,
-        mut act: impl FnMut(&Node, &Arc<LogDir>) -> bool + Send + 'static,
+        mut step: impl FnMut(&Node, &Arc<LogDir>) -> bool + Send + 'static,
     ) -> io::Result<()> {
-        let (node, own, is_ending) = (node.clone(), dir.clone(), self.is_ending.clone());
-        let life = move || {
-            while !is_ending.load(Ordering::Relaxed) && !own.is_offline() {
-                if !act(&node, &own) {
+        let (node, own, is_stopping) = (node.clone(), dir.clone(), self.is_stopping.clone());
+        let body = move || {
+            while !is_stopping.load(Ordering::Relaxed) && !own.is_offline() {
+                if !step(&node, &own) {
                     park_timeout(pause);
                 }
             }
         };
         self.maintenance
-            .push(spawn(dir, name, || crate::store::flush::or_abort(life))?);
+            .push(spawn(dir, name, || crate::store::flush::abort_on_panic(body))?);
         Ok(())
     }
 
-    /// Ends what may need a flush: no partition is left closed in the middle of its move.
+    /// Stops the threads that may still need the flusher, so that no partition is left closed in the middle of a move.
     pub(crate) fn stop_maintenance(&mut self) {
-        self.is_ending.store(true, Ordering::Relaxed);
+        self.is_stopping.store(true, Ordering::Relaxed);
         self.maintenance.iter().for_each(|(_, thread)| thread.thread().unpark());
         join(&mut self.maintenance);
     }
 
-    /// The flusher was told to stop.
+    /// Call after signalling the flusher to stop.
     pub(crate) fn join_flushers(&mut self) {
         join(&mut self.flushers);
     }
 
-    /// Ends the rest.
+    /// Stops the worker threads and the watcher.
     pub(crate) fn stop(&mut self) {
-        for (dir, _) in &self.followers {
-            dir.errands.iter().for_each(|errands| errands.stop());
+        for (dir, _) in &self.workers {
+            dir.tasks.iter().for_each(|errands| errands.stop());
         }
-        join(&mut self.followers);
+        join(&mut self.workers);
         self.is_watched.store(false, Ordering::Relaxed);
         let _ = self.watcher.take().map(JoinHandle::join);
     }
@@ -133,13 +132,13 @@ impl DirThreads {
 fn spawn(
     dir: &Arc<LogDir>,
     name: &str,
-    life: impl FnOnce() + Send + 'static,
+    body: impl FnOnce() + Send + 'static,
 ) -> io::Result<(Arc<LogDir>, JoinHandle<()>)> {
-    let thread = Builder::new().name(format!("weir-d{}-{name}", dir.place));
-    Ok((dir.clone(), thread.spawn(life)?))
+    let thread = Builder::new().name(format!("weir-d{}-{name}", dir.index));
+    Ok((dir.clone(), thread.spawn(body)?))
 }
 
-/// Waits for threads, but not for those that a disk keeps which is offline.
+/// Waits for the threads, except those of an offline directory, which may be stuck in I/O.
 fn join(threads: &mut Threads) {
     for (dir, thread) in threads.drain(..) {
         while !thread.is_finished() && !dir.is_offline() {
@@ -149,36 +148,36 @@ fn join(threads: &mut Threads) {
 }
 
 impl Node {
-    /// [`Node::go_on`] for the directories beyond the first, for a node without threads of its own.
+    /// [`Node::go_on`] for the secondary directories, for a node without background threads.
     pub fn go_on_in_further_dirs(&self) {
         for dir in self.context.dirs.online() {
-            let Some(errands) = &dir.errands else { continue };
-            let flusher = self.flusher.of(dir);
+            let Some(errands) = &dir.tasks else { continue };
+            let flusher = self.flusher.for_dir(dir);
             errands.run_waiting();
             flusher.begin().into_iter().for_each(|pass| flusher.finish(pass));
             flusher.begin_drain().into_iter().for_each(|pass| flusher.finish(pass));
         }
     }
 
-    /// All periodic work in those directories, due or not, for such a node.
+    /// Runs all maintenance of the secondary directories, due or not, for a node without background threads.
     pub fn maintain_further_dirs(&self) {
         for dir in self.context.dirs.online().filter(|dir| !dir.is_first()) {
             dir.probe();
             if !dir.is_offline() {
-                self.maintain_dir(dir, &self.schedule.like());
+                self.maintain_dir(dir, &self.schedule.fresh_copy());
             }
         }
-        self.context.dirs.watch(0, &self.hosted);
+        self.context.dirs.check_timeouts(0, &self.hosted);
     }
 
-    /// For a directory beyond the first, what [`Node::housekeep`] does for that.
+    /// The equivalent of [`Node::housekeep`] for a secondary directory.
     fn maintain_dir(&self, dir: &LogDir, schedule: &Schedule) {
         let now = self.context.clock.monotonic_ms();
         if schedule.marks.is_due(now) {
-            self.flusher.of(dir).write_marks();
-            self.space.at(dir).measure();
+            self.flusher.for_dir(dir).write_marks();
+            self.space.of_dir(dir).measure();
         }
-        if schedule.slow.is_due(now) {
+        if schedule.slow_tasks.is_due(now) {
             self.trim_segments(dir);
             self.removals.run(dir);
             dir.remove_leftover_rings(&self.context);

@@ -8,7 +8,7 @@ use crate::store::flush::{Flusher, Urgency};
 const LOG_TARGET: &str = "broker::node::node";
 
 impl Node {
-    /// Does what is due. To be called every few tens of milliseconds.
+    /// Runs the periodic tasks that are due. Call it every few tens of milliseconds.
     pub fn housekeep(&self) {
         let _only_pass = self.schedule.running.lock();
         let (now, first) = (self.context.clock.monotonic_ms(), self.context.dirs.first());
@@ -23,22 +23,22 @@ impl Node {
             self.space.first().measure();
             self.change_metadata_members();
             self.offer_metadata_files();
-            self.hurry_changes();
-            self.hurry_demotions();
+            self.advance_reassignments();
+            self.demote_stopping_voters();
         }
-        if self.schedule.slow.is_due(now) {
+        if self.schedule.slow_tasks.is_due(now) {
             self.space.first().measure();
             self.trim_metadata();
             if self.meta.place.is_none() && self.tiering.get().is_some() {
-                self.follow_starts();
+                self.apply_start_offsets();
             }
             self.trim_segments(first);
             self.removals.run(first);
             first.remove_leftover_rings(&self.context);
-            self.rebuild_metadata();
-            self.reconciler.apply_behind();
+            self.reopen_failed_metadata();
+            self.reconciler.retry_apply();
             self.reconciler.open_missing();
-            self.reconciler.rebuild_failed();
+            self.reconciler.reopen_failed();
             self.maintain_cluster();
             self.maintain_two_voters();
             if let Err(error) = self.context.journal.rewrite_if_mostly_dead()
@@ -55,18 +55,18 @@ impl Node {
         }
     }
 
-    /// Tries again what the disk has refused partitions, for those that no client asks. It may have to wait for the disk.
+    /// Retries failed reads and writes, so that partitions without client traffic also recover. May block on disk I/O.
     pub fn retry_refused(&self) {
-        self.hosted.each(|partition| {
+        self.hosted.for_each(|partition| {
             if partition.dir().is_offline() || partition.dir().is_stalled() {
                 return;
             }
             self.scrubber.verify_suspected(partition);
             let reader = partition.reader();
             reader.retry_read();
-            // Where only the reserve is left, it is not for records.
-            let is_kept_away = self.space.of(partition).is_full() && !partition.topic.starts_with("__");
-            if reader.refuses_writes() && !is_kept_away {
+            // Reserved disk space is not available to user topics.
+            let is_out_of_space = self.space.of(partition).is_full() && !partition.topic.starts_with("__");
+            if reader.refuses_writes() && !is_out_of_space {
                 let now_ms = self.context.clock.wall_ms();
                 partition.with_replica(|replica| replica.retry_write(now_ms));
                 self.flusher.push(partition, Urgency::Later);
@@ -76,48 +76,48 @@ impl Node {
 
     /// Removes the segments that retention has decided on, and uploaded ones if the disk is nearly full.
     pub(super) fn trim_segments(&self, dir: &LogDir) {
-        let space = self.space.at(dir);
+        let space = self.space.of_dir(dir);
         if space.is_nearly_full() && self.retention.expire_uploaded(dir, space.used_reserve()) {
-            self.removals.hurry(dir);
+            self.removals.expedite(dir);
         }
         self.retention.trim(dir);
     }
 
-    /// Removes what has expired, whether it is time for that or not.
+    /// Runs retention now, regardless of its schedule.
     pub fn run_retention(&self) {
         self.context.dirs.online().for_each(|dir| self.retention.run(dir));
     }
 
-    /// One pass of the flusher and what follows it, on the caller's thread, for a node without threads of its own; whether there
-    /// was anything to do.
+    /// Runs one flush pass and the queued tasks on the caller's thread, for a node without background threads. Returns
+    /// whether there was work.
     pub fn go_on(&self) -> bool {
         let has_flushed = self.flusher.pass();
-        self.errands.run_waiting() || has_flushed
+        self.tasks.run_waiting() || has_flushed
     }
 
-    /// The node is about to stop: what would only hold that up ends.
+    /// Begins shutdown by cancelling background work that would delay it.
     pub fn begin_end(&self) {
-        self.scrubber.begin_end();
+        self.scrubber.begin_shutdown();
         self.stop_tiering();
     }
 
-    /// Stops in order: everything is synced and checkpointed, and the journal says so. The flusher's threads have ended.
+    /// Syncs and checkpoints everything, and records a clean shutdown in the journal. Flushers must have exited.
     pub fn stop(&self) {
         self.stop_tiering();
-        self.idle.producers_follow_clock();
+        self.idle.adjust_for_clock_jump();
         while self.flusher.pass() {}
         let all = self.hosted.all();
         self.flusher.checkpoint(&all);
         while self.flusher.pass() {}
-        self.flusher.lanes().for_each(Flusher::write_marks);
+        self.flusher.per_dir().for_each(Flusher::write_marks);
         self.context
             .dirs
             .online()
             .for_each(|dir| dir.remove_leftover_rings(&self.context));
-        let open_rings = self.flusher.lanes().filter(|lane| !lane.close_ring()).count();
-        let sound =
+        let open_rings = self.flusher.per_dir().filter(|lane| !lane.close_ring()).count();
+        let is_clean =
             open_rings == 0 && self.out_of_service().is_empty() && !all.iter().any(|partition| partition.needs_flush());
-        if !sound {
+        if !is_clean {
             log::warn!("some partitions are out of service; the next start will verify all partitions");
             return;
         }

@@ -1,5 +1,4 @@
-//! The threads that a node needs to live: those that make durable what is written, those that follow what is committed, and among other
-//! nodes the clock by which they notice each other's death.
+//! A node's background threads: flushers, workers that process committed records, and, in a cluster, the Raft ticker.
 
 use std::io;
 use std::sync::Arc;
@@ -11,45 +10,44 @@ use crate::base::clock::TICK_MS;
 use crate::lifecycle::dir_threads::DirThreads;
 use crate::node::Node;
 
-/// The fewest flush threads of a directory: while one waits for a slow sync, the other takes what came meanwhile.
+/// Per directory. While one thread waits for a slow sync, the other flushes newer writes.
 const MIN_FLUSHERS: usize = 2;
 const MAX_FLUSHERS: usize = 16;
-/// The fewest threads that follow: while one opens the partitions of new topics, the other serves groups.
-const MIN_FOLLOWERS: usize = 2;
-/// The most: they share one queue.
-const MAX_FOLLOWERS: usize = 16;
+/// While one worker opens the partitions of new topics, the other serves consumer groups.
+const MIN_WORKERS: usize = 2;
+/// Limited because all workers share one queue.
+const MAX_WORKERS: usize = 16;
 
 /// The threads of one node.
 pub struct NodeThreads {
     node: Arc<Node>,
     flushers: Vec<JoinHandle<()>>,
-    followers: Vec<JoinHandle<()>>,
-    clock: Option<JoinHandle<()>>,
-    is_ending: Arc<AtomicBool>,
-    of_dirs: DirThreads,
+    workers: Vec<JoinHandle<()>>,
+    ticker: Option<JoinHandle<()>>,
+    is_stopping: Arc<AtomicBool>,
+    dir_threads: DirThreads,
 }
 
 impl NodeThreads {
-    /// Starts them.
     pub fn start(node: &Arc<Node>) -> io::Result<Self> {
         let mut threads = NodeThreads {
             node: node.clone(),
             flushers: Vec::new(),
-            followers: Vec::new(),
-            clock: None,
-            is_ending: Arc::default(),
-            of_dirs: DirThreads::default(),
+            workers: Vec::new(),
+            ticker: None,
+            is_stopping: Arc::default(),
+            dir_threads: DirThreads::default(),
         };
         if node.meta().place.is_some() {
-            let (node, is_ending) = (node.clone(), threads.is_ending.clone());
+            let (node, is_stopping) = (node.clone(), threads.is_stopping.clone());
             let tick = move || {
-                while !is_ending.load(Ordering::Relaxed) {
+                while !is_stopping.load(Ordering::Relaxed) {
                     node.tick();
                     let until_due = node.schedule.ticks.due_in_ms(node.clock().monotonic_ms());
                     park_timeout(Duration::from_millis(until_due.clamp(1, TICK_MS)));
                 }
             };
-            threads.clock = Some(Builder::new().name("weir-ticks".to_owned()).spawn(tick)?);
+            threads.ticker = Some(Builder::new().name("weir-ticks".to_owned()).spawn(tick)?);
         }
         for number in 0..flusher_count(node) {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-flush-{number}")));
@@ -59,38 +57,38 @@ impl NodeThreads {
             let (node, thread) = (node.clone(), Builder::new().name("weir-ring".to_owned()));
             threads.flushers.push(thread.spawn(move || node.flusher().run_ring())?);
         }
-        for number in 0..follower_count(node) {
+        for number in 0..worker_count(node) {
             let (node, thread) = (node.clone(), Builder::new().name(format!("weir-follow-{number}")));
-            threads.followers.push(thread.spawn(move || node.errands().run())?);
+            threads.workers.push(thread.spawn(move || node.errands().run())?);
         }
-        threads.of_dirs.start(node)?;
+        threads.dir_threads.start(node)?;
         Ok(threads)
     }
 
-    /// From here on nothing is synced, or committed, but by [`Flusher::pass`](crate::Flusher::pass).
+    /// After this, only an explicit [`Flusher::pass`](crate::Flusher::pass) syncs or commits anything.
     pub fn stop_flushers(&mut self) {
-        self.of_dirs.stop_maintenance();
+        self.dir_threads.stop_maintenance();
         self.node.flusher().stop();
-        self.of_dirs.join_flushers();
+        self.dir_threads.join_flushers();
         self.flushers.drain(..).for_each(join);
     }
 
-    /// Ends them, when all that is queued is done. Nothing may be appended any more.
+    /// Stops the threads after the queued work is done. No appends may follow.
     pub fn stop(self) {
         drop(self);
     }
 }
 
-/// None outlives its owner, who may give the data directory away.
+/// No thread may outlive the owner, which may then release the data directory.
 impl Drop for NodeThreads {
     fn drop(&mut self) {
-        self.is_ending.store(true, Ordering::Relaxed);
-        self.clock.iter().for_each(|clock| clock.thread().unpark());
-        self.clock.take().into_iter().for_each(join);
+        self.is_stopping.store(true, Ordering::Relaxed);
+        self.ticker.iter().for_each(|clock| clock.thread().unpark());
+        self.ticker.take().into_iter().for_each(join);
         self.stop_flushers();
-        self.of_dirs.stop();
+        self.dir_threads.stop();
         self.node.errands().stop();
-        self.followers.drain(..).for_each(join);
+        self.workers.drain(..).for_each(join);
     }
 }
 
@@ -102,13 +100,13 @@ pub(super) fn flusher_count(node: &Node) -> usize {
 
 /// These threads complete the coordinators' writes and apply records to tables. In a cluster they also append what leaders send, which is
 /// about a sixth of the CPU time of small produce requests.
-fn follower_count(node: &Node) -> usize {
+fn worker_count(node: &Node) -> usize {
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let cores_each = if node.meta().place.is_some() { 4 } else { 8 };
-    (cores / cores_each).clamp(MIN_FOLLOWERS, MAX_FOLLOWERS)
+    (cores / cores_each).clamp(MIN_WORKERS, MAX_WORKERS)
 }
 
 fn join(thread: JoinHandle<()>) {
-    // It does not panic: the process would have ended.
+    // Cannot fail: a panic in these threads aborts the process.
     let _ = thread.join();
 }

@@ -1,10 +1,10 @@
-//! The log cleaner: compacts the partitions whose topics say so, the filthiest first (Kafka: `LogCleaner`).
+//! The log cleaner: compacts partitions, highest dirty ratio first (Kafka: `LogCleaner`).
 //!
-//! Nothing here runs by itself: who has a thread for it begins a round ([`Cleaner::begin`]) and goes on with it in steps
-//! ([`Cleaner::step`]), as fast as it likes. Several may do so at a time, each with a partition of its own.
+//! The cleaner has no threads. A caller starts a round with [`Cleaner::begin`] and drives it with [`Cleaner::step`] at
+//! its own pace. Several rounds may run concurrently, on different partitions.
 //!
-//! Order on disk: see [`storage::log::Replacement`]. The journal is synced twice for each segment that is written: that it
-//! replaces others, before it does, and that it is in place, before the next is begun.
+//! For the write order, see [`storage::log::Replacement`]. The journal is synced twice per output segment: the intent
+//! before the swap, and its completion before the next segment is started.
 
 #[cfg(test)]
 mod tests;
@@ -23,7 +23,7 @@ use storage::log::{HeaderWalk, LogConfig, LogError, Replacement, Step};
 use storage::planted::{Bug, is_planted};
 
 use super::disk_space::DiskSpaces;
-use super::segment_changes::Segments;
+use super::segment_changes::SegmentChanges;
 use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::deferred_removal::Removals;
@@ -31,14 +31,13 @@ use crate::store::flush::Flusher;
 use crate::store::partition::{HostedPartitions, Partition, Visible};
 
 const LOG_TARGET: &str = "broker::node::upkeep::cleaner";
-/// A log that could not be cleaned is tried again after this long, then after twice as long, and so on.
+/// The initial backoff after a failed compaction. It doubles with each failure.
 const RETRY_MS: u64 = 15_000;
-/// It doubles this often: to eight minutes.
+/// Caps the backoff at eight minutes.
 const MAX_DOUBLINGS: u32 = 5;
-/// Bytes of a cleaned segment that are synced at once: an orderly stop may have to wait for them.
+/// An output segment is synced after this many bytes, which bounds the wait of a clean shutdown.
 const SYNC_BYTES: u64 = 16 << 20;
 
-/// What the configuration says about the cleaner.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct CleanerSettings {
     /// Bytes of one round's map: `log.cleaner.dedupe.buffer.size`, shared by the threads.
@@ -49,11 +48,11 @@ pub struct CleanerSettings {
     pub io_bytes: usize,
     /// `weir.max.decompressed.batch.bytes`.
     pub max_decompressed: usize,
-    /// The secret of the map's hash, chosen at random at each start.
+    /// The key of the offset map's hash, chosen at random on each startup.
     pub secret: (u64, u64),
 }
 
-/// Counts of what the cleaner did, and what it saw last.
+/// The cleaner's metrics.
 #[derive(Debug, Default)]
 pub struct CleanerCounters {
     /// Bytes of batches read.
@@ -62,23 +61,23 @@ pub struct CleanerCounters {
     pub bytes_written: AtomicU64,
     /// Bytes of segments that were replaced.
     pub bytes_replaced: AtomicU64,
-    /// Rounds that came to their end.
+    /// Completed rounds.
     pub rounds: AtomicU64,
-    /// Rounds that did not, for an error.
+    /// Failed rounds.
     pub failures: AtomicU64,
-    /// Rounds that were not begun, or given up, for lack of room on the disk.
+    /// Rounds skipped or aborted for lack of disk space.
     pub without_room: AtomicU64,
-    /// Damages found.
+    /// Corruptions found.
     pub damages: AtomicU64,
-    /// The largest part of a log that is dirty, in millionths.
+    /// The highest dirty ratio of any log, in millionths.
     pub max_dirty: AtomicU64,
     /// How full the last round's map was, in millionths.
     pub map_utilization: AtomicU64,
-    /// When a log was last looked for, on the monotonic clock in milliseconds.
+    /// The time of the last search for a log to compact, in monotonic milliseconds.
     pub last_look_ms: AtomicU64,
-    /// Partitions that cannot be cleaned for now.
+    /// The number of currently uncleanable partitions.
     pub left_out: AtomicU64,
-    /// Their bytes.
+    /// The total size of the uncleanable partitions.
     pub left_out_bytes: AtomicU64,
 }
 
@@ -88,32 +87,32 @@ pub struct Cleaner {
     hosted: Arc<HostedPartitions>,
     flusher: Arc<Flusher>,
     removals: Arc<Removals>,
-    segments: Arc<Segments>,
+    segments: Arc<SegmentChanges>,
     space: Arc<DiskSpaces>,
-    work: Mutex<Work>,
+    state: Mutex<CleanerState>,
     counters: CleanerCounters,
 }
 
 /// Which partitions are being cleaned, and which cannot be.
 #[derive(Debug, Default)]
-struct Work {
-    at_work: BTreeSet<GroupId>,
-    left_out: BTreeMap<GroupId, LeftOut>,
-    /// Until when, on the monotonic clock, a partition waits without a failure, as for recent idempotency keys to expire.
+struct CleanerState {
+    in_progress: BTreeSet<GroupId>,
+    uncleanable: BTreeMap<GroupId, Uncleanable>,
+    /// Partitions postponed without a failure, for example until idempotency keys expire, with monotonic deadlines.
     deferred: BTreeMap<GroupId, u64>,
 }
 
-/// A partition that could not be cleaned.
+/// The retry state of a partition whose compaction failed.
 #[derive(Debug, Default)]
-struct LeftOut {
+struct Uncleanable {
     failures: u32,
     retry_ms: u64,
     bytes: u64,
-    /// For lack of room on the disk, which was told.
-    lacks_room: bool,
+    /// A lack of disk space has already been logged.
+    lacks_space: bool,
 }
 
-/// A round over one partition.
+/// One compaction pass over a partition.
 #[derive(Debug)]
 pub struct CleanRound {
     partition: Arc<Partition>,
@@ -129,7 +128,6 @@ impl CleanRound {
         self.unconfirmed.is_some()
     }
 
-    /// The partition.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
@@ -144,12 +142,11 @@ struct Candidate {
 }
 
 impl Cleaner {
-    /// A cleaner that has done nothing yet.
     pub(crate) fn new(
         hosted: Arc<HostedPartitions>,
         flusher: Arc<Flusher>,
         removals: Arc<Removals>,
-        segments: Arc<Segments>,
+        segments: Arc<SegmentChanges>,
         space: Arc<DiskSpaces>,
     ) -> Self {
         Cleaner {
@@ -159,23 +156,23 @@ impl Cleaner {
             removals,
             segments,
             space,
-            work: Mutex::default(),
+            state: Mutex::default(),
             counters: CleanerCounters::default(),
         }
     }
 
-    /// The time by which records are compacted.
-    pub(crate) fn settled_wall_ms(&self) -> i64 {
-        self.segments.settled_wall_ms()
+    /// The wall time used for compaction decisions.
+    pub(crate) fn stable_wall_ms(&self) -> i64 {
+        self.segments.stable_wall_ms()
     }
 
-    /// From now on a jump of the clock is noticed.
+    /// Takes the first sample for clock jump detection.
     pub(crate) fn watch_clock(&self) {
         self.segments.watch_clock();
     }
 
-    /// Begins a round over the log that needs it most; `None` where none does. A round that was begun is gone on with until
-    /// it ends, or dropped with [`Cleaner::abandon`].
+    /// Starts a round on the dirtiest log that is due, if any. The caller must step it to completion or call
+    /// [`Cleaner::abandon`].
     pub fn begin(&self, settings: &CleanerSettings) -> Option<CleanRound> {
         self.counters
             .last_look_ms
@@ -186,7 +183,7 @@ impl Cleaner {
         let (now_ms, wall_ms) = (self.segments.expiry_ms()?, self.context.clock.wall_ms());
         let mut due = self.candidates(now_ms);
         due.retain(|it| it.choice.is_due(&it.partition.settings().log.compaction));
-        // The filthiest first; where two are alike, the first.
+        // Highest dirty ratio first; ties keep their order.
         due.sort_by(|a, b| b.choice.dirty_ratio().total_cmp(&a.choice.dirty_ratio()));
         let candidate = due.into_iter().find(|candidate| self.is_ready(candidate))?;
         let Candidate {
@@ -194,19 +191,19 @@ impl Cleaner {
             choice,
             config: log,
         } = candidate;
-        if !self.work.lock().at_work.insert(partition.id) {
+        if !self.state.lock().in_progress.insert(partition.id) {
             return None;
         }
-        // That the last segment of an earlier round, or life, is in place: a file of the same name may be made now.
-        if let Err(error) = self.settle_last(&partition) {
+        // The previous segment swap must be durably recorded as complete, because this round may reuse its file name.
+        if let Err(error) = self.record_swap_complete(&partition) {
             log::error!(%partition, error, "cannot compact the partition");
-            self.work.lock().at_work.remove(&partition.id);
+            self.state.lock().in_progress.remove(&partition.id);
             return None;
         }
         let now_ms = now_ms.min(partition.tombstone_clock_ms());
         let options = CleanOptions {
             now_ms,
-            // From now on, whichever clock is right.
+            // Retain tombstones for the full period, whichever of the two clocks is right.
             delete_retention_ms: log
                 .compaction
                 .delete_retention_ms
@@ -236,23 +233,23 @@ impl Cleaner {
         self.context.lease.is_valid(self.context.clock.monotonic_ms())
     }
 
-    /// Makes sure that the journal knows, durably, of the partition's last cleaned segment that it is in its place. There
-    /// may have been no room to say so; in a replica in service it is.
-    fn settle_last(&self, partition: &Partition) -> Result<(), String> {
+    /// Durably records that the partition's last segment swap is complete, which is always true of a replica in
+    /// service. A full disk may have prevented that record earlier.
+    fn record_swap_complete(&self, partition: &Partition) -> Result<(), String> {
         let in_place = [(partition.id, Record::CleanedInPlace)];
-        let told = partition.with_replica(|replica| {
+        let appended = partition.with_replica(|replica| {
             replica.with_log(|_| match self.context.journal.is_replacing(partition.id) {
                 true => self.context.journal.append(&in_place).map(drop),
                 false => Ok(()),
             })
         });
-        let told = told.ok_or("it is out of service")?;
-        told.and_then(|()| self.context.journal.sync().map(drop))
+        let appended = appended.ok_or("it is out of service")?;
+        appended
+            .and_then(|()| self.context.journal.sync().map(drop))
             .map_err(|error| error.to_string())
     }
 
-    /// Goes on with a round for about `budget` bytes read and written. Answers the round while there is more to do, and the
-    /// bytes.
+    /// Advances a round by about `budget` bytes of I/O. Returns the round if it is unfinished, and the bytes of I/O.
     pub fn step(&self, mut round: CleanRound, budget: u64) -> (Option<CleanRound>, u64) {
         if let Some((planned_ms, config)) = &round.unconfirmed {
             let is_confirmed = self.context.lease.confirms(*planned_ms);
@@ -271,25 +268,26 @@ impl Cleaner {
         }
         let partition = round.partition.clone();
         let needed = round.clean.next_writes(budget);
-        if needed > 0 && !self.space.of(&partition).has_for(needed) {
-            self.leave_out_for_room(&partition, needed);
+        if needed > 0 && !self.space.of(&partition).can_fit(needed) {
+            self.defer_for_space(&partition, needed);
             self.abandon(round);
             return (None, 0);
         }
         let progress = round.clean.step(budget, || last_batches(&partition));
-        let bytes = self.count(&mut round);
-        let goes_on = match progress {
+        let bytes = self.update_counters(&mut round);
+        let has_more = match progress {
             Ok(Progress::More) => true,
             Ok(Progress::Replace(replacement)) => match self.replace(&partition, &replacement) {
                 Ok(true) => true,
                 Ok(false) => {
-                    // Retention came first, or the journal is out of space. Both pass, so the delay does not grow.
+                    // Retention removed the segments first, or the journal is out of space. Both are transient, so the
+                    // backoff does not grow.
                     let until_ms = self.context.clock.monotonic_ms() + RETRY_MS;
-                    self.work.lock().deferred.insert(partition.id, until_ms);
+                    self.state.lock().deferred.insert(partition.id, until_ms);
                     false
                 }
                 Err(error) => {
-                    self.leave_out(&partition, &error);
+                    self.mark_uncleanable(&partition, &error);
                     false
                 }
             },
@@ -302,36 +300,38 @@ impl Cleaner {
                 false
             }
         };
-        if goes_on {
+        if has_more {
             return (Some(round), bytes);
         }
         self.abandon(round);
         (None, bytes)
     }
 
-    /// Ends a round where it is. What it has replaced stays so.
+    /// Aborts a round. Segments that it has already replaced stay replaced.
     pub fn abandon(&self, round: CleanRound) {
         let CleanRound { partition, clean, .. } = round;
         clean.abandon();
-        self.work.lock().at_work.remove(&partition.id);
+        self.state.lock().in_progress.remove(&partition.id);
     }
 
-    /// What the cleaner did so far.
     pub fn counters(&self) -> &CleanerCounters {
         &self.counters
     }
 
-    /// The compacted logs that can be cleaned at all. Rolls active segments that are past `max.compaction.lag.ms`.
+    /// Returns the logs eligible for compaction. Rolls active segments that are past `max.compaction.lag.ms`.
     fn candidates(&self, now_ms: i64) -> Vec<Candidate> {
         let mut found = Vec::new();
         let mut max_dirty: f64 = 0.0;
         let monotonic_ms = self.context.clock.monotonic_ms();
-        self.work.lock().deferred.retain(|_, until_ms| *until_ms > monotonic_ms);
+        self.state
+            .lock()
+            .deferred
+            .retain(|_, until_ms| *until_ms > monotonic_ms);
         let topics = self.hosted.topics.load_full();
         let compacted = topics.partitions().filter(|it| it.settings().log.compact);
         let compacted = compacted.filter(|it| !it.dir().is_offline() && !it.dir().is_stalled());
         for partition in compacted.filter(|it| !it.is_closed() && it.reader().damage().is_none()) {
-            if !self.may_be_tried(partition) || partition.awaits_observer() {
+            if !self.is_eligible(partition) || partition.awaits_observer() {
                 continue;
             }
             let config = partition.settings().log.clone();
@@ -350,13 +350,13 @@ impl Cleaner {
                     });
                 }
                 Ok(None) => {}
-                Err(error) => self.leave_out(partition, &error),
+                Err(error) => self.mark_uncleanable(partition, &error),
             }
         }
         self.counters
             .max_dirty
             .store((max_dirty * 1e6) as u64, Ordering::Relaxed);
-        self.forget_gone(&topics);
+        self.prune_uncleanable(&topics);
         found
     }
 
@@ -372,12 +372,12 @@ impl Cleaner {
             .collect();
         let stable_end = Visible::of(reader).stable.offset.min(partition.uncleaned_from());
         let stable_end = stable_end.min(partition.cleanable_end());
-        let newest = |place: usize| {
-            let newest = segments[place].newest(reader.files())?;
+        let newest = |index: usize| {
+            let newest = segments[index].newest(reader.files())?;
             Ok(newest.map_or(-1, |(timestamp, _)| timestamp))
         };
-        let oldest = |place: usize| {
-            let segment = &segments[place];
+        let oldest = |index: usize| {
+            let segment = &segments[index];
             let mut walk = HeaderWalk::new(segment.file().clone(), 0, segment.size());
             let path = || reader.files().path(segment.base_offset(), storage::log::LOG);
             match walk.step() {
@@ -398,18 +398,19 @@ impl Cleaner {
         )
     }
 
-    /// Whether a round over it can begin. What is not durable yet in the segment that stays is with the next flush.
+    /// Whether a round can start on this log. Requests a flush if the first uncleanable segment is not durable yet.
     fn is_ready(&self, candidate: &Candidate) -> bool {
         let Candidate { partition, choice, .. } = candidate;
-        // Who is away gets entries when it is back, and not all files. A disk that would be full before long does not wait for that.
-        let room = self.space.of(partition);
-        if partition.awaits_replica(self.context.clock.monotonic_ms()) && room.has_for(partition.reader().size()) {
+        // Wait for an absent replica, so that it can catch up from log entries instead of a full copy, unless disk
+        // space is low.
+        let space = self.space.of(partition);
+        if partition.awaits_replica(self.context.clock.monotonic_ms()) && space.can_fit(partition.reader().size()) {
             return false;
         }
         let segment_bytes = partition.settings().log.segment_bytes;
         let needed = (choice.clean_bytes + choice.cleanable_bytes).min(segment_bytes);
-        if !room.has_for(needed) {
-            self.leave_out_for_room(partition, needed);
+        if !space.can_fit(needed) {
+            self.defer_for_space(partition, needed);
             return false;
         }
         match partition.with_replica(|replica| replica.may_clean_below(choice.first_uncleanable)) {
@@ -422,11 +423,11 @@ impl Cleaner {
         }
     }
 
-    /// Puts a segment in the place of those that it replaces; whether it is there. Retention waits meanwhile.
+    /// Swaps in a cleaned segment, and returns whether it did. Blocks retention meanwhile.
     fn replace(&self, partition: &Arc<Partition>, replacement: &Replacement) -> Result<bool, String> {
-        let _no_removal = self.segments.change(partition.dir());
-        let noted = partition.with_replica(|replica| replica.note_replacement(replacement));
-        match noted {
+        let _no_removal = self.segments.lock(partition.dir());
+        let recorded = partition.with_replica(|replica| replica.note_replacement(replacement));
+        match recorded {
             Some(Readiness::Ready) => {}
             Some(Readiness::Later | Readiness::Never) | None => {
                 replacement.discard();
@@ -434,15 +435,15 @@ impl Cleaner {
             }
         }
         if !is_planted(Bug::CleanedBeforeJournal) {
-            // After an error it is for the next start to see which of the two there is.
+            // After a failed sync, the next startup determines whether the old or the new segments are valid.
             self.context.journal.sync().map_err(|error| error.to_string())?;
         }
-        let Some(aside) = partition.with_replica(|replica| replica.replace(replacement)) else {
+        let Some(old_files) = partition.with_replica(|replica| replica.replace(replacement)) else {
             return Ok(false);
         };
         let files = partition.reader().files().clone();
         partition.announce_cleaned(replacement);
-        self.removals.remove_files(partition, aside);
+        self.removals.remove_files(partition, old_files);
         let synced = files.hold().map(|_present| files.disk.sync_dir(&files.dir));
         match synced {
             Some(Ok(())) => {}
@@ -456,12 +457,12 @@ impl Cleaner {
         if is_planted(Bug::CleanedBeforeJournal) {
             return Ok(true);
         }
-        let noted = self
+        let recorded = self
             .context
             .journal
             .append(&in_place)
             .and_then(|_| self.context.journal.sync());
-        noted.map(|_| true).map_err(|error| error.to_string())
+        recorded.map(|_| true).map_err(|error| error.to_string())
     }
 
     fn end_round(&self, round: &CleanRound, dirty_from: i64) {
@@ -471,21 +472,21 @@ impl Cleaner {
         self.counters
             .map_utilization
             .store((stats.map_utilization * 1e6) as u64, Ordering::Relaxed);
-        // To lose this costs only a second round.
-        let noted = partition.with_replica(|_| {
+        // Losing this record only causes a repeated round.
+        let recorded = partition.with_replica(|_| {
             let record = [(partition.id, Record::DirtyFrom { offset: dirty_from })];
             Ok(self
                 .context
                 .journal
                 .append_lazily(&record, self.context.clock.monotonic_ms()))
         });
-        if let Some(Err(error)) = noted {
+        if let Some(Err(error)) = recorded {
             log::warn!(%partition, %error, "cannot record the compaction progress");
         }
-        self.work.lock().left_out.remove(&partition.id);
+        self.state.lock().uncleanable.remove(&partition.id);
         if clean.stopped_at_kept_record() {
             let until_ms = self.context.clock.monotonic_ms() + storage::compaction::KEEP_MS as u64;
-            self.work.lock().deferred.insert(partition.id, until_ms);
+            self.state.lock().deferred.insert(partition.id, until_ms);
         }
         log::info!(
             %partition, dirty_from, read = stats.bytes_read, replaced = stats.bytes_replaced, written = stats.bytes_written,
@@ -501,70 +502,69 @@ impl Cleaner {
             }
             CleanError::NamesInDoubt(error) => partition.poison(error.to_string()),
             CleanError::Gone => {}
-            CleanError::Log(LogError::Full { .. }) => self.leave_out_for_room(partition, 0),
-            error @ (CleanError::Log(_) | CleanError::Batch { .. }) => self.leave_out(partition, &error),
+            CleanError::Log(LogError::Full { .. }) => self.defer_for_space(partition, 0),
+            error @ (CleanError::Log(_) | CleanError::Batch { .. }) => self.mark_uncleanable(partition, &error),
         }
     }
 
-    /// The log cannot be cleaned for now.
-    fn leave_out(&self, partition: &Partition, error: &dyn std::fmt::Display) {
+    /// Records a failure and schedules a retry with exponential backoff.
+    fn mark_uncleanable(&self, partition: &Partition, error: &dyn std::fmt::Display) {
         self.counters.failures.fetch_add(1, Ordering::Relaxed);
-        let mut cleaner = self.work.lock();
-        let left_out = self.left_out(&mut cleaner, partition);
-        let again_in_ms = RETRY_MS << left_out.failures;
-        left_out.retry_ms += again_in_ms;
-        left_out.failures = (left_out.failures + 1).min(MAX_DOUBLINGS);
+        let mut state = self.state.lock();
+        let entry = self.retry_state(&mut state, partition);
+        let again_in_ms = RETRY_MS << entry.failures;
+        entry.retry_ms += again_in_ms;
+        entry.failures = (entry.failures + 1).min(MAX_DOUBLINGS);
         log::warn!(%partition, %error, again_in_ms, "cannot compact the partition");
     }
 
-    /// There is no room on the disk for so many bytes more beside the reserve. That may pass any time, so each time the log
-    /// is tried again as soon.
-    fn leave_out_for_room(&self, partition: &Partition, needed: u64) {
+    /// Postpones compaction for lack of disk space. Space may be freed at any time, so the retry delay is constant.
+    fn defer_for_space(&self, partition: &Partition, needed: u64) {
         self.counters.without_room.fetch_add(1, Ordering::Relaxed);
-        let mut cleaner = self.work.lock();
-        let left_out = self.left_out(&mut cleaner, partition);
-        left_out.retry_ms += RETRY_MS;
-        if std::mem::replace(&mut left_out.lacks_room, true) {
+        let mut state = self.state.lock();
+        let entry = self.retry_state(&mut state, partition);
+        entry.retry_ms += RETRY_MS;
+        if std::mem::replace(&mut entry.lacks_space, true) {
             log::debug!(%partition, needed, "compaction is still waiting for disk space");
             return;
         }
-        let (room, reserve) = self.space.of(partition).left_and_reserve();
+        let (room, reserve) = self.space.of(partition).free_and_reserve();
         log::warn!(
             %partition, needed, room, reserve, again_in_ms = RETRY_MS,
             "not enough disk space above the reserve to compact the partition; compaction resumes once there is"
         );
     }
 
-    /// What is known of a log that cannot be cleaned as of now.
-    fn left_out<'a>(&self, cleaner: &'a mut Work, partition: &Partition) -> &'a mut LeftOut {
-        let left_out = cleaner.left_out.entry(partition.id).or_default();
-        left_out.retry_ms = self.context.clock.monotonic_ms();
-        left_out.bytes = partition.reader().size();
-        left_out
+    /// Returns the partition's retry state, with its retry time reset to now and its size updated.
+    fn retry_state<'a>(&self, state: &'a mut CleanerState, partition: &Partition) -> &'a mut Uncleanable {
+        let entry = state.uncleanable.entry(partition.id).or_default();
+        entry.retry_ms = self.context.clock.monotonic_ms();
+        entry.bytes = partition.reader().size();
+        entry
     }
 
-    fn may_be_tried(&self, partition: &Partition) -> bool {
-        let cleaner = self.work.lock();
-        let waits = cleaner.left_out.get(&partition.id);
-        !cleaner.at_work.contains(&partition.id)
-            && !cleaner.deferred.contains_key(&partition.id)
-            && waits.is_none_or(|it| it.retry_ms <= self.context.clock.monotonic_ms())
+    fn is_eligible(&self, partition: &Partition) -> bool {
+        let state = self.state.lock();
+        let backoff = state.uncleanable.get(&partition.id);
+        !state.in_progress.contains(&partition.id)
+            && !state.deferred.contains_key(&partition.id)
+            && backoff.is_none_or(|it| it.retry_ms <= self.context.clock.monotonic_ms())
     }
 
-    fn forget_gone(&self, topics: &crate::store::partition::Topics) {
-        let mut cleaner = self.work.lock();
+    fn prune_uncleanable(&self, topics: &crate::store::partition::Topics) {
+        let mut state = self.state.lock();
         let is_compacted = |id: &GroupId| topics.partition(*id).is_some_and(|it| it.settings().log.compact);
-        cleaner.left_out.retain(|id, _| is_compacted(id));
+        state.uncleanable.retain(|id, _| is_compacted(id));
         let (count, bytes) = (
-            cleaner.left_out.len() as u64,
-            cleaner.left_out.values().map(|left_out| left_out.bytes).sum(),
+            state.uncleanable.len() as u64,
+            state.uncleanable.values().map(|entry| entry.bytes).sum(),
         );
         self.counters.left_out.store(count, Ordering::Relaxed);
         self.counters.left_out_bytes.store(bytes, Ordering::Relaxed);
     }
 
-    /// Adds what the round did since the last call; the bytes that it read and wrote.
-    fn count(&self, round: &mut CleanRound) -> u64 {
+    /// Adds the round's progress since the last call to the counters. Returns the bytes read and written.
+    fn update_counters(&self, round: &mut CleanRound) -> u64 {
         let (before, now) = (round.counted, round.clean.stats());
         round.counted = now;
         let read = now.bytes_read - before.bytes_read;
@@ -579,7 +579,7 @@ impl Cleaner {
     }
 }
 
-/// Each producer's last batch; `None` where the partition is gone.
+/// Each producer's last batch; `None` if the partition is closed or out of service.
 fn last_batches(partition: &Partition) -> Option<BTreeMap<i64, LastBatch>> {
     partition.with_replica(|replica| replica.with_log(|log| LastBatch::of_all(log.producers())))
 }

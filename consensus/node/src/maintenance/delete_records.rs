@@ -1,11 +1,11 @@
-//! DeleteRecords: the log start offset of partitions is moved by request.
+//! DeleteRecords: advances log start offsets on request.
 //!
-//! Invariant: what is answered as deleted stays deleted over any crash, and no start lies behind what is synced. The
-//! journal is told the new starts and synced, once for all partitions of a request; then records below them are hidden.
-//! Their segments go with the next retention run.
+//! Invariant: an acknowledged deletion survives any crash, and the log start never exceeds the synced end. The new
+//! start offsets are written to the journal with one sync per request; then the records below them are hidden. The next
+//! retention run removes their segments.
 //!
-//! Among several replicas, and in a tiered partition, the group commits first where the log is to begin, so that the next leader knows it. Then each notes it
-//! for itself, the leader before it answers.
+//! A replicated or tiered partition first commits the new start offset through Raft, so that the next leader knows it.
+//! Each replica then writes it to its own journal, the leader before it responds.
 
 use std::sync::Arc;
 
@@ -22,14 +22,13 @@ const LOG_TARGET: &str = "broker::node::upkeep::delete_records";
 /// Why no records of a partition were deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum DeleteRecordsError {
-    /// This node does not lead the partition.
     #[error("this node is not the partition's leader")]
     NotLeader,
-    /// The offset is negative, or above the log's end; or the log takes no writes.
+    /// The offset is negative or above the log end, or the log is not writable.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// What lies below the offset is not synced yet (`write.caching`), or not committed, or the deletion itself is not. It is sent to
-    /// the flusher: ask again.
+    /// The records below the offset, or the deletion itself, are not yet synced (`write.caching`) or committed. A flush
+    /// was requested; retry.
     #[error("the records to delete, or their deletion, are not synced yet")]
     NotSynced,
     /// The partition is out of service, or the journal cannot be written.
@@ -38,14 +37,14 @@ pub enum DeleteRecordsError {
 }
 
 impl Retention {
-    /// Deletes the records of each partition below its offset. Answers the log start
-    /// offset of each. Waits for one sync of the journal.
+    /// Deletes each partition's records below the given offset, and returns the new log start offsets. Blocks for one
+    /// journal sync.
     pub(crate) fn delete_records(&self, targets: &[(Arc<Partition>, i64)]) -> Vec<Result<i64, DeleteRecordsError>> {
         self.delete(targets, true)
     }
 
-    /// The same for partitions whose logs are to begin at these offsets, as their groups or their leaders say.
-    pub(crate) fn follow_starts(&self, targets: &[(Arc<Partition>, i64)]) {
+    /// Applies log start offsets that were committed through Raft or sent by the leader.
+    pub(crate) fn apply_start_offsets(&self, targets: &[(Arc<Partition>, i64)]) {
         for (deleted, (partition, offset)) in self.delete(targets, false).iter().zip(targets) {
             if let Err(error) = deleted {
                 log::debug!(%partition, offset, %error, "cannot advance to the leader's log start offset; will retry");
@@ -53,10 +52,10 @@ impl Retention {
         }
     }
 
-    fn delete(&self, targets: &[(Arc<Partition>, i64)], is_asked: bool) -> Vec<Result<i64, DeleteRecordsError>> {
+    fn delete(&self, targets: &[(Arc<Partition>, i64)], from_client: bool) -> Vec<Result<i64, DeleteRecordsError>> {
         let planned: Vec<_> = targets
             .iter()
-            .map(|(partition, offset)| self.plan_deletion(partition, *offset, is_asked))
+            .map(|(partition, offset)| self.plan_deletion(partition, *offset, from_client))
             .collect();
         let needs_sync = |(target, planned): (&(Arc<Partition>, i64), &Result<i64, _>)| matches!(planned, Ok(offset) if *offset > target.0.reader().start_offset());
         let synced = match targets.iter().zip(&planned).any(needs_sync) {
@@ -75,15 +74,16 @@ impl Retention {
         planned.into_iter().zip(targets).map(hide).collect()
     }
 
-    /// Checks a deletion, and tells the journal of it. Answers the offset that is meant. Where a client asks, this node has to lead.
+    /// Validates a deletion, appends it to the journal, and returns the offset. A client request requires this node to
+    /// be the leader.
     fn plan_deletion(
         &self,
         partition: &Arc<Partition>,
         offset: i64,
-        is_asked: bool,
+        from_client: bool,
     ) -> Result<i64, DeleteRecordsError> {
         let planned = partition.with_replica(|replica| {
-            if is_asked && !matches!(replica.role(), Role::Leader(_)) {
+            if from_client && !matches!(replica.role(), Role::Leader(_)) {
                 return Ok(Err(DeleteRecordsError::NotLeader));
             }
             let is_local = match replica.with_log(|log| log.plan_start(offset))? {
@@ -98,10 +98,10 @@ impl Retention {
             }
             let needs_entry = match partition.committed_start().filter(|(_, pointer)| pointer.is_enabled) {
                 Some((start, _)) => start < offset,
-                // Even if this replica has expired them: the others may still have the records.
+                // Needed even if this replica has expired the records: other replicas may still have them.
                 None => partition.has_company() && replica.wanted_start() < offset,
             };
-            if is_asked && needs_entry {
+            if from_client && needs_entry {
                 return Ok(Err(match replica.propose_start(offset) {
                     Ok(()) | Err(AppendError::NotReady) => DeleteRecordsError::NotSynced,
                     Err(AppendError::Replica(error)) => return Err(error),
@@ -111,8 +111,8 @@ impl Retention {
             if !is_local {
                 return Ok(Ok(offset));
             }
-            // Under the replica's lock: the journal has a partition's starts in their order. The mark goes along, so that a
-            // start finds no log that begins above what it knows to be committed.
+            // The replica lock keeps a partition's start offsets in order in the journal. Include the progress mark, so
+            // that recovery never finds a log start above the known commit offset.
             let records: Vec<_> = replica
                 .take_mark()
                 .into_iter()

@@ -15,21 +15,21 @@ pub(crate) struct DiskSpaces(Vec<DiskSpace>);
 
 impl DiskSpaces {
     pub(crate) fn new(context: &Arc<NodeContext>, reserve_bytes: u64) -> Self {
-        let room = |dir: &Arc<LogDir>| DiskSpace::new(context.clone(), dir.clone(), reserve_bytes);
-        DiskSpaces(context.dirs.all().iter().map(room).collect())
+        let space = |dir: &Arc<LogDir>| DiskSpace::new(context.clone(), dir.clone(), reserve_bytes);
+        DiskSpaces(context.dirs.all().iter().map(space).collect())
     }
 
-    /// Where the journal is.
+    /// The free space of the first directory, which holds the journal.
     pub(crate) fn first(&self) -> &DiskSpace {
         &self.0[0]
     }
 
-    pub(crate) fn at(&self, dir: &LogDir) -> &DiskSpace {
-        &self.0[dir.place]
+    pub(crate) fn of_dir(&self, dir: &LogDir) -> &DiskSpace {
+        &self.0[dir.index]
     }
 
     pub(crate) fn of(&self, partition: &Partition) -> &DiskSpace {
-        self.at(partition.dir())
+        self.of_dir(partition.dir())
     }
 }
 
@@ -38,10 +38,10 @@ pub(crate) struct DiskSpace {
     context: Arc<NodeContext>,
     dir: Arc<LogDir>,
     reserve_bytes: u64,
-    /// Bytes that may be appended before the reserve is touched, as far as was seen last.
-    left: AtomicI64,
-    /// The log was told that there is no room.
-    told_full: AtomicBool,
+    /// Estimated free bytes above the reserve; negative if the reserve is in use.
+    available: AtomicI64,
+    /// The disk-full error has been logged.
+    logged_full: AtomicBool,
 }
 
 impl DiskSpace {
@@ -50,48 +50,48 @@ impl DiskSpace {
             context,
             dir,
             reserve_bytes,
-            left: AtomicI64::new(i64::MAX),
-            told_full: AtomicBool::new(false),
+            available: AtomicI64::new(i64::MAX),
+            logged_full: AtomicBool::new(false),
         }
     }
 
-    /// Whether there is no room but for the reserve: producers are refused.
+    /// Whether only the reserve is left, in which case produce requests are rejected.
     pub(crate) fn is_full(&self) -> bool {
-        self.left.load(Ordering::Relaxed) <= 0
+        self.available.load(Ordering::Relaxed) <= 0
     }
 
     /// Whether no more than twice the reserve is free.
     pub(crate) fn is_nearly_full(&self) -> bool {
-        self.left.load(Ordering::Relaxed) <= self.reserve_bytes as i64
+        self.available.load(Ordering::Relaxed) <= self.reserve_bytes as i64
     }
 
-    /// Whether no more than the reserve's `part`th part is left.
-    pub(crate) fn is_down_to(&self, part: u64) -> bool {
-        self.left.load(Ordering::Relaxed) <= -((self.reserve_bytes - self.reserve_bytes / part) as i64)
+    /// Whether at most `1 / divisor` of the reserve is free.
+    pub(crate) fn is_reserve_below(&self, divisor: u64) -> bool {
+        self.available.load(Ordering::Relaxed) <= -((self.reserve_bytes - self.reserve_bytes / divisor) as i64)
     }
 
     /// The bytes that must be freed before producers are accepted again.
     pub(crate) fn used_reserve(&self) -> u64 {
-        self.left.load(Ordering::Relaxed).min(0).unsigned_abs()
+        self.available.load(Ordering::Relaxed).min(0).unsigned_abs()
     }
 
-    /// So many bytes were written.
-    pub(crate) fn take(&self, bytes: usize) {
-        self.left.fetch_sub(bytes as i64, Ordering::Relaxed);
+    /// Subtracts written bytes from the estimate.
+    pub(crate) fn consume(&self, bytes: usize) {
+        self.available.fetch_sub(bytes as i64, Ordering::Relaxed);
     }
 
-    /// Bytes beside the reserve, and the reserve.
-    pub(crate) fn left_and_reserve(&self) -> (i64, u64) {
-        (self.left.load(Ordering::Relaxed).max(0), self.reserve_bytes)
+    /// Returns the free bytes above the reserve, and the size of the reserve.
+    pub(crate) fn free_and_reserve(&self) -> (i64, u64) {
+        (self.available.load(Ordering::Relaxed).max(0), self.reserve_bytes)
     }
 
-    /// Looks how much there is.
+    /// Refreshes the estimate from the filesystem.
     pub(crate) fn measure(&self) {
         let (disk, data_dir) = (&self.dir.disk, &self.dir.path);
         let free = match disk.free_bytes(data_dir) {
             Ok(free) => free,
             Err(error) => {
-                if let Some(repeated) = self.context.may_say("measuring disk space", &error) {
+                if let Some(repeated) = self.context.rate_limit_log("measuring disk space", &error) {
                     log::warn!(%error, repeated, "cannot determine the free disk space");
                 }
                 return;
@@ -99,12 +99,12 @@ impl DiskSpace {
         };
         let reserve = self.reserve_bytes;
         let left = i64::try_from(free).unwrap_or(i64::MAX) - reserve as i64;
-        self.dir.ring.note_free_bytes(free.saturating_sub(reserve));
-        // Without a reserve the disk says itself that it is full.
-        self.left
+        self.dir.ring.set_free_bytes(free.saturating_sub(reserve));
+        // Without a reserve, rely on the filesystem's out-of-space errors.
+        self.available
             .store(if reserve == 0 { i64::MAX } else { left }, Ordering::Relaxed);
         let is_full = self.is_full();
-        if self.told_full.swap(is_full, Ordering::Relaxed) == is_full {
+        if self.logged_full.swap(is_full, Ordering::Relaxed) == is_full {
             return;
         }
         if is_full {
@@ -117,9 +117,9 @@ impl DiskSpace {
         }
     }
 
-    /// Whether so many bytes can be written without touching the reserve, as things are at the moment.
-    pub(crate) fn has_for(&self, bytes: u64) -> bool {
+    /// Measures the free space, and returns whether `bytes` fit without using the reserve.
+    pub(crate) fn can_fit(&self, bytes: u64) -> bool {
         self.measure();
-        self.left.load(Ordering::Relaxed) > i64::try_from(bytes).unwrap_or(i64::MAX - 1)
+        self.available.load(Ordering::Relaxed) > i64::try_from(bytes).unwrap_or(i64::MAX - 1)
     }
 }

@@ -14,7 +14,7 @@ pub use delete_records::DeleteRecordsError;
 pub use scrub::{ScrubCounters, Scrubber};
 
 pub(crate) use disk_space::DiskSpaces;
-pub(crate) use idle_cleanup::Idle;
+pub(crate) use idle_cleanup::IdleCleanup;
 pub(crate) use retention::Retention;
 pub(crate) use schedule::Schedule;
-pub(crate) use segment_changes::Segments;
+pub(crate) use segment_changes::SegmentChanges;

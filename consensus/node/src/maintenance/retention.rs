@@ -1,8 +1,8 @@
-//! Retention: segments whose records have expired go, and those below a log start that was moved by request. Of a tiered
-//! partition only those go that are uploaded or below the log start.
+//! Retention: removes expired segments, and segments below a log start set by DeleteRecords. A tiered partition only
+//! loses segments that are uploaded or below the log start.
 //!
-//! Order: the controller [confirms](crate::base::metadata_lease) the settings; the segment that stays is synced, and its name; then the
-//! journal is told; then the old ones go.
+//! Order: the controller [confirms](crate::base::metadata_lease) the settings; the first retained segment and its
+//! directory entry are synced; the journal records the removal; the old segments are removed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 use storage::journal::{GroupId, Record};
 use storage::log::{LocalRetention, LogConfig};
 
-use super::Idle;
-use super::segment_changes::Segments;
+use super::IdleCleanup;
+use super::segment_changes::SegmentChanges;
 use crate::base::log;
 use crate::config::RemoteRules;
 use crate::store::context::NodeContext;
@@ -23,17 +23,17 @@ use crate::store::partition::{HostedPartitions, Partition};
 
 const LOG_TARGET: &str = "broker::node::upkeep::retention";
 
-/// Removes what has expired.
+/// Removes expired segments.
 pub(crate) struct Retention {
     pub(super) context: Arc<NodeContext>,
     hosted: Arc<HostedPartitions>,
     pub(super) flusher: Arc<Flusher>,
     removals: Arc<Removals>,
-    segments: Arc<Segments>,
-    idle: Arc<Idle>,
+    segments: Arc<SegmentChanges>,
+    idle: Arc<IdleCleanup>,
     /// Decisions whose settings are not confirmed yet.
     unconfirmed: Mutex<BTreeMap<GroupId, Expiry>>,
-    /// Partitions with expired segments, and the base offset of the first that stays.
+    /// Partitions with expired segments, and the base offset of the first retained segment.
     to_trim: Mutex<BTreeMap<GroupId, (Arc<Partition>, i64)>>,
 }
 
@@ -50,8 +50,8 @@ impl Retention {
         hosted: Arc<HostedPartitions>,
         flusher: Arc<Flusher>,
         removals: Arc<Removals>,
-        segments: Arc<Segments>,
-        idle: Arc<Idle>,
+        segments: Arc<SegmentChanges>,
+        idle: Arc<IdleCleanup>,
     ) -> Self {
         Retention {
             context: flusher.context().clone(),
@@ -65,7 +65,7 @@ impl Retention {
         }
     }
 
-    /// See [`Segments::expiry_ms`].
+    /// See [`SegmentChanges::expiry_ms`].
     pub(crate) fn expiry_ms(&self) -> Option<i64> {
         self.segments.expiry_ms()
     }
@@ -73,7 +73,7 @@ impl Retention {
     /// Cancels the scheduled removal of uploaded segments, and returns the first local offset. `None` while segments are being removed
     /// or replaced.
     pub(crate) fn keep_uploaded(&self, partition: &Partition) -> Option<i64> {
-        let _no_removal = self.segments.try_change(partition.dir())?;
+        let _no_removal = self.segments.try_lock(partition.dir())?;
         let (start, mut to_trim) = (partition.start_offset(), self.to_trim.lock());
         if to_trim.get(&partition.id).is_some_and(|(_, base)| *base > start) {
             to_trim.remove(&partition.id);
@@ -81,8 +81,8 @@ impl Retention {
         Some(start)
     }
 
-    /// The segments below `base` are to go. What was decided before for the partition is part of that.
-    fn trim_later(&self, partition: &Arc<Partition>, base: i64) {
+    /// Schedules the removal of the segments below `base`, merged with any removal already scheduled for the partition.
+    fn schedule_trim(&self, partition: &Arc<Partition>, base: i64) {
         let mut to_trim = self.to_trim.lock();
         let decided = to_trim.entry(partition.id).or_insert((partition.clone(), base));
         *decided = (partition.clone(), base.max(decided.1));
@@ -92,18 +92,18 @@ impl Retention {
     pub(crate) fn remove_below_start(&self, partition: &Arc<Partition>) {
         let (segments, start) = (partition.reader().segments(), partition.reader().start_offset());
         if segments.first().is_some_and(|first| first.base_offset() < start) {
-            self.trim_later(partition, start);
+            self.schedule_trim(partition, start);
         }
     }
 
-    /// Decides which segments have expired in a directory. They go once the log is synced into the segment that stays.
+    /// Finds the expired segments in a directory. They are removed after syncing reaches the first retained segment.
     pub(crate) fn run(&self, dir: &LogDir) {
         let now = self.expiry_ms();
         // The logs were opened before the cluster time was known.
-        self.idle.producers_follow_clock();
-        self.take_confirmed();
+        self.idle.adjust_for_clock_jump();
+        self.schedule_confirmed();
         for partition in self.hosted.topics.load_full().partitions_in(dir) {
-            self.decide(partition, now, |local| local);
+            self.plan_expiry(partition, now, |local| local);
         }
         self.trim(dir);
     }
@@ -119,7 +119,7 @@ impl Retention {
             }
             has_tiered = true;
             let first_bytes = partition.reader().segments().first().map_or(0, |it| it.size());
-            self.decide(partition, self.expiry_ms(), |local| LocalRetention {
+            self.plan_expiry(partition, self.expiry_ms(), |local| LocalRetention {
                 bytes: partition.reader().size().saturating_sub(first_bytes.max(wanted_bytes)) as i64,
                 ..local
             });
@@ -127,7 +127,7 @@ impl Retention {
         has_tiered
     }
 
-    fn decide(
+    fn plan_expiry(
         &self,
         partition: &Arc<Partition>,
         now_ms: Option<i64>,
@@ -138,9 +138,9 @@ impl Retention {
             let rules = partition.remote_rules();
             let local = partition.local_retention(&rules).map(limits);
             let now_ms = now_ms.unwrap_or_else(|| match local {
-                // Only copies of uploaded segments go.
+                // Only local copies of uploaded segments are removed, so the time need not be agreed.
                 Some(_) => self.context.clock.wall_ms(),
-                // Nothing is old at this time, so only `retention.bytes` applies.
+                // At time 0 nothing has expired, so only `retention.bytes` applies.
                 None => 0,
             });
             let base = replica.expired_locally_before(now_ms, local)?;
@@ -160,65 +160,65 @@ impl Retention {
     }
 
     /// Schedules the confirmed decisions, and drops those whose settings turned out to have changed.
-    fn take_confirmed(&self) {
+    fn schedule_confirmed(&self) {
         let is_confirmed = |_: &GroupId, it: &mut Expiry| self.context.lease.confirms(it.decided_ms);
         let confirmed: Vec<_> = self.unconfirmed.lock().extract_if(.., is_confirmed).collect();
         for (_, expiry) in confirmed {
             if (expiry.partition.settings().log.clone(), expiry.partition.remote_rules()) == expiry.config {
-                self.trim_later(&expiry.partition, expiry.base);
+                self.schedule_trim(&expiry.partition, expiry.base);
             }
         }
     }
 
-    /// Removes expired segments where the successor is durable: one sync of the journal for all.
+    /// Removes the expired segments whose successor is durable, with a single journal sync.
     pub(crate) fn trim(&self, dir: &LogDir) {
-        self.take_confirmed();
-        let _no_replacement = self.segments.change(dir);
-        let is_there = |_: &GroupId, (it, _): &mut (Arc<Partition>, i64)| it.dir().place == dir.place;
-        let waiting: BTreeMap<_, _> = self.to_trim.lock().extract_if(.., is_there).collect();
-        let mut noted = Vec::new();
+        self.schedule_confirmed();
+        let _no_replacement = self.segments.lock(dir);
+        let is_in_dir = |_: &GroupId, (it, _): &mut (Arc<Partition>, i64)| it.dir().index == dir.index;
+        let waiting: BTreeMap<_, _> = self.to_trim.lock().extract_if(.., is_in_dir).collect();
+        let mut recorded = Vec::new();
         for (partition, base) in waiting.into_values() {
-            match self.note_removal(&partition, base) {
-                Ok(Removal::Noted) => noted.push((partition, base)),
-                Ok(Removal::Undecided) => {}
-                Ok(Removal::Later) if partition.is_closed() || partition.out_of_service().is_some() => {}
-                Ok(Removal::Later) => {
+            match self.record_removal(&partition, base) {
+                Ok(Removal::Recorded) => recorded.push((partition, base)),
+                Ok(Removal::Stale) => {}
+                Ok(Removal::NeedsFlush) if partition.is_closed() || partition.out_of_service().is_some() => {}
+                Ok(Removal::NeedsFlush) => {
                     self.flusher.sync_segments(&partition);
-                    self.trim_later(&partition, base);
+                    self.schedule_trim(&partition, base);
                 }
                 Err(error) => {
-                    if let Some(repeated) = self.context.may_say("expired segments", &error) {
+                    if let Some(repeated) = self.context.rate_limit_log("expired segments", &error) {
                         log::error!(%partition, error, repeated, "cannot remove expired segments");
                     }
                 }
             }
         }
-        if noted.is_empty() {
+        if recorded.is_empty() {
             return;
         }
         if let Err(error) = self.context.journal.sync() {
-            if let Some(repeated) = self.context.may_say("expired segments", &error) {
+            if let Some(repeated) = self.context.rate_limit_log("expired segments", &error) {
                 log::error!(%error, repeated, "cannot remove expired segments");
             }
             return;
         }
-        for (partition, base) in noted {
+        for (partition, base) in recorded {
             self.remove_segments(&partition, base);
         }
     }
 
-    /// The first step of a removal. Order: the segment that stays is synced, and its name;
-    /// then the journal has its anchor, a mark in it, and that those before it are dropped, synced; then the old ones go.
-    /// Otherwise a crash could leave a mark in a segment that is gone, which is damage, or any of the old ones, and nobody
-    /// would know that the others are to go as well.
-    fn note_removal(&self, partition: &Arc<Partition>, base: i64) -> Result<Removal, String> {
+    /// Step one of a removal: after the first retained segment and its directory entry are synced, appends its anchor,
+    /// a progress mark within it, and the removal to the journal. Files are removed only after the journal is synced.
+    /// Otherwise a crash could leave a mark in a deleted segment, which counts as corruption, or an arbitrary subset of
+    /// the old segments with no record of the removal.
+    fn record_removal(&self, partition: &Arc<Partition>, base: i64) -> Result<Removal, String> {
         let segments = partition.reader().segments();
-        let stays = segments.iter().any(|segment| segment.base_offset() == base);
-        if !stays {
-            // The cleaner has made it part of another: retention decides again.
-            return Ok(Removal::Undecided);
+        let exists = segments.iter().any(|segment| segment.base_offset() == base);
+        if !exists {
+            // Compaction merged the segment into another, so retention must be re-evaluated.
+            return Ok(Removal::Stale);
         }
-        let noted = partition.with_replica(|replica| {
+        let recorded = partition.with_replica(|replica| {
             let Some(synced) = replica.synced_end().filter(|end| end.segment_base >= base) else {
                 return Ok(None);
             };
@@ -236,24 +236,24 @@ impl Retention {
                 .chain([Record::AnchorsDropped { below: base }])
                 .map(|record| (partition.id, record))
                 .collect();
-            let noted = self.context.journal.append(&records);
-            if noted.is_err() {
+            let recorded = self.context.journal.append(&records);
+            if recorded.is_err() {
                 replica.mark_refused();
             }
-            Ok(Some(noted.map_err(|error| error.to_string())))
+            Ok(Some(recorded.map_err(|error| error.to_string())))
         });
-        match noted.flatten() {
-            Some(noted) => noted.map(|_| Removal::Noted),
-            None => Ok(Removal::Later),
+        match recorded.flatten() {
+            Some(recorded) => recorded.map(|_| Removal::Recorded),
+            None => Ok(Removal::NeedsFlush),
         }
     }
 
-    /// The second step: the journal is synced.
+    /// Step two of a removal. The journal must have been synced.
     fn remove_segments(&self, partition: &Arc<Partition>, base: i64) {
-        let Some(aside) = partition.with_replica(|replica| replica.remove_before(base)) else {
+        let Some(old_files) = partition.with_replica(|replica| replica.remove_before(base)) else {
             return;
         };
-        self.removals.remove_files(partition, aside);
+        self.removals.remove_files(partition, old_files);
         match partition.remote_pointer() {
             Some(_) => log::info!(%partition, local_start_offset = base, "removing local segments of a tiered log"),
             None => log::info!(%partition, log_start_offset = base, "removing expired segments"),
@@ -261,12 +261,10 @@ impl Retention {
     }
 }
 
-/// The first step of a removal.
+/// The outcome of `record_removal`.
 enum Removal {
-    /// The journal was told.
-    Noted,
-    /// It has to wait for a flush.
-    Later,
-    /// It has to be decided anew.
-    Undecided,
+    Recorded,
+    NeedsFlush,
+    /// The segments have changed, so retention must be re-evaluated.
+    Stale,
 }

@@ -1,8 +1,8 @@
-//! The scrub: every log is read through now and then, so that damage shows before a consumer meets it.
+//! The scrubber periodically reads every log, to detect corruption before a consumer does.
 //!
-//! Before the first round it reads the segments that were adopted from Kafka without being read.
+//! Before the first round, it verifies the segments that were adopted from Kafka without being read.
 //!
-//! Nothing here runs by itself: the owner calls [`Scrubber::run`] as often as its rate allows.
+//! It has no thread: the owner calls [`Scrubber::run`] as often as its rate limit allows.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -12,79 +12,78 @@ use parking_lot::Mutex;
 use storage::journal::GroupId;
 use storage::log::{LogError, Scrub, Scrubbed};
 
-use super::segment_changes::Segments;
+use super::segment_changes::SegmentChanges;
 use crate::base::log;
 use crate::store::context::NodeContext;
 use crate::store::partition::{HostedPartitions, Partition};
 
 const LOG_TARGET: &str = "broker::node::upkeep::scrub";
-/// The first round begins this long after the start, if rounds are not to follow each other faster.
+/// The delay from startup to the first round, unless the scrub interval is shorter.
 const FIRST_ROUND_MS: u64 = 10 * 60 * 1_000;
-/// A disk that refuses to read is asked again so often; then the partition is left to the next round.
-const MAX_REFUSALS: u32 = 3;
-/// What is read at once where a reader took something for damage.
-const SUSPECTED_BYTES: u64 = 16 << 20;
+/// After this many read errors, a partition is skipped until the next round.
+const MAX_READ_ERRORS: u32 = 3;
+/// Bytes read per step when verifying suspected corruption.
+const VERIFY_STEP_BYTES: u64 = 16 << 20;
 
-/// Reads logs through, and verifies what readers take for damage.
+/// Scans logs for corruption, and verifies corruption that readers suspect.
 pub struct Scrubber {
     context: Arc<NodeContext>,
     hosted: Arc<HostedPartitions>,
-    segments: Arc<Segments>,
+    segments: Arc<SegmentChanges>,
     round: Mutex<Round>,
     counters: ScrubCounters,
-    /// Nothing is begun that takes long.
-    is_ending: AtomicBool,
+    /// Set at shutdown, to cancel long verifications.
+    is_stopping: AtomicBool,
 }
 
-/// How far the present round has come.
+/// The progress of the current scrub round.
 #[derive(Debug, Default)]
 struct Round {
-    /// When the next one begins; `None` before the first call.
+    /// When the next round starts; `None` before the first call.
     next_ms: Option<u64>,
     waiting: VecDeque<Arc<Partition>>,
-    at: Scrub,
-    refusals: u32,
+    cursor: Scrub,
+    read_errors: u32,
     /// Whether the first round has begun.
     has_begun: bool,
-    /// The partitions that were read before it, for their unverified segments.
+    /// Partitions already queued before the first round because they have unverified segments.
     adopted: BTreeSet<GroupId>,
 }
 
-/// Counts of what the scrub did.
+/// The scrubber's metrics.
 #[derive(Debug, Default)]
 pub struct ScrubCounters {
-    /// Good bytes read.
+    /// Bytes verified.
     pub bytes: AtomicU64,
-    /// Rounds ended.
+    /// Completed rounds.
     pub rounds: AtomicU64,
-    /// Damages found.
+    /// Corruptions found.
     pub damages: AtomicU64,
 }
 
 impl Scrubber {
-    pub(crate) fn new(context: Arc<NodeContext>, hosted: Arc<HostedPartitions>, segments: Arc<Segments>) -> Self {
+    pub(crate) fn new(context: Arc<NodeContext>, hosted: Arc<HostedPartitions>, segments: Arc<SegmentChanges>) -> Self {
         Scrubber {
             context,
             hosted,
             segments,
             round: Mutex::default(),
             counters: ScrubCounters::default(),
-            is_ending: AtomicBool::new(false),
+            is_stopping: AtomicBool::new(false),
         }
     }
 
-    /// What it did so far.
     pub fn counters(&self) -> &ScrubCounters {
         &self.counters
     }
 
-    /// The node is about to stop: what would only hold that up ends.
-    pub(crate) fn begin_end(&self) {
-        self.is_ending.store(true, Ordering::Relaxed);
+    /// Cancels verifications that would delay shutdown.
+    pub(crate) fn begin_shutdown(&self) {
+        self.is_stopping.store(true, Ordering::Relaxed);
     }
 
-    /// Reads on where the last call stopped, about `budget` bytes; a round over all logs begins `interval_ms` after the
-    /// last one did. Answers the bytes read: 0 where nothing is to be done for now.
+    /// Scrubs about `budget` more bytes. A round over all logs starts every `interval_ms`. Returns the bytes read, or 0
+    /// if there is no work.
     pub fn run(&self, budget: u64, interval_ms: u64) -> u64 {
         let now = self.context.clock.monotonic_ms();
         let mut round = self.round.lock();
@@ -92,7 +91,7 @@ impl Scrubber {
         if round.waiting.is_empty() {
             if now >= next_ms {
                 round.next_ms = Some(now + interval_ms);
-                round.at = Scrub::default();
+                round.cursor = Scrub::default();
                 round.has_begun = true;
                 round.waiting = self.hosted.all().into();
             } else if !round.has_begun {
@@ -110,15 +109,15 @@ impl Scrubber {
         }
         if is_done || is_verified {
             round.waiting.pop_front();
-            round.at = Scrub::default();
-            round.refusals = 0;
+            round.cursor = Scrub::default();
+            round.read_errors = 0;
             if !round.has_begun {
-                round.at = resume(round.waiting.front());
+                round.cursor = resume(round.waiting.front());
             } else if round.waiting.is_empty() {
                 self.counters.rounds.fetch_add(1, Ordering::Relaxed);
             }
         }
-        // Also an empty log costs something.
+        // An empty log must count as work too.
         bytes.max(1)
     }
 
@@ -129,24 +128,24 @@ impl Scrubber {
                 round.waiting.push_back(partition);
             }
         }
-        round.at = resume(round.waiting.front());
+        round.cursor = resume(round.waiting.front());
     }
 
-    /// Reads again what a reader took for damage. If it is, the partition is quarantined, lest producers go on writing what a
-    /// repair would have to give up; if not, all is as it was.
+    /// Rereads data that a reader suspected to be corrupt. If it is, the partition is quarantined, so that producers
+    /// stop writing records that a repair would discard.
     pub(crate) fn verify_suspected(&self, partition: &Arc<Partition>) {
         let reader = partition.reader();
         let Some(suspected) = reader.suspected() else {
             return;
         };
-        let mut at = Scrub::of_segment(suspected.at.segment_base);
-        // What a leader cannot send is never committed.
-        let led = partition.leader_epoch().filter(|_| partition.has_company());
-        while !at.is_past(suspected.at) {
-            if self.is_ending.load(Ordering::Relaxed) {
-                return; // whoever reads there next will meet it again
+        let mut cursor = Scrub::of_segment(suspected.at.segment_base);
+        // A leader verifies uncommitted batches too: a batch that it cannot send would never be committed.
+        let leader_epoch = partition.leader_epoch().filter(|_| partition.has_company());
+        while !cursor.is_past(suspected.at) {
+            if self.is_stopping.load(Ordering::Relaxed) {
+                return; // the next reader will report it again
             }
-            match self.read_on(partition, &mut at, SUSPECTED_BYTES, led) {
+            match self.scrub_step(partition, &mut cursor, VERIFY_STEP_BYTES, leader_epoch) {
                 Ok((_, true)) => {}
                 Ok((_, false)) => break,
                 Err(error) => {
@@ -158,26 +157,27 @@ impl Scrubber {
         reader.settle_suspicion();
     }
 
-    /// Reads on in one partition; the good bytes, and whether this round is over for it.
+    /// Returns the bytes verified, and whether the partition is finished for this round.
     fn scrub_partition(&self, partition: &Arc<Partition>, round: &mut Round, budget: u64) -> (u64, bool) {
-        match self.read_on(partition, &mut round.at, budget, None) {
-            Ok((bytes, goes_on)) => (bytes, !goes_on),
+        match self.scrub_step(partition, &mut round.cursor, budget, None) {
+            Ok((bytes, has_more)) => (bytes, !has_more),
             Err(error) => {
-                round.refusals += 1;
+                round.read_errors += 1;
                 log::warn!(%partition, %error, "the scrubber cannot read the partition");
-                (0, round.refusals >= MAX_REFUSALS)
+                (0, round.read_errors >= MAX_READ_ERRORS)
             }
         }
     }
 
-    /// Reads on in one partition, and quarantines it where it is damaged; the good bytes, and whether there are more. While
-    /// this node leads in the epoch `led` nothing is cut, and what is not committed yet is judged, too.
-    fn read_on(
+    /// Scrubs the next part of a partition, and quarantines it if it is corrupt. Returns the bytes verified and whether
+    /// more remain. With `leader_epoch`, uncommitted batches are verified too, since the log is not truncated while
+    /// that epoch lasts.
+    fn scrub_step(
         &self,
         partition: &Arc<Partition>,
-        at: &mut Scrub,
+        cursor: &mut Scrub,
         budget: u64,
-        led: Option<i32>,
+        leader_epoch: Option<i32>,
     ) -> Result<(u64, bool), LogError> {
         let synced = partition.with_replica(|replica| Ok(replica.synced_end())).flatten();
         let Some(synced) = synced.filter(|_| !partition.is_closed()) else {
@@ -185,20 +185,20 @@ impl Scrubber {
         };
         let reader = partition.reader();
         let committed = reader.high_watermark();
-        let limit = if committed.offset < synced.offset && led.is_none() {
+        let limit = if committed.offset < synced.offset && leader_epoch.is_none() {
             committed
         } else {
             synced
         };
-        Ok(match at.step(reader, limit, budget)? {
+        Ok(match cursor.step(reader, limit, budget)? {
             Scrubbed::More(bytes) => (bytes, true),
             Scrubbed::End(bytes) => (bytes, false),
             Scrubbed::Damaged(damage, end) => {
-                let _no_replacement = self.segments.change(partition.dir());
-                if led.is_some() && led != partition.leader_epoch() {
+                let _no_replacement = self.segments.lock(partition.dir());
+                if leader_epoch.is_some() && leader_epoch != partition.leader_epoch() {
                     return Ok((0, false));
                 }
-                if !at.is_current(reader) {
+                if !cursor.is_current(reader) {
                     return Ok((0, true));
                 }
                 self.counters.damages.fetch_add(1, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! A node: its parts, and what they do together.
+//! [`Node`], and the operations that span its components.
 
 pub(crate) mod cluster;
 pub(crate) mod dirs;
@@ -24,7 +24,7 @@ use uuid::Uuid;
 use crate::base::clock::Clock;
 use crate::base::clock::cluster::ClusterClock;
 use crate::data_dir::Meta;
-use crate::maintenance::{Cleaner, DeleteRecordsError, DiskSpaces, Idle, Retention, Schedule, Scrubber};
+use crate::maintenance::{Cleaner, DeleteRecordsError, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber};
 use crate::metadata::Decision;
 use crate::metadata::image::{History, Image, Overrides};
 use crate::reconciler::locator::Locator;
@@ -41,17 +41,17 @@ use crate::store::subscribers::Errands;
 use crate::transport::Peers;
 use cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
 use dirs::moves::Moves;
-use metadata_log::MetadataUpkeep;
+use metadata_log::MetadataMaintenance;
 
-/// A node.
+/// A broker's partitions, metadata and maintenance, without networking.
 pub struct Node {
     pub(crate) meta: Meta,
     pub(crate) context: Arc<NodeContext>,
     pub(crate) hosted: Arc<HostedPartitions>,
     pub(crate) flusher: Arc<Flusher>,
-    pub(crate) errands: Arc<Errands>,
+    pub(crate) tasks: Arc<Errands>,
     pub(crate) metadata: Arc<Metadata>,
-    pub(crate) metadata_upkeep: MetadataUpkeep,
+    pub(crate) metadata_maintenance: MetadataMaintenance,
     pub(crate) reconciler: Arc<Reconciler>,
     pub(crate) space: Arc<DiskSpaces>,
     pub(crate) moves: Moves,
@@ -59,7 +59,7 @@ pub struct Node {
     pub(crate) retention: Retention,
     pub(crate) cleaner: Cleaner,
     pub(crate) scrubber: Scrubber,
-    pub(crate) idle: Arc<Idle>,
+    pub(crate) idle: Arc<IdleCleanup>,
     pub(crate) schedule: Schedule,
     pub(crate) peers: Arc<Peers>,
     pub(crate) sessions: Sessions,
@@ -69,26 +69,26 @@ pub struct Node {
     pub(crate) is_stale: AtomicBool,
     pub(crate) full_report_due: FullReportDue,
     pub(crate) installs: Installs,
-    pub(crate) changes: Reassignments,
+    pub(crate) reassignments: Reassignments,
     pub(crate) newly_elected: Arc<NewlyElected>,
     pub(crate) offline: OfflineReplicas,
     pub(crate) rebuilds: RebuildBackoff,
     pub(crate) tiering: OnceLock<Arc<tiering::Tiering>>,
 }
 
-/// Its parts, for who works with one of them.
+/// Accessors for the node's components.
 impl Node {
-    /// The first of its directories, which has the journal and the metadata.
+    /// The first log directory, which holds the journal and the metadata.
     pub fn data_dir(&self) -> &Path {
         &self.context.data_dir
     }
 
-    /// The disk that it is on.
+    /// The disk of the first log directory.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.context.disk
     }
 
-    /// The cluster's id and the node's.
+    /// The cluster id and node id.
     pub fn meta(&self) -> &Meta {
         &self.meta
     }
@@ -98,7 +98,6 @@ impl Node {
         &self.context.clock
     }
 
-    /// The journal.
     pub fn journal(&self) -> &Arc<Journal> {
         &self.context.journal
     }
@@ -108,7 +107,7 @@ impl Node {
         &self.hosted.topics
     }
 
-    /// Where partitions are, as of now.
+    /// A snapshot for looking up partitions and their leaders.
     pub fn locator(&self) -> Locator<'_> {
         Locator {
             topics: self.hosted.topics.load(),
@@ -118,27 +117,24 @@ impl Node {
         }
     }
 
-    /// The metadata's own partition, as of now: one that fails is opened anew.
+    /// The current metadata partition. It is replaced by a reopened one after a failure.
     pub fn metadata_partition(&self) -> Arc<Partition> {
         self.hosted.metadata()
     }
 
-    /// What makes durable what the partitions write.
     pub fn flusher(&self) -> &Flusher {
         &self.flusher
     }
 
-    /// What is done for those that follow partitions.
+    /// The task queue that runs partition subscribers.
     pub fn errands(&self) -> &Arc<Errands> {
-        &self.errands
+        &self.tasks
     }
 
-    /// What compacts logs.
     pub fn cleaner(&self) -> &Cleaner {
         &self.cleaner
     }
 
-    /// What reads logs through.
     pub fn scrubber(&self) -> &Scrubber {
         &self.scrubber
     }
@@ -146,23 +142,24 @@ impl Node {
 
 /// The cluster's metadata.
 impl Node {
-    /// The metadata as committed and applied here.
+    /// The metadata image that this node has applied.
     pub fn image(&self) -> Guard<Arc<Image>> {
         self.metadata.image()
     }
 
-    /// The metadata offset up to which everything is applied on this node, for waiting.
+    /// Watches the end offset of the metadata that this node has applied.
     pub fn applied(&self) -> watch::Receiver<i64> {
         self.metadata.applied()
     }
 
-    /// Whether the metadata says that this topic was deleted. It does before the topic's partitions go, and so before
-    /// [`Node::image`] is without it.
+    /// Whether the metadata records this topic as deleted. Becomes true before its partitions are removed, and so
+    /// before it disappears from [`Node::image`].
     pub fn is_deleted(&self, topic: Uuid) -> bool {
         self.metadata.deleted.lock().contains(&topic)
     }
 
-    /// Whether an earlier topic had the name of this one. It may [wrongly](crate::metadata::image::History::was_name_deleted) say yes.
+    /// Whether a deleted topic had the same name. [False positives](crate::metadata::image::History::was_name_deleted)
+    /// are possible.
     pub fn reuses_topic_name(&self, name: &str, id: Uuid) -> bool {
         self.metadata.was_name_deleted(name) && !self.is_deleted(id)
     }
@@ -172,8 +169,8 @@ impl Node {
         Ok(self.metadata.committed(&self.hosted.metadata())?.history)
     }
 
-    /// Decides on the metadata, and appends what was decided. Give the answer after [`Node::applied`] has passed its
-    /// offset.
+    /// Runs `decide` on the metadata image and appends the resulting records. Respond only after [`Node::applied`] has
+    /// reached their end offset.
     pub fn propose<R>(&self, decide: impl FnOnce(&Image) -> Decision<R>) -> Result<Proposal<R>, MetadataError> {
         let proposal = self.metadata.propose(decide, &self.context)?;
         if proposal.end.is_some() {
@@ -188,23 +185,22 @@ impl Node {
         self.reconciler.recent.lock().count_before(topic_id, partition, now_ms)
     }
 
-    /// Who is told of topics. Set once; it is told of every partition that is open already.
+    /// Sets the topic observer, once. It is also notified of the partitions that are already open.
     pub fn set_observer(&self, observer: Arc<dyn TopicObserver>) {
         self.reconciler.set_observer(observer);
     }
 
-    /// Whether somebody is told of topics.
     pub fn has_observer(&self) -> bool {
         self.reconciler.observer.get().is_some()
     }
 
-    /// The broker-level overrides in force: this node's own over the cluster's default.
+    /// The effective broker-level overrides. This node's own take precedence over the cluster defaults.
     pub fn broker_overrides(&self, image: &Image) -> Overrides {
         self.reconciler.broker_overrides(image)
     }
 
-    /// The producers from `first` on that partitions remember. There are none, unless the metadata has lost that their ids were
-    /// given, or a client has made them up.
+    /// The producer ids at or above `first` in any partition's producer state. Empty unless the metadata lost an id
+    /// allocation or a client invented an id.
     pub fn producer_ids_from(&self, first: i64) -> BTreeSet<i64> {
         let topics = self.hosted.topics.load_full();
         let mut found = BTreeSet::new();
@@ -215,30 +211,31 @@ impl Node {
     }
 }
 
-/// Records.
+/// Appending and deleting records.
 impl Node {
-    /// Appends a batch to a partition that this node leads, and has it flushed.
+    /// Appends a batch to a partition that this node leads, and schedules a flush.
     pub fn append(&self, partition: &Arc<Partition>, batch: &ProducedBatch) -> Result<Append, AppendError> {
         self.check_room(partition)?;
         self.append_and_flush(partition, batch, Urgency::Later, Partition::append)
     }
 
-    /// As [`Node::append`], for who makes a [`Commit`](crate::Commit) of it: its flush begins when that is awaited,
-    /// hurried or dropped.
+    /// Like [`Node::append`], for callers that create a [`Commit`](crate::Commit). The flush starts when that is
+    /// awaited, hurried or dropped.
     pub fn append_awaited(&self, partition: &Arc<Partition>, batch: &ProducedBatch) -> Result<Append, AppendError> {
         self.check_room(partition)?;
         self.append_and_flush(partition, batch, Urgency::WhenAwaited, Partition::append)
     }
 
-    /// As [`Node::append`], for a coordinator, whose topic has no gate. `led`: see [`Partition::append_ungated`].
+    /// Like [`Node::append`], for a coordinator's topic, which has no gate. For `epoch`, see
+    /// [`Partition::append_ungated`].
     pub fn append_in_lead(
         &self,
         partition: &Arc<Partition>,
         batch: &ProducedBatch,
-        led: Option<i32>,
+        epoch: Option<i32>,
     ) -> Result<Append, AppendError> {
         let append =
-            |partition: &Partition, batch: &ProducedBatch, now_ms| partition.append_ungated(batch, led, now_ms);
+            |partition: &Partition, batch: &ProducedBatch, now_ms| partition.append_ungated(batch, epoch, now_ms);
         self.append_and_flush(partition, batch, Urgency::Later, append)
     }
 
@@ -252,7 +249,7 @@ impl Node {
         self.append_marker_of(partition, marker, bumps_epoch, self.context.clock.wall_ms())
     }
 
-    /// The same with the time at which the transaction was decided for its timestamp.
+    /// Like [`Node::append_marker`], with the time of the transaction's decision as the timestamp.
     pub fn append_marker_of(
         &self,
         partition: &Arc<Partition>,
@@ -264,7 +261,7 @@ impl Node {
         self.append_and_flush(partition, &batch, Urgency::WhenAwaited, Partition::append)
     }
 
-    /// An error if only the reserve, which is not for users' records, is left on this disk or on those of a majority.
+    /// Fails for a user topic if only reserved space is left on this disk, or on too many replicas' disks to commit.
     pub fn check_room(&self, partition: &Partition) -> Result<(), LogError> {
         if !self.space.of(partition).is_full() || partition.topic.starts_with("__") {
             return match partition
@@ -285,16 +282,16 @@ impl Node {
         })
     }
 
-    /// As [`Node::append_awaited`], for who is the partition's [`Gate`](crate::Gate), has let the batch in, and has looked for
-    /// room: what deletes may use the reserve. `led`: see [`Partition::append_ungated`].
+    /// Like [`Node::append_awaited`], for the partition's [`Gate`](crate::Gate), which has already validated the batch
+    /// and checked disk space (deletes may use the reserve). For `epoch`, see [`Partition::append_ungated`].
     pub fn append_past_gate(
         &self,
         partition: &Arc<Partition>,
         batch: &ProducedBatch,
-        led: Option<i32>,
+        epoch: Option<i32>,
     ) -> Result<Append, AppendError> {
         let append =
-            |partition: &Partition, batch: &ProducedBatch, now_ms| partition.append_ungated(batch, led, now_ms);
+            |partition: &Partition, batch: &ProducedBatch, now_ms| partition.append_ungated(batch, epoch, now_ms);
         self.append_and_flush(partition, batch, Urgency::WhenAwaited, append)
     }
 
@@ -315,74 +312,74 @@ impl Node {
             true if self.is_too_stale_for(partition) && !batch.header.attributes.is_control() => {
                 return Err(AppendError::NotLeader);
             }
-            true => self.peers.appending(urgency == Urgency::WhenAwaited, append)?,
+            true => self.peers.batch_append(urgency == Urgency::WhenAwaited, append)?,
             false => append()?,
         };
-        // Of a repeat nothing was written.
+        // A duplicate batch writes nothing.
         if let Append::Written(_) = &append {
-            self.space.of(partition).take(batch.bytes.len());
+            self.space.of(partition).consume(batch.bytes.len());
             self.flusher
-                .written(partition, batch.bytes.len(), append.end(), urgency);
+                .on_append(partition, batch.bytes.len(), append.end(), urgency);
         }
         Ok(append)
     }
 
-    /// Deletes the records of each partition below its offset. Answers the log start
-    /// offset of each. Waits for one sync of the journal.
+    /// Deletes each partition's records below the given offset, and returns the new log start offsets. Blocks for one
+    /// journal sync.
     pub fn delete_records(&self, targets: &[(Arc<Partition>, i64)]) -> Vec<Result<i64, DeleteRecordsError>> {
         self.retention.delete_records(targets)
     }
 
-    /// Whether there is no room in the first directory but for the reserve: producers are refused there.
+    /// Whether the first log directory has only reserved space left, so that produce requests to it are rejected.
     pub fn is_full(&self) -> bool {
         self.space.first().is_full()
     }
 }
 
-/// How it stands.
+/// Health.
 impl Node {
     /// Partitions that are out of service, each with the reason.
     pub fn out_of_service(&self) -> Vec<(String, String)> {
-        self.partitions_with(Partition::out_of_service)
+        self.list_problems(Partition::out_of_service)
     }
 
-    /// Partitions that do not serve, or not all that is asked of them, each with the reason.
+    /// Partitions that are fully or partly unavailable, each with the reason.
     pub fn troubled(&self) -> Vec<(String, String)> {
-        self.partitions_with(|partition| Some(partition.trouble()?.reason))
+        self.list_problems(|partition| Some(partition.trouble()?.reason))
     }
 
-    /// What the metadata's own partition has.
+    /// The fault of the metadata partition, if any.
     pub fn metadata_trouble(&self) -> Option<PartitionFault> {
         self.hosted.metadata().trouble()
     }
 
-    /// The partitions that the metadata has and that could never be opened yet: topic, index, and the trouble.
+    /// Assigned partitions that could not be opened yet: topic, index and fault.
     pub fn missing_partitions(&self) -> Vec<(Arc<str>, i32, PartitionFault)> {
         self.reconciler.missing_partitions()
     }
 
-    /// Partitions of which something is to be told, the metadata's own included, and those that are not open.
-    fn partitions_with(&self, tell: impl Fn(&Partition) -> Option<String>) -> Vec<(String, String)> {
+    /// Lists the partitions, including the metadata's, for which `problem` returns a reason, and unopened ones.
+    fn list_problems(&self, problem: impl Fn(&Partition) -> Option<String>) -> Vec<(String, String)> {
         let mut found = Vec::new();
         self.hosted
-            .each(|partition| found.extend(tell(partition).map(|told| (partition.to_string(), told))));
+            .for_each(|partition| found.extend(problem(partition).map(|reason| (partition.to_string(), reason))));
         let missing = self.missing_partitions().into_iter();
-        found.extend(missing.map(|(topic, index, trouble)| (format!("{topic}-{index}"), trouble.reason)));
+        found.extend(missing.map(|(topic, index, fault)| (format!("{topic}-{index}"), fault.reason)));
         found
     }
 
-    /// Whether something that goes wrong again and again is to be logged, which it is once a minute; if so, how often it was not
-    /// since.
+    /// Rate-limits a recurring log message to once a minute. Returns `None` to suppress it, otherwise the number of
+    /// suppressed repeats, if any.
     pub fn may_say(&self, what: &str, error: &dyn std::fmt::Display) -> Option<Option<u64>> {
-        self.context.may_say(what, error)
+        self.context.rate_limit_log(what, error)
     }
 }
 
 impl Commit {
-    /// Whether it is done, or becomes so at once: where a flush has taken no time of late, it is done here, and nobody is
-    /// woken for it.
+    /// Tries to complete the commit without waiting, and returns whether it is done. If recent flushes were fast,
+    /// flushes on this thread to save a wake-up.
     pub fn settle(&self, node: &Node) -> bool {
-        // The others write while this node syncs.
+        // Send first, so that followers write while this node syncs.
         self.partition().dispatch();
         if self.is_done() {
             return true;
@@ -392,7 +389,6 @@ impl Commit {
     }
 }
 
-/// The node's identity, for messages.
 impl std::fmt::Debug for Node {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Node({} of {})", self.meta.node_id, self.meta.cluster_id)

@@ -58,8 +58,8 @@ const METADATA: Work = Work {
     advice: "check the broker's log and its connection to the controller",
 };
 
-/// A follower that has responded within this time is running.
-const HEARD_MS: u64 = 5_000;
+/// A follower counts as alive for this long after its last response.
+const FOLLOWER_TIMEOUT_MS: u64 = 5_000;
 /// Before it resumes a file transfer, either side may have to read a whole segment.
 const TRANSFER_PAUSE_MS: u64 = 30_000;
 
@@ -79,7 +79,7 @@ impl Node {
     #[doc(hidden)]
     pub fn pending_work(&self, delays: Delays) -> Vec<Pending> {
         let (image, topics) = (self.image().clone(), self.hosted.topics.load_full());
-        let (metadata, wall_ms) = (self.hosted.metadata(), self.cleaner.settled_wall_ms());
+        let (metadata, wall_ms) = (self.hosted.metadata(), self.cleaner.stable_wall_ms());
         let mut all = self.pending_tiering(wall_ms);
         all.extend(pending_commit(&metadata).map(|it| it.of(&metadata.topic, 0)));
         let is_behind = image.offset() + 1 < metadata.reader().committed();
@@ -136,9 +136,9 @@ impl Node {
         (!is_held && !self.has_follower_catching_up(partition)).then(|| REASSIGNMENT.at(wanted.partition_epoch.into()))
     }
 
-    /// Such a follower reports its own progress.
+    /// A follower that is catching up reports its own progress to its watchdog.
     pub(super) fn has_follower_catching_up(&self, partition: &Partition) -> bool {
-        let since_ms = self.context.clock.monotonic_ms().saturating_sub(HEARD_MS);
+        let since_ms = self.context.clock.monotonic_ms().saturating_sub(FOLLOWER_TIMEOUT_MS);
         partition
             .seen_followers()
             .iter()
@@ -159,7 +159,7 @@ impl Node {
             .offset
             .min(partition.uncleaned_from())
             .min(partition.cleanable_end());
-        // The newest timestamp is cached. In place of the oldest, it only makes compaction due later.
+        // Use the cached newest timestamp in place of the oldest. This can only make compaction appear due later.
         let newest = |at: usize| Ok::<_, LogError>(segments[at].newest(reader.files())?.map_or(-1, |it| it.0));
         let dirty_from = self.context.journal.dirty_from(partition.id);
         let choice = choose(&facts, dirty_from, end, &config, wall_ms, newest, newest).ok()?;
@@ -176,7 +176,7 @@ impl Node {
     }
 }
 
-/// Whether its log can be inspected without waiting for a failed disk.
+/// Whether a partition's log can be inspected without blocking on a failed disk.
 pub(super) fn is_observable(partition: &Partition) -> bool {
     let dir = partition.dir();
     !(partition.is_closed() || dir.is_offline() || dir.is_stalled()) && partition.reader().damage().is_none()

@@ -11,48 +11,44 @@ use crate::reconciler::metadata_cache::Metadata;
 use crate::store::partition::{Partition, Topics};
 use crate::transport::Leaders;
 
-/// A topic, as a client names it.
+/// How a request identifies a topic.
 #[derive(Debug, Clone, Copy)]
 pub enum TopicKey<'a> {
-    /// By name.
     Name(&'a str),
-    /// By id.
     Id(Uuid),
 }
 
 /// Where a partition is.
 #[derive(Debug, Clone, Copy)]
 pub enum Located<'a> {
-    /// This node has a replica. Whether that leads, the partition says.
+    /// This node has a replica, which may or may not be the leader.
     Here(&'a Arc<Partition>),
-    /// Other nodes have it, one of which leads if that is known; or this one of several is only about to open its replica.
+    /// Other nodes host the partition, or this cluster node has not opened its replica yet. Has the leader, if known.
     Elsewhere(Option<Leader>),
-    /// The topic has no such partition, or, where this node is alone, it is only being opened.
+    /// The topic has no such partition. On a standalone node, the partition may also still be opening.
     NoPartition,
-    /// There is no such topic; where this node is alone, it may also be only being made, or deleted.
+    /// The topic does not exist. On a standalone node, its creation or deletion may also be in progress.
     NoTopic,
 }
 
-/// Who is to be asked for a partition.
+/// A partition's leader and its leader epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Leader {
     /// The `node.id`; the image has the node's addresses.
     pub node_id: i32,
-    /// Its epoch.
     pub epoch: i32,
 }
 
-/// Finds partitions as of one moment.
+/// Looks up partitions in a snapshot of the topic map.
 pub struct Locator<'a> {
     pub(crate) topics: Guard<Arc<Topics>>,
     pub(crate) metadata: &'a Metadata,
     pub(crate) node_id: i32,
-    /// What the leaders of partitions have told, where there are several nodes.
+    /// The leader reports of all nodes; `None` on a standalone node.
     pub(crate) leaders: Option<&'a Leaders>,
 }
 
 impl Locator<'_> {
-    /// Where the partition is.
     pub fn find(&self, topic: TopicKey<'_>, index: i32) -> Located<'_> {
         let local = match topic {
             TopicKey::Name(name) => self.topics.by_name(name),
@@ -73,7 +69,7 @@ impl Locator<'_> {
         }
     }
 
-    /// Who leads a partition that the metadata has and this node does not, if that is known.
+    /// `Some` if the partition exists on other nodes. The inner value is its leader, if known.
     fn leader_elsewhere(&self, topic: &Topic, index: i32) -> Option<Option<Leader>> {
         let partition = topic.partition(index)?;
         let Some(leaders) = self.leaders else {
@@ -99,7 +95,7 @@ impl<'a> Located<'a> {
         matches!(self, Located::Here(_) | Located::Elsewhere(_))
     }
 
-    /// Who leads it, if that is known: this node or another.
+    /// The partition's leader, if known.
     pub fn leader(self) -> Option<Leader> {
         match self {
             Located::Here(partition) => {
@@ -111,7 +107,7 @@ impl<'a> Located<'a> {
         }
     }
 
-    /// The partition, if it is here.
+    /// The local replica, if any.
     pub fn here(self) -> Option<&'a Arc<Partition>> {
         match self {
             Located::Here(partition) => Some(partition),

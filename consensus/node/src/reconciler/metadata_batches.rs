@@ -12,7 +12,7 @@ use super::metadata_log::MetadataError;
 /// Bytes read at once.
 const READ_BYTES: u64 = 1 << 20;
 
-/// Takes a batch, and returns whether it wants the next one.
+/// Called for each batch. Returns whether to continue.
 pub(crate) type Visitor<'a> = dyn FnMut(&BatchHeader, &Bytes) -> Result<bool, MetadataError> + 'a;
 
 /// A metadata log up to some offset.

@@ -29,22 +29,21 @@ pub(crate) struct Metadata {
     hosted: Arc<HostedPartitions>,
     /// The committed image.
     image: ArcSwap<Image>,
-    /// The state that this image belongs to.
+    /// The replayed state that `image` belongs to.
     published: ArcSwap<Replayed>,
     /// The committed state that was read last. It is ahead of the published one while the reconciler applies it.
     read: ArcSwap<Replayed>,
-    /// The image with all that was appended: what decisions see.
+    /// Includes uncommitted records. The controller decides on this state.
     appended: Mutex<Appended>,
-    /// Topics that the metadata says were deleted, as far as this life has read it: their directories may go.
+    /// Topics recorded as deleted in the metadata read since startup. Their directories may be removed.
     pub(crate) deleted: Mutex<BTreeSet<Uuid>>,
     /// The offset up to which the image is applied, and its topics opened.
     applied: watch::Sender<i64>,
-    /// The format that the data directory was seen to have at least. Held while that is raised.
+    /// A lower bound of the data directory's format version. Locked while the format is raised.
     format: Mutex<u32>,
 }
 
 impl Metadata {
-    /// Nothing is read yet.
     pub(crate) fn new(hosted: Arc<HostedPartitions>, cluster_id: &str) -> Self {
         let state = Replayed::empty_at(cluster_id, 0);
         Metadata {
@@ -59,7 +58,7 @@ impl Metadata {
         }
     }
 
-    /// Reads all that is committed, at the start. The image counts once it is published.
+    /// Loads the committed metadata at startup. The image takes effect when it is published.
     pub(crate) fn load(&self, context: &NodeContext) -> Result<Image, MetadataError> {
         let (metadata, empty) = (self.hosted.metadata(), self.image.load());
         let (reader, cluster_id) = (metadata.reader(), empty.cluster_id());
@@ -82,8 +81,8 @@ impl Metadata {
         Ok(state.image.clone())
     }
 
-    /// The committed image after the one that is published, which may be the same.
-    pub(crate) fn read_on(&self) -> Result<Image, MetadataError> {
+    /// Reads newly committed records, if any, and returns the resulting image without publishing it.
+    pub(crate) fn read_committed(&self) -> Result<Image, MetadataError> {
         let state = Arc::new(self.committed(&self.hosted.metadata())?);
         self.read.store(state.clone());
         Ok(state.image.clone())
@@ -91,7 +90,7 @@ impl Metadata {
 
     /// The state at the high watermark of the metadata's replica, or the published one if that is newer.
     pub(crate) fn committed(&self, metadata: &Partition) -> Result<Replayed, MetadataError> {
-        // In this order: the log is never trimmed beyond the published state.
+        // Read the start offset first: the log is never trimmed beyond the published state.
         let start = metadata.reader().start_offset();
         let (published, log) = (self.published.load_full(), CommittedLog::of(metadata.reader()));
         if published.end() >= start {
@@ -117,7 +116,7 @@ impl Metadata {
         *self.applied.borrow() < self.hosted.metadata().reader().high_watermark().offset
     }
 
-    /// From now on this image, the one that was read last, is in force: its topics are open.
+    /// Publishes the image that was read last. Its partitions must be open.
     pub(crate) fn publish(&self, image: Arc<Image>) {
         let (offset, state) = (image.offset() + 1, self.read.load_full());
         assert_eq!(state.end(), offset, "the published image is not the one that was read");
@@ -139,7 +138,7 @@ impl Metadata {
         self.applied.subscribe()
     }
 
-    /// Decides, whatever follows, and appends what was decided.
+    /// Calls `decide`, even if appending is impossible, and appends the resulting records.
     pub(crate) fn propose<R>(
         &self,
         decide: impl FnOnce(&Image) -> Decision<R>,
@@ -161,14 +160,14 @@ impl Metadata {
             if !knows_security(&appended.state.image) {
                 return Err(MetadataError::NotUpgraded);
             }
-            // Synced before the record is written, which an earlier release would take for damage.
-            self.keep_out_before(WITH_SECURITY, context)?;
+            // Raise the format before writing the record, which an older release would mistake for corruption.
+            self.require_format(WITH_SECURITY, context)?;
             decision.records.push(finalize());
         }
         let is_setting = |record: &Record| matches!(record, Record::Config(_));
         if decision.records.iter().any(is_setting) && decision.records.contains(&finalize()) {
-            // The same for settings that an earlier release would misread.
-            self.keep_out_before(WITH_SECURITY, context)?;
+            // Also raise it before writing settings that an older release would misread.
+            self.require_format(WITH_SECURITY, context)?;
         }
         let needs_level_2 = |record: &Record| match record {
             Record::Config(set) if set.name == "remote.storage.enable" => set
@@ -182,7 +181,7 @@ impl Metadata {
         if !has_level_2(image) && knows_kafka_4_4(image) && decision.records.iter().any(needs_level_2) {
             // A single broker gets level 2 with its first view, which an earlier release would let clients write to, or with its first
             // tiered topic, of which that release would see only the local part.
-            self.keep_out_before(WITH_LEVEL_2, context)?;
+            self.require_format(WITH_LEVEL_2, context)?;
             decision.records.push(WEIR.at_max());
         }
         appended.propose(&log, decision, context.clock.wall_ms())
@@ -203,22 +202,22 @@ impl Metadata {
         Ok((before, end.offset))
     }
 
-    /// Sees to it that releases which do not read this format do not open the data directory.
-    pub(crate) fn keep_out_before(&self, format: u32, context: &NodeContext) -> Result<(), DataDirError> {
-        let mut noted = self.format.lock();
-        if *noted < format {
+    /// Raises the data directory's format to at least `format`, which locks out older releases.
+    pub(crate) fn require_format(&self, format: u32, context: &NodeContext) -> Result<(), DataDirError> {
+        let mut current = self.format.lock();
+        if *current < format {
             let _only_writer = context.meta_lock.lock();
             raise_format(&*context.disk, &context.data_dir, format, context.is_new)?;
-            *noted = format;
+            *current = format;
         }
         Ok(())
     }
 
-    /// Makes the image that of this node's present lead. An error: nothing that is decided on it may be appended.
+    /// Resets the appended image at the start of each leader epoch. After an error, nothing may be appended.
     fn prepare(&self, appended: &mut Appended, log: &Partition) -> Result<(), MetadataError> {
         let epoch = log.established_epoch();
         if epoch.is_some() && appended.epoch != epoch && !is_planted(Bug::DecidedOnLostRecords) {
-            // What the last lead had appended may be lost; and all that is in the log now is committed.
+            // Records appended in this node's previous epoch may be lost, and everything now in the log is committed.
             appended.state = self.committed(log)?;
             appended.epoch = epoch;
         }

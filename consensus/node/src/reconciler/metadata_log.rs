@@ -1,7 +1,7 @@
-//! The cluster's metadata: a partition like any other, whose committed records make the image.
+//! The metadata log: an ordinary partition whose committed records form the metadata image.
 //!
-//! Invariant: what is decided sees every record that was appended; what is shown, and acted on, is committed. One
-//! operation is one batch, so it is whole or absent.
+//! Invariant: the controller's decisions see every appended record, but only committed records are exposed or acted on.
+//! Each operation is one batch, and so atomic.
 
 use bytes::Bytes;
 use consensus::{AppendError, BatchEnd};
@@ -19,50 +19,42 @@ use crate::metadata::image::{History, Image, ImageBuilder, ImageError};
 use crate::metadata::record::{Record, RecordError, SnapshotPart};
 use crate::store::partition::Partition;
 
-/// One batch's records may decompress to this much; they are written uncompressed.
+/// The maximum decompressed size of a batch. Metadata batches are written uncompressed.
 pub(super) const MAX_BATCH_BYTES: usize = 64 << 20;
 
 /// Why the metadata log cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum MetadataError {
-    /// Reading it failed.
     #[error("cannot read the metadata log: {0}")]
     Log(#[from] LogError),
-    /// A batch, a record or what it says makes no sense.
+    /// A batch or record is malformed, or inconsistent with the image.
     #[error(
         "the metadata log is corrupt at offset {offset}: {reason}; restore the data directory from a backup, or run `weir log \
          repair --accept-loss DATA_DIR/__cluster_metadata-0`"
     )]
-    Content {
-        /// The offset.
-        offset: i64,
-        /// What is wrong.
-        reason: String,
-    },
-    /// Its replica here has failed.
+    Content { offset: i64, reason: String },
     #[error("the metadata replica on this node is out of service")]
     OutOfService,
-    /// The append was refused.
     #[error(transparent)]
     Append(#[from] AppendError),
-    /// The journal cannot note how far it was applied.
+    /// The applied index cannot be written to the journal.
     #[error(transparent)]
     Journal(JournalError),
     /// Some node may not be able to read the records.
     #[error("{NOT_UPGRADED}. The same applies to links, text indexes, kv.ttl.ms and kv.value=schema")]
     NotUpgraded,
-    /// The data directory cannot note that earlier releases must not open it.
+    /// The data directory's format cannot be raised.
     #[error(transparent)]
     Format(#[from] DataDirError),
-    /// A record cannot be written.
+    /// A record cannot be encoded.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The records do not fit the image: a wrong decision, nothing was appended.
+    /// The proposed records are inconsistent with the image. Nothing was appended.
     #[error(transparent)]
     Image(#[from] ImageError),
 }
 
-/// What the batches up to some offset add up to. Cheap to clone.
+/// The state after replaying the log up to some offset. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Replayed {
     pub(crate) image: Image,
@@ -70,25 +62,24 @@ pub(crate) struct Replayed {
     pub(crate) snapshots: SnapshotProgress,
 }
 
-/// What is decided next sees this: all that was appended.
+/// The state including uncommitted records, on which the controller makes its next decision.
 #[derive(Debug)]
 pub(crate) struct Appended {
     pub(crate) state: Replayed,
-    /// The epoch in which this node leads the metadata, and the image has all that it appended.
+    /// The leader epoch for which `state` is valid.
     pub(crate) epoch: Option<i32>,
 }
 
-/// An answer, to be given once the metadata log has committed what was decided.
+/// A response to send after the metadata log has committed the proposed records.
 #[derive(Debug)]
 pub struct Proposal<R> {
-    /// The answer.
     pub response: R,
-    /// Where that ends; `None` where nothing was to be written.
+    /// The end of the proposed records; `None` if there were none.
     pub end: Option<BatchEnd>,
 }
 
 impl Appended {
-    /// Appends what was decided, as one batch.
+    /// Appends a decision's records as one batch.
     pub(crate) fn propose<R>(
         &mut self,
         log: &Partition,
@@ -105,10 +96,10 @@ impl Appended {
             replay.apply(record, now_ms)?;
             batch.push(now_ms, None, Some(&record.encode()?), &[]);
         }
-        let batch = produced(&batch);
+        let batch = build_batch(&batch);
         let end = log.append(&batch, now_ms)?.end();
         let base_offset = end.offset - records.len() as i64;
-        replay.snapshots.see(base_offset, batch.bytes.len(), None);
+        replay.snapshots.observe(base_offset, batch.bytes.len(), None);
         self.state = replay.finish(end);
         Ok(Proposal {
             response,
@@ -126,23 +117,23 @@ impl Appended {
         if self.epoch != Some(epoch) {
             return Err(AppendError::NotLeader.into());
         }
-        let batch = produced(BatchBuilder::new(Codec::None).push(now_ms, None, Some(&part.encode()), &[]));
+        let batch = build_batch(BatchBuilder::new(Codec::None).push(now_ms, None, Some(&part.encode()), &[]));
         let end = log.append_ungated(&batch, Some(epoch), now_ms)?.end();
         let mut replay = Replay::after(&self.state);
-        replay.snapshots.see(end.offset - 1, batch.bytes.len(), Some(part));
+        replay.snapshots.observe(end.offset - 1, batch.bytes.len(), Some(part));
         self.state = replay.finish(end);
         Ok(end)
     }
 }
 
-fn produced(batch: &BatchBuilder) -> ProducedBatch {
+fn build_batch(batch: &BatchBuilder) -> ProducedBatch {
     let bytes = batch.build();
     let header = BatchHeader::parse(&bytes).expect("the builder builds whole batches");
     ProducedBatch::new(header, bytes)
 }
 
 impl Replayed {
-    /// Nothing has happened before `offset`.
+    /// An empty state whose next record is at `offset`.
     pub(crate) fn empty_at(cluster_id: &str, offset: i64) -> Self {
         Replayed {
             image: ImageBuilder::after(&Image::empty(cluster_id)).finish(offset - 1, 0),
@@ -151,7 +142,7 @@ impl Replayed {
         }
     }
 
-    /// The offset of the first record that it lacks.
+    /// The offset of the next record to apply.
     pub(crate) fn end(&self) -> i64 {
         self.image.offset() + 1
     }
@@ -214,7 +205,7 @@ impl Replay {
                     .map_err(|error| corrupt(offset, error))?,
             }
         }
-        self.snapshots.see(offset, batch.len(), part.as_ref());
+        self.snapshots.observe(offset, batch.len(), part.as_ref());
         Ok(())
     }
 

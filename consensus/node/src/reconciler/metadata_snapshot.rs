@@ -15,20 +15,20 @@ use crate::metadata::image::History;
 use crate::metadata::record::SnapshotPart;
 use crate::metadata::snapshot;
 
-/// What the batches up to some offset say about snapshots.
+/// Tracks the snapshots seen while replaying the log.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct SnapshotProgress {
     /// The offset of the newest complete snapshot.
     pub(crate) newest: Option<i64>,
-    /// The bytes of the changes that this snapshot lacks.
+    /// The bytes of changes since the newest snapshot.
     pub(crate) changed_bytes: u64,
     /// The last header: its offset, and `changed_bytes` there.
     pub(crate) last_header: Option<(i64, u64)>,
 }
 
 impl SnapshotProgress {
-    /// Takes the next batch, which holds either a part of a snapshot or changes.
-    pub(super) fn see(&mut self, base_offset: i64, size: usize, part: Option<&SnapshotPart>) {
+    /// Accounts for the next batch, which holds either a snapshot part or changes.
+    pub(super) fn observe(&mut self, base_offset: i64, size: usize, part: Option<&SnapshotPart>) {
         match (part, self.last_header) {
             (None, _) => self.changed_bytes += size as u64,
             (Some(SnapshotPart::Header), _) => self.last_header = Some((base_offset, self.changed_bytes)),

@@ -44,23 +44,23 @@ use crate::transport::{Manifest, Peers};
 use metadata_cache::Metadata;
 use metadata_log::MetadataError;
 use open_backoff::OpenBackoff;
-use placement::{Placer, Preferred};
+use placement::{Placer, PreferredDirs};
 use recent_partitions::RecentPartitions;
 
 const LOG_TARGET: &str = "broker::node::metadata::reconcile";
-/// A released target, which lacks the usual prefix.
+/// Lacks the usual `broker::` prefix, and is kept for compatibility.
 const FORMAT_LOG_TARGET: &str = "node::metadata::reconcile";
-/// After so many new partitions the filesystem is synced: until then each holds two files open.
+/// The filesystem is synced after this many new partitions, because each holds two files open until then.
 const SYNC_AFTER_OPENED: usize = 500;
 
-/// From this many partitions on, one sync of the filesystem at start is cheaper than two for each.
-const SYNC_ALL_FROM: usize = 4;
+/// With at least this many partitions, one `syncfs` at startup is cheaper than two fsyncs per partition.
+const MIN_PARTITIONS_FOR_SYNCFS: usize = 4;
 
-/// Told of what happens to this node's topics; called while the metadata is applied, so it must not wait.
+/// Notified of changes to this node's topics. Called while metadata is being applied, so it must not block.
 pub trait TopicObserver: Send + Sync {
     /// A partition was opened (at start, or just created).
     fn opened(&self, partition: &Arc<Partition>);
-    /// A topic is gone.
+    /// A topic was deleted.
     fn removed(&self, topic: &str, id: Uuid);
     /// The configuration of topics or brokers changed.
     fn configured(&self, image: &Image);
@@ -70,7 +70,7 @@ pub trait TopicObserver: Send + Sync {
 #[derive(Debug, Default)]
 pub(crate) struct NewlyElected(pub(crate) AtomicBool);
 
-/// Keeps the node's partitions as the metadata has them.
+/// Keeps the node's partitions in line with the metadata.
 pub(crate) struct Reconciler {
     pub(crate) context: Arc<NodeContext>,
     pub(crate) hosted: Arc<HostedPartitions>,
@@ -79,22 +79,22 @@ pub(crate) struct Reconciler {
     pub(crate) removals: Arc<Removals>,
     pub(crate) space: Arc<DiskSpaces>,
     pub(crate) settings: Arc<dyn TopicSettings>,
-    pub(crate) errands: Arc<Errands>,
+    pub(crate) tasks: Arc<Errands>,
     pub(crate) peers: Arc<Peers>,
     pub(crate) node_id: i32,
-    /// Where it is one of several nodes.
-    pub(crate) place: Option<ClusterIdentity>,
-    /// How the life before this one ended: what partitions are opened by, also those whose turn comes late.
+    /// `None` on a standalone node.
+    pub(crate) identity: Option<ClusterIdentity>,
+    /// How the previous run ended. Determines how partitions are recovered, including those opened after startup.
     pub(crate) stop: StopKind,
     pub(crate) observer: OnceLock<Arc<dyn TopicObserver>>,
     /// Held while committed metadata is applied.
     pub(crate) applying: Mutex<()>,
-    pub(crate) tries: Mutex<OpenBackoff>,
-    /// Whether some replica, or its directory, may still have to make way for its successor.
-    pub(crate) has_predecessors: AtomicBool,
-    /// This boot's id, while the journal has an earlier one because some partition could not be read yet.
-    pub(crate) boot_to_note: Mutex<Option<String>>,
-    pub(crate) preferred: Preferred,
+    pub(crate) backoff: Mutex<OpenBackoff>,
+    /// Whether a superseded replica may still have to be closed, or its directory removed.
+    pub(crate) has_superseded: AtomicBool,
+    /// The current boot id, until it can be written to the journal: some partition has not been recovered yet.
+    pub(crate) pending_boot_id: Mutex<Option<String>>,
+    pub(crate) preferred: PreferredDirs,
     pub(crate) recent: Mutex<RecentPartitions>,
     pub(crate) remote_recoveries: RemoteRecoveries,
 }
@@ -103,17 +103,17 @@ pub(crate) struct Reconciler {
 pub(crate) struct ApplyMetadata(Arc<Errand>, Arc<NewlyElected>);
 
 impl ApplyMetadata {
-    pub(crate) fn new(errands: &Arc<Errands>, topics: &Arc<Reconciler>, newly_elected: &Arc<NewlyElected>) -> Self {
-        let topics = Arc::downgrade(topics);
+    pub(crate) fn new(tasks: &Arc<Errands>, reconciler: &Arc<Reconciler>, newly_elected: &Arc<NewlyElected>) -> Self {
+        let reconciler = Arc::downgrade(reconciler);
         let run = move || {
-            if let Some(topics) = topics.upgrade()
-                && let Err(error) = topics.apply()
-                && let Some(repeated) = topics.context.may_say("applying metadata", &error)
+            if let Some(reconciler) = reconciler.upgrade()
+                && let Err(error) = reconciler.apply()
+                && let Some(repeated) = reconciler.context.rate_limit_log("applying metadata", &error)
             {
                 log::error!(%error, repeated, "cannot apply committed metadata");
             }
         };
-        ApplyMetadata(errands.errand(run), newly_elected.clone())
+        ApplyMetadata(tasks.errand(run), newly_elected.clone())
     }
 }
 
@@ -133,9 +133,9 @@ impl Follower for ApplyMetadata {
 }
 
 impl Reconciler {
-    /// Who is told of topics. Set once; it is told of every partition that is open already.
+    /// Sets the topic observer, once. It is also notified of the partitions that are already open.
     pub(crate) fn set_observer(&self, observer: Arc<dyn TopicObserver>) {
-        let _nothing_changes = self.applying.lock();
+        let _apply_guard = self.applying.lock();
         for partition in self.hosted.topics.load().partitions() {
             observer.opened(partition);
         }
@@ -147,8 +147,8 @@ impl Reconciler {
     fn apply(&self) -> Result<(), MetadataError> {
         let _one_at_a_time = self.applying.lock();
         let before = self.metadata.image_full();
-        let after = Arc::new(self.metadata.read_on()?);
-        self.note_deeds(&before, &after)?;
+        let after = Arc::new(self.metadata.read_committed()?);
+        self.persist_commit_index(&before, &after)?;
         for broker in after.brokers() {
             let known = before.broker(broker.id).and_then(|known| known.directory);
             if known.is_some_and(|known| broker.directory.is_some_and(|now| now.id != known.id)) {
@@ -156,91 +156,90 @@ impl Reconciler {
             }
         }
         self.remove_topics(&before, &after);
-        self.remove_left(&after);
-        self.make_way(&after);
+        self.remove_reassigned(&after);
+        self.close_superseded(&after);
         self.open_topics(&after, false, Some(&before));
         self.configure(&before, &after);
         if before.has_any_tie_breakers() || after.has_any_tie_breakers() {
-            self.hosted.each(|partition| partition.note_tie_breaker(&after));
+            self.hosted.for_each(|partition| partition.update_tie_breaker(&after));
         }
         self.recent
             .lock()
-            .note(&before, &after, self.context.clock.monotonic_ms());
+            .record(&before, &after, self.context.clock.monotonic_ms());
         self.metadata.publish(after);
         Ok(())
     }
 
-    /// What a node does because of the metadata, its own disk can explain: that this is committed is in the journal, synced,
-    /// before a replica is made or removed. So a restarted node's image is never older than its deeds, though nobody leads the
-    /// metadata yet. A node that is alone has it committed at its start.
-    fn note_deeds(&self, before: &Image, after: &Image) -> Result<(), MetadataError> {
+    /// Syncs the metadata commit index to the journal before any replica is created or removed. So after a restart the
+    /// image is never older than the state on disk, even without a controller. A standalone node skips this: it commits
+    /// its whole log at startup.
+    fn persist_commit_index(&self, before: &Image, after: &Image) -> Result<(), MetadataError> {
         let is_new = before.offset() != after.offset();
         let metadata = self.hosted.metadata();
         if !metadata.has_company() || !is_new || is_planted(Bug::DeedsNotNoted) {
             return Ok(());
         }
-        let noted = metadata.with_replica(|replica| {
+        let recorded = metadata.with_replica(|replica| {
             let records: Vec<_> = replica.take_mark().into_iter().map(|it| (metadata.id, it)).collect();
-            // One that is out of service has no mark to give, whatever it has committed.
+            // A failed replica returns no mark, whatever it has committed.
             replica.check_sound()?;
-            let noted = self
+            let recorded = self
                 .context
                 .journal
                 .append(&records)
                 .and_then(|_| self.context.journal.sync());
-            if noted.is_err() {
+            if recorded.is_err() {
                 replica.mark_refused();
             }
-            Ok(noted)
+            Ok(recorded)
         });
-        match noted {
+        match recorded {
             Some(Err(error)) => Err(MetadataError::Journal(error)),
             Some(Ok(_)) => Ok(()),
             None => Err(MetadataError::OutOfService),
         }
     }
 
-    /// Puts files that a partition's leader has sent in the place of its log. `false`: the log has all that by now, or somebody is
-    /// at it.
+    /// Replaces a partition's log with the leader's files. Returns `false` if the log has caught up or is busy.
     pub(crate) fn install(
         &self,
         (group, files): (GroupId, &Path),
         manifest: &Manifest,
         segments: Vec<CleanedSegment>,
     ) -> Result<bool, LogError> {
-        let _nothing_changes = self.applying.lock();
+        let _apply_guard = self.applying.lock();
         let Some(partition) = self.hosted.topics.partition_by_id(group.topic_id, group.partition) else {
             return Ok(false);
         };
-        if partition.is_leaving() || install_dir(&partition.reader().files().dir) != files {
-            // It moves to another directory, or has done so since the files came.
+        if partition.is_moving() || install_dir(&partition.reader().files().dir) != files {
+            // The partition is moving to another directory, or has moved since the files arrived.
             return Ok(false);
         }
-        if !finish_install::close_for(&partition, manifest, || ()) {
+        if !finish_install::close_for_install(&partition, manifest, || ()) {
             return Ok(false);
         }
         self.hosted.topics.update(|topics| topics.remove_partition(group));
         let placed = finish_install::commit(&partition, &self.context.journal, manifest, segments);
-        // What was opened in this life is as after a kill.
-        self.tries.lock().note_rebuilt(group);
+        // A partition that was open in this run is recovered as after a process kill.
+        self.backoff.lock().mark_reopened(group);
         self.open_topics(&self.metadata.image_full(), false, None);
         placed.map(|()| true)
     }
 
-    /// Opens a partition that was closed to be moved, where the journal says. Until then the closed one is found. The caller keeps
-    /// the node's partitions from changing.
-    pub(crate) fn open_again(&self, partition: &Partition) {
-        partition.note_left();
-        // What was opened in this life is as after a kill.
-        self.tries.lock().note_rebuilt(partition.id);
+    /// Reopens a partition that was closed for a move, in the directory that the journal names. Lookups return the
+    /// closed instance until then. The caller must hold the `applying` lock.
+    pub(crate) fn reopen_moved(&self, partition: &Partition) {
+        partition.mark_for_reopen();
+        // A partition that was open in this run is recovered as after a process kill.
+        self.backoff.lock().mark_reopened(partition.id);
         self.open_topics(&self.metadata.image_full(), false, None);
     }
 
-    /// Applies the committed metadata that could not be read when it was committed.
-    pub(crate) fn apply_behind(&self) {
+    /// Retries applying committed metadata after an earlier failure.
+    pub(crate) fn retry_apply(&self) {
         if self.metadata.is_behind()
             && let Err(error) = self.apply()
-            && let Some(repeated) = self.context.may_say("applying metadata", &error)
+            && let Some(repeated) = self.context.rate_limit_log("applying metadata", &error)
         {
             log::error!(%error, repeated, "cannot apply committed metadata; will retry");
         }
@@ -248,58 +247,64 @@ impl Reconciler {
 
     /// Tries again to open the partitions that could not be opened, say because the disk was full.
     pub(crate) fn open_missing(&self) {
-        let _nothing_changes = self.applying.lock();
+        let _apply_guard = self.applying.lock();
         let image = self.metadata.image_full();
         self.continue_member_changes(&image);
         let open = self.hosted.topics.load().partitions().count();
-        if open < self.count_here(&image) || self.tries.lock().has_unopened() {
+        if open < self.assigned_count(&image) || self.backoff.lock().has_unopened() {
             self.open_topics(&image, false, None);
         }
-        self.note_boot();
+        self.record_pending_boot_id();
     }
 
-    /// The partitions that the metadata has and that could never be opened yet: topic, index, and the trouble.
+    /// Assigned partitions that could not be opened yet: topic, index and fault.
     pub(crate) fn missing_partitions(&self) -> Vec<(Arc<str>, i32, PartitionFault)> {
         let topics = self.hosted.topics.load_full();
         let image = self.metadata.image_full();
-        if topics.partitions().count() >= self.count_here(&image) {
+        if topics.partitions().count() >= self.assigned_count(&image) {
             return Vec::new();
         }
         let is_open = |id, index| topics.partition(GroupId::new(id, index)).is_some();
         let missing = self
-            .held_here(&image)
+            .assigned_partitions(&image)
             .filter(|(topic, index, _)| !is_open(topic.id, *index));
-        let tries = self.tries.lock();
-        let trouble = |topic_id, partition| {
-            let known = tries.why_unopened(GroupId { topic_id, partition });
+        let backoff = self.backoff.lock();
+        let fault = |topic_id, partition| {
+            let known = backoff.open_fault(GroupId { topic_id, partition });
             known.unwrap_or_else(|| PartitionFault {
                 kind: FaultKind::Unavailable,
                 reason: "it is being opened".to_string(),
             })
         };
         missing
-            .map(|(topic, index, _)| (topic.name.clone(), index, trouble(topic.id, index)))
+            .map(|(topic, index, _)| (topic.name.clone(), index, fault(topic.id, index)))
             .collect()
     }
 
-    /// Tells the journal that this boot has read all that an earlier one may have torn: from here on a later start need not look
-    /// for that. Unless it is still to be found, in a partition that could not be read.
-    pub(crate) fn begin_boot(&self, is_verified: bool, boot_id: &str, last_boot_id: &str) -> Result<(), JournalError> {
-        let known = if is_verified { boot_id } else { last_boot_id };
-        let is_noted = match self.context.journal.started(known) {
+    /// Records this startup in the journal. The new boot id tells later startups that torn writes of earlier boots have
+    /// been checked, so the old id is kept while any partition is unread.
+    pub(crate) fn record_startup(
+        &self,
+        is_verified: bool,
+        boot_id: &str,
+        last_boot_id: &str,
+    ) -> Result<(), JournalError> {
+        let id = if is_verified { boot_id } else { last_boot_id };
+        let is_recorded = match self.context.journal.started(id) {
             Ok(_) => is_verified,
-            // The replay of a write-ahead ring may have taken the last room. The journal has no orderly stop to take back.
+            // Replaying the write-ahead ring may have filled the disk. That is safe here, because there is no
+            // clean-shutdown record to invalidate.
             Err(JournalError::Io { source, .. }) if is_full(&source) && self.stop != StopKind::Clean => false,
             Err(error) => return Err(error),
         };
-        *self.boot_to_note.lock() = (!is_noted).then(|| boot_id.to_string());
+        *self.pending_boot_id.lock() = (!is_recorded).then(|| boot_id.to_string());
         Ok(())
     }
 
-    /// The same, once all is read that could not be at the start.
-    fn note_boot(&self) {
-        let mut waiting = self.boot_to_note.lock();
-        if self.tries.lock().has_unopened() {
+    /// Records the new boot id after the partitions that failed to open at startup have been read.
+    fn record_pending_boot_id(&self) {
+        let mut waiting = self.pending_boot_id.lock();
+        if self.backoff.lock().has_unopened() {
             return;
         }
         if let Some(boot_id) = waiting.take()
@@ -310,16 +315,15 @@ impl Reconciler {
         }
     }
 
-    /// Opens anew, from disk, the partitions whose replica stopped at a broken invariant of its own, or because the disk
-    /// refused something: what is in memory is not to be trusted, what is durable is. Each so often only, lest one that breaks
-    /// at once keeps the node busy.
-    pub(crate) fn rebuild_failed(&self) {
-        let _nothing_changes = self.applying.lock();
+    /// Reopens partitions that failed on an invariant violation or an I/O error: their in-memory state is untrusted,
+    /// but their durable state is valid. Backs off, so that a partition that keeps failing does not keep the node busy.
+    pub(crate) fn reopen_failed(&self) {
+        let _apply_guard = self.applying.lock();
         let topics = self.hosted.topics.load_full();
         let mut has_closed = false;
-        let may_be_asked = |it: &Partition| !it.is_stand_in() && !it.is_leaving() && !it.dir().is_stalled();
-        for partition in topics.partitions().filter(|it| may_be_asked(it)) {
-            if self.close_to_rebuild(partition) {
+        let is_candidate = |it: &Partition| !it.is_placeholder() && !it.is_moving() && !it.dir().is_stalled();
+        for partition in topics.partitions().filter(|it| is_candidate(it)) {
+            if self.close_for_reopen(partition) {
                 self.hosted
                     .topics
                     .update(|topics| topics.remove_partition(partition.id));
@@ -331,41 +335,41 @@ impl Reconciler {
         }
     }
 
-    /// Closes a partition if it has failed, and it is time to open it anew; whether it did.
-    pub(crate) fn close_to_rebuild(&self, partition: &Partition) -> bool {
-        let Some(failure) = partition.to_be_reopened() else {
+    /// Closes a failed partition if its backoff has elapsed. Returns whether it did.
+    pub(crate) fn close_for_reopen(&self, partition: &Partition) -> bool {
+        let Some(failure) = partition.recoverable_failure() else {
             return false;
         };
         let now = self.context.clock.monotonic_ms();
-        // While the flusher has it, it is not left alone.
-        if partition.is_queued() || !self.tries.lock().may_rebuild(partition.id, &failure, now) {
+        // The flusher may still touch the files while the partition is queued.
+        if partition.is_queued() || !self.backoff.lock().try_reopen(partition.id, &failure, now) {
             return false;
         }
-        if !partition.is_stand_in() {
+        if !partition.is_placeholder() {
             log::warn!(%partition, "reopening the partition from disk");
         }
         partition.close();
         true
     }
 
-    /// How the life before ended, for a partition: what was opened in this one is as after a kill.
-    fn stop_of(&self, id: GroupId) -> StopKind {
-        match self.tries.lock().was_rebuilt(id) {
+    /// The kind of stop to recover a partition from. If it was already open in this run, that is a process kill.
+    fn stop_kind_for(&self, id: GroupId) -> StopKind {
+        match self.backoff.lock().was_reopened(id) {
             true => StopKind::Killed,
             false => self.stop,
         }
     }
 
-    /// One sync of the filesystem in place of one for each file and directory, where the node did not stop in order.
-    /// Whether there was one. After an error no later sync would prove anything.
+    /// After an unclean shutdown, runs one `syncfs` instead of syncing each file and directory. Returns whether it did.
+    /// An error is final, because no later sync would prove durability.
     pub(crate) fn sync_at_start(&self, image: &Image) -> io::Result<bool> {
-        if self.stop == StopKind::Clean || self.count_here(image) < SYNC_ALL_FROM {
+        if self.stop == StopKind::Clean || self.assigned_count(image) < MIN_PARTITIONS_FOR_SYNCFS {
             return Ok(false);
         }
-        for (topic, index, known) in self.held_here(image) {
-            let opening = self.opening(topic, index, known, image, None);
-            if !opening.dir.is_offline() && opening.settle_lengths().is_err() {
-                // Opening that one will say why.
+        for (topic, index, assignment) in self.assigned_partitions(image) {
+            let opening = self.open_options(topic, index, assignment, image, None);
+            if !opening.dir.is_offline() && opening.prepare_for_syncfs().is_err() {
+                // Opening that partition will report the error.
                 return Ok(false);
             }
         }
@@ -374,15 +378,15 @@ impl Reconciler {
             let Err(error) = dir.disk.sync_filesystem(&dir.path) else {
                 continue;
             };
-            let is_beside = |it: &&Arc<LogDir>| Arc::ptr_eq(&it.disk, &dir.disk);
+            let shares_disk = |it: &&Arc<LogDir>| Arc::ptr_eq(&it.disk, &dir.disk);
             match error.kind() {
                 io::ErrorKind::Unsupported => is_synced = false,
-                _ if is_beside(&self.context.dirs.first()) => return Err(error),
+                _ if shares_disk(&self.context.dirs.first()) => return Err(error),
                 _ => self
                     .context
                     .dirs
                     .online()
-                    .filter(is_beside)
+                    .filter(shares_disk)
                     .for_each(|it| it.fail(&error)),
             }
         }
@@ -390,26 +394,26 @@ impl Reconciler {
     }
 
     /// How many partitions of the image have a replica on this node.
-    fn count_here(&self, image: &Image) -> usize {
+    fn assigned_count(&self, image: &Image) -> usize {
         match image.brokers().nth(1) {
-            Some(_) => self.held_here(image).count(),
+            Some(_) => self.assigned_partitions(image).count(),
             None => image.partition_count(),
         }
     }
 
-    /// Whether the image is of a time when the cluster knew this node's disk. One from before, when the node had another, says what was
-    /// on that: to make it anew would be to vote without its memory.
+    /// Whether the image refers to this node's current data directory. An older image describes the replicas of a
+    /// replaced disk; recreating those would let them vote without their Raft state.
     fn knows_disk(&self, image: &Image) -> bool {
         is_planted(Bug::EmptyDiskVotes)
-            || self.place.is_none_or(|place| {
+            || self.identity.is_none_or(|identity| {
                 let known = image.broker(self.node_id).and_then(|broker| broker.directory);
-                // The founder notes its own later.
-                known.map_or(place.first == place.own, |known| known.id == place.directory)
+                // The bootstrap node registers its directory later.
+                known.map_or(identity.first == identity.own, |known| known.id == identity.directory)
             })
     }
 
-    /// The partitions of the image that have a replica on this node: topic, index, and what the image knows of it.
-    pub(crate) fn held_here<'a>(
+    /// The partitions assigned to this node: topic, index and assignment.
+    pub(crate) fn assigned_partitions<'a>(
         &self,
         image: &'a Image,
     ) -> impl Iterator<Item = (&'a Arc<Topic>, i32, &'a ImagePartition)> + use<'a> {
@@ -423,9 +427,9 @@ impl Reconciler {
             .map(|(topic, (partition, index))| (topic, index, partition))
     }
 
-    /// Notes in the data directory which releases can still open it. Once there are coordinators of transactions any log may get some.
-    /// What the disk refuses is tried again with the next change.
-    fn note_format(&self, image: &Image) {
+    /// Raises the data directory's format to match the features in use. If the transaction state topic exists, any log
+    /// may get transactions. A failure is retried at the next metadata change.
+    fn update_format(&self, image: &Image) {
         let format = if has_level_2(image) {
             WITH_LEVEL_2
         } else if image.feature_level(WEIR_VERSION) >= 1 {
@@ -435,15 +439,15 @@ impl Reconciler {
         } else {
             return;
         };
-        if let Err(error) = self.metadata.keep_out_before(format, &self.context) {
+        if let Err(error) = self.metadata.require_format(format, &self.context) {
             tracing::warn!(target: FORMAT_LOG_TARGET, %error, "cannot raise the data directory format, which keeps older releases from opening it");
         }
     }
 
-    /// Opens every partition of the image that is held here and not open yet. Whether every one of them could be read,
-    /// damaged or not. `before`: the image without those that are being made.
+    /// Opens every assigned partition that is not open yet. Returns whether all could be read, corrupt or not. `before`
+    /// is the previous image, if the partitions are newly created.
     pub(crate) fn open_topics(&self, image: &Image, is_filesystem_synced: bool, before: Option<&Image>) -> bool {
-        self.note_format(image);
+        self.update_format(image);
         let mut opened = Vec::new();
         let mut is_verified = true;
         let failures = self.flusher.all_filesystem_failures();
@@ -455,53 +459,54 @@ impl Reconciler {
             open: &local,
             image,
             node_id: self.node_id,
-            sites: Default::default(),
+            loads: Default::default(),
         };
         let mut replaced = Vec::new();
         let now = self.context.clock.monotonic_ms();
-        for (topic, index, in_image) in self.held_here(image) {
+        for (topic, index, assignment) in self.assigned_partitions(image) {
             let id = GroupId::new(topic.id, index);
-            let known = local.partition(id);
-            let is_open = known.is_some_and(|known| !known.is_stand_in() || known.to_be_reopened().is_none());
-            let is_open = is_open && !known.is_some_and(|known| known.has_left());
-            if is_open || !self.tries.lock().may_open(id, now) {
+            let existing = local.partition(id);
+            let is_open =
+                existing.is_some_and(|existing| !existing.is_placeholder() || existing.recoverable_failure().is_none());
+            let is_open = is_open && !existing.is_some_and(|existing| existing.awaits_reopen());
+            if is_open || !self.backoff.lock().may_open(id, now) {
                 continue;
             }
             let opening = OpenPartition {
                 is_filesystem_synced,
-                ..self.opening(topic, index, in_image, image, Some(&mut placer))
+                ..self.open_options(topic, index, assignment, image, Some(&mut placer))
             };
             let (partition, was_read) = opening.run();
             partition.set_remote_rules(self.remote_rules_of(&topic.name, &partition.settings(), image));
             is_verified &= was_read;
             if let Some(count) = before.map(|before| partition_count(before, topic)) {
-                partition.note_made(count);
-                // Its group has no leader yet, and need not wait for one to be missed.
-                let place = in_image.founders().iter().position(|node| *node == self.node_id);
-                partition.hasten_election(place.unwrap_or(0));
+                partition.mark_created(count);
+                // A new group has no leader, so it need not wait for an election timeout.
+                let rank = assignment.founders().iter().position(|node| *node == self.node_id);
+                partition.expedite_election(rank.unwrap_or(0));
             }
-            if partition.is_stand_in() {
-                let trouble = partition.trouble().expect("it stands for one that could not be opened");
-                if !self.tell_unopened(&partition, id, trouble) && known.is_some() {
+            if partition.is_placeholder() {
+                let fault = partition.trouble().expect("it stands for one that could not be opened");
+                if !self.report_open_failure(&partition, id, fault) && existing.is_some() {
                     continue;
                 }
-            } else if self.tries.lock().note_opened(id) {
+            } else if self.backoff.lock().record_success(id) {
                 log::info!(%partition, "opened the partition after earlier failures");
             }
-            replaced.extend(known.cloned());
+            replaced.extend(existing.cloned());
             let partition = Arc::new(partition);
-            partition.note_tie_breaker(image);
-            if in_image.is_shared() {
-                partition.start_replication(&self.errands, &self.flusher);
+            partition.update_tie_breaker(image);
+            if assignment.is_shared() {
+                partition.start_replication(&self.tasks, &self.flusher);
             }
             opened.push(partition);
             if opened.len() % SYNC_AFTER_OPENED == 0 {
                 self.sync_opened(&opened);
             }
         }
-        if self.tries.lock().has_unopened() {
-            let is_there = |id: GroupId| image.topic_by_id(id.topic_id).is_some();
-            self.tries.lock().keep(is_there);
+        if self.backoff.lock().has_unopened() {
+            let exists = |id: GroupId| image.topic_by_id(id.topic_id).is_some();
+            self.backoff.lock().retain(exists);
         }
         if opened.is_empty() {
             return is_verified;
@@ -509,52 +514,53 @@ impl Reconciler {
         self.hosted
             .topics
             .update(|topics| opened.iter().for_each(|partition| topics.insert(partition.clone())));
-        // Until here nobody else found them.
-        self.flusher.doubt_all_names_after(&failures);
+        // Until now these partitions were not in the topic map, so the handling of a `syncfs` failure missed them.
+        self.flusher.handle_all_syncfs_failures(&failures);
         for partition in &opened {
             if let Some(observer) = self.observer.get() {
                 observer.opened(partition);
             }
-            partition.note_observed();
+            partition.mark_observed();
             self.flusher.push(partition, Urgency::Later);
         }
-        // All in one pass.
-        self.flusher.hurry();
-        replaced.iter().for_each(|stand_in| stand_in.close());
+        // Flush them all in one pass.
+        self.flusher.expedite();
+        replaced.iter().for_each(|old| old.close());
         is_verified
     }
 
-    /// A partition could not be opened: says so once for each reason. Whether it did.
-    fn tell_unopened(&self, partition: &dyn std::fmt::Display, id: GroupId, trouble: PartitionFault) -> bool {
+    /// Records a failure to open a partition, and logs it if the reason is new. Returns whether it was.
+    fn report_open_failure(&self, partition: &dyn std::fmt::Display, id: GroupId, fault: PartitionFault) -> bool {
         let now = self.context.clock.monotonic_ms();
-        let is_new = self.tries.lock().note_unopened(id, trouble.clone(), now);
+        let is_new = self.backoff.lock().record_failure(id, fault.clone(), now);
         if is_new {
-            let (reason, step) = (&trouble.reason, trouble.step());
+            let (reason, step) = (&fault.reason, fault.step());
             log::error!(%partition, reason, "cannot open the partition: {step}");
         }
         is_new
     }
 
-    /// Lets the files of new partitions be closed. Their flushes sync them all the same, and see what failed here.
+    /// Syncs the filesystem so that the files of new partitions can be closed. Their own flushes still sync them, and
+    /// detect any failure here.
     fn sync_opened(&self, opened: &[Arc<Partition>]) {
         for dir in self.context.dirs.online().filter(|dir| !dir.is_stalled()) {
-            let flusher = self.flusher.of(dir);
+            let flusher = self.flusher.for_dir(dir);
             let failures = flusher.filesystem_failures();
-            flusher.sync_whole();
+            flusher.try_syncfs();
             if flusher.filesystem_failures() != failures {
-                let there = opened.iter().filter(|it| Arc::ptr_eq(&it.dir().disk, &dir.disk));
-                there.for_each(|partition| partition.doubt_names());
-                flusher.doubt_names_after(failures);
+                let on_disk = opened.iter().filter(|it| Arc::ptr_eq(&it.dir().disk, &dir.disk));
+                on_disk.for_each(|partition| partition.fail_if_dir_unsynced());
+                flusher.handle_syncfs_failures(failures);
             }
         }
     }
 
-    /// Without a `placer` a new partition is taken to lie in the first directory.
-    fn opening<'a>(
+    /// Without a `placer`, a new partition is assumed to be in the first directory.
+    fn open_options<'a>(
         &'a self,
         topic: &Topic,
         index: i32,
-        in_image: &ImagePartition,
+        assignment: &ImagePartition,
         image: &Image,
         placer: Option<&mut Placer<'_>>,
     ) -> OpenPartition<'a> {
@@ -564,7 +570,7 @@ impl Reconciler {
             Some(placer) => placer.dir_of(&topic.name, id, &state),
             None => self.context.dirs.by_id(state.home.dir).clone(),
         };
-        let (flush_queue, counters) = self.flusher.of(&dir).queue_and_counters();
+        let (flush_queue, counters) = self.flusher.for_dir(&dir).queue_and_counters();
         let settings = self.settings_of(&topic.name, image);
         let remote = |_| {
             (
@@ -573,29 +579,29 @@ impl Reconciler {
             )
         };
         OpenPartition {
-            remote: in_image.refounded().map(remote),
+            remote: assignment.refounded().map(remote),
             topic: topic.name.clone(),
             id,
-            files: LogFiles::new(dir.disk.clone(), dir.of_partition(&topic.name, id)),
+            files: LogFiles::new(dir.disk.clone(), dir.partition_path(&topic.name, id)),
             dir,
             dirs: self.context.dirs.all(),
             removals: Some(&self.removals),
-            is_shared: in_image.replicas.len() > 1,
+            is_replicated: assignment.replicas.len() > 1,
             settings,
-            member: member_of(self.node_id, in_image.replica_epoch(self.node_id).unwrap_or(FOUNDER)),
-            founders: in_image
+            member: member_of(self.node_id, assignment.replica_epoch(self.node_id).unwrap_or(FOUNDER)),
+            initial_voters: assignment
                 .founders()
                 .iter()
                 .map(|&node| member_of(node, FOUNDER))
                 .collect(),
-            is_in_cluster: self.place.is_some(),
-            refounded: in_image.refounded(),
+            is_in_cluster: self.identity.is_some(),
+            unclean_recovery: assignment.refounded(),
             journal: &self.context.journal,
             flush_queue,
             counters,
             peers: &self.peers,
             state,
-            stop: self.stop_of(id),
+            stop: self.stop_kind_for(id),
             now_ms: self.context.clock.wall_ms(),
             is_filesystem_synced: false,
             deleted: &self.metadata.deleted,
@@ -618,7 +624,7 @@ impl Reconciler {
         }
     }
 
-    /// The broker-level overrides in force: this node's own over the cluster's default.
+    /// The effective broker-level overrides. This node's own take precedence over the cluster defaults.
     pub(crate) fn broker_overrides(&self, image: &Image) -> Overrides {
         let mut overrides = image.overrides(ResourceType::Broker, "").clone();
         let own = image.overrides(ResourceType::Broker, &self.node_id.to_string());

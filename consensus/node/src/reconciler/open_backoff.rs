@@ -7,80 +7,77 @@ use storage::journal::GroupId;
 
 use crate::store::fault::PartitionFault;
 
-/// What fails a second time waits this long, then twice as long, and so on.
-const WAIT_MS: u64 = 1_000;
-/// It doubles this often: to some 17 minutes.
+/// The delay before the second attempt. It doubles with each further failure.
+const INITIAL_BACKOFF_MS: u64 = 1_000;
+/// Caps the backoff at about 17 minutes.
 const MAX_DOUBLINGS: u32 = 10;
-/// Where only the disk refused: to 8 seconds.
+/// Caps the backoff after I/O errors at 8 seconds.
 const MAX_DOUBLINGS_FOR_DISK: u32 = 3;
 
 /// The attempts to reopen partitions since the node started.
 #[derive(Default)]
 pub(crate) struct OpenBackoff {
-    /// Replicas that were opened anew: how often, and when the next time may be.
-    rebuilt: BTreeMap<GroupId, (u32, u64)>,
+    /// For each reopened replica: the attempt count and the earliest time of the next attempt.
+    reopened: BTreeMap<GroupId, (u32, u64)>,
     /// Partitions that could not be opened.
-    unopened: BTreeMap<GroupId, Unopened>,
+    unopened: BTreeMap<GroupId, OpenFailure>,
 }
 
-/// A partition that could not be opened.
-struct Unopened {
-    trouble: PartitionFault,
-    tries: u32,
+struct OpenFailure {
+    fault: PartitionFault,
+    attempts: u32,
     next_ms: u64,
 }
 
 impl OpenBackoff {
-    /// Whether a replica that failed may be opened anew at `now_ms`: each time it has to wait twice as long.
-    pub(crate) fn may_rebuild(&mut self, id: GroupId, failure: &ReplicaError, now_ms: u64) -> bool {
-        let most = match failure {
+    /// Whether a failed replica may be reopened at `now_ms`. If so, doubles its backoff.
+    pub(crate) fn try_reopen(&mut self, id: GroupId, failure: &ReplicaError, now_ms: u64) -> bool {
+        let max_doublings = match failure {
             ReplicaError::Unavailable(_) => MAX_DOUBLINGS_FOR_DISK,
             _ => MAX_DOUBLINGS,
         };
-        let (count, next_ms) = self.rebuilt.entry(id).or_default();
-        let may = *next_ms <= now_ms;
-        if may {
-            *next_ms = now_ms + (WAIT_MS << most.min(*count));
-            *count = (*count + 1).min(most);
+        let (count, next_ms) = self.reopened.entry(id).or_default();
+        let allowed = *next_ms <= now_ms;
+        if allowed {
+            *next_ms = now_ms + (INITIAL_BACKOFF_MS << max_doublings.min(*count));
+            *count = (*count + 1).min(max_doublings);
         }
-        may
+        allowed
     }
 
-    /// A replica is opened anew, though it has not failed.
-    pub(crate) fn note_rebuilt(&mut self, id: GroupId) {
-        self.rebuilt.entry(id).or_default();
+    /// Records that a replica is reopened without having failed.
+    pub(crate) fn mark_reopened(&mut self, id: GroupId) {
+        self.reopened.entry(id).or_default();
     }
 
-    /// Whether a replica was opened anew.
-    pub(crate) fn was_rebuilt(&self, id: GroupId) -> bool {
-        self.rebuilt.contains_key(&id)
+    pub(crate) fn was_reopened(&self, id: GroupId) -> bool {
+        self.reopened.contains_key(&id)
     }
 
-    /// A partition could not be opened. Whether the reason is new.
-    pub(crate) fn note_unopened(&mut self, id: GroupId, trouble: PartitionFault, now_ms: u64) -> bool {
-        let tries = self.unopened.get(&id).map_or(0, |known| known.tries);
-        let noted = Unopened {
-            trouble: trouble.clone(),
-            tries: (tries + 1).min(MAX_DOUBLINGS_FOR_DISK),
-            next_ms: now_ms + (WAIT_MS << tries),
+    /// Records that a partition could not be opened. Returns whether the reason is new.
+    pub(crate) fn record_failure(&mut self, id: GroupId, fault: PartitionFault, now_ms: u64) -> bool {
+        let attempts = self.unopened.get(&id).map_or(0, |entry| entry.attempts);
+        let failure = OpenFailure {
+            fault: fault.clone(),
+            attempts: (attempts + 1).min(MAX_DOUBLINGS_FOR_DISK),
+            next_ms: now_ms + (INITIAL_BACKOFF_MS << attempts),
         };
-        let known = self.unopened.insert(id, noted);
-        known.is_none_or(|known| known.trouble != trouble)
+        let entry = self.unopened.insert(id, failure);
+        entry.is_none_or(|entry| entry.fault != fault)
     }
 
-    /// A partition is open. Whether it could not be opened before.
-    pub(crate) fn note_opened(&mut self, id: GroupId) -> bool {
+    /// Records that a partition was opened. Returns whether earlier attempts had failed.
+    pub(crate) fn record_success(&mut self, id: GroupId) -> bool {
         self.unopened.remove(&id).is_some()
     }
 
     /// Whether a partition that could not be opened is to be tried again at `now_ms`, or was never tried.
     pub(crate) fn may_open(&self, id: GroupId, now_ms: u64) -> bool {
-        self.unopened.get(&id).is_none_or(|known| known.next_ms <= now_ms)
+        self.unopened.get(&id).is_none_or(|entry| entry.next_ms <= now_ms)
     }
 
-    /// Why a partition could not be opened.
-    pub(crate) fn why_unopened(&self, id: GroupId) -> Option<PartitionFault> {
-        self.unopened.get(&id).map(|known| known.trouble.clone())
+    pub(crate) fn open_fault(&self, id: GroupId) -> Option<PartitionFault> {
+        self.unopened.get(&id).map(|entry| entry.fault.clone())
     }
 
     /// Whether some partition waits to be opened.
@@ -88,9 +85,9 @@ impl OpenBackoff {
         !self.unopened.is_empty()
     }
 
-    /// Only these partitions are left.
-    pub(crate) fn keep(&mut self, is_there: impl Fn(GroupId) -> bool) {
-        self.unopened.retain(|&id, _| is_there(id));
+    /// Drops the failures of partitions that no longer exist.
+    pub(crate) fn retain(&mut self, exists: impl Fn(GroupId) -> bool) {
+        self.unopened.retain(|&id, _| exists(id));
     }
 }
 
@@ -101,16 +98,16 @@ mod tests {
     const ID: GroupId = GroupId::new(uuid::Uuid::nil(), 0);
 
     #[test]
-    fn what_breaks_again_waits_before_it_is_opened_anew() {
-        let (mut tries, failure) = (OpenBackoff::default(), ReplicaError::Panicked("broken".to_owned()));
-        for (now_ms, may) in [(0, true), (999, false), (1_000, true), (2_999, false), (3_000, true)] {
-            assert_eq!(tries.may_rebuild(ID, &failure, now_ms), may, "{now_ms}");
+    fn reopen_backoff_doubles() {
+        let (mut backoff, failure) = (OpenBackoff::default(), ReplicaError::Panicked("broken".to_owned()));
+        for (now_ms, allowed) in [(0, true), (999, false), (1_000, true), (2_999, false), (3_000, true)] {
+            assert_eq!(backoff.try_reopen(ID, &failure, now_ms), allowed, "{now_ms}");
         }
     }
 
     #[test]
-    fn what_the_disk_has_refused_for_hours_waits_only_seconds() {
-        let (mut tries, failure) = (OpenBackoff::default(), ReplicaError::Unavailable("full".to_owned()));
-        assert!((0..1_000).all(|turn| tries.may_rebuild(ID, &failure, turn * 8_000)));
+    fn backoff_after_io_errors_is_capped_at_eight_seconds() {
+        let (mut backoff, failure) = (OpenBackoff::default(), ReplicaError::Unavailable("full".to_owned()));
+        assert!((0..1_000).all(|attempt| backoff.try_reopen(ID, &failure, attempt * 8_000)));
     }
 }

@@ -16,7 +16,7 @@ pub(crate) struct RecentPartitions {
 }
 
 impl RecentPartitions {
-    pub(crate) fn note(&mut self, before: &Image, after: &Image, now_ms: u64) {
+    pub(crate) fn record(&mut self, before: &Image, after: &Image, now_ms: u64) {
         self.changes.retain(|_, changes| {
             changes.retain(|(_, at_ms)| now_ms < at_ms + RECENT_MS);
             !changes.is_empty()

@@ -1,4 +1,4 @@
-//! Replicas that go: their topic was deleted, other nodes hold them, or another member takes their place here.
+//! Removes replicas whose topic was deleted, that were reassigned, or that a new Raft member supersedes on this node.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,7 +14,7 @@ use crate::base::log;
 use crate::data_dir::partition_dir::{self, DELETE_SUFFIX};
 use crate::metadata::image::Image;
 use crate::store::dirs::LogDir;
-use crate::store::partition::member_change::remove_damaged;
+use crate::store::partition::member_change::remove_corrupt_dirs;
 use crate::store::partition::{Partition, Topics};
 
 const LOG_TARGET: &str = "broker::node::metadata::reconcile::remove";
@@ -26,7 +26,7 @@ impl Reconciler {
         if gone().next().is_none() {
             return;
         }
-        // First, so that whoever misses a partition finds out that it was deleted.
+        // Record the deletion first, so that a failed partition lookup can tell that the topic was deleted.
         self.metadata.deleted.lock().extend(gone().map(|topic| topic.id));
         let mut removed = BTreeMap::new();
         self.hosted
@@ -36,7 +36,7 @@ impl Reconciler {
             let Some(local) = removed.remove(&topic.id) else {
                 continue;
             };
-            self.peers.leaders().forget(topic.id);
+            self.peers.leaders().remove_topic(topic.id);
             for partition in local.partitions.values() {
                 partition.close();
                 self.remove_directory(partition, after);
@@ -47,30 +47,34 @@ impl Reconciler {
         }
     }
 
-    /// Removes the replicas that this node is not to have any more: others have all that was in them. Those that get company are
-    /// told.
-    pub(crate) fn remove_left(&self, image: &Image) {
+    /// Removes the replicas that were reassigned away; other nodes have all their data. Starts replication for
+    /// partitions that gained other replicas.
+    pub(crate) fn remove_reassigned(&self, image: &Image) {
         if image.brokers().nth(1).is_none() {
             return;
         }
         let topics = self.hosted.topics.load_full();
-        let mut left = Vec::new();
+        let mut removed = Vec::new();
         for partition in topics.partitions() {
-            let Some(in_image) = image.partition(partition.id) else {
+            let Some(assignment) = image.partition(partition.id) else {
                 continue;
             };
-            if !in_image.replicas.contains(&self.node_id) {
-                left.push(partition.clone());
-            } else if in_image.is_shared() && !partition.has_company() {
-                partition.start_replication(&self.errands, &self.flusher);
+            if !assignment.replicas.contains(&self.node_id) {
+                removed.push(partition.clone());
+            } else if assignment.is_shared() && !partition.has_company() {
+                partition.start_replication(&self.tasks, &self.flusher);
             }
         }
-        if left.is_empty() {
+        if removed.is_empty() {
             return;
         }
-        let of_left = |topics: &mut Topics| left.iter().for_each(|partition| topics.remove_partition(partition.id));
-        self.hosted.topics.update(of_left);
-        for partition in left {
+        let remove = |topics: &mut Topics| {
+            removed
+                .iter()
+                .for_each(|partition| topics.remove_partition(partition.id))
+        };
+        self.hosted.topics.update(remove);
+        for partition in removed {
             log::info!(%partition, "removing the local replica: the partition was reassigned to other nodes");
             partition.close();
             self.remove_directory(&partition, image);
@@ -79,25 +83,26 @@ impl Reconciler {
 
     fn remove_directory(&self, partition: &Partition, image: &Image) {
         let (disk, dir) = (&*partition.dir().disk, partition.reader().files().dir.clone());
-        // The start that finds its disk again clears up.
-        let is_there = !partition.dir().is_offline();
-        let in_image = image.partition(partition.id);
-        let is_elsewhere = in_image.is_some_and(|known| !known.replicas.contains(&self.node_id));
+        // An offline directory is cleaned up at the first startup that finds it again.
+        let is_online = !partition.dir().is_offline();
+        let assignment = image.partition(partition.id);
+        let is_elsewhere = assignment.is_some_and(|known| !known.replicas.contains(&self.node_id));
         assert!(
             is_elsewhere || self.metadata.deleted.lock().contains(&partition.id.topic_id),
             "{partition} was to be removed, and the metadata says neither that it was deleted nor that others hold it"
         );
-        let refounded = in_image.and_then(|known| known.refounded());
-        let is_left_out = refounded.is_some_and(|it| it.leaves_out(partition.member));
-        if is_left_out
-            && is_there
-            && let Err(error) = self.keep_left_out(partition, &dir)
+        let recovery = assignment.and_then(|known| known.refounded());
+        let is_excluded = recovery.is_some_and(|it| it.leaves_out(partition.member));
+        if is_excluded
+            && is_online
+            && let Err(error) = self.keep_as_stray(partition, &dir)
         {
             log::warn!(%partition, %error, "cannot move the log aside; will retry at the next start");
             return;
         }
         if is_elsewhere {
-            // The next replica here is another member. Before its directory has this name nothing is left of this one.
+            // A future replica here is a different Raft member, so this one's journal state must be gone before the
+            // directory name is reused.
             let gone = self.context.journal.append(&[(partition.id, Record::GroupRemoved)]);
             if let Err(error) = gone.and_then(|_| self.context.journal.sync()) {
                 // The journal may still describe this log after a restart, and would then count its files as lost.
@@ -105,10 +110,11 @@ impl Reconciler {
                 return;
             }
         }
-        if is_there && !is_left_out && self.is_partitions_own(partition, &dir) {
-            let aside = partition_dir::name_aside(&dir, partition.id.topic_id, DELETE_SUFFIX);
+        if is_online && !is_excluded && self.owns_directory(partition, &dir) {
+            let aside = partition_dir::retired_path(&dir, partition.id.topic_id, DELETE_SUFFIX);
             if let Err(error) = disk.rename(&dir, &aside) {
-                // As on an overlay filesystem, where it is in a lower layer. Its name is to be free at once.
+                // Renaming fails in the lower layer of an overlay filesystem, for example. The name must be freed
+                // immediately.
                 log::info!(dir = %dir.display(), reason = %error, "cannot rename the directory of a deleted topic; removing it directly");
                 if let Err(error) = disk.remove_dir_all(&dir) {
                     log::warn!(dir = %dir.display(), %error, "cannot remove the directory of a deleted topic");
@@ -126,32 +132,33 @@ impl Reconciler {
         }
     }
 
-    /// Sets the log of a closed partition aside for the operator, with what only the write-ahead ring has of it.
-    fn keep_left_out(&self, partition: &Partition, path: &Path) -> io::Result<()> {
-        let stop = match partition.is_stand_in() {
-            true => self.stop_of(partition.id),
+    /// Keeps a closed partition's log as a stray directory, after replaying its batches from the write-ahead ring.
+    fn keep_as_stray(&self, partition: &Partition, path: &Path) -> io::Result<()> {
+        let stop = match partition.is_placeholder() {
+            true => self.stop_kind_for(partition.id),
             false => StopKind::Killed,
         };
         let (dir, context) = (partition.dir(), &self.context);
-        dir.complete_stray(&context.journal, (partition.id, path), stop, context.clock.wall_ms())?;
-        partition_dir::keep_left_out(&*dir.disk, path, path, partition.id.topic_id)
+        dir.replay_into_stray(&context.journal, (partition.id, path), stop, context.clock.wall_ms())?;
+        partition_dir::keep_as_stray(&*dir.disk, path, path, partition.id.topic_id)
     }
 
-    /// Whether the directory of a partition's name is its own, and not one that was there before and kept it from being made.
-    fn is_partitions_own(&self, partition: &Partition, dir: &Path) -> bool {
+    /// Whether `dir` belongs to the partition, and is not a foreign directory that blocked its creation.
+    fn owns_directory(&self, partition: &Partition, dir: &Path) -> bool {
         match partition_dir::topic_id_of(&*partition.dir().disk, dir) {
             Ok(Some(id)) => id == partition.id.topic_id,
             Ok(None) | Err(_) => {
                 let known = self.context.journal.group(partition.id);
                 known.is_some_and(|known| known.synced_mark.is_some())
-                    || partition_dir::has_no_records(&*partition.dir().disk, dir).is_ok_and(|is_so| is_so)
+                    || partition_dir::has_no_records(&*partition.dir().disk, dir).is_ok_and(|is_empty| is_empty)
             }
         }
     }
 
-    /// Closes the replicas that are to be other members from now on: they are opened as those. Whether there are any.
-    pub(super) fn make_way(&self, image: &Image) -> bool {
-        if self.place.is_none() {
+    /// Closes the replicas whose Raft member id has changed, so that they are reopened as the new member. Returns
+    /// whether there were any.
+    pub(super) fn close_superseded(&self, image: &Image) -> bool {
+        if self.identity.is_none() {
             return false;
         }
         let mut any = false;
@@ -163,15 +170,15 @@ impl Reconciler {
                 continue;
             }
             any = true;
-            self.has_predecessors.store(true, Ordering::Relaxed);
+            self.has_superseded.store(true, Ordering::Relaxed);
             if !partition.is_closed() {
                 partition.close();
             }
-            // While the flusher has it, it is not left alone.
+            // The flusher may still touch the files while the partition is queued.
             if !partition.is_queued() {
-                if !partition.is_stand_in() {
-                    // What was opened in this life is as after a kill.
-                    self.tries.lock().note_rebuilt(partition.id);
+                if !partition.is_placeholder() {
+                    // A partition that was open in this run is recovered as after a process kill.
+                    self.backoff.lock().mark_reopened(partition.id);
                 }
                 self.hosted
                     .topics
@@ -181,16 +188,16 @@ impl Reconciler {
         any
     }
 
-    /// Goes on with that, and removes what damaged replicas have left once nobody can need it.
+    /// Retries closing superseded replicas, and removes the files of corrupt replicas that are no longer needed.
     pub(super) fn continue_member_changes(&self, image: &Image) {
-        if !self.has_predecessors.load(Ordering::Relaxed) || self.make_way(image) {
+        if !self.has_superseded.load(Ordering::Relaxed) || self.close_superseded(image) {
             return;
         }
         let in_dir = |any: bool, dir: &Arc<LogDir>| {
-            std::io::Result::Ok(dir.is_stalled() || remove_damaged(&*dir.disk, &dir.path, image)? || any)
+            std::io::Result::Ok(dir.is_stalled() || remove_corrupt_dirs(&*dir.disk, &dir.path, image)? || any)
         };
         match self.context.dirs.online().try_fold(false, in_dir) {
-            Ok(false) if !self.tries.lock().has_unopened() => self.has_predecessors.store(false, Ordering::Relaxed),
+            Ok(false) if !self.backoff.lock().has_unopened() => self.has_superseded.store(false, Ordering::Relaxed),
             Ok(_) => {}
             Err(error) => log::debug!(%error, "cannot remove the files of corrupt replicas; will retry"),
         }

@@ -20,22 +20,21 @@ pub(crate) struct NodeContext {
     pub(crate) data_dir: PathBuf,
     /// Whether this start created the data directory.
     pub(crate) is_new: bool,
-    /// That one, and the others of `log.dirs`.
+    /// All log directories, including `data_dir`.
     pub(crate) dirs: Dirs,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) journal: Arc<Journal>,
     pub(crate) lease: MetadataLease,
     /// Lets one thread at a time write `weir.meta`.
     pub(crate) meta_lock: Mutex<()>,
-    /// What was logged of things that go wrong again and again.
-    pub(crate) repeats: Mutex<LogLimiter>,
+    pub(crate) log_limiter: Mutex<LogLimiter>,
 }
 
 impl NodeContext {
-    /// Whether something that goes wrong again and again is to be logged, which it is once a minute; if so, how often it was not
-    /// since.
-    pub(crate) fn may_say(&self, what: &str, error: &dyn Display) -> Option<Option<u64>> {
+    /// Rate-limits a recurring log message to once a minute. Returns `None` to suppress it, otherwise the number of
+    /// suppressed repeats, if any.
+    pub(crate) fn rate_limit_log(&self, what: &str, error: &dyn Display) -> Option<Option<u64>> {
         let reason = format!("{what}: {error}");
-        self.repeats.lock().say(None, &reason, Instant::now())
+        self.log_limiter.lock().say(None, &reason, Instant::now())
     }
 }

@@ -13,23 +13,23 @@ use crate::store::dirs::LogDir;
 use crate::store::partition::Partition;
 
 const LOG_TARGET: &str = "broker::node::upkeep::removals";
-/// What cannot be removed is tried again after this.
-const AGAIN_MS: u64 = 60_000;
-/// So long answers that are under way have the files of a partition that has moved. Its room is often what it was moved for.
-const LEFT_MS: u64 = 5_000;
-/// The same for removed segments on a disk that is nearly full.
-const HURRIED_MS: u64 = 500;
+const RETRY_MS: u64 = 60_000;
+/// How long in-flight responses may still read a moved partition's old files. Short, because a move is often meant to
+/// free space.
+const MOVED_DIR_DELAY_MS: u64 = 5_000;
+/// The removal delay for segments on a nearly full disk.
+const LOW_SPACE_DELAY_MS: u64 = 500;
 
-/// What is to be removed, and when.
+/// Files and directories scheduled for removal.
 pub(crate) struct Removals {
     context: Arc<NodeContext>,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingRemovals>,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingRemovals {
     dirs: Vec<(u64, PathBuf)>,
-    /// Files of a partition that goes on.
+    /// Files of partitions that still exist.
     files: Vec<(u64, LogFiles, Vec<PathBuf>)>,
 }
 
@@ -41,13 +41,13 @@ impl Removals {
         }
     }
 
-    /// When something goes that is out of use from now on: some may be reading there.
+    /// The removal time for files that become unused now. The delay lets readers finish.
     fn due_ms(&self, partition: &Partition) -> u64 {
         let delay = partition.settings().log.file_delete_delay_ms.max(0) as u64;
         self.context.clock.monotonic_ms().saturating_add(delay)
     }
 
-    /// The directory that a partition had is out of use.
+    /// Schedules the removal of a closed partition's directory.
     pub(crate) fn remove_dir(&self, partition: &Partition, dir: PathBuf) {
         assert!(
             partition.is_closed(),
@@ -57,53 +57,53 @@ impl Removals {
         self.waiting.lock().dirs.push((due_ms, dir));
     }
 
-    /// The same of one that has moved to another.
-    pub(crate) fn remove_left(&self, dir: PathBuf) {
-        let due_ms = self.context.clock.monotonic_ms() + LEFT_MS;
+    /// Schedules the removal of a moved partition's old directory.
+    pub(crate) fn remove_moved_dir(&self, dir: PathBuf) {
+        let due_ms = self.context.clock.monotonic_ms() + MOVED_DIR_DELAY_MS;
         self.waiting.lock().dirs.push((due_ms, dir));
     }
 
-    /// Files of a partition that goes on are out of use.
+    /// Schedules the removal of files of a live partition.
     pub(crate) fn remove_files(&self, partition: &Partition, paths: Vec<PathBuf>) {
         let due_ms = self.due_ms(partition);
         let files = partition.reader().files().clone();
         self.waiting.lock().files.push((due_ms, files, paths));
     }
 
-    /// The files of a directory that are out of use go within moments: their space is needed.
-    pub(crate) fn hurry(&self, within: &LogDir) {
-        let due_ms = self.context.clock.monotonic_ms() + HURRIED_MS;
+    /// Shortens the delay of pending file removals in a log directory that needs space.
+    pub(crate) fn expedite(&self, log_dir: &LogDir) {
+        let due_ms = self.context.clock.monotonic_ms() + LOW_SPACE_DELAY_MS;
         let files = &mut self.waiting.lock().files;
-        for (at_ms, ..) in files.iter_mut().filter(|(_, it, _)| it.dir.starts_with(&within.path)) {
+        for (at_ms, ..) in files.iter_mut().filter(|(_, it, _)| it.dir.starts_with(&log_dir.path)) {
             *at_ms = due_ms.min(*at_ms);
         }
     }
 
-    /// Removes what is due in one of the node's directories.
-    pub(crate) fn run(&self, within: &LogDir) {
+    /// Runs the removals that are due in a log directory.
+    pub(crate) fn run(&self, log_dir: &LogDir) {
         let now_ms = self.context.clock.monotonic_ms();
-        let again_ms = now_ms + AGAIN_MS;
-        let (dirs, files) = self.waiting.lock().take_due(now_ms, &within.path);
+        let retry_ms = now_ms + RETRY_MS;
+        let (dirs, files) = self.waiting.lock().take_due(now_ms, &log_dir.path);
         for dir in dirs {
-            if !is_removed(&dir, within.disk.remove_dir_all(&dir)) {
-                self.waiting.lock().dirs.push((again_ms, dir));
+            if !is_removed(&dir, log_dir.disk.remove_dir_all(&dir)) {
+                self.waiting.lock().dirs.push((retry_ms, dir));
             }
         }
         for (files, mut paths) in files {
-            // Of a topic that is gone they go with its directory, and here may be another's.
+            // A deleted topic's files are removed with its directory, and these paths may now belong to another topic.
             let Some(present) = files.hold() else { continue };
             paths.retain(|path| !is_removed(path, files.remove_aside(path)));
             drop(present);
             if !paths.is_empty() {
-                self.waiting.lock().files.push((again_ms, files, paths));
+                self.waiting.lock().files.push((retry_ms, files, paths));
             }
         }
     }
 }
 
-impl Waiting {
-    fn take_due(&mut self, now_ms: u64, within: &Path) -> (Vec<PathBuf>, Vec<(LogFiles, Vec<PathBuf>)>) {
-        let is_due = |at: u64, dir: &Path| at <= now_ms && dir.starts_with(within);
+impl PendingRemovals {
+    fn take_due(&mut self, now_ms: u64, log_dir: &Path) -> (Vec<PathBuf>, Vec<(LogFiles, Vec<PathBuf>)>) {
+        let is_due = |at: u64, dir: &Path| at <= now_ms && dir.starts_with(log_dir);
         let dirs = self.dirs.extract_if(.., |(at, dir)| is_due(*at, dir));
         let files = self.files.extract_if(.., |(at, files, _)| is_due(*at, &files.dir));
         (
@@ -113,11 +113,11 @@ impl Waiting {
     }
 }
 
-/// Whether what is out of use is gone, or was.
+/// Whether a removal succeeded or the path was already gone. Logs other errors.
 fn is_removed(path: &Path, removed: io::Result<()>) -> bool {
     match removed {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            log::warn!(path = %path.display(), %error, again_in_ms = AGAIN_MS, "cannot remove an unused file or directory; will retry");
+            log::warn!(path = %path.display(), %error, again_in_ms = RETRY_MS, "cannot remove an unused file or directory; will retry");
             false
         }
         _ => true,

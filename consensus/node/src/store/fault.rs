@@ -1,7 +1,6 @@
 //! Why a partition is out of service, and the remedy.
 //!
-//! Clients of Weir's own learn it from DescribeLogDirs: a partition that is out of service has a tagged field there, which all
-//! others skip.
+//! Weir's tools read the fault from a tagged field in DescribeLogDirs, which other clients ignore.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,45 +13,44 @@ use storage::disk::NoSpace;
 // Released names.
 pub use {FaultKind as TroubleKind, PartitionFault as Trouble};
 
-/// The number of the tagged field.
+/// The tag of the fault field in DescribeLogDirs.
 pub const TAG: i32 = 10_001;
 
-/// How the system's answer ends where a process has too many files open (EMFILE).
+/// The suffix of an EMFILE error message.
 const TOO_MANY_OPEN_FILES: &str = "(os error 24)";
 
-/// The same where a filesystem takes no writes, as after an error of its disk (EROFS).
+/// The suffix of an EROFS error message. A disk error can make a filesystem read-only.
 const READ_ONLY: &str = "(os error 30)";
 
 /// The kind of a partition fault. Each has its own remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FaultKind {
-    /// Something was read and is wrong, or is missing.
+    /// Data is corrupt or missing.
     Damaged,
-    /// Nothing is known to be wrong: the disk or the system refuses for now, and the broker tries again.
+    /// A transient disk or OS error without known corruption. The broker retries.
     Unavailable,
-    /// A sync failed: only a restart can tell what the disk has.
+    /// A sync failed. Only a restart can determine what is on disk.
     Failed,
 }
 
 /// Why a partition is wholly or partly out of service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionFault {
-    /// Its kind.
     pub kind: FaultKind,
-    /// What was found, where; or what the system said.
+    /// The location and kind of the corruption, or the OS error.
     pub reason: String,
 }
 
-const WORDS: [(FaultKind, &str); 3] = [
+const KIND_NAMES: [(FaultKind, &str); 3] = [
     (FaultKind::Damaged, "damaged"),
     (FaultKind::Unavailable, "unavailable"),
     (FaultKind::Failed, "failed"),
 ];
 
 impl FaultKind {
-    /// One word for it.
+    /// The name used in messages and in the tagged field.
     pub fn word(self) -> &'static str {
-        let known = WORDS.iter().find(|(kind, _)| *kind == self);
+        let known = KIND_NAMES.iter().find(|(kind, _)| *kind == self);
         known.map_or("", |(_, word)| word)
     }
 }
@@ -76,7 +74,7 @@ impl From<&ReplicaError> for PartitionFault {
 }
 
 impl PartitionFault {
-    /// What somebody can do about it.
+    /// The remedy to show to the operator.
     pub fn step(&self) -> String {
         let text = match self.kind {
             FaultKind::Damaged => {
@@ -102,7 +100,7 @@ impl PartitionFault {
         text.to_owned()
     }
 
-    /// The partition's directory, where the reason begins with a damaged file or directory and a shell takes it as it is.
+    /// Extracts the partition's directory from a corruption message, if the path needs no shell quoting.
     pub fn directory(&self) -> Option<&str> {
         // Tools of earlier releases parse this phrase too, so it must not be reworded.
         let (path, _) = self.reason.split_once(" is damaged at byte ")?;
@@ -114,7 +112,7 @@ impl PartitionFault {
         (dir.starts_with('/') && dir.bytes().all(is_plain)).then_some(dir)
     }
 
-    /// What the system said, where it did: that is the same for all partitions that have the trouble from one cause.
+    /// The underlying OS error, if any, for grouping partitions that failed for the same cause.
     pub fn cause(&self) -> &str {
         if let Some(room) = NoSpace::ALL.iter().find(|room| self.reason.contains(room.text())) {
             return room.text();
@@ -124,15 +122,15 @@ impl PartitionFault {
         cause.unwrap_or(&self.reason)
     }
 
-    /// The content of the tagged field.
+    /// Encodes the fault for the tagged field.
     pub fn tagged(&self) -> Bytes {
         format!("{}: {}", self.kind.word(), self.reason).into()
     }
 
-    /// The trouble that a partition's tagged fields tell of. One of a kind that is not known counts as a failure.
+    /// Decodes the fault from a partition's tagged fields. An unknown kind becomes `Failed`.
     pub fn from_tagged(fields: &BTreeMap<i32, Bytes>) -> Option<PartitionFault> {
         let text = String::from_utf8_lossy(fields.get(&TAG)?).into_owned();
-        let known = WORDS.iter().find_map(|(kind, word)| {
+        let known = KIND_NAMES.iter().find_map(|(kind, word)| {
             let reason = text.strip_prefix(word)?.strip_prefix(": ")?;
             Some((*kind, reason.to_owned()))
         });
@@ -146,7 +144,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_step_names_the_directory_where_it_is_known() {
+    fn remedy_names_directory_if_known() {
         let step = |reason: &str| {
             let reason = reason.to_owned();
             let kind = FaultKind::Damaged;
@@ -164,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn where_only_a_restart_helps_the_step_says_so() {
+    fn remedy_asks_for_restart_only_after_failed_sync() {
         let of = |error: ReplicaError| PartitionFault::from(&error);
         let poisoned = of(ReplicaError::Poisoned("the journal is poisoned".to_owned()));
         assert!(poisoned.kind == FaultKind::Failed && poisoned.step().contains("restart"));
@@ -173,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn partitions_that_lack_the_same_have_one_cause() {
+    fn cause_extracts_underlying_os_error() {
         let of = |reason: &str| PartitionFault {
             kind: FaultKind::Unavailable,
             reason: reason.to_owned(),
@@ -189,14 +187,14 @@ mod tests {
     }
 
     #[test]
-    fn a_tagged_field_says_kind_and_reason() {
-        for (kind, _) in WORDS {
-            let trouble = PartitionFault {
+    fn tagged_field_round_trips_kind_and_reason() {
+        for (kind, _) in KIND_NAMES {
+            let fault = PartitionFault {
                 kind,
                 reason: "open x: Too many open files".to_owned(),
             };
-            let fields = BTreeMap::from([(TAG, trouble.tagged())]);
-            assert_eq!(PartitionFault::from_tagged(&fields), Some(trouble));
+            let fields = BTreeMap::from([(TAG, fault.tagged())]);
+            assert_eq!(PartitionFault::from_tagged(&fields), Some(fault));
         }
         assert_eq!(PartitionFault::from_tagged(&BTreeMap::new()), None);
         let newer = BTreeMap::from([(TAG, Bytes::from_static(b"melted: too hot"))]);

@@ -1,7 +1,7 @@
 //! A partition's subscribers ([`Follower`], not Raft followers), and the threads that do their work.
 //!
-//! Invariant: nobody who appends or flushes waits for a follower. A follower notes what it is told and asks for an [`Errand`]:
-//! to open a thousand new partitions keeps no record from being synced.
+//! Invariant: appends and flushes never wait for a subscriber. A subscriber only records the event and schedules a task
+//! ([`Errand`]), so opening a thousand new partitions delays no sync.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,157 +10,155 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use parking_lot::{Condvar, Mutex, RwLock};
 use storage::log::Segment;
 
-use crate::store::flush::or_abort;
+use crate::store::flush::abort_on_panic;
 
-/// Told what becomes of a partition whose records mean something to the node: metadata, groups, tables.
+/// A subscriber to a partition whose records the node itself processes: metadata, consumer groups or tables.
 ///
-/// It may be told in the middle of an append: it notes what it needs, and takes no lock that somebody may hold who appends.
+/// Callbacks may run in the middle of an append. They should only record the event, and must not take a lock that an
+/// appender may hold.
 pub trait Follower: Send + Sync {
-    /// All below `end` is committed.
+    /// All records below `end` are committed.
     fn committed(&self, end: i64);
-    /// `Some`: this node leads the partition in this epoch; its first entry is committed, and all before it. `None`: it
-    /// leads no longer.
+    /// `Some`: this node is the leader in this epoch, and has committed its first entry. `None`: it was deposed.
     fn leads(&self, epoch: Option<i32>);
-    /// The partition is out of service, or gone. One that is opened anew gets new followers.
+    /// The partition has failed or was closed. A reopened partition needs a new subscriber.
     fn failed(&self);
-    /// The cleaner has put a segment in the place of others.
+    /// Compaction has replaced the old segments with a new one.
     fn cleaned(&self, _new: &Arc<Segment>, _old: &[Arc<Segment>]) {}
 }
 
-/// A place that somebody can take and leave while others look at it: free, it costs them one load.
+/// An optional shared value that can be replaced concurrently. Reading an empty slot costs one atomic load.
 pub(crate) struct Slot<T: ?Sized> {
-    is_taken: AtomicBool,
-    holder: RwLock<Option<Arc<T>>>,
+    is_set: AtomicBool,
+    value: RwLock<Option<Arc<T>>>,
 }
 
 impl<T: ?Sized> Default for Slot<T> {
     fn default() -> Self {
         Slot {
-            is_taken: AtomicBool::new(false),
-            holder: RwLock::new(None),
+            is_set: AtomicBool::new(false),
+            value: RwLock::new(None),
         }
     }
 }
 
 impl<T: ?Sized> Slot<T> {
-    pub(crate) fn is_taken(&self) -> bool {
-        self.is_taken.load(Ordering::Acquire)
+    pub(crate) fn is_set(&self) -> bool {
+        self.is_set.load(Ordering::Acquire)
     }
 
     pub(crate) fn get(&self) -> Option<Arc<T>> {
-        match self.is_taken() {
-            true => self.holder.read().clone(),
+        match self.is_set() {
+            true => self.value.read().clone(),
             false => None,
         }
     }
 
-    /// Gives it to somebody, or to nobody.
-    pub(crate) fn set(&self, holder: Option<Arc<T>>) {
-        let mut held = self.holder.write();
-        self.is_taken.store(holder.is_some(), Ordering::Release);
-        *held = holder;
+    pub(crate) fn set(&self, value: Option<Arc<T>>) {
+        let mut held = self.value.write();
+        self.is_set.store(value.is_some(), Ordering::Release);
+        *held = value;
     }
 }
 
-/// Something that is done soon after it is asked for, once for all who have asked meanwhile, by one thread at a time.
+/// A background task. Pending requests are coalesced into one run, and only one thread runs it at a time.
 pub struct Errand {
-    errands: Arc<Errands>,
-    step: Mutex<Step>,
-    run: Box<dyn Fn() -> Option<Sequel> + Send + Sync>,
+    pool: Arc<Errands>,
+    state: Mutex<TaskState>,
+    run: Box<dyn Fn() -> Option<FollowUp> + Send + Sync>,
 }
 
-/// What the thread of an errand does right behind it, while another thread may run the errand again.
-pub(crate) type Sequel = Box<dyn FnOnce()>;
+/// Work that a thread does right after a task, while another thread may already run that task again.
+pub(crate) type FollowUp = Box<dyn FnOnce()>;
 
-/// How an errand stands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum TaskState {
     Idle,
-    Waiting,
+    Queued,
     Running,
-    /// It runs, and was asked for since it began.
-    RunningAndAsked,
+    /// Running, and requested again since it started.
+    RerunRequested,
 }
 
 impl Errand {
-    /// Has it done.
+    /// Schedules the task.
     pub fn ask(self: &Arc<Self>) {
-        let mut step = self.step.lock();
-        *step = match *step {
-            Step::Idle => {
+        let mut state = self.state.lock();
+        *state = match *state {
+            TaskState::Idle => {
                 self.queue();
-                Step::Waiting
+                TaskState::Queued
             }
-            Step::Running => Step::RunningAndAsked,
-            asked => asked,
+            TaskState::Running => TaskState::RerunRequested,
+            scheduled => scheduled,
         };
     }
 
     fn queue(self: &Arc<Self>) {
-        self.errands.waiting.lock().queue.push_back(self.clone());
-        self.errands.woken.notify_one();
+        self.pool.waiting.lock().queue.push_back(self.clone());
+        self.pool.woken.notify_one();
     }
 
     fn run(self: &Arc<Self>) {
-        *self.step.lock() = Step::Running;
-        let sequel = (self.run)();
-        let mut step = self.step.lock();
-        *step = match *step {
-            Step::RunningAndAsked => {
+        *self.state.lock() = TaskState::Running;
+        let follow_up = (self.run)();
+        let mut state = self.state.lock();
+        *state = match *state {
+            TaskState::RerunRequested => {
                 self.queue();
-                Step::Waiting
+                TaskState::Queued
             }
-            _ => Step::Idle,
+            _ => TaskState::Idle,
         };
-        drop(step);
-        sequel.into_iter().for_each(|sequel| sequel());
+        drop(state);
+        follow_up.into_iter().for_each(|follow_up| follow_up());
     }
 }
 
-/// The errands that wait.
+/// The queue of background tasks, shared by the worker threads.
 #[derive(Default)]
 pub struct Errands {
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<TaskQueue>,
     woken: Condvar,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct TaskQueue {
     queue: VecDeque<Arc<Errand>>,
     is_stopped: bool,
 }
 
 impl Errands {
-    /// An errand that does `run` whenever it is asked for.
+    /// Creates a task that calls `run` whenever it is scheduled.
     pub fn errand(self: &Arc<Self>, run: impl Fn() + Send + Sync + 'static) -> Arc<Errand> {
-        self.errand_with_sequel(move || {
+        self.task_with_follow_up(move || {
             run();
             None
         })
     }
 
-    /// The same for one that may leave something to be done behind it.
-    pub(crate) fn errand_with_sequel(
+    /// Like [`Errands::errand`], for a task that may return follow-up work.
+    pub(crate) fn task_with_follow_up(
         self: &Arc<Self>,
-        run: impl Fn() -> Option<Sequel> + Send + Sync + 'static,
+        run: impl Fn() -> Option<FollowUp> + Send + Sync + 'static,
     ) -> Arc<Errand> {
         Arc::new(Errand {
-            errands: self.clone(),
-            step: Mutex::new(Step::Idle),
+            pool: self.clone(),
+            state: Mutex::new(TaskState::Idle),
             run: Box::new(run),
         })
     }
 
-    /// A thread's life, until [`Errands::stop`].
+    /// The body of a worker thread: runs tasks until [`Errands::stop`].
     pub fn run(&self) {
-        or_abort(|| {
+        abort_on_panic(|| {
             while let Some(errand) = self.wait() {
                 errand.run();
             }
         });
     }
 
-    /// Does on the caller's thread what waits; whether anything did.
+    /// Runs the queued tasks on the caller's thread. Returns whether there were any.
     pub fn run_waiting(&self) -> bool {
         let mut any = false;
         while let Some(errand) = self.next() {
@@ -170,7 +168,7 @@ impl Errands {
         any
     }
 
-    /// Lets the threads end once nothing waits any more.
+    /// Lets the worker threads exit after the queue is empty.
     pub fn stop(&self) {
         self.waiting.lock().is_stopped = true;
         self.woken.notify_all();
@@ -201,7 +199,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_errand_is_done_once_for_all_who_asked_and_again_for_who_asks_later() {
+    fn pending_task_requests_are_coalesced() {
         let errands = Arc::new(Errands::default());
         let count = Arc::new(AtomicUsize::new(0));
         let errand = errands.errand({
@@ -214,44 +212,44 @@ mod tests {
         assert_eq!(count.load(Ordering::Relaxed), 1);
         errand.ask();
         errands.stop();
-        // What waits is done before the thread ends.
+        // Queued tasks still run after `stop`.
         errands.run();
         assert_eq!(count.load(Ordering::Relaxed), 2);
     }
 
     #[test]
-    fn an_errand_that_is_asked_for_while_it_runs_runs_again_after_that() {
+    fn task_requested_while_running_runs_again() {
         let errands = Arc::new(Errands::default());
-        let (count, asked) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(None::<Arc<Errand>>)));
+        let (count, handle) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(None::<Arc<Errand>>)));
         let errand = errands.errand({
-            let (count, asked) = (count.clone(), asked.clone());
+            let (count, handle) = (count.clone(), handle.clone());
             move || {
                 if count.fetch_add(1, Ordering::Relaxed) == 0 {
-                    asked.lock().as_ref().expect("it is set").ask();
-                    assert!(!errands_wait(&asked), "it is not queued before it ends");
+                    handle.lock().as_ref().expect("it is set").ask();
+                    assert!(!has_queued_tasks(&handle), "it is not queued before it ends");
                 }
             }
         });
-        *asked.lock() = Some(errand.clone());
+        *handle.lock() = Some(errand.clone());
         errand.ask();
         errands.run_waiting();
         assert_eq!(count.load(Ordering::Relaxed), 2);
-        *asked.lock() = None;
+        *handle.lock() = None;
     }
 
-    fn errands_wait(errand: &Mutex<Option<Arc<Errand>>>) -> bool {
+    fn has_queued_tasks(errand: &Mutex<Option<Arc<Errand>>>) -> bool {
         let errand = errand.lock();
-        let errands = &errand.as_ref().expect("it is set").errands;
+        let errands = &errand.as_ref().expect("it is set").pool;
         !errands.waiting.lock().queue.is_empty()
     }
 
     #[test]
-    fn a_seat_is_taken_and_left() {
-        let seat: Slot<str> = Slot::default();
-        assert!(seat.get().is_none());
-        seat.set(Some("one".into()));
-        assert_eq!(seat.get().as_deref(), Some("one"));
-        seat.set(None);
-        assert!(!seat.is_taken() && seat.get().is_none());
+    fn slot_can_be_set_and_cleared() {
+        let slot: Slot<str> = Slot::default();
+        assert!(slot.get().is_none());
+        slot.set(Some("one".into()));
+        assert_eq!(slot.get().as_deref(), Some("one"));
+        slot.set(None);
+        assert!(!slot.is_set() && slot.get().is_none());
     }
 }

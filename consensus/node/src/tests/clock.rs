@@ -1,4 +1,4 @@
-//! The system's clock is set while the node runs.
+//! The system clock jumps while the node is running.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use crate::Clock;
 use crate::fixture::TestNode;
 
 const DAY_MS: i64 = 86_400_000;
-/// Longer than a test node waits between two looks for what has expired.
+/// Longer than a test node's retention check interval.
 const INTERVAL_MS: u64 = 301_000;
 
 #[derive(Debug)]
@@ -37,17 +37,17 @@ fn clock() -> Arc<TestClock> {
 }
 
 impl TestClock {
-    fn pass(&self, ms: u64) {
+    fn advance(&self, ms: u64) {
         self.monotonic_ms.fetch_add(ms, Ordering::Relaxed);
         self.wall_ms.fetch_add(ms as i64, Ordering::Relaxed);
     }
 }
 
 #[tokio::test]
-async fn retention_runs_on_after_the_clock_was_set_back() {
+async fn retention_continues_after_backward_clock_jump() {
     let clock = clock();
-    let node = TestNode::open_at(SimulatedDisk::new(1), 0, clock.clone());
-    // The records are of 1970.
+    let node = TestNode::open_with_clock(SimulatedDisk::new(1), 0, clock.clone());
+    // The records have timestamp 0.
     node.create_topic("t", 1, &[("retention.ms", "1000")]).await;
     append(&node, b"old").await;
     clock.wall_ms.fetch_sub(10 * DAY_MS, Ordering::Relaxed);
@@ -63,15 +63,15 @@ async fn retention_runs_on_after_the_clock_was_set_back() {
 }
 
 #[tokio::test]
-async fn records_expire_and_are_compacted_by_a_clock_that_has_stood() {
+async fn expiry_clock_follows_forward_jump_only_after_delay() {
     let clock = clock();
-    let node = TestNode::open_at(SimulatedDisk::new(1), 0, clock.clone());
+    let node = TestNode::open_with_clock(SimulatedDisk::new(1), 0, clock.clone());
     let node = &node.node;
     let now = clock.wall_ms();
     clock.wall_ms.fetch_add(10 * DAY_MS, Ordering::Relaxed);
-    assert_eq!(node.cleaner().settled_wall_ms(), now, "it may be wrong for a moment");
-    clock.pass(INTERVAL_MS / 2);
-    assert_eq!(node.cleaner().settled_wall_ms(), now + INTERVAL_MS as i64 / 2);
-    clock.pass(INTERVAL_MS);
-    assert_eq!(node.cleaner().settled_wall_ms(), clock.wall_ms());
+    assert_eq!(node.cleaner().stable_wall_ms(), now, "it may be wrong for a moment");
+    clock.advance(INTERVAL_MS / 2);
+    assert_eq!(node.cleaner().stable_wall_ms(), now + INTERVAL_MS as i64 / 2);
+    clock.advance(INTERVAL_MS);
+    assert_eq!(node.cleaner().stable_wall_ms(), clock.wall_ms());
 }

@@ -1,5 +1,5 @@
-//! What is under way for a topic that is deleted leaves the files of its successor of that name alone; and a mark counts only
-//! once the journal has it.
+//! Work in progress for a deleted topic must not touch a recreated topic's files. A progress mark counts only after the
+//! journal has it.
 
 use std::path::Path;
 
@@ -30,14 +30,14 @@ async fn produce(node: &Node, topic: &str, batch: &ProducedBatch) {
     assert_eq!(partition.committed(partition.end()).await.unwrap(), Committed::Yes);
 }
 
-/// Retention had decided on segments of the topic when it was deleted.
+/// The topic is deleted after retention has scheduled its segments for removal.
 #[tokio::test]
-async fn retention_of_a_deleted_topic_leaves_its_successor_alone() {
+async fn retention_of_deleted_topic_does_not_affect_recreated_topic() {
     let node = TestNode::start();
     let broker = node.node.clone();
     node.create_topic("t", 1, &[]).await;
     produce(&broker, "t", &batch(-1, -1, 0)).await;
-    // All has expired: rolled, and to go once the new segment is synced.
+    // Everything has expired: the log rolls, and the old segment is removed after the new one is synced.
     broker.run_retention();
     let old = broker.topics().partition("t", 0).unwrap();
     while old
@@ -53,18 +53,18 @@ async fn retention_of_a_deleted_topic_leaves_its_successor_alone() {
     node.create_topic("t", 1, &[]).await;
     let now = broker.clock().wall_ms();
     produce(&broker, "t", &batch(-1, -1, now)).await;
-    // The rest of what retention had begun.
+    // Runs the scheduled removal.
     broker.housekeep();
-    let there = files(&node, "/data/t-0");
+    let names = files(&node, "/data/t-0");
     assert!(
-        there.iter().any(|name| name == "00000000000000000000.log"),
-        "the new topic's acknowledged record is in none of {there:?}"
+        names.iter().any(|name| name == "00000000000000000000.log"),
+        "the new topic's acknowledged record is in none of {names:?}"
     );
 }
 
-/// A flusher's pass had taken a flush of the topic when it was deleted; the other flusher's pass brought the deletion.
+/// One flush pass holds the topic's flush while another pass commits its deletion.
 #[tokio::test]
-async fn a_checkpoint_of_a_deleted_topic_does_not_go_to_its_successor() {
+async fn checkpoint_of_deleted_topic_is_not_written_to_recreated_topic() {
     let mut node = TestNode::start();
     let broker = node.node.clone();
     node.create_topic("t", 1, &[("segment.bytes", "1048576")]).await;
@@ -99,9 +99,9 @@ async fn a_checkpoint_of_a_deleted_topic_does_not_go_to_its_successor() {
     );
 }
 
-/// The journal had no room for a mark; what has to be in it before retention removes anything is not.
+/// A full disk rejects a progress mark that must be in the journal before retention removes a segment.
 #[tokio::test]
-async fn a_mark_that_the_journal_refused_is_noted_before_retention_relies_on_it() {
+async fn retention_rewrites_failed_progress_mark_before_removing_segments() {
     let mut node = TestNode::start();
     let broker = node.node.clone();
     node.create_topic("t", 1, &[]).await;
@@ -127,7 +127,7 @@ async fn a_mark_that_the_journal_refused_is_noted_before_retention_relies_on_it(
     node.disk.fail_next(Fault::NoSpace, Path::new("/data/journal"), 1);
     broker.flusher.write_marks();
     assert!(marked(1), "the journal took the mark");
-    // Now there is room again.
+    // The journal has space again.
     broker.run_retention();
     assert_eq!(partition.reader().start_offset(), 2, "the first segment has expired");
     let disk = node.disk.clone();

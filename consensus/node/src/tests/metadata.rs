@@ -1,4 +1,4 @@
-//! The metadata's replica fails, and is opened anew.
+//! The metadata replica fails and is reopened.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,16 +15,16 @@ use crate::metadata::record::{Record, TopicRecord};
 use crate::store::fault::FaultKind;
 use crate::{ClusterIdentity, Meta, write_meta};
 
-fn await_that(mut is_so: impl FnMut() -> bool) {
+fn wait_until(mut condition: impl FnMut() -> bool) {
     let begun = Instant::now();
-    while !is_so() {
+    while !condition() {
         assert!(begun.elapsed() < Duration::from_secs(60), "it does not come about");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
 
-/// Breaks it, and opens it anew on a disk that is full from then on.
-fn break_and_fill(node: &TestNode) {
+/// Fails the metadata replica, fills the disk, and reopens the replica.
+fn reopen_on_full_disk(node: &TestNode) {
     let broken = node.node.metadata_partition();
     assert!(
         broken
@@ -32,22 +32,22 @@ fn break_and_fill(node: &TestNode) {
             .is_none()
     );
     node.disk.set_capacity(Some(0));
-    await_that(|| {
-        node.node.rebuild_metadata();
+    wait_until(|| {
+        node.node.reopen_failed_metadata();
         !Arc::ptr_eq(&broken, &node.node.metadata_partition())
     });
 }
 
 #[tokio::test]
-async fn it_goes_on_once_the_disk_lets_it() {
+async fn metadata_replica_recovers_when_disk_space_is_freed() {
     let node = TestNode::start();
     node.create_topic("t", 1, &[]).await;
-    break_and_fill(&node);
-    let trouble = node.node.metadata_trouble().expect("its vote is refused");
-    assert_eq!(trouble.kind, FaultKind::Unavailable, "{trouble:?}");
+    reopen_on_full_disk(&node);
+    let fault = node.node.metadata_trouble().expect("its vote is refused");
+    assert_eq!(fault.kind, FaultKind::Unavailable, "{fault:?}");
     node.disk.set_capacity(None);
-    await_that(|| {
-        node.node.rebuild_metadata();
+    wait_until(|| {
+        node.node.reopen_failed_metadata();
         node.node.metadata_partition().is_writable()
     });
     node.create_topic("u", 1, &[]).await;
@@ -56,7 +56,7 @@ async fn it_goes_on_once_the_disk_lets_it() {
 }
 
 #[test]
-fn it_says_that_its_lead_is_over() {
+fn failed_metadata_replica_reports_loss_of_leadership() {
     let (disk, dir, own) = (SimulatedDisk::new(1), Path::new("/data"), member_of(NODE_ID, FOUNDER));
     let meta = Meta {
         cluster_id: "test-cluster".into(),
@@ -70,21 +70,21 @@ fn it_says_that_its_lead_is_over() {
     disk.create_dir_all(dir).unwrap();
     write_meta(&disk, dir, &meta).unwrap();
     let node = TestNode::restart(disk);
-    let is_led = || {
+    let has_leader = || {
         node.node
             .peers()
             .leaders()
             .of(node.node.metadata_partition().id)
             .is_some()
     };
-    await_that(is_led);
-    break_and_fill(&node);
-    await_that(|| !is_led());
+    wait_until(has_leader);
+    reopen_on_full_disk(&node);
+    wait_until(|| !has_leader());
     node.disk.set_capacity(None);
 }
 
 #[test]
-fn a_proposal_is_decided_though_what_is_committed_cannot_be_read() {
+fn propose_calls_decide_even_if_metadata_log_is_unreadable() {
     let mut node = TestNode::start();
     node.stop_threads();
     let topic = Record::Topic(TopicRecord {
@@ -93,12 +93,12 @@ fn a_proposal_is_decided_though_what_is_committed_cannot_be_read() {
     });
     let decision = |records| Decision { records, response: () };
     node.node.propose(|_| decision(vec![topic])).unwrap();
-    // The next lead commits it, and nobody can apply it.
+    // The record is committed but never applied, so the next leader epoch must read it from the log.
     let broken = node.node.metadata_partition();
     broken.set_follower(None);
     while node.node.flusher().pass() {}
     broken.with_replica(|it| it.with_log::<()>(|_| panic!("planted")));
-    node.node.rebuild_metadata();
+    node.node.reopen_failed_metadata();
     node.node.metadata_partition().set_follower(None);
     node.disk.set_chance(Fault::ReadError, 1_000_000);
     while node.node.flusher().pass() {}

@@ -1,4 +1,4 @@
-//! Records that earlier releases cannot read are written only where those are kept out.
+//! Records that older releases cannot read are written only after those releases are locked out.
 
 use storage::disk::read_file;
 use uuid::Uuid;
@@ -31,7 +31,7 @@ fn has_format(node: &TestNode, format: u32) -> bool {
 }
 
 #[tokio::test]
-async fn a_node_that_is_alone_is_finalized_by_the_first_such_record() {
+async fn first_quota_record_raises_feature_level_on_standalone_node() {
     let node = TestNode::start();
     node.create_topic("t", 1, &[]).await;
     assert!(has_format(&node, 1));
@@ -51,7 +51,7 @@ async fn the_format_is_raised_before_the_record_is_written() {
 }
 
 #[tokio::test]
-async fn the_format_is_raised_before_a_setting_that_finalizes_is_written() {
+async fn format_is_raised_before_writing_config_that_needs_new_feature_level() {
     let mut node = TestNode::start();
     node.create_topic("t", 2, &[]).await;
     node.stop_threads();
@@ -67,7 +67,7 @@ async fn the_format_is_raised_before_a_setting_that_finalizes_is_written() {
 }
 
 #[tokio::test]
-async fn among_several_it_is_refused_until_the_cluster_is_finalized() {
+async fn cluster_rejects_quota_record_until_upgrade_is_finalized() {
     let mut node = TestNode::start();
     node.create_topic("t", 1, &[]).await;
     node.stop_threads();

@@ -11,7 +11,7 @@ use storage::planted::Defect;
 use uuid::Uuid;
 
 use crate::config::SnapshotSettings;
-use crate::fixture::{NODE_ID, TestNode, catches};
+use crate::fixture::{NODE_ID, TestNode, assert_detects};
 use crate::metadata::Decision;
 use crate::metadata::features::has_level_2;
 use crate::metadata::image::{Image, Partition, ResourceType};
@@ -33,13 +33,13 @@ impl Clock for TestClock {
     }
 }
 
-struct Scene {
+struct Fixture {
     disk: SimulatedDisk,
     clock: Arc<TestClock>,
     node: Arc<Node>,
 }
 
-/// A snapshot after every change, and no log before it.
+/// Settings that snapshot after every change and trim the log before the snapshot.
 fn eager(batch_bytes: usize) -> SnapshotSettings {
     let mut settings = SnapshotSettings::default();
     (settings.max_bytes_between, settings.retention_bytes) = (1, Some(0));
@@ -47,14 +47,14 @@ fn eager(batch_bytes: usize) -> SnapshotSettings {
     settings
 }
 
-impl Scene {
+impl Fixture {
     fn new(seed: u64) -> Self {
         Self::open(SimulatedDisk::new(seed), Arc::default()).unwrap()
     }
 
     fn open(disk: SimulatedDisk, clock: Arc<TestClock>) -> Result<Self, StartError> {
-        let node = TestNode::opening(&disk, 0, clock.clone()).run()?;
-        Ok(Scene { disk, clock, node })
+        let node = TestNode::open_options(&disk, 0, clock.clone()).run()?;
+        Ok(Fixture { disk, clock, node })
     }
 
     fn after_power_cut(self, keep: Keep) -> Result<Self, StartError> {
@@ -126,14 +126,14 @@ fn records_of(image: &Image) -> Vec<Record> {
 /// Cuts the power at each disk operation of two snapshots and their trims. Returns whether no restart lost anything.
 fn survives_power_cuts() -> bool {
     for halt in 1.. {
-        let scene = Scene::new(halt);
+        let scene = Fixture::new(halt);
         scene.create("t", 7, &[NODE_ID], 0);
         scene.delete(7);
         scene.create("t", 8, &[NODE_ID], 0);
         scene.node.set_snapshot_settings(eager(1_000));
         scene.run(1, 1_000);
         scene.set("last");
-        // Several rounds of parts.
+        // Small batches, so that the snapshot takes several rounds.
         scene.node.set_snapshot_settings(eager(16));
         let (expected, halts_at) = (records_of(&scene.node.image()), scene.disk.operations() + halt);
         scene.disk.halt_at(halts_at);
@@ -157,20 +157,20 @@ fn survives_power_cuts() -> bool {
 
 #[test]
 fn a_power_cut_at_any_point_of_a_snapshot_or_trim_loses_nothing() {
-    catches(Defect::TrimmedBeforeSnapshotIsSynced, survives_power_cuts);
+    assert_detects(Defect::TrimmedBeforeSnapshotIsSynced, survives_power_cuts);
 }
 
 #[test]
 fn a_directory_that_outlived_its_topic_is_removed_after_a_trim() {
-    catches(Defect::SnapshotLosesDeletions, || {
-        let scene = Scene::new(1);
+    assert_detects(Defect::SnapshotLosesDeletions, || {
+        let scene = Fixture::new(1);
         scene.create("t", 7, &[NODE_ID], 1);
         let id_file = read_file(&scene.disk, Path::new("/data/t-0/partition.metadata")).unwrap();
         scene.delete(7);
         scene.node.set_snapshot_settings(eager(1_000));
         scene.run(10, 1_000);
         assert!(scene.first_segment() > 0);
-        // As if the disk had refused to rename or remove it.
+        // As if renaming and removing the directory had failed.
         scene.disk.create_dir_all(Path::new("/data/t-0")).unwrap();
         storage::disk::replace_file(&scene.disk, Path::new("/data/t-0/partition.metadata"), &id_file).unwrap();
         let scene = scene.after_power_cut(Keep::Everything).unwrap();
@@ -181,7 +181,7 @@ fn a_directory_that_outlived_its_topic_is_removed_after_a_trim() {
 
 #[test]
 fn the_format_is_raised_only_when_the_log_exceeds_its_retention() {
-    let scene = Scene::new(1);
+    let scene = Fixture::new(1);
     let mut settings = SnapshotSettings::default();
     (settings.max_bytes_between, settings.retention_bytes) = (500, Some(5_000));
     scene.node.set_snapshot_settings(settings);
@@ -205,7 +205,7 @@ fn the_format_is_raised_only_when_the_log_exceeds_its_retention() {
 
 #[test]
 fn disk_use_does_not_grow_with_changes_and_restarts() {
-    let mut scene = Scene::new(1);
+    let mut scene = Fixture::new(1);
     let mut used = Vec::new();
     for round in 0..30 {
         scene.node.set_snapshot_settings(eager(1_000));
@@ -221,8 +221,8 @@ fn disk_use_does_not_grow_with_changes_and_restarts() {
 }
 
 #[test]
-fn changes_go_on_between_the_batches_of_a_large_snapshot() {
-    let scene = Scene::new(1);
+fn changes_interleave_with_batches_of_large_snapshot() {
+    let scene = Fixture::new(1);
     // 200,000 replicas, on other nodes.
     for id in 10..20 {
         scene.create(&format!("t{id}"), id, &[2, 3, 4, 5], 5_000);
@@ -249,9 +249,9 @@ fn changes_go_on_between_the_batches_of_a_large_snapshot() {
 }
 
 #[test]
-fn a_corrupt_snapshot_never_gives_another_image() {
+fn corrupt_snapshot_never_loads_a_wrong_image() {
     let trimmed = || {
-        let scene = Scene::new(1);
+        let scene = Fixture::new(1);
         scene.set("value");
         scene.node.set_snapshot_settings(eager(1_000));
         scene.run(8, 1_000);

@@ -1,4 +1,4 @@
-//! What a sync of the whole filesystem proves, and what its failure leaves in doubt.
+//! What `syncfs` guarantees, and which partitions its failure affects.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,13 @@ use crate::Node;
 use crate::fixture::{TestNode, batch};
 use crate::store::flush::Urgency;
 
-/// Enough for a pass that syncs the filesystem.
-const MANY: i32 = 20;
+/// Enough partitions for a pass to use `syncfs`.
+const PARTITIONS: i32 = 20;
 
 /// A node without a flusher, with a topic `t`.
 async fn node_on(disk: SimulatedDisk) -> TestNode {
     let mut node = TestNode::restart(disk);
-    node.create_topic("t", MANY, &[]).await;
+    node.create_topic("t", PARTITIONS, &[]).await;
     node.stop_flusher();
     while node.node.flusher().pass() {}
     node
@@ -28,7 +28,7 @@ fn append(node: &Node, partition: i32) {
     node.append(&partition, &batch(b"value")).unwrap();
 }
 
-/// The next flush of the partition has a new file's name in it, and a checkpoint after it.
+/// Makes the partition's next flush include a new directory entry and a checkpoint.
 fn append_and_roll(node: &Node, index: i32) {
     append(node, index);
     let partition = node.topics().partition("t", index).unwrap();
@@ -45,12 +45,12 @@ fn out_of_service(node: &Node) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_directory_that_went_meanwhile_is_no_failure_of_the_filesystem() {
+async fn directory_deleted_during_pass_is_not_a_syncfs_failure() {
     let test_node = node_on(SimulatedDisk::new(1)).await;
     let node = &test_node.node;
-    (0..MANY).for_each(|index| append(node, index));
+    (0..PARTITIONS).for_each(|index| append(node, index));
     let mut pass = node.flusher().begin().unwrap();
-    // The other flusher's pass has brought a deletion.
+    // A concurrent pass has committed the partition's deletion.
     node.topics().partition("t", 0).unwrap().close();
     test_node
         .disk
@@ -67,20 +67,20 @@ async fn a_directory_that_went_meanwhile_is_no_failure_of_the_filesystem() {
             .high_watermark()
             .offset
     };
-    assert!((1..MANY).all(|index| committed(index) == 1));
+    assert!((1..PARTITIONS).all(|index| committed(index) == 1));
 }
 
 #[tokio::test]
-async fn checkpoints_count_where_each_file_is_synced_for_itself() {
+async fn checkpoints_complete_without_syncfs_support() {
     let disk = SimulatedDisk::new(1);
     disk.set_synced_whole(false);
     let test_node = node_on(disk).await;
     let node = &test_node.node;
     for _ in 0..8 {
-        (0..MANY).for_each(|index| append_and_roll(node, index));
+        (0..PARTITIONS).for_each(|index| append_and_roll(node, index));
         assert!(node.flusher().pass());
     }
-    for index in 0..MANY {
+    for index in 0..PARTITIONS {
         let names = test_node.disk.list(&PathBuf::from(format!("/data/t-{index}"))).unwrap();
         let snapshots = names.iter().filter(|entry| entry.name.ends_with(".snapshot")).count();
         assert!(
@@ -92,18 +92,18 @@ async fn checkpoints_count_where_each_file_is_synced_for_itself() {
 }
 
 #[tokio::test]
-async fn new_names_are_in_doubt_if_the_filesystem_could_not_be_synced_beside_them() {
+async fn syncfs_failure_fails_concurrent_flush_with_new_files() {
     let test_node = node_on(SimulatedDisk::new(1)).await;
     let node = &test_node.node;
     append_and_roll(node, 0);
     append(node, 1);
-    let mut beside = node.flusher().begin().unwrap();
-    node.flusher().sync(&mut beside);
-    (2..MANY).for_each(|index| append(node, index));
+    let mut concurrent = node.flusher().begin().unwrap();
+    node.flusher().sync(&mut concurrent);
+    (2..PARTITIONS).for_each(|index| append(node, index));
     test_node.disk.fail_next(Fault::SyncFilesystemError, Path::new("/"), 1);
     assert!(node.flusher().pass());
     assert_eq!(node.flusher.filesystem_failures(), 1);
-    node.flusher().end(beside);
+    node.flusher().end(concurrent);
     let out = out_of_service(node);
     assert!(
         out.contains(&"t-0".to_owned()) && !out.contains(&"t-1".to_owned()),
@@ -112,15 +112,15 @@ async fn new_names_are_in_doubt_if_the_filesystem_could_not_be_synced_beside_the
 }
 
 #[tokio::test]
-async fn new_names_are_in_doubt_until_all_were_looked_at_after_a_failure() {
+async fn flush_with_new_files_fails_if_started_before_syncfs_failure_is_handled() {
     let test_node = node_on(SimulatedDisk::new(1)).await;
     let node = &test_node.node;
     append_and_roll(node, 0);
-    // The sync has failed, and who called it has not come to put names in doubt.
+    // `syncfs` has failed, but its caller has not handled the failure yet.
     let failed = || Err(io::Error::other("planted"));
-    assert!(!node.flusher.sync_whole_by(failed));
+    assert!(!node.flusher.try_syncfs_with(failed));
     let mut pass = node.flusher().begin().unwrap();
-    node.flusher.doubt_names_after(0);
+    node.flusher.handle_syncfs_failures(0);
     node.flusher().sync(&mut pass);
     node.flusher().end(pass);
     assert_eq!(out_of_service(node), ["t-0"]);

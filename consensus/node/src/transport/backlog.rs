@@ -1,5 +1,5 @@
-//! Batches that leaders have sent and the disk has not taken yet, of all replicas together. Beyond a limit appends are dropped, and
-//! sent again.
+//! Limits the memory of replicated batches that were received but not yet written, across all replicas. Excess appends
+//! are dropped, and their leaders resend them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,25 +7,25 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use bytes::Bytes;
 use storage::memory::Budget;
 
-/// How many bytes wait.
+/// The bytes of received batches that are still in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Backlog(Arc<AtomicUsize>);
 
-/// A batch that counts as long as anybody has it.
-struct Counted {
+/// A batch that counts towards the backlog until its last reference is dropped.
+struct CountedBatch {
     batch: Bytes,
     backlog: Arc<AtomicUsize>,
 }
 
 impl Backlog {
-    /// Counts these batches until they are dropped; `false` where there is no room for any.
+    /// Counts these batches until they are dropped. Returns `false` if the backlog is already full.
     pub(crate) fn admit(&self, batches: &mut [Bytes]) -> bool {
         if !batches.is_empty() && self.0.load(Ordering::Relaxed) >= Budget::PeerInbox.bytes() {
             return false;
         }
         for batch in batches {
             self.0.fetch_add(batch.len(), Ordering::Relaxed);
-            *batch = Bytes::from_owner(Counted {
+            *batch = Bytes::from_owner(CountedBatch {
                 batch: std::mem::take(batch),
                 backlog: self.0.clone(),
             });
@@ -34,13 +34,13 @@ impl Backlog {
     }
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedBatch {
     fn as_ref(&self) -> &[u8] {
         &self.batch
     }
 }
 
-impl Drop for Counted {
+impl Drop for CountedBatch {
     fn drop(&mut self) {
         self.backlog.fetch_sub(self.batch.len(), Ordering::Relaxed);
     }
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_are_refused_while_too_many_wait() {
+    fn rejects_batches_while_backlog_is_full() {
         let (backlog, batch) = (Backlog::default(), Bytes::from(vec![7; 1 << 20]));
         let mut waiting = vec![batch.clone(); Budget::PeerInbox.bytes() >> 20];
         assert!(backlog.admit(&mut waiting) && waiting[0] == batch);

@@ -1,48 +1,48 @@
-//! When what waits in the outboxes leaves. To wake a thread costs more than to send a message, and to send many costs little more than
-//! to send one: so who makes many sends them at his end.
+//! When queued frames are sent. Waking a thread costs more than sending a message, and sending many costs little more
+//! than one. So a thread that produces many messages sends them itself when it is done.
 
 use std::cell::Cell;
 
 use super::Peers;
 
 thread_local! {
-    /// Whether this thread is gathering messages. It is the thread's own, so that one that hangs holds nobody back.
-    static GATHERS: Cell<bool> = const { Cell::new(false) };
+    /// Whether this thread is batching messages. Thread-local, so that a hung thread does not delay the others.
+    static IS_BATCHING: Cell<bool> = const { Cell::new(false) };
 }
 
 impl Peers {
-    /// What waits leaves now, unless this thread is gathering more.
+    /// Sends the queued frames now, unless this thread is batching.
     pub(crate) fn dispatch(&self) {
-        if !GATHERS.get() {
-            self.each(|_, outbox| outbox.dispatch());
+        if !IS_BATCHING.get() {
+            self.for_each(|_, outbox| outbox.dispatch());
         }
     }
 
-    /// Does something that makes many messages, which leave at its end.
-    pub(crate) fn together(&self, act: impl FnOnce()) {
-        gathering(act);
+    /// Runs `action`, and then sends all the messages that it queued.
+    pub(crate) fn batched(&self, action: impl FnOnce()) {
+        defer_dispatch(action);
         self.dispatch();
     }
 
-    /// Appends a batch, of which more may follow. It leaves when it is awaited, if it is to be flushed only then; else with those that
-    /// come until the thread of its outbox is awake.
-    pub(crate) fn appending<T>(&self, is_awaited: bool, append: impl FnOnce() -> T) -> T {
-        let appended = gathering(append);
+    /// Runs `append` without sending, since more batches may follow. If `is_awaited`, the messages are sent when the
+    /// commit is awaited. Otherwise the sender threads are woken, and send whatever has accumulated by then.
+    pub(crate) fn batch_append<T>(&self, is_awaited: bool, append: impl FnOnce() -> T) -> T {
+        let appended = defer_dispatch(append);
         if !is_awaited {
-            self.each(|_, outbox| outbox.wake_if_filled());
+            self.for_each(|_, outbox| outbox.wake_if_not_empty());
         }
         appended
     }
 }
 
-fn gathering<T>(act: impl FnOnce() -> T) -> T {
-    /// Also where it panics.
+fn defer_dispatch<T>(action: impl FnOnce() -> T) -> T {
+    /// Restores the flag even on a panic.
     struct Restore(bool);
     impl Drop for Restore {
         fn drop(&mut self) {
-            GATHERS.set(self.0);
+            IS_BATCHING.set(self.0);
         }
     }
-    let _before = Restore(GATHERS.replace(true));
-    act()
+    let _before = Restore(IS_BATCHING.replace(true));
+    action()
 }

@@ -1,11 +1,11 @@
-//! What nodes tell each other, as bytes.
+//! The wire format of frames between nodes.
 //!
 //! ```text
 //! length u32 | type u8 | head length u32 | head | CRC32C of the head u32 | batches as they lie in the segments
 //! ```
 //!
-//! The length counts what follows it; all is big-endian. Batches have a CRC of their own, which is looked at where they are
-//! written.
+//! The length excludes itself, and all integers are big-endian. Batches have their own CRC, which is verified when they
+//! are appended.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::{LogProgress, Outbound, PeerMessage};
@@ -18,64 +18,62 @@ use super::clock_report::{self, CLOCK_REPORT};
 use super::heartbeats::COALESCED;
 use crate::base::clock::agreement::Report;
 
-/// The most bytes of a frame: a message names at most 1 MiB of batches, but for one that is larger.
+/// The maximum frame size. A message holds at most 1 MiB of batches, unless a single batch is larger.
 pub const MAX_FRAME: usize = 160 << 20;
-/// Bytes of a frame before its length counts.
+/// The size of a frame's length prefix.
 pub const LENGTH: usize = 4;
 /// Type, head length and the head's CRC.
-const AROUND_HEAD: usize = 1 + 4 + 4;
-/// A group's topic and partition.
-const GROUP: usize = 16 + 4;
+const HEAD_OVERHEAD: usize = 1 + 4 + 4;
+/// A topic id and a partition index.
+const GROUP_ID_LEN: usize = 16 + 4;
 
 const RAFT: u8 = 1;
-const LEADS: u8 = 2;
+const LEADER_REPORTS: u8 = 2;
 const ALIVE: u8 = 3;
-const SETTLED: u8 = 4;
-const LACKING: u8 = 5;
-const HAND_OVER: u8 = 6;
-const STRANDED: u8 = 7;
-const FULL: u8 = 8;
+const REASSIGNED: u8 = 4;
+const NEEDS_SNAPSHOT: u8 = 5;
+const TRANSFER_LEADER: u8 = 6;
+const OFFLINE_REPLICAS: u8 = 7;
+const DISK_FULL: u8 = 8;
 
-/// What one node tells another.
+/// A frame received from another node.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "nearly all are of that kind")]
 pub enum Frame {
     /// A message between two members of a group.
     Raft(GroupId, PeerMessage),
-    /// These partitions are led by who sends it.
+    /// The sender's reports about the partitions that it leads.
     Leads(Vec<LeaderReport>),
-    /// Who sends it lives, and has applied the metadata up to this offset.
+    /// The sender's heartbeat, with its applied metadata offset.
     Alive(i64),
-    /// The leader of a partition has seen the change of its replicas to its end that was at this partition epoch.
+    /// A leader reports that the reassignment at this partition epoch is complete.
     Settled(GroupId, i32),
-    /// Who gets it lacks files of a partition that is led by who sends it.
+    /// The receiver must install a snapshot of a partition that the sender leads.
     Lacking(GroupId),
-    /// Who gets it is to hand the lead of a partition over to this node. At level 2 of `weir.version`, node -1 announces
-    /// that the sender is stopping.
+    /// Asks the receiver to transfer a partition's leadership to the given node. At level 2 of `weir.version`, node -1
+    /// announces that the sender is stopping.
     HandOver(GroupId, i32),
-    /// These replicas of who sends it cannot go on.
+    /// The sender's replicas that are corrupt or leaderless.
     Stranded(Vec<OfflineReplica>),
-    /// The disk of who sends it takes no records.
+    /// The sender's disk is full or failing writes.
     Full,
 }
 
 /// A leader's report about one of its partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LeaderReport {
-    /// The partition.
     pub group: GroupId,
-    /// The epoch in which it does.
+    /// The leader epoch.
     pub epoch: i32,
-    /// The nodes whose replicas have all that is committed, or had it a moment ago; the leader's among them. None: it leads no longer,
-    /// and knows nobody who does.
+    /// The ISR's node ids, including the leader. Empty if the sender has lost leadership and knows no successor.
     pub in_sync: Box<[i32]>,
-    /// The nodes without which it would have no leader now.
+    /// The nodes without which the partition would lose its majority.
     pub indispensable: Box<[i32]>,
 }
 
 impl LeaderReport {
-    /// That this lead is over, and nobody has taken it over.
-    pub(crate) fn lost(self) -> Self {
+    /// Turns this into a report that leadership was lost without a successor.
+    pub(crate) fn into_resignation(self) -> Self {
         LeaderReport {
             in_sync: [].into(),
             ..self
@@ -86,15 +84,14 @@ impl LeaderReport {
 /// The state of a replica that is corrupt or cannot elect a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OfflineReplica {
-    /// The partition.
     pub group: GroupId,
-    /// The replica.
+    /// The replica's Raft member id.
     pub member: u64,
-    /// Whether it is damaged: then all is said of its good batches, and it knows no index.
+    /// Whether the replica is corrupt. If so, the other fields describe its intact prefix, without a last index.
     pub is_damaged: bool,
-    /// How far it has come in Raft.
+    /// The replica's Raft term and last entry.
     pub reach: LogProgress,
-    /// The offset behind its last record.
+    /// The log end offset.
     pub end: i64,
 }
 
@@ -117,7 +114,7 @@ impl OfflineReplica {
             reach: LogProgress {
                 last_term: bytes.try_get_u64().ok()?,
                 last_index: bytes.try_get_u64().ok()?,
-                // A term is a leader epoch.
+                // A term must fit in a leader epoch.
                 term: bytes.try_get_u64().ok().filter(|term| i32::try_from(*term).is_ok())?,
             },
             end: bytes.try_get_i64().ok()?,
@@ -128,7 +125,7 @@ impl OfflineReplica {
 /// A frame to be sent to another node.
 #[derive(Debug)]
 pub(crate) enum OutboundFrame {
-    /// Its batches are read when it is sent.
+    /// The batches are read from the log only when the frame is sent.
     Raft(GroupId, Outbound),
     /// See [`super::heartbeats`].
     Heartbeats(PeerMessage),
@@ -136,22 +133,22 @@ pub(crate) enum OutboundFrame {
     RemoteStates(PeerMessage),
     /// See [`clock_report`].
     Clock(Report),
-    Leads(Vec<LeaderReport>),
+    LeaderReports(Vec<LeaderReport>),
     Alive(i64),
-    Settled(GroupId, i32),
-    Lacking(GroupId),
-    HandOver(GroupId, i32),
-    Stranded(Vec<OfflineReplica>),
-    Full,
+    Reassigned(GroupId, i32),
+    NeedsSnapshot(GroupId),
+    TransferLeader(GroupId, i32),
+    OfflineReplicas(Vec<OfflineReplica>),
+    DiskFull,
 }
 
 impl OutboundFrame {
-    /// Writes the frame. Nothing where a batch cannot be read, or was overruled meanwhile: Raft sends it again.
+    /// Encodes the frame. Writes nothing if a batch is unreadable or was overwritten meanwhile; Raft then retries.
     pub(crate) fn write(self, out: &mut BytesMut) {
         let (kind, mut head, mut batches) = (self.kind(), BytesMut::with_capacity(256), Vec::new());
         match self {
             OutboundFrame::Raft(group, outbound) => {
-                if write_fresh(group, &outbound, &mut head, out) {
+                if write_from_cache(group, &outbound, &mut head, out) {
                     return;
                 }
                 head.clear();
@@ -174,12 +171,12 @@ impl OutboundFrame {
                 put_group(&mut head, CLOCK_REPORT);
                 clock_report::encode(report).encode(&mut head);
             }
-            OutboundFrame::Leads(led) => led.iter().for_each(|led| put_led(&mut head, led)),
-            OutboundFrame::Stranded(all) => all.iter().for_each(|stranded| stranded.put(&mut head)),
-            OutboundFrame::Full => {}
+            OutboundFrame::LeaderReports(led) => led.iter().for_each(|led| put_leader_report(&mut head, led)),
+            OutboundFrame::OfflineReplicas(all) => all.iter().for_each(|replica| replica.put(&mut head)),
+            OutboundFrame::DiskFull => {}
             OutboundFrame::Alive(applied) => head.put_i64(applied),
-            OutboundFrame::Lacking(group) => put_group(&mut head, group),
-            OutboundFrame::Settled(group, number) | OutboundFrame::HandOver(group, number) => {
+            OutboundFrame::NeedsSnapshot(group) => put_group(&mut head, group),
+            OutboundFrame::Reassigned(group, number) | OutboundFrame::TransferLeader(group, number) => {
                 put_group(&mut head, group);
                 head.put_i32(number);
             }
@@ -188,8 +185,8 @@ impl OutboundFrame {
         batches.iter().for_each(|batch| out.put_slice(batch));
     }
 
-    /// The same, but batches that need not be read are left in their file: they are to follow what is written.
-    pub(crate) fn write_in_parts(self, out: &mut BytesMut) -> Option<Slice> {
+    /// Like `write`, but may return the batches as a file slice, which must be sent right after the bytes in `out`.
+    pub(crate) fn write_zero_copy(self, out: &mut BytesMut) -> Option<Slice> {
         if let OutboundFrame::Raft(group, outbound) = &self
             && let Some((message, slice)) = outbound.unread()
         {
@@ -210,21 +207,21 @@ impl OutboundFrame {
             | OutboundFrame::Heartbeats(_)
             | OutboundFrame::RemoteStates(_)
             | OutboundFrame::Clock(_) => RAFT,
-            OutboundFrame::Leads(_) => LEADS,
+            OutboundFrame::LeaderReports(_) => LEADER_REPORTS,
             OutboundFrame::Alive(_) => ALIVE,
-            OutboundFrame::Settled(..) => SETTLED,
-            OutboundFrame::Lacking(_) => LACKING,
-            OutboundFrame::HandOver(..) => HAND_OVER,
-            OutboundFrame::Stranded(_) => STRANDED,
-            OutboundFrame::Full => FULL,
+            OutboundFrame::Reassigned(..) => REASSIGNED,
+            OutboundFrame::NeedsSnapshot(_) => NEEDS_SNAPSHOT,
+            OutboundFrame::TransferLeader(..) => TRANSFER_LEADER,
+            OutboundFrame::OfflineReplicas(_) => OFFLINE_REPLICAS,
+            OutboundFrame::DiskFull => DISK_FULL,
         }
     }
 }
 
 impl Frame {
-    /// Reads a frame, without its length. `None`: it is none.
+    /// Decodes a frame without its length prefix. Returns `None` if it is invalid.
     pub fn decode(mut bytes: Bytes) -> Option<Frame> {
-        if bytes.len() < AROUND_HEAD {
+        if bytes.len() < HEAD_OVERHEAD {
             return None;
         }
         let kind = bytes.get_u8();
@@ -241,20 +238,22 @@ impl Frame {
                 let group = get_group(&mut head)?;
                 Some(Frame::Raft(group, PeerMessage::decode(head, bytes)?))
             }
-            LEADS => get_all(head, get_led).map(Frame::Leads),
-            STRANDED => get_all(head, OfflineReplica::get).map(Frame::Stranded),
-            FULL if head.is_empty() => Some(Frame::Full),
+            LEADER_REPORTS => get_all(head, get_leader_report).map(Frame::Leads),
+            OFFLINE_REPLICAS => get_all(head, OfflineReplica::get).map(Frame::Stranded),
+            DISK_FULL if head.is_empty() => Some(Frame::Full),
             ALIVE if head.len() == 8 => Some(Frame::Alive(head.get_i64())),
-            LACKING if head.len() == GROUP => Some(Frame::Lacking(get_group(&mut head)?)),
-            HAND_OVER if head.len() == GROUP + 4 => Some(Frame::HandOver(get_group(&mut head)?, head.get_i32())),
-            SETTLED if head.len() == GROUP + 4 => Some(Frame::Settled(get_group(&mut head)?, head.get_i32())),
+            NEEDS_SNAPSHOT if head.len() == GROUP_ID_LEN => Some(Frame::Lacking(get_group(&mut head)?)),
+            TRANSFER_LEADER if head.len() == GROUP_ID_LEN + 4 => {
+                Some(Frame::HandOver(get_group(&mut head)?, head.get_i32()))
+            }
+            REASSIGNED if head.len() == GROUP_ID_LEN + 4 => Some(Frame::Settled(get_group(&mut head)?, head.get_i32())),
             _ => None,
         }
     }
 }
 
 /// Writes an append whose batches go from the page cache straight into `out`. If it returns `false`, `out` is unchanged.
-fn write_fresh(group: GroupId, outbound: &Outbound, head: &mut BytesMut, out: &mut BytesMut) -> bool {
+fn write_from_cache(group: GroupId, outbound: &Outbound, head: &mut BytesMut, out: &mut BytesMut) -> bool {
     let Some(len) = outbound.fresh_len() else { return false };
     put_group(head, group);
     if !outbound.encode(head) {
@@ -269,14 +268,14 @@ fn write_fresh(group: GroupId, outbound: &Outbound, head: &mut BytesMut, out: &m
     is_written
 }
 
-/// Reads one after the other, up to the end.
+/// Decodes items until `head` is exhausted.
 fn get_all<T>(mut head: Bytes, get: impl Fn(&mut Bytes) -> Option<T>) -> Option<Vec<T>> {
     std::iter::from_fn(|| (!head.is_empty()).then(|| get(&mut head))).collect()
 }
 
-/// All of a frame but its batches, which have so many bytes.
+/// Writes a frame up to its batches, whose total size is `batches`.
 fn put_head(out: &mut BytesMut, kind: u8, head: &[u8], batches: usize) {
-    out.put_u32((AROUND_HEAD + head.len() + batches) as u32);
+    out.put_u32((HEAD_OVERHEAD + head.len() + batches) as u32);
     out.put_u8(kind);
     out.put_u32(head.len() as u32);
     out.put_slice(head);
@@ -289,7 +288,7 @@ pub(super) fn put_group(out: &mut BytesMut, group: GroupId) {
 }
 
 pub(super) fn get_group(head: &mut Bytes) -> Option<GroupId> {
-    if head.len() < GROUP {
+    if head.len() < GROUP_ID_LEN {
         return None;
     }
     let topic_id = Uuid::from_u128(head.get_u128());
@@ -297,16 +296,16 @@ pub(super) fn get_group(head: &mut Bytes) -> Option<GroupId> {
     Some(GroupId { topic_id, partition })
 }
 
-fn put_led(out: &mut BytesMut, led: &LeaderReport) {
-    put_group(out, led.group);
-    out.put_i32(led.epoch);
-    for nodes in [&led.in_sync, &led.indispensable] {
+fn put_leader_report(out: &mut BytesMut, report: &LeaderReport) {
+    put_group(out, report.group);
+    out.put_i32(report.epoch);
+    for nodes in [&report.in_sync, &report.indispensable] {
         out.put_u8(nodes.len().min(255) as u8);
         nodes.iter().take(255).for_each(|node| out.put_i32(*node));
     }
 }
 
-fn get_led(head: &mut Bytes) -> Option<LeaderReport> {
+fn get_leader_report(head: &mut Bytes) -> Option<LeaderReport> {
     let group = get_group(head)?;
     let epoch = (head.len() >= 4).then(|| head.get_i32())?;
     let (in_sync, indispensable) = (get_nodes(head)?, get_nodes(head)?);
@@ -328,29 +327,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_told_is_read_as_it_was_written() {
-        let led = |partition, in_sync: &[i32]| LeaderReport {
+    fn leader_report_frame_round_trips_and_detects_corruption() {
+        let report = |partition, in_sync: &[i32]| LeaderReport {
             group: GroupId::new(Uuid::from_u128(7), partition),
             epoch: 3,
             in_sync: in_sync.into(),
             indispensable: [2].into(),
         };
-        let told = vec![led(0, &[1, 2]), led(1, &[])];
+        let sent = vec![report(0, &[1, 2]), report(1, &[])];
         let mut out = BytesMut::new();
-        OutboundFrame::Leads(told.clone()).write(&mut out);
+        OutboundFrame::LeaderReports(sent.clone()).write(&mut out);
         let mut bytes = out.freeze();
         assert_eq!(bytes.get_u32() as usize, bytes.len());
         let Some(Frame::Leads(read)) = Frame::decode(bytes.clone()) else {
             panic!("it is whole")
         };
-        assert_eq!(read, told);
+        assert_eq!(read, sent);
         for len in 0..bytes.len() {
             assert!(Frame::decode(bytes.slice(..len)).is_none());
         }
-        for place in 0..bytes.len() {
+        for index in 0..bytes.len() {
             let mut flipped = bytes.to_vec();
-            flipped[place] ^= 1;
-            assert!(Frame::decode(flipped.into()).is_none(), "byte {place}");
+            flipped[index] ^= 1;
+            assert!(Frame::decode(flipped.into()).is_none(), "byte {index}");
         }
     }
 }

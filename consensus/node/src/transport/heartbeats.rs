@@ -21,9 +21,7 @@ use super::frame::{get_group, put_group};
 
 /// No topic has this id, and no partition this index.
 pub(crate) const COALESCED: GroupId = GroupId::new(Uuid::nil(), -1);
-/// Bytes of one heartbeat.
-const LEN: usize = 16 + 4 + 4 * 8 + 1;
-/// Heartbeats in one frame.
+const HEARTBEAT_LEN: usize = 16 + 4 + 4 * 8 + 1;
 const MAX_PER_FRAME: usize = 1_000;
 
 /// The heartbeats of one tick, or the responses to one frame, by the node that they are for.
@@ -41,8 +39,8 @@ impl Heartbeats {
         list.put_u8(u8::from(heartbeat.is_response));
     }
 
-    /// They leave with the next [`Peers::dispatch`].
-    pub(crate) fn post(self, peers: &Peers) {
+    /// Queues the heartbeats for the next [`Peers::dispatch`].
+    pub(crate) fn enqueue(self, peers: &Peers) {
         for (node_id, message) in self.into_messages() {
             peers.with_outbox(node_id, |outbox| outbox.push_heartbeats(message));
         }
@@ -55,7 +53,7 @@ impl Heartbeats {
             while !list.is_empty() {
                 // Of the message itself, only the sender's node is checked.
                 let mut peer = first.into_message();
-                peer.message.entries.push_default().data = list.split_to(list.len().min(MAX_PER_FRAME * LEN));
+                peer.message.entries.push_default().data = list.split_to(list.len().min(MAX_PER_FRAME * HEARTBEAT_LEN));
                 messages.push((node_id, peer));
             }
         }
@@ -110,7 +108,7 @@ mod tests {
             };
             assert_eq!((node_id, read.message.from), (2, 1));
             frames.push(decode(&read).collect());
-            read.message.entries[0].data.truncate(LEN - 1);
+            read.message.entries[0].data.truncate(HEARTBEAT_LEN - 1);
             assert_eq!(decode(&read).count(), 0);
         }
         assert_eq!((frames.len(), frames.concat()), (2, sent));

@@ -1,4 +1,4 @@
-//! Who leads which partition, by what the leaders tell all nodes. Clients are sent where it says; nothing of Raft rests on it.
+//! The leader of each partition, from the leaders' broadcasts. Used to route clients; Raft does not depend on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,20 +10,18 @@ use uuid::Uuid;
 
 use super::frame::LeaderReport;
 
-/// The leader of a partition, as it has said itself.
+/// A partition's leader, according to its own report.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KnownLeader {
-    /// Its node.
     pub node_id: i32,
-    /// Its epoch.
     pub epoch: i32,
-    /// The nodes whose replicas are in sync; none: nobody leads for now.
+    /// The ISR's node ids. Empty if the partition currently has no leader.
     pub in_sync: Box<[i32]>,
-    /// The nodes without which it would have no leader now.
+    /// The nodes without which the partition would lose its majority.
     pub indispensable: Box<[i32]>,
 }
 
-/// What the leaders have told.
+/// The latest leader report for each partition.
 #[derive(Debug, Default)]
 pub struct Leaders {
     known: RwLock<BTreeMap<GroupId, KnownLeader>>,
@@ -32,10 +30,10 @@ pub struct Leaders {
 }
 
 impl Leaders {
-    /// A node leads these. The highest epoch counts.
-    pub(crate) fn told(&self, node_id: i32, led: Vec<LeaderReport>) {
+    /// Records a node's leader reports. The highest epoch wins.
+    pub(crate) fn record(&self, node_id: i32, reports: Vec<LeaderReport>) {
         let mut known = self.known.write();
-        for report in led {
+        for report in reports {
             let (group, epoch) = (report.group, report.epoch);
             if known.get(&group).is_some_and(|known| known.epoch > epoch) {
                 continue;
@@ -59,7 +57,7 @@ impl Leaders {
         self.reported.notified()
     }
 
-    /// How often a partition that had had a leader has elected one, as far as this node has heard.
+    /// The number of leader elections that this node has seen, excluding each partition's first.
     pub fn elections(&self) -> u64 {
         self.elections.load(Ordering::Relaxed)
     }
@@ -70,56 +68,59 @@ impl Leaders {
         known.get(&group).filter(|known| !known.in_sync.is_empty()).cloned()
     }
 
-    /// The epoch of a partition's last leader, as far as that is known still. `None`: it has never had one, and is being made.
+    /// The last known leader epoch. `None` for a new partition that has not had a leader.
     pub fn last_epoch(&self, group: GroupId) -> Option<i32> {
         self.known.read().get(&group).map(|known| known.epoch)
     }
 
-    /// Whether a node is said to lead some partition.
+    /// Whether a node is the reported leader of any partition.
     pub fn leads_any(&self, node_id: i32) -> bool {
         let known = self.known.read();
         known.values().any(|it| it.node_id == node_id && !it.in_sync.is_empty())
     }
 
-    /// Who has led a partition last, whether it still does or not.
+    /// A partition's last known leader, even if it has lost leadership.
     pub(crate) fn last(&self, group: GroupId) -> Option<KnownLeader> {
         self.known.read().get(&group).cloned()
     }
 
-    /// What a node is said to lead.
+    /// The reports of the partitions that a node currently leads.
     pub(crate) fn led_by(&self, node_id: i32) -> Vec<LeaderReport> {
-        let mut led = self.last_led_by(node_id);
-        led.retain(|it| !it.in_sync.is_empty());
-        led
+        let mut reports = self.last_led_by(node_id);
+        reports.retain(|it| !it.in_sync.is_empty());
+        reports
     }
 
-    /// What a node has led last, as it would say that it does so no longer.
-    pub(crate) fn of_node(&self, node_id: i32) -> Vec<LeaderReport> {
-        self.last_led_by(node_id).into_iter().map(LeaderReport::lost).collect()
+    /// A resignation report for each partition that a node was the last to lead.
+    pub(crate) fn resignations_of(&self, node_id: i32) -> Vec<LeaderReport> {
+        self.last_led_by(node_id)
+            .into_iter()
+            .map(LeaderReport::into_resignation)
+            .collect()
     }
 
     fn last_led_by(&self, node_id: i32) -> Vec<LeaderReport> {
         let known = self.known.read();
         let its = known.iter().filter(|(_, it)| it.node_id == node_id);
-        let led = its.map(|(group, known)| LeaderReport {
+        let reports = its.map(|(group, known)| LeaderReport {
             group: *group,
             epoch: known.epoch,
             in_sync: known.in_sync.clone(),
             indispensable: known.indispensable.clone(),
         });
-        led.collect()
+        reports.collect()
     }
 
-    /// A node has begun anew: it leads nothing of what it has told.
+    /// Clears a node's leaderships, because it has started afresh.
     pub fn forget_node(&self, node_id: i32) {
         for known in self.known.write().values_mut().filter(|known| known.node_id == node_id) {
-            // On another disk its terms begin anew.
+            // On a replacement disk, its terms start again from 0.
             (known.in_sync, known.epoch) = ([].into(), 0);
         }
     }
 
-    /// The topic was deleted.
-    pub(crate) fn forget(&self, topic_id: Uuid) {
+    /// Drops the reports of a deleted topic.
+    pub(crate) fn remove_topic(&self, topic_id: Uuid) {
         self.known.write().retain(|group, _| group.topic_id != topic_id);
     }
 }
@@ -129,10 +130,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_highest_epoch_counts() {
+    fn report_with_highest_epoch_wins() {
         let leaders = Leaders::default();
         let group = GroupId::new(Uuid::from_u128(7), 0);
-        let led = |epoch| {
+        let reports = |epoch| {
             vec![LeaderReport {
                 group,
                 epoch,
@@ -140,24 +141,24 @@ mod tests {
                 indispensable: [1].into(),
             }]
         };
-        leaders.told(1, led(3));
-        leaders.told(2, led(2));
+        leaders.record(1, reports(3));
+        leaders.record(2, reports(2));
         assert_eq!(leaders.of(group).map(|known| known.node_id), Some(1));
-        leaders.told(2, led(4));
+        leaders.record(2, reports(4));
         assert_eq!(leaders.of(group).map(|known| known.node_id), Some(2));
-        leaders.told(1, led(3).into_iter().map(LeaderReport::lost).collect());
+        leaders.record(1, reports(3).into_iter().map(LeaderReport::into_resignation).collect());
         leaders.forget_node(1);
         assert_eq!(leaders.of(group).map(|known| known.node_id), Some(2));
-        leaders.told(2, led(4).into_iter().map(LeaderReport::lost).collect());
+        leaders.record(2, reports(4).into_iter().map(LeaderReport::into_resignation).collect());
         assert_eq!(leaders.of(group), None);
         assert_eq!(
-            (leaders.led_by(2).len(), leaders.of_node(2).len()),
+            (leaders.led_by(2).len(), leaders.resignations_of(2).len()),
             (0, 1),
             "its end is told again"
         );
-        leaders.told(2, led(5));
+        leaders.record(2, reports(5));
         assert_eq!(leaders.elections(), 2);
-        leaders.forget(group.topic_id);
+        leaders.remove_topic(group.topic_id);
         assert_eq!(leaders.of(group), None);
     }
 }

@@ -28,13 +28,13 @@ pub use outbox::{Courier, Outbox};
 pub use snapshot_manifest::Manifest;
 pub(crate) use stopping::STOPPING;
 
-/// So long it counts that a node has said so.
-const TOLD_MS: u64 = 3_000;
+/// How long a peer's disk-full report stays valid.
+const FULL_DISK_TTL_MS: u64 = 3_000;
 
-/// What a node knows of the others.
+/// This node's connections to its peers, and the state that they have reported.
 #[derive(Debug, Default)]
 pub struct Peers {
-    /// The ways to those that are connected.
+    /// The outbox of each connected peer.
     outboxes: ArcSwap<BTreeMap<i32, Arc<Outbox>>>,
     /// For each node that is not reached directly, the node that relays.
     relays: Mutex<BTreeMap<i32, i32>>,
@@ -45,7 +45,7 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// A way to this node, in place of the one that there was.
+    /// Creates an outbox for a peer, closing any previous one.
     pub(crate) fn connect(&self, node_id: i32) -> Arc<Outbox> {
         let outbox = Arc::<Outbox>::default();
         let before = self.outboxes.rcu(|known| {
@@ -59,7 +59,7 @@ impl Peers {
         outbox
     }
 
-    /// This way is gone.
+    /// Closes an outbox, and removes it unless a newer one has replaced it.
     pub(crate) fn disconnect(&self, node_id: i32, outbox: &Arc<Outbox>) {
         outbox.close();
         self.outboxes.rcu(|known| {
@@ -71,9 +71,8 @@ impl Peers {
         });
     }
 
-    /// Takes what a member of a group has to say to others. Under the replica's lock, so that its messages keep their order;
-    /// they leave with [`Peers::dispatch`].
-    pub(crate) fn post(&self, group: GroupId, messages: Vec<Outbound>) {
+    /// Queues a replica's outbound messages until [`Peers::dispatch`]. Call under the replica lock, to keep order.
+    pub(crate) fn enqueue(&self, group: GroupId, messages: Vec<Outbound>) {
         let outboxes = self.outboxes.load();
         for message in messages {
             let outbox = node_of(message.to()).and_then(|node_id| outboxes.get(&node_id));
@@ -83,10 +82,10 @@ impl Peers {
         }
     }
 
-    /// Does something for each node that is connected.
-    pub(crate) fn each(&self, mut act: impl FnMut(i32, &Outbox)) {
+    /// Visits the outbox of each connected peer.
+    pub(crate) fn for_each(&self, mut visit: impl FnMut(i32, &Outbox)) {
         let outboxes = self.outboxes.load();
-        outboxes.iter().for_each(|(node_id, outbox)| act(*node_id, outbox));
+        outboxes.iter().for_each(|(node_id, outbox)| visit(*node_id, outbox));
     }
 
     /// Calls `act` with the node's outbox, if the node is connected.
@@ -106,7 +105,7 @@ impl Peers {
         self.relays.lock().get(&node_id).copied()
     }
 
-    /// Records that route.
+    /// Sets or clears the relay for connections to `node_id`.
     pub fn set_relay(&self, node_id: i32, relay: Option<i32>) {
         match relay {
             Some(relay) => self.relays.lock().insert(node_id, relay),
@@ -114,26 +113,26 @@ impl Peers {
         };
     }
 
-    /// Who leads the partitions, as the leaders say.
+    /// The partition leaders, as reported by the leaders themselves.
     pub fn leaders(&self) -> &Leaders {
         &self.leaders
     }
 }
 
-/// When each node has last said that it takes no records, on the monotonic clock.
+/// When each peer last reported a full disk, on the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct FullDisks(Mutex<BTreeMap<i32, u64>>);
 
 impl FullDisks {
-    pub(crate) fn told(&self, node_id: i32, now_ms: u64) {
+    pub(crate) fn record(&self, node_id: i32, now_ms: u64) {
         self.0.lock().insert(node_id, now_ms);
     }
 
-    /// Whether this node is to be given nothing to lead.
-    pub(crate) fn has(&self, node_id: i32, now_ms: u64) -> bool {
+    /// Whether a node recently reported a full disk, and so should get no leaderships.
+    pub(crate) fn contains(&self, node_id: i32, now_ms: u64) -> bool {
         self.0
             .lock()
             .get(&node_id)
-            .is_some_and(|told_ms| now_ms < told_ms + TOLD_MS)
+            .is_some_and(|at_ms| now_ms < at_ms + FULL_DISK_TTL_MS)
     }
 }

@@ -1,8 +1,8 @@
-//! What waits to be sent to one other node.
+//! The send queue for one peer.
 //!
-//! Heartbeats, votes and answers go first; the appends of a group keep their order, else each that overtakes another is refused, and
-//! those that wait together become one. Groups take turns: one that catches up holds no other back. Loss is always allowed: Raft sends
-//! again. While nobody is connected nothing is kept.
+//! Heartbeats, votes and responses have priority. A group's appends stay in order, since a reordered append is
+//! rejected, and adjacent ones are merged. Groups are served round-robin, so one that is catching up does not block the
+//! others. Any message may be dropped, because Raft retries. Nothing is queued while disconnected.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,63 +17,60 @@ use storage::log::Slice;
 
 use super::frame::OutboundFrame;
 
-/// Appends that may wait.
-const MAX_WAITING: usize = 4_096;
-/// Other messages that may wait: some of each partition.
-const MAX_QUICK: usize = 400_000;
-/// Bytes of coalesced heartbeats that may wait.
+const MAX_QUEUED_APPENDS: usize = 4_096;
+/// The limit for messages other than appends. Allows several per partition.
+const MAX_CONTROL_FRAMES: usize = 400_000;
+/// The limit for queued coalesced heartbeats.
 const MAX_HEARTBEAT_BYTES: usize = 16 << 20;
-/// Bytes that are sent at once.
-const SENT_AT_ONCE: usize = 1 << 20;
+/// The approximate size of one socket write.
+const SEND_BYTES: usize = 1 << 20;
 
-/// So many messages wake who sends them, though more are being gathered.
-const GATHERED: usize = 256;
-/// Bytes that a [`Courier`] takes at once.
-const CARRIED_AT_ONCE: usize = 64 << 10;
+/// This many queued messages wake the sender thread, even while more are being batched.
+const WAKE_THRESHOLD: usize = 256;
+/// The approximate limit of one inline send by a [`Courier`].
+const INLINE_SEND_BYTES: usize = 64 << 10;
 
-/// Sends on the thread of who has something to say, in place of the one that [waits](Outbox::wait) for it.
+/// Sends frames inline on the thread that queued them, to avoid waking the [sender thread](Outbox::wait).
 pub trait Courier: Send + Sync + std::fmt::Debug {
-    /// Sends what is [light](Outbox::take_light), if that needs no waiting. `false`: it leaves something to that thread.
+    /// Sends the frames from [`Outbox::take_light`] without blocking. Returns `false` if the sender thread has work.
     fn carry(&self, outbox: &Outbox) -> bool;
 }
 
-/// The way to another node.
+/// The queue of frames to send to one peer.
 #[derive(Debug, Default)]
 pub struct Outbox {
     queue: Mutex<Queue>,
-    filled: Condvar,
+    not_empty: Condvar,
     /// Something was queued since the last [`Outbox::dispatch`], which every request calls. Written under the lock.
     needs_dispatch: AtomicBool,
-    courier: OnceLock<Arc<dyn Courier>>,
+    inline_sender: OnceLock<Arc<dyn Courier>>,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    quick: VecDeque<OutboundFrame>,
-    /// Of the groups that have some.
+    control: VecDeque<OutboundFrame>,
+    /// Contains only groups with queued appends.
     appends: BTreeMap<GroupId, VecDeque<Outbound>>,
-    /// Those groups, in the order of their turns.
-    turns: VecDeque<GroupId>,
-    /// How many appends there are.
-    waiting: usize,
-    /// Of the batches that `appends` name.
-    bytes: usize,
-    /// Of the coalesced heartbeats in `quick`.
+    /// The groups in `appends`, in the order in which they are served.
+    round_robin: VecDeque<GroupId>,
+    append_count: usize,
+    append_bytes: usize,
+    /// The size of the coalesced heartbeats in `control`.
     heartbeat_bytes: usize,
     is_closed: bool,
-    /// The thread that sends is to look, though nothing may wait here: a courier has left it something.
+    /// The sender thread must run even if the queue is empty, because an inline send may have left it work.
     is_woken: bool,
-    /// Messages that found no room.
+    /// Messages dropped because the queue was full or closed.
     dropped: u64,
 }
 
 impl Outbox {
-    /// Who sends in place of the thread that waits, from now on.
+    /// Sets the inline sender, once.
     pub fn set_courier(&self, courier: Arc<dyn Courier>) {
-        _ = self.courier.set(courier);
+        _ = self.inline_sender.set(courier);
     }
 
-    /// What waits leaves now.
+    /// Sends the queued frames now: inline if possible, otherwise by waking the sender thread.
     pub(super) fn dispatch(&self) {
         if !self.needs_dispatch.load(Ordering::SeqCst) {
             return;
@@ -84,15 +81,15 @@ impl Outbox {
             return;
         }
         drop(queue);
-        let is_carried = self.courier.get().is_some_and(|courier| courier.carry(self));
+        let is_sent = self.inline_sender.get().is_some_and(|courier| courier.carry(self));
         let queue = self.queue.lock();
-        if !is_carried || !queue.is_empty() {
+        if !is_sent || !queue.is_empty() {
             self.wake(queue);
         }
     }
 
-    /// What waits is for the thread that sends.
-    pub(super) fn wake_if_filled(&self) {
+    /// Wakes the sender thread if frames are queued.
+    pub(super) fn wake_if_not_empty(&self) {
         let queue = self.queue.lock();
         if !queue.is_empty() {
             self.wake(queue);
@@ -102,16 +99,19 @@ impl Outbox {
     fn wake(&self, mut queue: MutexGuard<'_, Queue>) {
         queue.is_woken = true;
         drop(queue);
-        self.filled.notify_one();
+        self.not_empty.notify_one();
     }
 
-    /// Takes a message, which leaves with the next [`Outbox::dispatch`]. One that finds no room is lost.
+    /// Queues a message for the next [`Outbox::dispatch`]. Drops it if the queue is full.
     pub(crate) fn push_raft(&self, group: GroupId, outbound: Outbound) {
         let mut queue = self.queue.lock();
-        // Appends that pile up must not keep heartbeats and votes of other groups back.
+        // Separate limits, so that a backlog of appends cannot block other groups' heartbeats and votes.
         let is_full = match outbound.is_append() {
-            true => queue.bytes >= storage::memory::Budget::PeerOutbox.bytes() || queue.waiting >= MAX_WAITING,
-            false => queue.quick.len() >= MAX_QUICK,
+            true => {
+                queue.append_bytes >= storage::memory::Budget::PeerOutbox.bytes()
+                    || queue.append_count >= MAX_QUEUED_APPENDS
+            }
+            false => queue.control.len() >= MAX_CONTROL_FRAMES,
         };
         if queue.is_closed || is_full {
             queue.dropped += 1;
@@ -119,15 +119,15 @@ impl Outbox {
         }
         match outbound.is_append() {
             true => queue.push_append(group, outbound),
-            false => queue.quick.push_back(OutboundFrame::Raft(group, outbound)),
+            false => queue.control.push_back(OutboundFrame::Raft(group, outbound)),
         }
         self.needs_dispatch.store(true, Ordering::SeqCst);
-        if queue.quick.len() + queue.waiting >= GATHERED || queue.bytes >= SENT_AT_ONCE {
+        if queue.control.len() + queue.append_count >= WAKE_THRESHOLD || queue.append_bytes >= SEND_BYTES {
             self.wake(queue);
         }
     }
 
-    /// Takes coalesced heartbeats, which leave with the next [`Outbox::dispatch`].
+    /// Queues coalesced heartbeats for the next [`Outbox::dispatch`].
     pub(super) fn push_heartbeats(&self, message: PeerMessage) {
         let mut queue = self.queue.lock();
         let bytes = heartbeat_bytes(&message);
@@ -136,31 +136,31 @@ impl Outbox {
             return;
         }
         queue.heartbeat_bytes += bytes;
-        queue.quick.push_back(OutboundFrame::Heartbeats(message));
+        queue.control.push_back(OutboundFrame::Heartbeats(message));
         self.needs_dispatch.store(true, Ordering::SeqCst);
     }
 
-    pub(crate) fn push(&self, post: OutboundFrame) {
+    pub(crate) fn push(&self, frame: OutboundFrame) {
         let mut queue = self.queue.lock();
         if !queue.is_closed {
-            queue.quick.push_back(post);
+            queue.control.push_back(frame);
             self.wake(queue);
         }
     }
 
-    /// Writes what waits as frames into `out`, about a megabyte at most; whether there was anything.
+    /// Encodes up to about 1 MiB of queued frames into `out`. Returns whether there were any.
     pub fn take(&self, out: &mut BytesMut) -> bool {
-        self.take_by(|post| {
-            post.write(out);
+        self.take_with(|frame| {
+            frame.write(out);
             out.len()
         })
     }
 
-    /// The same for who can send from files: large batches are not read, but named with their place in `out`.
+    /// Like [`Outbox::take`], for `sendfile`: large batches are returned as file slices, with their positions in `out`.
     pub fn take_in_parts(&self, out: &mut BytesMut, in_files: &mut Vec<(usize, Slice)>) -> bool {
         let mut unread = 0;
-        self.take_by(|post| {
-            if let Some(slice) = post.write_in_parts(out) {
+        self.take_with(|frame| {
+            if let Some(slice) = frame.write_zero_copy(out) {
                 unread += slice.len as usize;
                 in_files.push((out.len(), slice));
             }
@@ -168,43 +168,43 @@ impl Outbox {
         })
     }
 
-    /// Writes the first frames into `out`, as far as that takes little time and no disk.
+    /// Encodes the leading frames that are small and need no disk read.
     pub fn take_light(&self, out: &mut BytesMut) {
-        while out.len() < CARRIED_AT_ONCE {
+        while out.len() < INLINE_SEND_BYTES {
             let mut queue = self.queue.lock();
-            let Some(post) = queue.is_next_light().then(|| queue.next()).flatten() else {
+            let Some(frame) = queue.can_send_next_inline().then(|| queue.next()).flatten() else {
                 return;
             };
             drop(queue);
-            post.write(out);
+            frame.write(out);
         }
     }
 
-    /// `write` says how many bytes there are by now.
-    fn take_by(&self, mut write: impl FnMut(OutboundFrame) -> usize) -> bool {
+    /// `write` encodes a frame and returns the total bytes so far.
+    fn take_with(&self, mut write: impl FnMut(OutboundFrame) -> usize) -> bool {
         let (mut any, mut bytes) = (false, 0);
-        while bytes < SENT_AT_ONCE {
-            let Some(post) = self.queue.lock().next() else {
+        while bytes < SEND_BYTES {
+            let Some(frame) = self.queue.lock().next() else {
                 break;
             };
-            // Without the lock: it reads from the disk.
-            bytes = write(post);
+            // Encoding may read from disk, so the lock is not held.
+            bytes = write(frame);
             any = true;
         }
         any
     }
 
-    /// Waits until there is something, or for this long. `false`: it is closed.
-    pub fn wait(&self, for_at_most: Duration) -> bool {
+    /// Blocks until there is something to send, or the timeout passes. Returns `false` if the outbox is closed.
+    pub fn wait(&self, timeout: Duration) -> bool {
         let mut queue = self.queue.lock();
         if queue.is_empty() && !queue.is_closed && !queue.is_woken {
-            self.filled.wait_for(&mut queue, for_at_most);
+            self.not_empty.wait_for(&mut queue, timeout);
         }
         queue.is_woken = false;
         !queue.is_closed
     }
 
-    /// The connection is gone: nothing more is taken, and who waits is woken.
+    /// Discards the queue, rejects further frames, and wakes the sender thread.
     pub fn close(&self) {
         let mut queue = self.queue.lock();
         *queue = Queue {
@@ -213,10 +213,10 @@ impl Outbox {
             ..Queue::default()
         };
         drop(queue);
-        self.filled.notify_all();
+        self.not_empty.notify_all();
     }
 
-    /// Messages that found no room.
+    /// The number of messages dropped because the queue was full or closed.
     pub fn dropped(&self) -> u64 {
         self.queue.lock().dropped
     }
@@ -225,51 +225,54 @@ impl Outbox {
 impl Queue {
     fn push_append(&mut self, group: GroupId, outbound: Outbound) {
         let appends = self.appends.entry(group).or_default();
-        let apart = match appends.back_mut() {
+        let unmerged = match appends.back_mut() {
             Some(last) => {
                 let before = last.size();
-                let apart = last.join(outbound);
-                self.bytes += last.size() - before;
-                apart
+                let unmerged = last.join(outbound);
+                self.append_bytes += last.size() - before;
+                unmerged
             }
             None => {
-                self.turns.push_back(group);
+                self.round_robin.push_back(group);
                 Some(outbound)
             }
         };
-        if let Some(outbound) = apart {
-            self.bytes += outbound.size();
-            self.waiting += 1;
+        if let Some(outbound) = unmerged {
+            self.append_bytes += outbound.size();
+            self.append_count += 1;
             appends.push_back(outbound);
         }
     }
 
-    fn is_next_light(&self) -> bool {
-        let append = self.turns.front().and_then(|group| self.appends.get(group)?.front());
-        !self.quick.is_empty() || append.is_some_and(Outbound::is_light)
+    fn can_send_next_inline(&self) -> bool {
+        let append = self
+            .round_robin
+            .front()
+            .and_then(|group| self.appends.get(group)?.front());
+        !self.control.is_empty() || append.is_some_and(Outbound::is_light)
     }
 
     fn next(&mut self) -> Option<OutboundFrame> {
-        if let Some(post) = self.quick.pop_front() {
-            if let OutboundFrame::Heartbeats(message) = &post {
+        if let Some(frame) = self.control.pop_front() {
+            if let OutboundFrame::Heartbeats(message) = &frame {
                 self.heartbeat_bytes -= heartbeat_bytes(message);
             }
-            return Some(post);
+            return Some(frame);
         }
-        let group = self.turns.pop_front()?;
+        let group = self.round_robin.pop_front()?;
         let appends = self.appends.get_mut(&group).expect("who has a turn has appends");
         let outbound = appends.pop_front().expect("a group goes with its last append");
         match appends.is_empty() {
             true => _ = self.appends.remove(&group),
-            false => self.turns.push_back(group),
+            false => self.round_robin.push_back(group),
         }
-        self.waiting -= 1;
-        self.bytes -= outbound.size();
+        self.append_count -= 1;
+        self.append_bytes -= outbound.size();
         Some(OutboundFrame::Raft(group, outbound))
     }
 
     fn is_empty(&self) -> bool {
-        self.quick.is_empty() && self.appends.is_empty()
+        self.control.is_empty() && self.appends.is_empty()
     }
 }
 

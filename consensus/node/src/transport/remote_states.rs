@@ -18,7 +18,6 @@ use super::frame::{get_group, put_group};
 
 /// No topic has this id, and no partition this index.
 pub(crate) const REMOTE_STATES: GroupId = GroupId::new(Uuid::nil(), -2);
-/// States in one frame.
 pub(crate) const MAX_PER_FRAME: usize = 1_000;
 
 /// The state of one replica's disk.

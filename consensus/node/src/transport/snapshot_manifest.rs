@@ -1,46 +1,43 @@
-//! The wire format of the list of files that a leader offers to a replica that lacks them.
+//! The wire format of a snapshot's manifest: the list of files that a leader offers to a lagging replica.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use consensus::Offer;
 use storage::journal::EpochStart;
 use storage::log::Outline;
 
-/// Bytes of the numbers that it begins with.
-const HEAD: usize = 8 * 8;
-/// Bytes of a segment's outline.
-const OUTLINE: usize = 4 * 8;
-/// Stands for the stamps of a segment that has none.
+/// The eight fixed-size fields at the start.
+const HEADER_LEN: usize = 8 * 8;
+/// The encoded size of a segment's description.
+const OUTLINE_LEN: usize = 4 * 8;
+/// Encodes `None` in [`Outline::stamps`].
 const NO_STAMPS: u64 = u64::MAX;
 
-/// What an offer is, for who takes it.
+/// The description of a snapshot, as sent to the replica that installs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// Index and term of the entry that a replica needs to go on without files.
+    /// The index and term of the entry that a replica must have to catch up without the snapshot.
     pub needed: (u64, u64),
-    /// Where the log in the files ends.
+    /// The snapshot's log end offset.
     pub end: i64,
-    /// The index of the last entry below, and its term.
+    /// The Raft index of the snapshot's last entry.
     pub index: u64,
-    /// See `index`.
+    /// The term of the snapshot's last entry.
     pub term: u64,
-    /// The members, as the journal has them, with all changes up to `members_index`.
+    /// The encoded Raft membership as of `members_index`.
     pub members: Bytes,
-    /// See `members`.
     pub members_index: u64,
-    /// Where the terms below began.
+    /// The start offset of each term in the snapshot.
     pub epochs: Vec<EpochStart>,
-    /// The first offset that can be read.
+    /// The log start offset.
     pub start_offset: i64,
     /// The segments, in order.
     pub segments: Vec<Outline>,
-    /// What was remembered of producers at `producers_from`.
+    /// The producer state snapshot at the offset `producers_from`.
     pub producers: Bytes,
-    /// See `producers`.
     pub producers_from: i64,
 }
 
 impl Manifest {
-    /// That of an offer.
     pub fn of(offer: &Offer) -> Self {
         Manifest {
             needed: offer.needed,
@@ -57,12 +54,12 @@ impl Manifest {
         }
     }
 
-    /// Whether it is of a group that has this member: what was offered to the one before may be of a history that was given up.
-    pub(crate) fn is_for(&self, member: u64) -> bool {
+    /// Whether the snapshot's membership includes `member`. A snapshot offered to its predecessor may belong to an
+    /// abandoned history.
+    pub(crate) fn has_member(&self, member: u64) -> bool {
         consensus::is_member(&self.members, member)
     }
 
-    /// As bytes.
     pub fn encode(&self) -> Bytes {
         let mut out = BytesMut::new();
         out.put_u64(self.needed.0);
@@ -91,15 +88,15 @@ impl Manifest {
         out.freeze()
     }
 
-    /// The reverse; `None` for anything else.
+    /// Returns `None` if the bytes are malformed.
     pub fn decode(mut bytes: Bytes) -> Option<Self> {
-        if bytes.len() < HEAD {
+        if bytes.len() < HEADER_LEN {
             return None;
         }
         let needed = (bytes.get_u64(), bytes.get_u64());
         let (end, index, term, start_offset) = (bytes.get_i64(), bytes.get_u64(), bytes.get_u64(), bytes.get_i64());
         let (members_index, producers_from) = (bytes.get_u64(), bytes.get_i64());
-        let (members, producers) = (part(&mut bytes)?, part(&mut bytes)?);
+        let (members, producers) = (get_length_prefixed(&mut bytes)?, get_length_prefixed(&mut bytes)?);
         let count = bytes.try_get_u32().ok()? as usize;
         if bytes.len() / 16 < count {
             return None;
@@ -109,10 +106,10 @@ impl Manifest {
             start: bytes.get_i64(),
         });
         let epochs = epochs.collect();
-        if !bytes.len().is_multiple_of(OUTLINE) {
+        if !bytes.len().is_multiple_of(OUTLINE_LEN) {
             return None;
         }
-        let segments = (0..bytes.len() / OUTLINE).map(|_| outline(&mut bytes));
+        let segments = (0..bytes.len() / OUTLINE_LEN).map(|_| get_outline(&mut bytes));
         Some(Manifest {
             needed,
             end,
@@ -129,7 +126,7 @@ impl Manifest {
     }
 }
 
-fn outline(bytes: &mut Bytes) -> Option<Outline> {
+fn get_outline(bytes: &mut Bytes) -> Option<Outline> {
     Some(Outline {
         base_offset: bytes.get_i64(),
         end_offset: bytes.get_i64(),
@@ -141,7 +138,7 @@ fn outline(bytes: &mut Bytes) -> Option<Outline> {
     })
 }
 
-fn part(bytes: &mut Bytes) -> Option<Bytes> {
+fn get_length_prefixed(bytes: &mut Bytes) -> Option<Bytes> {
     let len = bytes.try_get_u32().ok()? as usize;
     (bytes.len() >= len).then(|| bytes.split_to(len))
 }
@@ -151,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_manifest_is_read_as_it_was_written() {
+    fn manifest_round_trips_and_rejects_truncation() {
         let segment = |base_offset, end_offset, size, stamps| Outline {
             base_offset,
             end_offset,
@@ -173,7 +170,7 @@ mod tests {
         };
         let bytes = manifest.encode();
         assert_eq!(Manifest::decode(bytes.clone()).as_ref(), Some(&manifest));
-        for len in (0..bytes.len()).filter(|len| !(bytes.len() - len).is_multiple_of(OUTLINE)) {
+        for len in (0..bytes.len()).filter(|len| !(bytes.len() - len).is_multiple_of(OUTLINE_LEN)) {
             assert_eq!(Manifest::decode(bytes.slice(..len)), None);
         }
     }

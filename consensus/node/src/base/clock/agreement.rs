@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a report counts. Nodes send one each second.
+/// How long a clock report stays valid. Nodes send one each second.
 const REPORT_VALID_MS: u64 = 3_000;
 /// A delayed report looks like a slow clock, so the time moves back only if the reports have demanded it for this long.
 const SET_BACK_AFTER_MS: u64 = 5_000;
@@ -16,11 +16,11 @@ const MAX_SPREAD_MS: i64 = 60_000;
 /// After startup, how long a node waits for all others before it accepts a time that too few have reported.
 const STARTUP_WAIT_MS: u64 = 10_000;
 
-/// What a node reports.
+/// A node's report of its clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Report {
     pub(crate) system_ms: i64,
-    /// The cluster time, if it goes back to a majority.
+    /// The cluster time, if a majority has confirmed it.
     pub(crate) agreed_ms: Option<i64>,
 }
 
@@ -36,12 +36,12 @@ impl Report {
 /// The other nodes.
 #[derive(Debug, Default, Clone)]
 pub(crate) struct Members {
-    /// Those that count towards a majority even while they are silent: the metadata voters and the unfenced brokers.
+    /// Nodes that count towards a majority even while unreachable: the metadata voters and the unfenced brokers.
     pub(crate) active: BTreeSet<i32>,
-    /// Those that are heard. Earlier releases report no time.
-    pub(crate) heard: BTreeSet<i32>,
-    /// Whether any node is not heard, even a fenced one.
-    pub(crate) has_silent: bool,
+    /// Nodes with a recent heartbeat. Includes older releases, which send no clock reports.
+    pub(crate) reachable: BTreeSet<i32>,
+    /// Whether any node, even a fenced one, is unreachable.
+    pub(crate) has_unreachable: bool,
 }
 
 /// The time that a node is to use.
@@ -55,7 +55,7 @@ pub(super) enum Time {
 #[derive(Debug, Default)]
 pub(super) struct Agreement {
     pub(super) members: Members,
-    /// With the time of arrival.
+    /// Each node's latest report and its arrival time.
     pub(super) reports: BTreeMap<i32, (Report, u64)>,
     pub(super) agreed: Option<i64>,
     /// Since when a majority has been behind the agreed time, and the latest time that it has allowed since.
@@ -72,11 +72,15 @@ impl Agreement {
         let fresh: BTreeMap<_, _> = fresh.map(|(id, it)| (*id, it.0)).collect();
         let mut clocks: Vec<_> = fresh.values().map(|it| it.system_ms).chain([own]).collect();
         clocks.sort_unstable();
-        let earlier_releases = self.members.heard.iter().filter(|id| !self.reports.contains_key(id));
-        let heard: BTreeSet<_> = earlier_releases.chain(fresh.keys()).copied().collect();
-        let nodes = heard.union(&self.members.active).count() + 1;
+        let earlier_releases = self
+            .members
+            .reachable
+            .iter()
+            .filter(|id| !self.reports.contains_key(id));
+        let reachable: BTreeSet<_> = earlier_releases.chain(fresh.keys()).copied().collect();
+        let nodes = reachable.union(&self.members.active).count() + 1;
         let majority = nodes / 2 + 1;
-        self.agreed = match nodes == 1 && !self.members.has_silent {
+        self.agreed = match nodes == 1 && !self.members.has_unreachable {
             true => None,
             false => self
                 .agreed
@@ -91,8 +95,8 @@ impl Agreement {
         }
         // The majority may be this node alone, or include earlier releases. Its time holds only while no report contradicts it.
         let (earliest, latest) = (clocks[0], clocks[clocks.len() - 1]);
-        let has_waited = !self.members.has_silent || self.has_waited;
-        match has_waited && heard.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {
+        let has_waited = !self.members.has_unreachable || self.has_waited;
+        match has_waited && reachable.len() + 1 >= majority && latest.saturating_sub(earliest) <= MAX_SPREAD_MS {
             true => Time::Agreed(earliest),
             false => Time::Unconfirmed(latest),
         }

@@ -1,39 +1,40 @@
 //! Detects jumps of the wall clock.
 //!
-//! What a wrong moment makes expire does not come back when the clock is set right. So ages do not grow by a jump, and what goes
-//! by the times of records waits until a jump has stood for a while.
+//! Data that expired under a wrong clock is lost even after the clock is corrected. So a jump does not count towards
+//! ages, and deletion by record timestamp waits until the jump has persisted for a while.
 
-/// The two clocks never run exactly alike: what they differ by from one look to the next is no jump below this.
-const LEAST_JUMP_MS: i64 = 1_000;
+/// Smaller differences between two samples are normal drift between the wall and monotonic clocks.
+const MIN_JUMP_MS: i64 = 1_000;
 
-/// Compares the wall clock with the monotonic one from look to look.
+/// Detects jumps by comparing successive samples of the wall clock and the monotonic clock.
 #[derive(Debug, Default)]
 pub struct ClockWatch {
-    /// The wall clock and the monotonic one at the last look, in milliseconds.
+    /// The previous sample: wall and monotonic time in milliseconds.
     last: Option<(i64, u64)>,
 }
 
 impl ClockWatch {
-    /// By how much the clock was set forward since the last look, or stood still with the machine: 0 where it was set back.
+    /// Returns how far the wall clock jumped forward since the last call, including time the machine was suspended. A
+    /// backward jump returns 0.
     pub fn jumped(&mut self, wall_ms: i64, monotonic_ms: u64) -> i64 {
-        self.moved(wall_ms, monotonic_ms).max(0)
+        self.jump_ms(wall_ms, monotonic_ms).max(0)
     }
 
-    fn moved(&mut self, wall_ms: i64, monotonic_ms: u64) -> i64 {
+    fn jump_ms(&mut self, wall_ms: i64, monotonic_ms: u64) -> i64 {
         let last = self.last.replace((wall_ms, monotonic_ms));
-        let moved = last.map_or(0, |(wall, monotonic)| {
-            let passed = i64::try_from(monotonic_ms.saturating_sub(monotonic)).unwrap_or(i64::MAX);
-            wall_ms.saturating_sub(wall).saturating_sub(passed)
+        let jump_ms = last.map_or(0, |(wall, monotonic)| {
+            let elapsed = i64::try_from(monotonic_ms.saturating_sub(monotonic)).unwrap_or(i64::MAX);
+            wall_ms.saturating_sub(wall).saturating_sub(elapsed)
         });
-        if moved.saturating_abs() < LEAST_JUMP_MS {
+        if jump_ms.saturating_abs() < MIN_JUMP_MS {
             0
         } else {
-            moved
+            jump_ms
         }
     }
 }
 
-/// The wall clock for what removes records by their times: it follows a jump forward once that has stood for a while.
+/// The wall clock for deletion by record timestamp. It follows a forward jump only after a delay.
 #[derive(Debug, Default)]
 pub struct SettledClock {
     watch: ClockWatch,
@@ -43,15 +44,15 @@ pub struct SettledClock {
 }
 
 impl SettledClock {
-    /// The time, where a jump has to stand for `settles_in_ms`.
+    /// Returns the wall time, ignoring forward jumps more recent than `settles_in_ms`.
     pub fn wall_ms(&mut self, wall_ms: i64, monotonic_ms: u64, settles_in_ms: u64) -> i64 {
-        let moved = self.watch.moved(wall_ms, monotonic_ms);
-        if moved > 0 {
+        let jump_ms = self.watch.jump_ms(wall_ms, monotonic_ms);
+        if jump_ms > 0 {
             self.since_ms = monotonic_ms;
         } else if monotonic_ms.saturating_sub(self.since_ms) >= settles_in_ms {
             self.ahead_ms = 0;
         }
-        self.ahead_ms = self.ahead_ms.saturating_add(moved).max(0);
+        self.ahead_ms = self.ahead_ms.saturating_add(jump_ms).max(0);
         wall_ms.saturating_sub(self.ahead_ms)
     }
 }
@@ -61,7 +62,7 @@ mod tests {
     use super::{ClockWatch, SettledClock};
 
     #[test]
-    fn only_a_jump_forward_is_told() {
+    fn reports_only_forward_jumps() {
         let mut watch = ClockWatch::default();
         for (wall, monotonic, jumped) in [
             (1_000, 0, 0),
@@ -78,21 +79,21 @@ mod tests {
     }
 
     #[test]
-    fn a_jump_counts_once_it_has_stood() {
+    fn forward_jump_takes_effect_after_delay() {
         const DAY: i64 = 86_400_000;
         let mut clock = SettledClock::default();
         for (wall, monotonic, settled) in [
             (10, 10, 10),
-            // Ahead for a moment, and set right.
+            // A brief forward jump that is corrected.
             (DAY + 20, 20, 20),
             (DAY + 119, 119, 119),
             (DAY + 5_119, 119, 119),
             (200, 200, 200),
-            // Ahead for good.
+            // A permanent forward jump.
             (DAY + 300, 300, 300),
             (DAY + 399, 399, 399),
             (DAY + 400, 400, DAY + 400),
-            // Set back: the new time at once.
+            // A backward jump takes effect immediately.
             (500, 500, 500),
             (600, 600, 600),
         ] {

@@ -1,4 +1,4 @@
-//! Unclean recovery of the metadata, after most of its voters are lost for good.
+//! Unclean recovery of the metadata, after a majority of its voters is permanently lost.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,20 +18,18 @@ use crate::node::metadata_log::OpenMetadata;
 use crate::store::context::NodeContext;
 use crate::store::dirs::Dirs;
 
-/// The data directory of a node among several, which has stopped.
+/// Unclean metadata recovery on the data directory of a stopped cluster node.
 pub struct RecoverMetadata {
-    /// The disk.
     pub disk: Arc<dyn Disk>,
     /// The directory, locked by the caller.
     pub data_dir: PathBuf,
-    /// Whose it is.
     pub meta: Meta,
 }
 
 impl RecoverMetadata {
-    /// Says how much of the metadata it has. With `refounds` that is the metadata from now on, and this node its only voter: the
-    /// other nodes follow it unless they have more.
-    pub fn run(self, refounds: bool) -> Result<consensus::LogProgress, StartError> {
+    /// Returns the end of this node's metadata log. If `force` is set, that log becomes the cluster's metadata, with
+    /// this node as the only voter. The other nodes follow it unless their logs are ahead.
+    pub fn run(self, force: bool) -> Result<consensus::LogProgress, StartError> {
         let RecoverMetadata { disk, data_dir, meta } = self;
         if Journal::inspect(&*disk, &data_dir)?.is_none() {
             return Err(StartError::JournalLost(data_dir));
@@ -44,7 +42,7 @@ impl RecoverMetadata {
         })?;
         let boot_id = crate::data_dir::roster::boot_id_of_stopped(&*disk, &data_dir, boot_id)?;
         let context = NodeContext {
-            dirs: Dirs::one(disk.clone(), data_dir.clone()),
+            dirs: Dirs::single(disk.clone(), data_dir.clone()),
             disk,
             data_dir,
             clock: Arc::new(SystemClock::default()),
@@ -52,19 +50,19 @@ impl RecoverMetadata {
             journal: Arc::new(journal),
             lease: MetadataLease::new(true),
             meta_lock: Default::default(),
-            repeats: Mutex::default(),
+            log_limiter: Mutex::default(),
         };
         let shared = OpenMetadata::default();
-        let opening = |stop| shared.opening(&context, &meta, metadata_partition(), stop);
+        let opening = |stop| shared.open_options(&context, &meta, metadata_partition(), stop);
         let (metadata, _) = opening(stop_kind(&recovered, &boot_id)).run();
-        if let Some(trouble) = metadata.trouble() {
-            return Err(trouble.into());
+        if let Some(fault) = metadata.trouble() {
+            return Err(fault.into());
         }
-        let reach = metadata.lock_replica().reach().unwrap_or_default();
+        let progress = metadata.lock_replica().reach().unwrap_or_default();
         drop(metadata);
-        if refounds {
-            opening(StopKind::Killed).refound(recovery_epoch(reach.term, context.clock.wall_ms()))?;
+        if force {
+            opening(StopKind::Killed).recover_unclean(recovery_epoch(progress.term, context.clock.wall_ms()))?;
         }
-        Ok(reach)
+        Ok(progress)
     }
 }

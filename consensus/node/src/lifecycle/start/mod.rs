@@ -1,7 +1,8 @@
 //! Starts a node: data directory, journal, metadata, then every partition.
 //!
-//! Order: the metadata's group commits its own term's entry first; only then are directories made or removed and other
-//! groups opened. A directory that is missing while the journal has a synced mark for it is damage, not a new partition.
+//! Order: the metadata group first commits an entry of its own term. Only then are directories created or removed, and
+//! other groups opened. If a directory is missing although the journal has a synced mark for it, the partition is
+//! corrupt, not new.
 
 mod metadata;
 pub(crate) mod seed;
@@ -22,7 +23,7 @@ use crate::base::metadata_lease::MetadataLease;
 use crate::base::{METADATA_TOPIC, log};
 use crate::config::{PartitionSettings, TopicSettings};
 use crate::data_dir::{self, DataDirError, ListedRing, Meta};
-use crate::maintenance::{Cleaner, DiskSpaces, Idle, Retention, Schedule, Scrubber, Segments};
+use crate::maintenance::{Cleaner, DiskSpaces, IdleCleanup, Retention, Schedule, Scrubber, SegmentChanges};
 use crate::metadata::decide::seeding;
 use crate::node::Node;
 use crate::node::cluster::{FullReportDue, Installs, OfflineReplicas, Reassignments, RebuildBackoff, Sessions};
@@ -42,19 +43,16 @@ pub use metadata::RecoverMetadata;
 
 const LOG_TARGET: &str = "broker::node::start";
 
-/// What it takes to start a node.
+/// The options for starting a node.
 pub struct OpenNode {
-    /// The disk.
     pub disk: Arc<dyn Disk>,
     /// The data directory, locked by the caller.
     pub data_dir: PathBuf,
-    /// Time.
     pub clock: Arc<dyn Clock>,
-    /// `node.id`.
     pub node_id: i32,
-    /// The cluster id, should this be a new directory.
+    /// The cluster id to use if the directory is new.
     pub new_cluster_id: String,
-    /// What configuration means for topics.
+    /// Resolves topic configs into partition settings.
     pub settings: Arc<dyn TopicSettings>,
     /// The settings of the metadata log itself.
     pub metadata_settings: PartitionSettings,
@@ -62,73 +60,55 @@ pub struct OpenNode {
     pub reserve_bytes: u64,
     /// `log.retention.check.interval.ms`.
     pub retention_interval_ms: i64,
-    /// `write.caching.flush.bytes`: bytes in the page cache, of all caching partitions, that cause a flush.
+    /// `write.caching.flush.bytes`: the unsynced bytes, across all partitions with write caching, that trigger a flush.
     pub max_cached_bytes: u64,
 }
 
-/// Why a node does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The data directory.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The journal.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The metadata's replica.
     #[error("cannot open the cluster metadata: {0}")]
     Replica(#[from] ReplicaError),
-    /// The metadata's log cannot be read for now.
+    /// The metadata log is temporarily unreadable.
     #[error("cannot open the cluster metadata: {0}; no corruption was found, so fix this error and start again")]
     Unavailable(String),
-    /// The metadata's log is damaged.
     #[error("the cluster metadata is corrupt: {}: {}", .0.reason, .0.step())]
     Damaged(PartitionFault),
-    /// The metadata's content.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// What the life before wrote cannot be made durable.
+    /// Data written by the previous run cannot be synced.
     #[error(
         "the data directory's filesystem reports a failed write: {0}; check the kernel log. If the disk is healthy, start again. \
          Otherwise reboot first, so that cached data that never reached the disk is not read"
     )]
     Sync(std::io::Error),
-    /// What a node among several cannot do without is damaged.
+    /// Essential state of a cluster node is corrupt, so the node must be replaced.
     #[error(
         "{reason}. This node belongs to a cluster, so do not restore or repair it: run `weir cluster replace {node_id}`, then \
          start it with an empty --data-dir. It copies its replicas from the other nodes"
     )]
-    ToBeReplaced {
-        /// `node.id`.
-        node_id: i32,
-        /// What is damaged.
-        reason: String,
-    },
-    /// One node of several is to run by itself.
+    ToBeReplaced { node_id: i32, reason: String },
+    /// A cluster node was started in standalone mode.
     #[error(
         "{0} belongs to a cluster node and cannot be used standalone: run `weir serve` with --cluster (or \
          controller.quorum.voters) as before. If the other nodes are permanently lost, see docs/operating/cluster-failures.md"
     )]
     NotAlone(PathBuf),
-    /// Partitions without a journal.
     #[error(
         "{0} has partitions but no journal, which is needed to recover them: restore the data directory, including its journal, \
          from a backup, or choose an empty --data-dir"
     )]
     JournalLost(PathBuf),
-    /// The disk refused.
     #[error("cannot read {path}: {source}")]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The system's answer.
-        source: std::io::Error,
-    },
+    Io { path: PathBuf, source: std::io::Error },
 }
 
 impl StartError {
-    /// What is damaged, without what a node by itself can do about it.
-    fn damage(&self) -> Option<String> {
+    /// Describes the corruption, if any, without the repair advice for standalone nodes.
+    fn corruption(&self) -> Option<String> {
         match self {
             StartError::Damaged(PartitionFault { reason, .. })
             | StartError::Metadata(MetadataError::Content { reason, .. }) => {
@@ -149,29 +129,29 @@ impl StartError {
 }
 
 impl From<PartitionFault> for StartError {
-    fn from(trouble: PartitionFault) -> Self {
-        match trouble.kind {
-            FaultKind::Damaged => StartError::Damaged(trouble),
-            FaultKind::Unavailable | FaultKind::Failed => StartError::Unavailable(trouble.reason),
+    fn from(fault: PartitionFault) -> Self {
+        match fault.kind {
+            FaultKind::Damaged => StartError::Damaged(fault),
+            FaultKind::Unavailable | FaultKind::Failed => StartError::Unavailable(fault.reason),
         }
     }
 }
 
-/// Passes until the metadata leads; one voter needs one.
+/// The maximum number of flush passes until the metadata replica is leader. A sole voter needs one.
 const MAX_PASSES_TO_LEAD: usize = 8;
 
 impl OpenNode {
-    /// Starts the node: on return every partition that is not quarantined takes batches.
+    /// Starts the node. On return, every partition that is not quarantined is writable.
     pub fn run(self) -> Result<Arc<Node>, StartError> {
         self.run_with(FurtherDirs::default())
     }
 
-    /// The same with further directories. The caller has asked [`check_first`](crate::check_first) before anything was written.
+    /// Like [`Self::run`], with secondary log directories. Call [`check_first`](crate::check_first) before any write.
     pub fn run_with(self, further: FurtherDirs) -> Result<Arc<Node>, StartError> {
         let (meta, rings) = data_dir::open(&*self.disk, &self.data_dir, self.node_id, &self.new_cluster_id)?;
         let (node_id, is_in_cluster) = (meta.node_id, meta.place.is_some());
         self.start(meta, rings, further)
-            .map_err(|error| match error.damage().filter(|_| is_in_cluster) {
+            .map_err(|error| match error.corruption().filter(|_| is_in_cluster) {
                 Some(reason) => StartError::ToBeReplaced { node_id, reason },
                 None => error,
             })
@@ -184,7 +164,7 @@ impl OpenNode {
             source,
         })?;
         if recovered.is_new {
-            self.check_new()?;
+            self.check_journal_not_lost()?;
         }
         if meta.place.is_some() {
             journal.keep_witness()?;
@@ -208,20 +188,23 @@ impl OpenNode {
             is_new: recovered.is_new,
             journal: Arc::new(journal),
             lease: MetadataLease::new(meta.place.is_none()),
-            repeats: Mutex::default(),
+            log_limiter: Mutex::default(),
         });
         let node = Arc::new(self.assemble(context, cluster_clock, meta, stop)?);
-        node.context.dirs.online().for_each(|dir| node.space.at(dir).measure());
-        node.moves.recall(&node.context.dirs, &recovered);
-        // Among several it follows, or is elected, once it hears the others; until then its own disk says what it has.
-        if node.hosted.metadata().is_alone() {
+        node.context
+            .dirs
+            .online()
+            .for_each(|dir| node.space.of_dir(dir).measure());
+        node.moves.restore(&node.context.dirs, &recovered);
+        // A cluster node follows or is elected after it reaches its peers. Until then it uses its local metadata.
+        if node.hosted.metadata().is_sole_member() {
             node.lead_metadata()?;
         }
         node.load_topics(&recovered, &boot_id)?;
         Ok(node)
     }
 
-    /// The parts, with the metadata's own partition open and no other.
+    /// Builds the node's components. Opens only the metadata partition.
     fn assemble(
         self,
         context: Arc<NodeContext>,
@@ -231,27 +214,27 @@ impl OpenNode {
     ) -> Result<Node, StartError> {
         let shared = OpenMetadata::default();
         let (metadata, _) = shared
-            .opening(&context, &meta, self.metadata_settings.clone(), stop)
+            .open_options(&context, &meta, self.metadata_settings.clone(), stop)
             .run();
         let OpenMetadata {
             queue, counters, peers, ..
         } = shared;
-        let errands = Arc::<Errands>::default();
-        if let Some(trouble) = metadata.trouble() {
-            return Err(trouble.into());
+        let tasks = Arc::<Errands>::default();
+        if let Some(fault) = metadata.trouble() {
+            return Err(fault.into());
         }
         let hosted = Arc::new(HostedPartitions::new(metadata));
         let flusher = Flusher::new(context.clone(), hosted.clone(), queue, counters, self.max_cached_bytes);
-        let flusher = Arc::new(flusher.with_further());
+        let flusher = Arc::new(flusher.with_secondaries());
         if meta.place.is_some() {
-            hosted.metadata().start_replication(&errands, &flusher);
+            hosted.metadata().start_replication(&tasks, &flusher);
         }
         let metadata = Arc::new(Metadata::new(hosted.clone(), &meta.cluster_id));
         let removals = Arc::new(Removals::new(context.clone()));
         let retention_ms = self.retention_interval_ms.max(0) as u64;
-        let segments = Arc::new(Segments::new(context.clone(), retention_ms));
+        let segments = Arc::new(SegmentChanges::new(context.clone(), retention_ms));
         let space = Arc::new(DiskSpaces::new(&context, self.reserve_bytes));
-        let idle = Arc::new(Idle::new(context.clone(), hosted.clone()));
+        let idle = Arc::new(IdleCleanup::new(context.clone(), hosted.clone()));
         let reconciler = Reconciler {
             context: context.clone(),
             hosted: hosted.clone(),
@@ -259,36 +242,36 @@ impl OpenNode {
             metadata: metadata.clone(),
             removals: removals.clone(),
             settings: self.settings,
-            errands: errands.clone(),
+            tasks: tasks.clone(),
             peers: peers.clone(),
             node_id: meta.node_id,
-            place: meta.place,
+            identity: meta.place,
             stop,
             observer: OnceLock::new(),
             applying: Mutex::new(()),
-            tries: Mutex::default(),
-            has_predecessors: meta.place.is_some().into(),
-            boot_to_note: Mutex::default(),
+            backoff: Mutex::default(),
+            has_superseded: meta.place.is_some().into(),
+            pending_boot_id: Mutex::default(),
             preferred: Mutex::default(),
             recent: Mutex::default(),
             remote_recoveries: Mutex::default(),
             space: space.clone(),
         };
         Ok(Node {
-            errands,
+            tasks,
             peers,
             sessions: Sessions::default(),
             cluster_clock,
             is_stale: Default::default(),
             full_report_due: FullReportDue::default(),
             installs: Installs::default(),
-            changes: Reassignments::default(),
+            reassignments: Reassignments::default(),
             newly_elected: Arc::default(),
             offline: OfflineReplicas::default(),
             rebuilds: RebuildBackoff::default(),
             moves: Default::default(),
             tiering: OnceLock::new(),
-            metadata_upkeep: Default::default(),
+            metadata_maintenance: Default::default(),
             meta,
             reconciler: Arc::new(reconciler),
             retention: Retention::new(
@@ -317,9 +300,9 @@ impl OpenNode {
         })
     }
 
-    /// The journal is made before any partition: where there are partitions and it is new, it was lost. Without it nothing
-    /// tells what of them is whole.
-    fn check_new(&self) -> Result<(), StartError> {
+    /// The journal is created before any partition, so a new journal next to existing partitions means that it was
+    /// lost. Without it, there is no way to tell how much of each log is valid.
+    fn check_journal_not_lost(&self) -> Result<(), StartError> {
         let path = self.data_dir.clone();
         let entries = self
             .disk
@@ -336,11 +319,11 @@ impl OpenNode {
 }
 
 impl Node {
-    /// For who connects it to no other node: an error where it knows of some. It would lead nothing, or go on without them.
+    /// For standalone use: fails if the node knows of other nodes. It would either lead nothing or diverge from them.
     pub fn check_alone(&self) -> Result<(), StartError> {
         let knows_others = self.image().brokers().any(|broker| broker.id != self.meta.node_id);
         let awaits_others = !seeding::awaited_brokers(&self.image()).is_empty();
-        match awaits_others || self.meta.place.is_some() && (knows_others || !self.hosted.metadata().is_alone()) {
+        match awaits_others || self.meta.place.is_some() && (knows_others || !self.hosted.metadata().is_sole_member()) {
             true => Err(StartError::NotAlone(self.context.data_dir.clone())),
             false => Ok(()),
         }
@@ -389,33 +372,33 @@ impl Node {
             "the partitions are open"
         );
         self.metadata.publish(Arc::new(image));
-        self.follow_metadata();
+        self.subscribe_to_metadata();
         while self.flusher.pass() {}
         let last_boot_id = recovered.last_boot_id.as_deref().unwrap_or_default();
-        topics.begin_boot(is_verified, boot_id, last_boot_id)?;
-        self.flusher.lanes().for_each(Flusher::write_marks);
+        topics.record_startup(is_verified, boot_id, last_boot_id)?;
+        self.flusher.per_dir().for_each(Flusher::write_marks);
         self.context.journal.sync()?;
         if self.meta.place.is_some() {
             self.update_cluster_time();
         }
         self.idle.watch_clock();
         self.cleaner.watch_clock();
-        self.schedule.retention.begin(clock.monotonic_ms());
+        self.schedule.retention.reset(clock.monotonic_ms());
         Ok(())
     }
 }
 
-/// How the broker stopped, by its journal and the machine's boot id.
+/// Determines how the broker last stopped, from its journal and the machine's boot id.
 pub fn stop_kind(journal: &RecoveredJournal, boot_id: &str) -> StopKind {
     match &journal.last_boot_id {
         _ if journal.clean_shutdown => StopKind::Clean,
         Some(last) if last == boot_id => StopKind::Killed,
-        // Without a start noted nothing was acknowledged.
+        // If no startup was recorded, nothing was acknowledged.
         _ => StopKind::Rebooted,
     }
 }
 
-/// How the broker stopped last, as the log says it: a new directory has no last stop.
+/// Describes the previous shutdown for the startup log message.
 fn last_stop(stop: StopKind, journal: &RecoveredJournal) -> &'static str {
     match stop {
         _ if journal.is_new => "none",

@@ -1,14 +1,16 @@
-//! A new data directory, made of topics and batches that were elsewhere: that of a node which has run alone, and stopped in order.
+//! Builds a new data directory from existing topics and batches. The result looks like that of a cleanly stopped
+//! standalone node.
 //!
-//! Each log is written as one that another replica sends ([`installed`]), and then the metadata gets its topic. So the node that
-//! makes the directory has opened every partition once.
+//! Each log is written as in a snapshot install, and then its topic is added to the metadata. So the node that builds
+//! the directory opens every partition once.
 //!
-//! Unless a log is told of them, nothing is remembered of producers: one that has outlived its broker goes on at whatever sequence
-//! number it has. Terms are skipped, so that a client which has seen later leaders than the batches tell of takes this one for the newest.
+//! Without a producer snapshot no producer state is kept, so a surviving producer continues at its current sequence
+//! number. Terms are skipped, so that a client that has seen later leader epochs than those in the batches still
+//! accepts the new leader.
 //!
-//! With a [`SeedLayout`] the directory has one node's share of a cluster, and only the founder keeps the metadata.
+//! With a [`SeedLayout`] the directory holds one node's share of a cluster; only the bootstrap node keeps the metadata.
 //!
-//! Until [`Seed::finish`] has returned the directory looks whole and is not: a [`NewDir`](crate::NewDir) keeps others from it.
+//! Until [`Seed::finish`] returns, the directory only looks complete. A [`NewDir`](crate::NewDir) prevents its use.
 
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -39,62 +41,55 @@ use crate::reconciler::metadata_log::MetadataError;
 use crate::store::partition::finish_install;
 use crate::transport::Manifest;
 
-/// A segment takes no batch beyond this size.
+/// The size at which a segment is rolled.
 const SEGMENT_BYTES: u64 = 128 << 20;
-/// Bytes that are written at once.
-const WRITTEN_AT_ONCE: usize = 1 << 20;
-/// A batch of the metadata takes no further topic beyond so many records.
-const RECORDS_AT_ONCE: usize = 1_000;
+const WRITE_BUFFER_BYTES: usize = 1 << 20;
+/// A metadata batch is committed when it reaches this many records. A topic is never split across batches.
+const METADATA_BATCH_RECORDS: usize = 1_000;
 /// The Raft index of the last entry in the files.
 const LAST_INDEX: u64 = 1;
 
-/// Why a directory is not made.
 #[derive(Debug, thiserror::Error)]
 pub enum SeedError {
-    /// The node.
     #[error(transparent)]
     Start(#[from] StartError),
-    /// A log.
     #[error(transparent)]
     Log(#[from] IncomingError),
-    /// The journal.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The metadata.
     #[error(transparent)]
     Metadata(#[from] MetadataError),
-    /// The name of a log.
+    /// A file or directory of a log could not be created, renamed or synced.
     #[error("cannot create {0}: {1}")]
     Name(PathBuf, std::io::Error),
-    /// What was written does not serve.
+    /// A partition that was written cannot be opened.
     #[error("cannot open {0}: {1}")]
     Unopened(String, String),
 }
 
-/// A topic of such a directory.
+/// A topic to create in the seeded directory.
 #[derive(Debug, Clone)]
 pub struct SeedTopic {
-    /// Its name, which is a valid one.
+    /// Must be a valid topic name.
     pub name: String,
-    /// Its id.
     pub id: Uuid,
-    /// What is set on it.
+    /// The topic's config overrides.
     pub settings: Overrides,
-    /// How many partitions it has. Those without a log are empty.
+    /// The partition count. Partitions without a log are created empty.
     pub partitions: i32,
 }
 
-/// A data directory on its way.
+/// A data directory under construction.
 #[derive(Debug, Clone)]
 pub struct Seed {
     node: Arc<Node>,
 }
 
-/// The log of one partition on its way.
+/// A partition log under construction.
 pub struct SeedLog {
     seed: Seed,
     group: GroupId,
-    /// Its name when it is whole. Until then it has a short one: a topic's may leave no room for a suffix.
+    /// The final path. The temporary name uses the topic id, because a topic name may be too long for a suffix.
     dir: PathBuf,
     files: LogFiles,
     /// None while the log has no offsets.
@@ -103,17 +98,17 @@ pub struct SeedLog {
     end: i64,
     /// The base offset and size of the segment that is being written.
     segment: Option<(i64, u64)>,
-    /// Its file was given whole, and is only checked.
-    is_given: bool,
-    /// A snapshot of the producers, its offset, and the time.
+    /// The caller supplied the current segment's file, so its batches are only validated.
+    is_supplied: bool,
+    /// The producer snapshot, its offset, and the current time.
     producers: (Vec<u8>, i64, i64),
     epochs: Vec<EpochStart>,
-    unwritten: Vec<u8>,
+    buffer: Vec<u8>,
     remote: Option<RemoteState>,
 }
 
 impl Seed {
-    /// Begins in an empty directory.
+    /// Starts seeding an empty directory.
     pub fn begin(disk: Arc<dyn Disk>, data_dir: PathBuf, node_id: i32, cluster_id: &str) -> Result<Self, SeedError> {
         let open = OpenNode {
             disk,
@@ -121,18 +116,15 @@ impl Seed {
             clock: Arc::new(SystemClock::default()),
             node_id,
             new_cluster_id: cluster_id.to_owned(),
-            settings: Arc::new(KeepsAll(Arc::new(metadata_partition()))),
+            settings: Arc::new(NoCleanup(Arc::new(metadata_partition()))),
             metadata_settings: metadata_partition(),
             reserve_bytes: 0,
             retention_interval_ms: i64::from(i32::MAX),
             max_cached_bytes: u64::MAX,
         };
         let seed = Seed { node: open.run()? };
-        // The logs may have transactions, though no coordinator tells of them.
-        let raised = seed
-            .node
-            .metadata
-            .keep_out_before(WITH_TRANSACTIONS, &seed.node.context);
+        // The logs may contain transactions even without any coordinator state.
+        let raised = seed.node.metadata.require_format(WITH_TRANSACTIONS, &seed.node.context);
         raised.map_err(StartError::from)?;
         let features = SUPPORTED.iter().map(|feature| feature.at_max());
         seed.commit(features.collect())?;
@@ -141,12 +133,12 @@ impl Seed {
 
     /// Raises the directory to the highest `weir.version`, which [`SeedLog::add_unread`] requires.
     pub fn upgrade(&self) -> Result<(), SeedError> {
-        let raised = self.node.metadata.keep_out_before(WITH_LEVEL_2, &self.node.context);
+        let raised = self.node.metadata.require_format(WITH_LEVEL_2, &self.node.context);
         raised.map_err(StartError::from)?;
         self.commit(vec![WEIR.at_max()])
     }
 
-    /// Begins the log of a partition, which can be read from `start` on. Several are written side by side.
+    /// Starts a partition's log with the log start offset `start`. Several logs can be written concurrently.
     pub fn log(&self, topic: &str, group: GroupId, start: i64) -> SeedLog {
         let named = |name: &str| self.node.data_dir().join(format!("{name}-{}", group.partition));
         SeedLog {
@@ -158,20 +150,20 @@ impl Seed {
             start,
             end: start,
             segment: None,
-            is_given: false,
+            is_supplied: false,
             producers: (ProducerStates::new(0).encode_snapshot(), i64::MAX, 0),
             epochs: Vec::new(),
-            unwritten: Vec::new(),
+            buffer: Vec::new(),
             remote: None,
         }
     }
 
-    /// All logs are finished: gives the metadata their topics and what else it is to have. On return all is durable.
+    /// Durably writes the topics and the records in `others` to the metadata. All logs must be finished.
     pub fn finish(self, topics: &[SeedTopic], others: Vec<Record>) -> Result<(), SeedError> {
         self.write_metadata(topics, others, |_| self.node.meta.node_id)
     }
 
-    /// The same for one node of a cluster. The logs are those of which the layout names this node as the source.
+    /// Like [`Self::finish`], for one node of a cluster. It holds the logs for which `layout` names it as the source.
     pub fn finish_share(self, topics: &[SeedTopic], others: Vec<Record>, layout: &SeedLayout) -> Result<(), SeedError> {
         self.upgrade()?;
         if self.node.meta.node_id == layout.founder() {
@@ -200,17 +192,17 @@ impl Seed {
         source: impl Fn(GroupId) -> i32,
     ) -> Result<(), SeedError> {
         if has_level_2(&self.node.image()) {
-            // It would lower the level.
+            // This record would lower the feature level.
             others.retain(|record| *record != finalize());
         }
         let dir = self.node.data_dir();
         let named = self.node.disk().sync_dir(dir);
         named.map_err(|error| SeedError::Name(dir.to_owned(), error))?;
         let mut batch = Vec::new();
-        let of_topics = topics.iter().map(|topic| Self::records_of(topic, &source));
+        let of_topics = topics.iter().map(|topic| Self::topic_records(topic, &source));
         for records in of_topics.chain(others.into_iter().map(|record| vec![record])) {
             batch.extend(records);
-            if batch.len() >= RECORDS_AT_ONCE {
+            if batch.len() >= METADATA_BATCH_RECORDS {
                 self.commit(std::mem::take(&mut batch))?;
             }
         }
@@ -223,7 +215,7 @@ impl Seed {
         Ok(())
     }
 
-    fn records_of(topic: &SeedTopic, source: &impl Fn(GroupId) -> i32) -> Vec<Record> {
+    fn topic_records(topic: &SeedTopic, source: &impl Fn(GroupId) -> i32) -> Vec<Record> {
         let head = Record::Topic(TopicRecord {
             name: topic.name.clone(),
             topic_id: topic.id,
@@ -239,7 +231,7 @@ impl Seed {
         [head].into_iter().chain(settings).chain(partitions).collect()
     }
 
-    /// On return the records are applied.
+    /// Proposes the records and waits until they are applied.
     fn commit(&self, records: Vec<Record>) -> Result<(), SeedError> {
         let proposal = self.node.propose(|_| Decision { records, response: () })?;
         while self.node.go_on() {}
@@ -254,40 +246,40 @@ impl Seed {
 }
 
 impl SeedLog {
-    /// The offset behind the last batch.
+    /// The log end offset.
     pub fn end(&self) -> i64 {
         self.end
     }
 
-    /// Before its first segment: producers are remembered as this snapshot has them at this offset, and by the batches from there on.
+    /// Sets the producer snapshot at `offset`; later batches are applied on top of it. Call before the first segment.
     pub fn remember(&mut self, snapshot: Vec<u8>, offset: i64, now_ms: i64) {
         assert!(self.incoming.is_none(), "producers are told of after a batch");
         self.producers = (snapshot, offset, now_ms);
     }
 
-    /// The next segment begins at this offset. `give` may make its file at a path, whole, and says whether it has. Then all its batches
-    /// are still to be appended, with epochs that never go back; they are only checked, and the caller sees to the file's sync.
-    pub fn roll(&mut self, base: i64, give: impl FnOnce(&Path) -> bool) -> Result<(), SeedError> {
+    /// Starts a segment at `base`. `supply` may create the complete file at the given path, and returns whether it did.
+    /// If so, the caller must sync the file and still append its batches for validation, with non-decreasing epochs.
+    pub fn roll(&mut self, base: i64, supply: impl FnOnce(&Path) -> bool) -> Result<(), SeedError> {
         if self.segment.is_some() {
             self.end_segment(base)?;
         }
         self.incoming()?;
         let files = LogFiles::new(self.files.disk.clone(), install_dir(&self.files.dir));
-        if !give(&files.path(base, LOG)) {
+        if !supply(&files.path(base, LOG)) {
             return self.begin_segment(base);
         }
-        (self.segment, self.is_given) = (Some((base, 0)), true);
+        (self.segment, self.is_supplied) = (Some((base, 0)), true);
         Ok(self.incoming()?.begin_given(base)?)
     }
 
-    /// Adds a segment without reading it: see [`IncomingLog::add_unread`]. `give` makes its file at a path. `epochs` are the leader
-    /// epochs of the whole log.
+    /// Adds a segment without reading it: see [`IncomingLog::add_unread`]. `supply` creates the file at the given path.
+    /// `epochs` are the leader epochs of the whole log.
     pub fn add_unread(
         &mut self,
         (offsets, size): (Range<i64>, u64),
         epochs: &LeaderEpochs,
         aborted_from: Option<i64>,
-        give: impl FnOnce(&Path) -> std::io::Result<()>,
+        supply: impl FnOnce(&Path) -> std::io::Result<()>,
     ) -> Result<(), SeedError> {
         assert!(
             has_level_2(&self.seed.node.image()),
@@ -295,7 +287,7 @@ impl SeedLog {
         );
         self.incoming()?;
         let path = LogFiles::new(self.files.disk.clone(), install_dir(&self.files.dir)).path(offsets.start, LOG);
-        give(&path).map_err(|error| SeedError::Name(path, error))?;
+        supply(&path).map_err(|error| SeedError::Name(path, error))?;
         let new = epochs.entries().iter().skip(self.epochs.len());
         for entry in new.take_while(|entry| entry.start_offset < offsets.end) {
             let (term, start) = (entry.epoch as u64, entry.start_offset);
@@ -306,7 +298,7 @@ impl SeedLog {
         Ok(self.incoming()?.add_unread(offsets, size, aborted_from)?)
     }
 
-    /// The partition has this remote log, which clients can read from `log_start` on. It requires [`Seed::upgrade`].
+    /// Attaches a remote log, readable from `log_start`. Requires [`Seed::upgrade`].
     ///
     /// A log that ends at offset 0 keeps no pointer: its first leader adopts the manifest.
     pub fn set_remote_log(&mut self, pointer: &Pointer, log_start: i64) {
@@ -322,13 +314,13 @@ impl SeedLog {
         self.remote = Some(RemoteState { pointer, log_start });
     }
 
-    /// No batch has the offsets from the last one up to this.
+    /// Advances the log end offset, leaving an offset gap.
     pub fn skip_to(&mut self, end: i64) {
         self.end = self.end.max(end);
     }
 
-    /// Adds a batch at the offset that `header` has, which is not below the end; the first one may begin below the start. A leader
-    /// epoch that goes back is replaced by the one before.
+    /// Appends a batch at its own base offset, which must not be below the log end; only the first batch may begin
+    /// below the log start. A decreasing leader epoch is replaced by the previous one.
     pub fn append(&mut self, header: &BatchHeader, batch: &[u8]) -> Result<(), SeedError> {
         let base = header.base_offset;
         if self.incoming.is_none() {
@@ -337,14 +329,14 @@ impl SeedLog {
         let is_full = |&(first, size): &(i64, u64)| {
             first < base && (size >= SEGMENT_BYTES || header.last_offset() - first > i64::from(i32::MAX))
         };
-        if !self.is_given && self.segment.as_ref().is_some_and(is_full) {
+        if !self.is_supplied && self.segment.as_ref().is_some_and(is_full) {
             self.end_segment(base)?;
             self.begin_segment(base)?;
         }
         let known = self.epochs.last().map(|epoch| epoch.term as i32);
         let epoch = header.leader_epoch.max(known.unwrap_or(0));
         assert!(
-            !self.is_given || epoch == header.leader_epoch,
+            !self.is_supplied || epoch == header.leader_epoch,
             "a given file has another epoch than its log"
         );
         if known != Some(epoch) {
@@ -352,19 +344,19 @@ impl SeedLog {
             let term = epoch as u64;
             self.epochs.push(EpochStart { term, start: base });
         }
-        self.unwritten.extend(prefix(base, header.batch_length, epoch));
-        self.unwritten.extend_from_slice(&batch[PREFIX_LEN..]);
+        self.buffer.extend(prefix(base, header.batch_length, epoch));
+        self.buffer.extend_from_slice(&batch[PREFIX_LEN..]);
         if let Some((_, size)) = &mut self.segment {
             *size += batch.len() as u64;
         }
         self.end = header.next_offset();
-        match self.unwritten.len() >= WRITTEN_AT_ONCE {
+        match self.buffer.len() >= WRITE_BUFFER_BYTES {
             true => self.write(),
             false => Ok(()),
         }
     }
 
-    /// The log is whole, and its partition has had leaders up to this epoch. On return its files are durable.
+    /// Completes the log and syncs its files. `leader_epoch` is the partition's highest known epoch.
     pub fn finish(mut self, leader_epoch: i32) -> Result<(), SeedError> {
         let last = self.epochs.last().map_or(0, |epoch| epoch.term);
         let term = last.max(leader_epoch.max(0) as u64) + TERMS_SKIPPED;
@@ -394,7 +386,7 @@ impl SeedLog {
             producers: Bytes::new(),
             producers_from: self.end,
         };
-        // Nothing is there that it would replace, so all logs share one sync of their names and of the journal.
+        // No existing log is replaced, so all logs can share one directory sync and one journal sync.
         let renamed = node.disk().rename(&install_dir(&self.files.dir), &self.dir);
         renamed.map_err(|error| SeedError::Name(self.dir, error))?;
         let records = finish_install::records(&GroupState::default(), &manifest, segments);
@@ -411,12 +403,12 @@ impl SeedLog {
 
     fn end_segment(&mut self, end: i64) -> Result<(), SeedError> {
         self.write()?;
-        (self.segment, self.is_given) = (None, false);
+        (self.segment, self.is_supplied) = (None, false);
         Ok(self.incoming()?.end_unannounced(end)?)
     }
 
     fn write(&mut self) -> Result<(), SeedError> {
-        let batches = std::mem::take(&mut self.unwritten);
+        let batches = std::mem::take(&mut self.buffer);
         Ok(self.incoming()?.write(&batches)?)
     }
 
@@ -432,10 +424,10 @@ impl SeedLog {
     }
 }
 
-/// While the directory is made nothing expires and nothing is cleaned, whatever is set.
-struct KeepsAll(Arc<PartitionSettings>);
+/// Disables retention and compaction during seeding, regardless of topic configs.
+struct NoCleanup(Arc<PartitionSettings>);
 
-impl TopicSettings for KeepsAll {
+impl TopicSettings for NoCleanup {
     fn partition_settings(&self, _: &str, _: &Overrides, _: &Overrides) -> Arc<PartitionSettings> {
         self.0.clone()
     }

@@ -15,11 +15,11 @@ use crate::data_dir::partition_dir::{has_no_records, is_deleted_name, is_partiti
 use crate::metadata::image::{Image, Topic};
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
-use crate::store::partition::finish_move::group_of_future;
+use crate::store::partition::finish_move::parse_future_name;
 
 const LOG_TARGET: &str = "broker::node::start::strays";
 
-/// Removes what deleted topics have left, directories and the journal's groups, and moves aside what is of no topic.
+/// Removes the directories and journal state of deleted topics, and renames directories that belong to no known topic.
 pub(super) fn remove(
     context: &NodeContext,
     deleted: &BTreeSet<Uuid>,
@@ -34,10 +34,10 @@ pub(super) fn remove(
         };
         image.topics().flat_map(of_topic)
     };
-    let is_here = |topic: &Topic, index: usize| topic.partitions[index].replicas.contains(&node_id);
+    let is_local = |topic: &Topic, index: usize| topic.partitions[index].replicas.contains(&node_id);
     let group_of = |topic_id, index: usize| GroupId::new(topic_id, index as i32);
     let expected: BTreeMap<String, GroupId> = partitions()
-        .filter(|(topic, index)| is_here(topic, *index))
+        .filter(|(topic, index)| is_local(topic, *index))
         .map(|(topic, index)| (format!("{}-{index}", topic.name), group_of(topic.id, index)))
         .chain([(format!("{METADATA_TOPIC}-0"), group_of(METADATA_TOPIC_ID, 0))])
         .collect();
@@ -55,54 +55,57 @@ pub(super) fn remove(
             }
         }
     }
-    let is_left_out = |group: GroupId| {
+    let is_excluded = |group: GroupId| {
         let member = recovered.groups.get(&group).and_then(|state| state.member);
-        let refounded = image.partition(group).and_then(|known| known.refounded());
+        let refounded = image.partition(group).and_then(|assignment| assignment.refounded());
         refounded.zip(member).is_some_and(|(it, member)| it.leaves_out(member))
     };
     let is_stray = |group: GroupId| match image.partition(group) {
-        Some(known) => !known.replicas.contains(&node_id) && is_left_out(group),
+        Some(assignment) => !assignment.replicas.contains(&node_id) && is_excluded(group),
         None => !deleted.contains(&group.topic_id),
     };
-    let incomplete = complete_strays(context, &mut entries, is_stray, stop);
-    for (within, entry) in entries {
+    let incomplete = replay_into_strays(context, &mut entries, is_stray, stop);
+    for (log_dir, entry) in entries {
         if let Some(group) = expected.get(&entry.name) {
-            clear_up_elsewhere(context, (within, &entry.name), *group, deleted);
+            clean_up_misplaced(context, (log_dir, &entry.name), *group, deleted);
             continue;
         }
-        if let Some(group) = group_of_future(&entry.name) {
+        if let Some(group) = parse_future_name(&entry.name) {
             let home = context.journal.home(group);
-            let is_the_log = home.moving == Moving::Arriving && home.dir == within.id;
-            if !is_the_log && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
+            let is_active_log = home.moving == Moving::Arriving && home.dir == log_dir.id;
+            if !is_active_log && let Err(error) = log_dir.disk.remove_dir_all(&log_dir.path.join(&entry.name)) {
                 log::warn!(dir = entry.name, %error, "cannot remove the partition copy left by an unfinished move");
             }
             continue;
         }
         if entry.name.strip_suffix(INSTALL).is_some_and(|name| name.ends_with('.')) {
-            // One that has decided is put in its place when its partition is opened.
+            // An install that the journal has committed is completed when its partition is opened.
             let is_wanted = recovered.groups.iter().any(|(group, state)| {
                 let topic = image.topic_by_id(group.topic_id);
                 let dir = topic.map(|topic| format!("{}-{}", topic.name, group.partition));
                 state.is_installing && dir.is_some_and(|dir| install_dir(Path::new(&dir)) == Path::new(&entry.name))
             });
-            if !is_wanted && let Err(error) = within.disk.remove_dir_all(&within.path.join(&entry.name)) {
+            if !is_wanted && let Err(error) = log_dir.disk.remove_dir_all(&log_dir.path.join(&entry.name)) {
                 log::warn!(dir = entry.name, %error, "cannot remove the files received for a replica");
             }
             continue;
         }
-        let left = partitions().find(|(topic, index)| format!("{}-{index}", topic.name) == entry.name);
-        let left = left
-            .filter(|(topic, index)| !is_left_out(group_of(topic.id, *index)))
+        let reassigned = partitions().find(|(topic, index)| format!("{}-{index}", topic.name) == entry.name);
+        let reassigned = reassigned
+            .filter(|(topic, index)| !is_excluded(group_of(topic.id, *index)))
             .map(|(topic, _)| topic.id);
-        clear_up(within, &entry.name, &|id| deleted.contains(&id) || left == Some(id));
+        clean_up(log_dir, &entry.name, &|id| {
+            deleted.contains(&id) || reassigned == Some(id)
+        });
     }
     let gone: Vec<_> = recovered
         .groups
         .keys()
         .filter(|group| group.topic_id != METADATA_TOPIC_ID && !incomplete.contains(*group))
         .filter(|group| {
-            let known = image.partition(**group);
-            deleted.contains(&group.topic_id) || known.is_some_and(|known| !known.replicas.contains(&node_id))
+            let assignment = image.partition(**group);
+            deleted.contains(&group.topic_id)
+                || assignment.is_some_and(|assignment| !assignment.replicas.contains(&node_id))
         })
         .map(|&group: &GroupId| (group, Record::GroupRemoved))
         .collect();
@@ -112,9 +115,9 @@ pub(super) fn remove(
     Ok(())
 }
 
-/// Replays the write-ahead rings into the logs that are about to be set aside. If the disk refuses, a log is taken out of `entries`
-/// and its group is returned: both wait for the next start, with the ring.
-fn complete_strays(
+/// Replays the write-ahead rings into the logs that are about to become strays. After an I/O error, the log is removed
+/// from `entries` and its group is returned, so that both are kept, with the ring, until the next startup.
+fn replay_into_strays(
     context: &NodeContext,
     entries: &mut Vec<(&Arc<LogDir>, Entry)>,
     is_stray: impl Fn(GroupId) -> bool,
@@ -125,12 +128,12 @@ fn complete_strays(
         for group in dir.leftover_groups().into_iter().filter(|group| is_stray(*group)) {
             // The metadata may have lost the topic's name.
             let suffix = format!("-{}", group.partition);
-            entries.retain(|(within, entry)| {
-                if within.id != dir.id || !entry.name.ends_with(&suffix) {
+            entries.retain(|(log_dir, entry)| {
+                if log_dir.id != dir.id || !entry.name.ends_with(&suffix) {
                     return true;
                 }
                 let path = dir.path.join(&entry.name);
-                let Err(error) = dir.complete_stray(&context.journal, (group, &path), stop, context.clock.wall_ms()) else {
+                let Err(error) = dir.replay_into_stray(&context.journal, (group, &path), stop, context.clock.wall_ms()) else {
                     return true;
                 };
                 log::warn!(dir = %path.display(), %error, "cannot replay the write-ahead ring into this log; the next start will move the log aside");
@@ -145,59 +148,59 @@ fn complete_strays(
     incomplete
 }
 
-/// A directory with the name of a partition, which may lie in another one of the node's directories.
-fn clear_up_elsewhere(
+/// Cleans up a hosted partition's directory if the journal assigns the partition to a different log directory.
+fn clean_up_misplaced(
     context: &NodeContext,
-    (within, name): (&LogDir, &str),
+    (log_dir, name): (&LogDir, &str),
     group: GroupId,
     deleted: &BTreeSet<Uuid>,
 ) {
     let home = context.journal.home(group);
-    let right = context.dirs.by_id(home.dir);
-    // What a move has left goes when the partition is opened.
-    if right.id == within.id || home.moving == Moving::Arriving {
+    let expected = context.dirs.by_id(home.dir);
+    // The source of a move is removed when the partition is opened.
+    if expected.id == log_dir.id || home.moving == Moving::Arriving {
         return;
     }
-    let dir = within.path.join(name);
-    if has_no_records(&*within.disk, &dir).is_ok_and(|is_so| is_so) {
-        // It was being made here, and the journal had not kept that.
-        let _ = within.disk.remove_dir_all(&dir);
-    } else if is_right_missing(right, name)
-        && topic_id_of(&*within.disk, &dir).is_ok_and(|id| id == Some(group.topic_id))
+    let dir = log_dir.path.join(name);
+    if has_no_records(&*log_dir.disk, &dir).is_ok_and(|is_empty| is_empty) {
+        // The partition was being created here, but the journal lost that assignment.
+        let _ = log_dir.disk.remove_dir_all(&dir);
+    } else if is_missing_from(expected, name)
+        && topic_id_of(&*log_dir.disk, &dir).is_ok_and(|id| id == Some(group.topic_id))
     {
         log::warn!(
-            dir = %dir.display(), expected_in = %right.path.display(),
+            dir = %dir.display(), expected_in = %expected.path.display(),
             "ignoring a partition directory that is not in the log directory recorded in the journal; if it was moved manually, \
              move it back"
         );
     } else {
-        clear_up(within, name, &|id| deleted.contains(&id));
+        clean_up(log_dir, name, &|id| deleted.contains(&id));
     }
 }
 
-fn is_right_missing(right: &LogDir, name: &str) -> bool {
-    right.is_offline() || right.disk.list(&right.path.join(name)).is_err()
+fn is_missing_from(expected: &LogDir, name: &str) -> bool {
+    expected.is_offline() || expected.disk.list(&expected.path.join(name)).is_err()
 }
 
-/// A directory that no topic has. A failure leaves it to the next start.
-fn clear_up(within: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
-    let dir = within.path.join(name);
+/// Cleans up a directory that belongs to no hosted partition. A failure is retried at the next startup.
+fn clean_up(log_dir: &LogDir, name: &str, is_gone: &dyn Fn(Uuid) -> bool) {
+    let dir = log_dir.path.join(name);
     let done = if is_deleted_name(name) {
-        within.disk.remove_dir_all(&dir)
+        log_dir.disk.remove_dir_all(&dir)
     } else if !is_partition_name(name) {
         return;
     } else {
-        match topic_id_of(&*within.disk, &dir) {
+        match topic_id_of(&*log_dir.disk, &dir) {
             Ok(Some(id)) if is_gone(id) => {
                 log::info!(dir = %dir.display(), "removing the directory of a deleted topic or reassigned replica");
-                move_aside(&*within.disk, &dir, Some(id), true)
+                move_aside(&*log_dir.disk, &dir, Some(id), true)
             }
-            Ok(Some(id)) => move_aside(&*within.disk, &dir, Some(id), false),
-            // It may be where a disk is to be mounted.
-            Ok(None) if within.disk.list(&dir).is_ok_and(|entries| entries.is_empty()) => Ok(()),
-            // A partition that could not be made.
-            Ok(None) if has_no_records(&*within.disk, &dir).is_ok_and(|is_so| is_so) => {
-                within.disk.remove_dir_all(&dir)
+            Ok(Some(id)) => move_aside(&*log_dir.disk, &dir, Some(id), false),
+            // An empty directory may be a mount point.
+            Ok(None) if log_dir.disk.list(&dir).is_ok_and(|entries| entries.is_empty()) => Ok(()),
+            // Left by a failed partition creation.
+            Ok(None) if has_no_records(&*log_dir.disk, &dir).is_ok_and(|is_empty| is_empty) => {
+                log_dir.disk.remove_dir_all(&dir)
             }
             Ok(None) => {
                 log::warn!(dir = %dir.display(), "ignoring a directory that belongs to no topic");

@@ -1,4 +1,4 @@
-//! A node that cleans a log: without room, and over a crash.
+//! Compaction on a node: with a full disk, and across crashes.
 
 use std::path::Path;
 
@@ -31,7 +31,7 @@ fn batch(key: u32) -> ProducedBatch {
     ProducedBatch::new(header, bytes)
 }
 
-/// Batches with these keys, in a segment of their own, and one behind them.
+/// Appends batches with these keys, rolls the segment, and appends one more batch.
 fn fill(node: &TestNode, keys: impl Iterator<Item = u32>) -> Arc<Partition> {
     let broker = &node.node;
     let partition = broker.topics().partition("t", 0).expect("it is open");
@@ -57,7 +57,7 @@ async fn start(disk: &SimulatedDisk, reserve: u64) -> TestNode {
     node
 }
 
-/// A round is due: what it needs of the flusher comes first.
+/// Starts a compaction round, running the flushes that it needs first.
 fn begin(broker: &Node) -> Option<CleanRound> {
     (0..4).find_map(|_| {
         while broker.flusher().pass() {}
@@ -75,54 +75,54 @@ fn free(disk: &SimulatedDisk) -> u64 {
     disk.free_bytes(Path::new(DIR)).expect("it is known")
 }
 
-/// The room on the disk, from now on.
+/// Sets the disk's capacity so that `bytes` are free.
 fn leave_free(disk: &SimulatedDisk, bytes: u64) {
     let all = u64::MAX / 2;
     disk.set_capacity(Some(all));
     disk.set_capacity(Some(all - free(disk) + bytes));
 }
 
-fn without_room(broker: &Node) -> u64 {
+fn out_of_space_count(broker: &Node) -> u64 {
     broker.cleaner().counters().without_room.load(Ordering::Relaxed)
 }
 
-/// As time does.
-fn let_it_be_tried(broker: &Node, id: GroupId) {
+/// Simulates the end of the retry delay.
+fn expire_backoff(broker: &Node, id: GroupId) {
     let now = broker.clock().monotonic_ms();
-    let mut cleaner = broker.cleaner.work.lock();
-    let left_out = cleaner.left_out.get_mut(&id).expect("it waits");
-    assert!(left_out.retry_ms <= now + RETRY_MS, "it is tried again soon, each time");
-    left_out.retry_ms = 0;
+    let mut cleaner = broker.cleaner.state.lock();
+    let entry = cleaner.uncleanable.get_mut(&id).expect("it waits");
+    assert!(entry.retry_ms <= now + RETRY_MS, "it is tried again soon, each time");
+    entry.retry_ms = 0;
 }
 
 #[tokio::test]
-async fn a_round_leaves_the_reserve_alone_and_goes_on_once_there_is_room() {
+async fn compaction_preserves_disk_reserve_and_resumes_when_space_is_freed() {
     let disk = SimulatedDisk::new(1);
     let node = start(&disk, RESERVE).await;
     let broker = node.node.clone();
-    // All of it stays: as much is written as there was.
+    // All keys are distinct, so the output is as large as the input.
     let partition = fill(&node, 0..200);
     let size = partition.reader().size();
     leave_free(&disk, RESERVE + size + 50_000);
     let mut round = begin(&broker);
     assert!(round.is_some(), "there is room for it");
-    // Somebody else uses it up.
+    // Another writer uses up the space.
     leave_free(&disk, RESERVE + 60_000);
     while let Some(at) = round {
         round = broker.cleaner().step(at, 10_000).0;
         assert!(free(&disk) >= RESERVE, "{} bytes are free", free(&disk));
     }
-    assert_eq!(without_room(&broker), 1);
+    assert_eq!(out_of_space_count(&broker), 1);
     assert_eq!(cleaned_files(&disk), Vec::<String>::new());
     assert_eq!(partition.reader().size(), size, "the log is as it was");
     assert!(begin(&broker).is_none(), "not at once again");
     for tried in 2..5 {
-        let_it_be_tried(&broker, partition.id);
+        expire_backoff(&broker, partition.id);
         assert!(begin(&broker).is_none(), "there is no room to begin");
-        assert_eq!(without_room(&broker), tried);
+        assert_eq!(out_of_space_count(&broker), tried);
     }
     leave_free(&disk, RESERVE + size + 50_000);
-    let_it_be_tried(&broker, partition.id);
+    expire_backoff(&broker, partition.id);
     let mut round = begin(&broker);
     assert!(round.is_some());
     while let Some(at) = round {
@@ -132,11 +132,11 @@ async fn a_round_leaves_the_reserve_alone_and_goes_on_once_there_is_room() {
     assert_eq!(broker.cleaner().counters().rounds.load(Ordering::Relaxed), 1);
     assert_eq!(broker.cleaner().counters().failures.load(Ordering::Relaxed), 0);
     assert!(partition.reader().segments()[0].cleaned().is_some());
-    assert!(broker.cleaner.work.lock().left_out.is_empty());
+    assert!(broker.cleaner.state.lock().uncleanable.is_empty());
 }
 
 #[tokio::test]
-async fn a_disk_that_says_that_it_is_full_ends_the_round_as_well() {
+async fn out_of_space_error_aborts_compaction_round() {
     let disk = SimulatedDisk::new(1);
     let node = start(&disk, 0).await;
     let broker = node.node.clone();
@@ -147,14 +147,14 @@ async fn a_disk_that_says_that_it_is_full_ends_the_round_as_well() {
     while let Some(at) = round {
         round = broker.cleaner().step(at, 10_000).0;
     }
-    assert_eq!(without_room(&broker), 1);
+    assert_eq!(out_of_space_count(&broker), 1);
     assert_eq!(cleaned_files(&disk), Vec::<String>::new());
     assert_eq!(partition.out_of_service(), None);
-    let_it_be_tried(&broker, partition.id);
+    expire_backoff(&broker, partition.id);
 }
 
-/// Cleans until a segment is in its place, of which the journal has no room to say so.
-fn replace_unsaid(broker: &Node) -> Arc<Partition> {
+/// Swaps in a cleaned segment without recording completion, as if the journal were out of space.
+fn swap_without_completion(broker: &Node) -> Arc<Partition> {
     let mut round = begin(broker).expect("it is due");
     let partition = round.partition.clone();
     let replacement = loop {
@@ -180,14 +180,14 @@ fn replace_unsaid(broker: &Node) -> Arc<Partition> {
 }
 
 #[tokio::test]
-async fn the_journal_knows_that_a_segment_is_in_its_place_before_the_next_is_begun() {
+async fn records_previous_segment_swap_before_next_round() {
     let disk = SimulatedDisk::new(1);
     let node = start(&disk, 0).await;
     let broker = node.node.clone();
     fill(&node, (0..50).chain(0..100));
-    let partition = replace_unsaid(&broker);
+    let partition = swap_without_completion(&broker);
     fill(&node, 0..100);
-    // There is no room yet: no round begins, and the log is not lost to the cleaner.
+    // While the journal is full no round starts, but the log stays eligible.
     while broker.flusher().pass() {}
     disk.fail_next(Fault::NoSpace, Path::new("/data/journal"), 1);
     assert!(broker.cleaner().begin(&SETTINGS).is_none() && broker.journal().is_replacing(partition.id));
@@ -197,7 +197,7 @@ async fn the_journal_knows_that_a_segment_is_in_its_place_before_the_next_is_beg
     while cleaned_files(&disk).is_empty() || round.clean.stats().bytes_written < 20_000 {
         round = broker.cleaner().step(round, 8_000).0.expect("it goes on");
     }
-    // Half a file has the name of the one that is in its place.
+    // Crash while a partial `.cleaned` file has the same base offset as the swapped-in segment.
     disk.crash(CrashOptions {
         data: Keep::Everything,
         names: Keep::Everything,
@@ -243,7 +243,7 @@ fn offsets(partition: &Partition) -> Vec<i64> {
 #[tokio::test]
 async fn an_idle_log_is_compacted_after_the_maximum_lag() {
     let (disk, clock) = (SimulatedDisk::new(1), Arc::new(ManualClock(AtomicU64::new(1))));
-    let mut node = TestNode::open_at(disk.clone(), 0, clock.clone());
+    let mut node = TestNode::open_with_clock(disk.clone(), 0, clock.clone());
     let configs = [("cleanup.policy", "compact"), ("max.compaction.lag.ms", "1000")];
     node.create_topic("t", 1, &configs).await;
     node.stop_flusher();
@@ -268,7 +268,7 @@ async fn an_idle_log_is_compacted_after_the_maximum_lag() {
         names: Keep::Nothing,
     });
     drop((node, partition));
-    let mut node = TestNode::open_at(disk, 0, clock.clone());
+    let mut node = TestNode::open_with_clock(disk, 0, clock.clone());
     node.stop_flusher();
     let partition = append(&node, &[2]);
     assert_eq!(
@@ -284,7 +284,7 @@ async fn an_idle_log_is_compacted_after_the_maximum_lag() {
 
 #[tokio::test]
 async fn a_reopened_partition_is_not_cleaned_before_the_observer_could_pin_it() {
-    /// Records whether the cleaner would take a partition at the moment at which the observer hears of it.
+    /// Records whether a partition is eligible for compaction when the observer is notified of it.
     struct Observer(std::sync::Weak<Node>, Mutex<Vec<bool>>);
 
     impl crate::TopicObserver for Observer {
@@ -305,7 +305,7 @@ async fn a_reopened_partition_is_not_cleaned_before_the_observer_could_pin_it() 
     partition.with_replica(|replica| replica.with_log::<()>(|_| panic!("planted")));
     while observer.1.lock().len() < 2 {
         broker.flusher().pass();
-        broker.reconciler.rebuild_failed();
+        broker.reconciler.reopen_failed();
     }
     assert_eq!(*observer.1.lock(), [true, false]);
     assert!(begin(broker).is_some());

@@ -14,7 +14,7 @@ use crate::transport::OutboundFrame;
 use crate::transport::remote_states::{self, DiskReport};
 
 impl Node {
-    /// Reports these replicas' disks to their peers, if there is anything to report.
+    /// Sends these replicas' disk state to their peers, if there is anything to report.
     pub(super) fn report_disks<'a>(&self, replicas: impl Iterator<Item = (&'a Partition, Option<i64>)>) {
         let (image, mut by_node) = (self.image(), BTreeMap::<i32, Vec<_>>::new());
         for (partition, kept_from) in replicas {
@@ -39,7 +39,7 @@ impl Node {
         by_node.iter().for_each(|(to, entries)| self.send_states(*to, entries));
     }
 
-    /// Tells a node whose disk is full what is uploaded and deleted of the partitions that this node leads.
+    /// Sends the upload and deletion state of the partitions led here to a node whose disk is full.
     pub(super) fn send_remote_states(&self, to: i32) {
         let (topics, image) = (self.hosted.topics.load_full(), self.image());
         let led = topics.partitions().filter(|it| it.established_epoch().is_some());

@@ -1,4 +1,4 @@
-//! A node whose disk is full, or refuses records: others lead in its place, and it follows as far as it has room.
+//! A node whose disk is full or fails writes transfers its leaderships, and keeps replicating while it has space.
 //!
 //! What frees space is often a Raft entry (an upload, a deletion, a reassignment), which cannot overtake batches. So a leader accepts
 //! no batches while a majority is full, and gives up those that block such an entry.
@@ -14,16 +14,16 @@ use crate::node::Node;
 use crate::store::partition::Partition;
 use crate::transport::OutboundFrame;
 
-/// Followers take records until this part of the reserve is left: where all disks are full, what the leaders have taken is still
-/// committed, and deletions behind it.
-const KEPT_FROM_FOLLOWERS: u64 = 2;
-/// The same if nothing can be committed without them.
-const KEPT_FROM_QUORUM: u64 = 4;
-/// With this part of it, the journal may be refused at any moment.
-const AS_GOOD_AS_NONE: u64 = 1_024;
+/// Followers accept batches until 1/N of the reserve is left. So even if all disks are full, the batches that leaders
+/// have accepted still commit, and so do the deletions after them.
+const FOLLOWER_RESERVE_DIVISOR: u64 = 2;
+/// The lower limit that applies if no quorum is possible without the full followers.
+const QUORUM_RESERVE_DIVISOR: u64 = 4;
+/// With only 1/N of the reserve left, journal writes may fail at any moment.
+const EXHAUSTED_RESERVE_DIVISOR: u64 = 1_024;
 
 impl Node {
-    /// Hands over what cannot be written here, and tells the others: to be called each second.
+    /// Transfers the leadership of partitions that cannot be written here, and notifies the peers. Call once a second.
     pub(super) fn handle_full_disk(&self) {
         let now_ms = self.context.clock.monotonic_ms();
         let topics = self.hosted.topics.load_full();
@@ -34,23 +34,23 @@ impl Node {
             }
         }
         self.report_disks(topics.partitions().map(|it| (&**it, self.backfill(it))));
-        let mut is_refused = false;
-        self.hosted.each(|partition| {
-            let is_refusing = || self.space.of(partition).is_full() || partition.reader().refuses_writes();
-            if partition.has_company() && !partition.dir().is_offline() && is_refusing() {
-                is_refused = true;
+        let mut any_unwritable = false;
+        self.hosted.for_each(|partition| {
+            let is_unwritable = || self.space.of(partition).is_full() || partition.reader().refuses_writes();
+            if partition.has_company() && !partition.dir().is_offline() && is_unwritable() {
+                any_unwritable = true;
                 // A leader with free space would append tombstones that no majority can take.
                 if partition.leader_epoch().is_none() || partition.peer_disks.is_quorum_full.load(Relaxed) {
                     return;
                 }
-                match self.rests(partition) {
+                match self.is_suspended(partition) {
                     true => _ = partition.with_replica(Replica::resign),
-                    false => _ = partition.hand_over(None, now_ms),
+                    false => _ = partition.transfer_leader(None, now_ms),
                 }
             }
         });
-        if is_refused {
-            self.peers.each(|_, outbox| outbox.push(OutboundFrame::Full));
+        if any_unwritable {
+            self.peers.for_each(|_, outbox| outbox.push(OutboundFrame::DiskFull));
         }
     }
 
@@ -62,7 +62,7 @@ impl Node {
                 let voters = || known.replicas.iter().filter(|id| !known.adding_replicas.contains(id));
                 let has_space = |id: &&i32| match **id == self.meta.node_id {
                     true => !self.space.of(partition).is_full(),
-                    false => self.lives(**id) && !disks.of(known.member(**id)).is_full,
+                    false => self.is_alive(**id) && !disks.of(known.member(**id)).is_full,
                 };
                 2 * voters().filter(has_space).count() <= voters().count()
             });
@@ -70,34 +70,34 @@ impl Node {
         is_full
     }
 
-    /// Whether a replica is to hear nothing and do nothing for now. One whose vote the journal refuses fails and is opened
-    /// anew; that of the metadata is spared this, for nothing is applied meanwhile.
-    pub(super) fn rests(&self, partition: &Partition) -> bool {
-        partition.id.topic_id == METADATA_TOPIC_ID && self.space.first().is_down_to(AS_GOOD_AS_NONE)
+    /// Whether a replica must get no messages or ticks. A replica that cannot write its vote to the journal fails and
+    /// is reopened. The metadata replica is suspended instead, because no metadata is applied while it reopens.
+    pub(super) fn is_suspended(&self, partition: &Partition) -> bool {
+        partition.id.topic_id == METADATA_TOPIC_ID && self.space.first().is_reserve_below(EXHAUSTED_RESERVE_DIVISOR)
     }
 
-    /// Takes room for what a message brings; `false` where there is none, and it is to be dropped.
-    pub(super) fn make_room(&self, partition: &Partition, message: &PeerMessage) -> bool {
+    /// Accounts for the disk space of a message's batches. Returns `false` if the message does not fit.
+    pub(super) fn reserve_space(&self, partition: &Partition, message: &PeerMessage) -> bool {
         let bytes: usize = message.batches.iter().map(|batch| batch.len()).sum();
         if bytes == 0 || partition.topic.starts_with("__") {
-            return !self.rests(partition);
+            return !self.is_suspended(partition);
         }
         let (space, disks) = (self.space.of(partition), &partition.peer_disks);
-        let kept = match disks.is_quorum_full.load(Relaxed) {
-            true => KEPT_FROM_QUORUM,
-            false => KEPT_FROM_FOLLOWERS,
+        let divisor = match disks.is_quorum_full.load(Relaxed) {
+            true => QUORUM_RESERVE_DIVISOR,
+            false => FOLLOWER_RESERVE_DIVISOR,
         };
         // Leaders append markers whatever the space, and an open transaction holds back uploads.
         let is_marker = |batch: &Bytes| BatchHeader::parse(batch).is_ok_and(|it| it.attributes.is_control());
-        let has_room = (!space.is_down_to(kept) || message.batches.iter().all(is_marker))
+        let has_space = (!space.is_reserve_below(divisor) || message.batches.iter().all(is_marker))
             && disks.frozen_until_ms.load(Relaxed) == 0;
-        if has_room {
-            space.take(bytes);
+        if has_space {
+            space.consume(bytes);
         }
-        // At once: the rest of the reserve may last for less than a second.
+        // Report immediately: the rest of the reserve may last less than a second.
         if space.is_full() && !disks.has_reported_full.load(Relaxed) {
             self.report_disks([(partition, None)].into_iter());
         }
-        has_room
+        has_space
     }
 }

@@ -4,52 +4,54 @@
 use crate::node::Node;
 use crate::transport::LeaderReport;
 
-/// So long it counts that a third node hears one.
-const VOUCHED_MS: u64 = 3_000;
+/// How long an indirect heartbeat, relayed by a third node, stays valid.
+const GOSSIP_TTL_MS: u64 = 3_000;
 
 impl Node {
-    /// The other brokers: those that are heard here, and those that are not.
+    /// Splits the other brokers into those with and without a recent heartbeat.
     pub fn heard_and_unheard(&self) -> (Vec<i32>, Vec<i32>) {
         let image = self.image();
         let others = image
             .brokers()
             .filter(|it| it.id != self.meta.node_id && it.has_registered());
-        others.map(|it| it.id).partition(|id| self.hears(*id))
+        others.map(|it| it.id).partition(|id| self.is_reachable(*id))
     }
 
-    /// What another node leads, if it is heard here.
+    /// The partitions that another node leads; `None` if it is unreachable.
     pub fn led_by(&self, node_id: i32) -> Option<Vec<LeaderReport>> {
-        self.hears(node_id).then(|| self.peers.leaders().led_by(node_id))
+        self.is_reachable(node_id).then(|| self.peers.leaders().led_by(node_id))
     }
 
-    /// A third node hears this one, and has been told that it leads these.
-    pub fn hear_of(&self, node_id: i32, mut led: Vec<LeaderReport>) {
-        // What it has said itself meanwhile is newer.
-        if self.hears(node_id) {
+    /// Records a third node's report that `node_id` is alive and leads these partitions.
+    pub fn hear_of(&self, node_id: i32, mut reports: Vec<LeaderReport>) {
+        // Direct reports are newer than gossip.
+        if self.is_reachable(node_id) {
             return;
         }
         let image = self.image();
-        led.retain(|it| image.partition(it.group).is_some());
-        self.peers.leaders().told(node_id, led);
-        self.sessions.vouch_for(node_id, self.context.clock.monotonic_ms());
+        reports.retain(|it| image.partition(it.group).is_some());
+        self.peers.leaders().record(node_id, reports);
+        self.sessions.record_gossip(node_id, self.context.clock.monotonic_ms());
     }
 
-    /// Whether a node is heard, here or by a third one. Clients may need it then, though the controller has fenced it.
+    /// Whether a node is alive according to heartbeats or gossip. If so, clients may need it even if it is fenced.
     pub fn is_known_to_run(&self, node_id: i32) -> bool {
-        self.hears(node_id) || self.is_vouched_for(node_id)
+        self.is_reachable(node_id) || self.is_alive_by_gossip(node_id)
     }
 
-    /// Whether a node's process has ended, and no successor is known. That is seen long before the controller fences it.
+    /// Whether a node's process has exited and not restarted. This is detected long before the controller fences it.
     pub fn has_stopped(&self, node_id: i32) -> bool {
-        self.sessions.has_died(node_id) && !self.peers.connected().contains(&node_id) && !self.is_vouched_for(node_id)
+        self.sessions.has_died(node_id)
+            && !self.peers.connected().contains(&node_id)
+            && !self.is_alive_by_gossip(node_id)
     }
 
-    pub(super) fn is_vouched_for(&self, node_id: i32) -> bool {
+    pub(super) fn is_alive_by_gossip(&self, node_id: i32) -> bool {
         let now_ms = self.context.clock.monotonic_ms();
-        self.sessions.is_vouched_for(node_id, VOUCHED_MS, now_ms)
+        self.sessions.has_gossip_within(node_id, GOSSIP_TTL_MS, now_ms)
     }
 
-    fn hears(&self, node_id: i32) -> bool {
-        self.lives(node_id) && !self.sessions.has_died(node_id)
+    fn is_reachable(&self, node_id: i32) -> bool {
+        self.is_alive(node_id) && !self.sessions.has_died(node_id)
     }
 }

@@ -11,73 +11,72 @@ use crate::node::Node;
 use crate::store::fault::FaultKind;
 use crate::transport::{OfflineReplica, OutboundFrame};
 
-/// A group that has no leader for so long is not just electing one.
+/// A group that has been leaderless this long is not merely holding an election.
 const LEADERLESS_MS: u64 = 3_000;
-/// So long it counts what a node has told.
-const TOLD_MS: u64 = 3_000;
-/// Replicas that one frame speaks of.
-const AT_ONCE: usize = 10_000;
+const REPORT_TTL_MS: u64 = 3_000;
+const MAX_REPLICAS_PER_FRAME: usize = 10_000;
 
 /// The offline replicas that this node knows of. Times are on the monotonic clock.
 #[derive(Debug, Default)]
 pub(crate) struct OfflineReplicas {
-    /// Since when the members here have no leader. One that is new waits anew: the group may just have been founded by another.
+    /// When each local replica became leaderless. A new member starts a new timer, since another node may have just
+    /// recovered the group.
     leaderless: Mutex<BTreeMap<(GroupId, u64), u64>>,
-    /// What was told of each member.
-    told: Mutex<BTreeMap<(GroupId, u64), OfflineReport>>,
+    /// The latest report for each member.
+    reports: Mutex<BTreeMap<(GroupId, u64), OfflineReport>>,
 }
 
 #[derive(Debug, Clone, Copy)]
 struct OfflineReport {
-    stranded: OfflineReplica,
-    /// When it was told for the first time, and for the last.
+    replica: OfflineReplica,
+    /// The times of the first and the latest report.
     first_ms: u64,
     last_ms: u64,
 }
 
 impl OfflineReplicas {
-    /// What a member has said of itself a moment ago.
-    pub(super) fn of(&self, group: GroupId, member: u64) -> Option<OfflineReplica> {
-        self.told.lock().get(&(group, member)).map(|told| told.stranded)
+    /// A member's recent report that it is offline, if any.
+    pub(super) fn get(&self, group: GroupId, member: u64) -> Option<OfflineReplica> {
+        self.reports.lock().get(&(group, member)).map(|report| report.replica)
     }
 
-    /// Whether a member has said so for long enough that all others of its group that can have, too.
-    pub(super) fn is_old(&self, group: GroupId, member: u64, now_ms: u64) -> bool {
-        let told = self.told.lock();
-        told.get(&(group, member))
-            .is_some_and(|told| now_ms >= told.first_ms + LEADERLESS_MS + TOLD_MS)
+    /// Whether a member has been reporting for so long that all other live members of its group must have reported too.
+    pub(super) fn has_wait_elapsed(&self, group: GroupId, member: u64, now_ms: u64) -> bool {
+        let report = self.reports.lock();
+        report
+            .get(&(group, member))
+            .is_some_and(|report| now_ms >= report.first_ms + LEADERLESS_MS + REPORT_TTL_MS)
     }
 
-    /// Those that are damaged.
-    pub(super) fn damaged(&self) -> Vec<OfflineReplica> {
-        self.told
+    pub(super) fn corrupt_replicas(&self) -> Vec<OfflineReplica> {
+        self.reports
             .lock()
             .values()
-            .map(|told| told.stranded)
+            .map(|report| report.replica)
             .filter(|it| it.is_damaged)
             .collect()
     }
 }
 
 impl Node {
-    /// Tells all nodes of the replicas here that cannot go on: to be called each second.
+    /// Reports the local offline replicas to all nodes. Call once a second.
     pub(super) fn report_offline(&self) {
         let now_ms = self.context.clock.monotonic_ms();
         self.offline
-            .told
+            .reports
             .lock()
-            .retain(|_, told| now_ms < told.last_ms + TOLD_MS);
-        for some in self.stranded(now_ms).chunks(AT_ONCE) {
-            self.on_offline_report(self.meta.node_id, some.to_vec());
+            .retain(|_, report| now_ms < report.last_ms + REPORT_TTL_MS);
+        for chunk in self.find_offline(now_ms).chunks(MAX_REPLICAS_PER_FRAME) {
+            self.on_offline_report(self.meta.node_id, chunk.to_vec());
             self.peers
-                .each(|_, outbox| outbox.push(OutboundFrame::Stranded(some.to_vec())));
+                .for_each(|_, outbox| outbox.push(OutboundFrame::OfflineReplicas(chunk.to_vec())));
         }
     }
 
-    fn stranded(&self, now_ms: u64) -> Vec<OfflineReplica> {
+    fn find_offline(&self, now_ms: u64) -> Vec<OfflineReplica> {
         let mut leaderless = self.offline.leaderless.lock();
         let before = std::mem::take(&mut *leaderless);
-        let mut stranded = Vec::new();
+        let mut offline = Vec::new();
         for partition in self
             .hosted
             .topics
@@ -86,51 +85,50 @@ impl Node {
             .filter(|it| it.has_company())
         {
             let group = partition.id;
-            let is_led = self.living_leader(group).is_some();
-            if is_led && partition.known_leader().is_some() {
+            let has_leader = self.live_leader(group).is_some();
+            if has_leader && partition.known_leader().is_some() {
                 continue;
             }
             let mut since_ms = now_ms;
-            if !is_led {
+            if !has_leader {
                 since_ms = before.get(&(group, partition.member)).copied().unwrap_or(now_ms);
                 leaderless.insert((group, partition.member), since_ms);
             }
-            let Some(reach) = partition.lock_replica_unless_stuck().map(|replica| replica.reach()) else {
+            let Some(progress) = partition.lock_replica_unless_stuck().map(|replica| replica.reach()) else {
                 continue;
             };
-            // What a reader only takes for damage is in service until it is verified.
-            let is_damaged = reach.is_none() && partition.trouble().is_some_and(|it| it.kind == FaultKind::Damaged);
-            if is_damaged || (reach.is_some() && now_ms >= since_ms + LEADERLESS_MS) {
+            // A replica with suspected corruption stays in service until that is verified.
+            let is_damaged = progress.is_none() && partition.trouble().is_some_and(|it| it.kind == FaultKind::Damaged);
+            if is_damaged || (progress.is_some() && now_ms >= since_ms + LEADERLESS_MS) {
                 let by_journal = || LogProgress {
                     term: self.context.journal.group(group).map_or(0, |it| it.hard_state.term),
                     last_term: partition.end().epoch.max(0) as u64,
                     last_index: 0,
                 };
-                stranded.push(OfflineReplica {
+                offline.push(OfflineReplica {
                     group,
                     member: partition.member,
                     is_damaged,
-                    reach: reach.unwrap_or_else(by_journal),
+                    reach: progress.unwrap_or_else(by_journal),
                     end: partition.reader().end_offset(),
                 });
             }
         }
-        stranded
+        offline
     }
 
-    /// A node has told of its replicas.
-    pub(super) fn on_offline_report(&self, from: i32, stranded: Vec<OfflineReplica>) {
+    pub(super) fn on_offline_report(&self, from: i32, offline: Vec<OfflineReplica>) {
         let (image, now_ms) = (self.image(), self.context.clock.monotonic_ms());
-        let is_its_own =
+        let is_from_sender =
             |it: &OfflineReplica| image.partition(it.group).and_then(|known| known.member(from)) == Some(it.member);
-        let mut told = self.offline.told.lock();
-        for stranded in stranded.into_iter().filter(is_its_own) {
-            let member = (stranded.group, stranded.member);
-            let first_ms = told.get(&member).map_or(now_ms, |told| told.first_ms);
-            told.insert(
+        let mut reports = self.offline.reports.lock();
+        for offline in offline.into_iter().filter(is_from_sender) {
+            let member = (offline.group, offline.member);
+            let first_ms = reports.get(&member).map_or(now_ms, |reports| reports.first_ms);
+            reports.insert(
                 member,
                 OfflineReport {
-                    stranded,
+                    replica: offline,
                     first_ms,
                     last_ms: now_ms,
                 },

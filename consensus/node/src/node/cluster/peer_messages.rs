@@ -21,48 +21,47 @@ use crate::transport::{Frame, OutboundFrame, Outbox, Peers, STOPPING};
 pub(crate) struct FullReportDue(AtomicBool);
 
 impl Node {
-    /// The other nodes.
     pub fn peers(&self) -> &Arc<Peers> {
         &self.peers
     }
 
-    /// Which of them live.
+    /// The liveness of the other nodes.
     pub fn sessions(&self) -> &Sessions {
         &self.sessions
     }
 
-    /// A connection to another node is there: what is to go to it is in the outbox from now on.
+    /// Registers a new connection to a peer, and returns the outbox of frames to send on it.
     pub fn connect_peer(&self, node_id: i32) -> Arc<Outbox> {
         let outbox = self.peers.connect(node_id);
-        // Before what it leads: the lead of a node that is not heard counts for nothing.
-        self.push_alive(&outbox);
+        // Send a heartbeat before the leader reports, which count only if their sender is known to be alive.
+        self.push_heartbeat(&outbox);
         self.full_report_due.0.store(true, Ordering::Release);
         outbox
     }
 
-    /// That connection is gone.
+    /// Unregisters a closed connection.
     pub fn disconnect_peer(&self, node_id: i32, outbox: &Arc<Outbox>) {
         self.peers.disconnect(node_id, outbox);
     }
 
-    /// What another node sent has ended: the way to it is tried anew, which tells whether the node is gone.
+    /// Call when a peer's inbound connection closes. Forces a reconnect, which reveals whether the peer is down.
     pub fn doubt_peer(&self, node_id: i32) {
         self.peers.with_outbox(node_id, Outbox::close);
     }
 
-    /// Another node has died, surely: whom it led elects another leader at once.
+    /// Call when a peer's process is known to have exited. The partitions that it led start elections immediately.
     pub fn peer_died(&self, node_id: i32) {
-        self.sessions.died(node_id);
+        self.sessions.mark_dead(node_id);
         let image = self.image();
-        self.hosted.each(|partition| {
+        self.hosted.for_each(|partition| {
             let leader = partition.known_leader();
             if leader.is_none_or(|(leader, _)| leader != node_id) {
                 return;
             }
-            let known = image.partition(partition.id);
+            let assignment = image.partition(partition.id);
             let own = self.meta.node_id;
-            let place = match known {
-                Some(known) => known
+            let rank = match assignment {
+                Some(assignment) => assignment
                     .replicas
                     .iter()
                     .filter(|id| **id != node_id)
@@ -76,17 +75,17 @@ impl Node {
                     .filter(|it| it.id != node_id)
                     .position(|it| it.id == own),
             };
-            partition.hasten_election(place.unwrap_or(0));
+            partition.expedite_election(rank.unwrap_or(0));
         });
     }
 
-    /// Takes what has come from another node at once: the answers leave together.
+    /// Handles several frames from a peer, and sends the responses together.
     pub fn receive_all(&self, from: i32, frames: impl Iterator<Item = Frame>) {
         self.peers
-            .together(|| frames.for_each(|frame| self.receive(from, frame)));
+            .batched(|| frames.for_each(|frame| self.receive(from, frame)));
     }
 
-    /// Takes what another node has sent.
+    /// Handles a frame from a peer.
     pub fn receive(&self, from: i32, frame: Frame) {
         match frame {
             Frame::Raft(COALESCED, message) => self.receive_heartbeats(from, &message),
@@ -97,32 +96,34 @@ impl Node {
                 }
             }
             Frame::Raft(group, mut message) => {
-                // Who speaks for another node is not heard.
+                // Ignore messages that claim to be from a different node.
                 if node_of(message.message.from) != Some(from) {
                     return;
                 }
-                // The metadata goes on, whatever holds the others up.
+                // Metadata messages bypass the backlog limit.
                 if (group.topic_id == METADATA_TOPIC_ID || self.peers.backlog.admit(&mut message.batches))
-                    && let Some(partition) = self.partition_of(group).filter(|it| self.make_room(it, &message))
+                    && let Some(partition) = self.partition_of(group).filter(|it| self.reserve_space(it, &message))
                 {
                     partition.deliver(message, self.context.clock.wall_ms());
                 }
             }
-            Frame::Leads(led) => self.peers.leaders().told(from, led),
-            Frame::Stranded(stranded) => self.on_offline_report(from, stranded),
+            Frame::Leads(reports) => self.peers.leaders().record(from, reports),
+            Frame::Stranded(offline) => self.on_offline_report(from, offline),
             Frame::Full => {
-                self.peers.full_disks.told(from, self.context.clock.monotonic_ms());
+                self.peers.full_disks.record(from, self.context.clock.monotonic_ms());
                 self.send_remote_states(from);
             }
-            Frame::Lacking(group) => self.lacks(group, from),
+            Frame::Lacking(group) => self.queue_install(group, from),
             Frame::HandOver(_, STOPPING) => self.peers.stopping.announce(from, self.context.clock.monotonic_ms()),
             Frame::HandOver(group, to) => self.on_transfer_request(group, to),
-            Frame::Settled(group, partition_epoch) => self.settled(group, partition_epoch),
-            Frame::Alive(applied) => self.sessions.heard(from, applied, self.context.clock.monotonic_ms()),
+            Frame::Settled(group, partition_epoch) => self.complete_reassignment(group, partition_epoch),
+            Frame::Alive(applied) => self
+                .sessions
+                .record_heartbeat(from, applied, self.context.clock.monotonic_ms()),
         }
     }
 
-    /// Idle replicas answer in one frame. Any other replica steps its heartbeat like one that came alone.
+    /// Idle replicas respond in one coalesced frame. Other replicas handle their heartbeat as an ordinary Raft message.
     fn receive_heartbeats(&self, from: i32, message: &PeerMessage) {
         let (topics, mut responses) = (self.hosted.topics.load_full(), Heartbeats::default());
         for (group, heartbeat) in heartbeats::decode(message).filter(|(_, it)| node_of(it.from) == Some(from)) {
@@ -132,7 +133,7 @@ impl Node {
                 partition.deliver(heartbeat.into_message(), self.context.clock.wall_ms());
             }
         }
-        responses.post(&self.peers);
+        responses.enqueue(&self.peers);
         self.peers.dispatch();
     }
 
@@ -143,19 +144,22 @@ impl Node {
         }
     }
 
-    /// Raft's clock, to be called every few tens of milliseconds. It waits for no disk: a node whose disk hangs is still heard.
+    /// Drives Raft's timers. Call every few tens of milliseconds. Never blocks on disk I/O, so a node with a stalled
+    /// disk still sends heartbeats.
     pub fn tick(&self) {
-        // Raft has no clock to go by where nobody else is.
+        // A standalone node needs no Raft ticks.
         let now_ms = self.context.clock.monotonic_ms();
         if self.meta.place.is_none() || !self.schedule.ticks.is_due(now_ms) {
             return;
         }
         self.check_staleness();
         self.announce_if_stopping();
-        let all = self.full_report_due.0.swap(false, Ordering::AcqRel) || self.schedule.leads.is_due(now_ms);
-        let mut led = Vec::new();
+        let report_all =
+            self.full_report_due.0.swap(false, Ordering::AcqRel) || self.schedule.leader_reports.is_due(now_ms);
+        let mut reports = Vec::new();
         let mut tick = |partition: &Arc<Partition>, heartbeats: &mut Heartbeats| {
-            // This leader refuses all requests, and cannot hand over without its disk. Without its heartbeats, the others elect one.
+            // A leader on a stalled disk rejects all requests and cannot transfer leadership. Stop its heartbeats, so
+            // that the others hold an election.
             if partition.dir().is_blocked() && partition.has_company() && partition.leader_epoch().is_some() {
                 return;
             }
@@ -164,38 +168,38 @@ impl Node {
                 has_sent = true;
                 heartbeats.push(partition.id, heartbeat);
             });
-            if !is_idle && partition.has_company() && !self.rests(partition) {
+            if !is_idle && partition.has_company() && !self.is_suspended(partition) {
                 partition.tick(now_ms);
             }
-            // Those without other replicas, too: clients ask any node for them.
-            if !is_idle || has_sent || all {
-                led.extend(partition.lead_to_tell(self.meta.node_id, now_ms, all));
+            // Report unreplicated partitions too, because clients can ask any node for their leader.
+            if !is_idle || has_sent || report_all {
+                reports.extend(partition.poll_leader_report(self.meta.node_id, now_ms, report_all));
             }
         };
-        self.peers.together(|| {
+        self.peers.batched(|| {
             let mut heartbeats = Heartbeats::default();
-            self.hosted.each(|partition| tick(partition, &mut heartbeats));
-            heartbeats.post(&self.peers);
+            self.hosted.for_each(|partition| tick(partition, &mut heartbeats));
+            heartbeats.enqueue(&self.peers);
         });
-        if all {
-            // A replica that was removed, or opened anew, has not said that its lead is over; and what another has said may have been lost.
-            let (mut lost, image) = (self.peers.leaders().of_node(self.meta.node_id), self.image());
-            let is_over = |it: Arc<Partition>| it.known_leader().is_none() && !it.has_told_lead();
+        if report_all {
+            // A removed or reopened replica has not reported resigning, and other such reports may have been lost.
+            let (mut lost, image) = (self.peers.leaders().resignations_of(self.meta.node_id), self.image());
+            let is_over = |it: Arc<Partition>| it.known_leader().is_none() && !it.has_reported_leadership();
             let exists = |group: GroupId| group.topic_id == METADATA_TOPIC_ID || image.partition(group).is_some();
             lost.retain(|it| exists(it.group) && self.partition_of(it.group).is_none_or(is_over));
-            led.append(&mut lost);
+            reports.append(&mut lost);
         }
-        for led in led.chunks(LED_AT_ONCE) {
-            self.peers.leaders().told(self.meta.node_id, led.to_vec());
+        for reports in reports.chunks(MAX_REPORTS_PER_FRAME) {
+            self.peers.leaders().record(self.meta.node_id, reports.to_vec());
             self.peers
-                .each(|_, outbox| outbox.push(OutboundFrame::Leads(led.to_vec())));
+                .for_each(|_, outbox| outbox.push(OutboundFrame::LeaderReports(reports.to_vec())));
         }
     }
 
-    /// Tells the others that this node lives, its time, and how far it has applied the metadata: to be called each second.
-    pub(crate) fn tell_alive(&self) {
+    /// Sends each peer a heartbeat with this node's time and applied metadata offset. Call once a second.
+    pub(crate) fn send_heartbeats(&self) {
         self.update_cluster_time();
-        self.peers.each(|_, outbox| self.push_alive(outbox));
+        self.peers.for_each(|_, outbox| self.push_heartbeat(outbox));
     }
 
     /// Queues a frame that shows that a connection works. Unlike a heartbeat, it does not keep this node from being fenced.
@@ -204,12 +208,11 @@ impl Node {
         outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
     }
 
-    fn push_alive(&self, outbox: &Outbox) {
-        // First, or this node would be taken for a release that reports no time.
+    fn push_heartbeat(&self, outbox: &Outbox) {
+        // Send the clock report first, or the peer would mistake this node for an older release that sends none.
         outbox.push(OutboundFrame::Clock(self.cluster_clock.report()));
         outbox.push(OutboundFrame::Alive(*self.metadata.applied().borrow()));
     }
 }
 
-/// Partitions that one frame speaks of.
-const LED_AT_ONCE: usize = 10_000;
+const MAX_REPORTS_PER_FRAME: usize = 10_000;

@@ -1,43 +1,42 @@
-//! The members of the metadata's group, as its leader knows them.
+//! The members of the metadata quorum, as seen by its leader.
 
 use consensus::node_of;
 
 use crate::node::Node;
 
-/// A member of the metadata's group.
+/// A member of the metadata Raft group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumMember {
-    /// Its node.
     pub node_id: i32,
-    /// Whether it votes; else it only follows.
+    /// True for a voter, false for a learner.
     pub votes: bool,
-    /// Where its log ends.
+    /// The member's log end offset.
     pub end: i64,
-    /// When it was heard last, in milliseconds since 1970; −1 for never.
+    /// The time of its last response, in Unix milliseconds; −1 for never.
     pub heard_ms: i64,
-    /// When it had all that was committed last, likewise.
+    /// The time at which it was last caught up, in Unix milliseconds; −1 for never.
     pub full_ms: i64,
 }
 
 impl Node {
-    /// The members of the metadata's group by node; none where this node does not lead it.
+    /// The metadata group's members, sorted by node id. Empty unless this node is its leader.
     pub fn metadata_quorum(&self) -> Vec<QuorumMember> {
         let metadata = self.hosted.metadata();
         let (wall_ms, now_ms) = (self.context.clock.wall_ms(), self.context.clock.monotonic_ms());
         let seen = metadata.seen_followers();
-        let known = metadata.with_replica(|replica| Ok((replica.membership(), replica.ends())));
-        let Some((members, ends)) = known else {
+        let state = metadata.with_replica(|replica| Ok((replica.membership(), replica.ends())));
+        let Some((members, ends)) = state else {
             return Vec::new();
         };
-        let told = ends.into_iter().filter_map(|(member, end)| {
-            let at = |seen_ms: u64| match seen_ms {
+        let quorum = ends.into_iter().filter_map(|(member, end)| {
+            let to_wall_ms = |seen_ms: u64| match seen_ms {
                 0 => -1,
                 seen_ms => wall_ms - now_ms.saturating_sub(seen_ms) as i64,
             };
             let seen = seen.iter().find(|seen| seen.member == member);
             let (heard_ms, full_ms) = match seen {
                 _ if member == metadata.member => (wall_ms, wall_ms),
-                Some(seen) => (at(seen.heard_ms), at(seen.full_ms)),
+                Some(seen) => (to_wall_ms(seen.heard_ms), to_wall_ms(seen.full_ms)),
                 None => (-1, -1),
             };
             Some(QuorumMember {
@@ -48,8 +47,8 @@ impl Node {
                 full_ms,
             })
         });
-        let mut told: Vec<_> = told.collect();
-        told.sort_unstable_by_key(|member| member.node_id);
-        told
+        let mut quorum: Vec<_> = quorum.collect();
+        quorum.sort_unstable_by_key(|member| member.node_id);
+        quorum
     }
 }

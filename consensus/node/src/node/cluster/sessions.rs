@@ -1,4 +1,4 @@
-//! Which nodes live, by what they say of themselves each second.
+//! Node liveness, based on the heartbeat that each node sends once a second.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -7,12 +7,12 @@ use parking_lot::Mutex;
 
 use super::voters::QuorumHealth;
 
-/// When each node was heard last, and how far it has applied the metadata.
+/// Each node's last heartbeat and applied metadata offset.
 #[derive(Debug)]
 pub struct Sessions {
-    heard: Mutex<BTreeMap<i32, Session>>,
-    /// When a third node has said last that it hears each.
-    vouched: Mutex<BTreeMap<i32, u64>>,
+    by_node: Mutex<BTreeMap<i32, Session>>,
+    /// When a third node last reported each node as alive.
+    gossip: Mutex<BTreeMap<i32, u64>>,
     timeout_ms: AtomicU64,
     /// On the controller: how well each node has followed the metadata log.
     pub(super) quorum: QuorumHealth,
@@ -21,27 +21,27 @@ pub struct Sessions {
 impl Default for Sessions {
     fn default() -> Self {
         Sessions {
-            heard: Mutex::default(),
-            vouched: Mutex::default(),
+            by_node: Mutex::default(),
+            gossip: Mutex::default(),
             timeout_ms: AtomicU64::new(9_000),
             quorum: QuorumHealth::default(),
         }
     }
 }
 
-/// What a node has said last.
+/// A node's latest heartbeat.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Session {
-    /// On the monotonic clock.
+    /// The arrival time, on the monotonic clock.
     pub heard_ms: u64,
-    /// The end of the metadata that it has applied.
+    /// The end offset of the metadata that the node has applied.
     pub applied: i64,
-    /// Its process has ended since, surely.
+    /// The node's process is known to have exited since then.
     pub has_died: bool,
 }
 
 impl Sessions {
-    /// So long a broker may be silent before this node, as the controller, fences it (`broker.session.timeout.ms`).
+    /// Sets `broker.session.timeout.ms`: the controller fences a broker after this long without a heartbeat.
     pub fn set_timeout(&self, ms: u64) {
         self.timeout_ms.store(ms, Ordering::Relaxed);
     }
@@ -50,70 +50,67 @@ impl Sessions {
         self.timeout_ms.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn heard(&self, node_id: i32, applied: i64, now_ms: u64) {
+    pub(crate) fn record_heartbeat(&self, node_id: i32, applied: i64, now_ms: u64) {
         let session = Session {
             heard_ms: now_ms,
             applied,
             has_died: false,
         };
-        self.heard.lock().insert(node_id, session);
+        self.by_node.lock().insert(node_id, session);
     }
 
-    /// A third node hears this one.
-    pub(super) fn vouch_for(&self, node_id: i32, now_ms: u64) {
-        self.vouched.lock().insert(node_id, now_ms);
+    /// Records that a third node can reach this node.
+    pub(super) fn record_gossip(&self, node_id: i32, now_ms: u64) {
+        self.gossip.lock().insert(node_id, now_ms);
     }
 
-    /// Whether one has said so within this time.
-    pub(super) fn is_vouched_for(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
-        let vouched = self.vouched.lock();
-        vouched.get(&node_id).is_some_and(|at| now_ms < at + within_ms)
+    pub(super) fn has_gossip_within(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
+        let gossip = self.gossip.lock();
+        gossip.get(&node_id).is_some_and(|at| now_ms < at + within_ms)
     }
 
-    /// The process of a node has ended.
-    pub(crate) fn died(&self, node_id: i32) {
-        self.heard.lock().entry(node_id).or_default().has_died = true;
-        self.vouched.lock().remove(&node_id);
+    /// Records that a node's process has exited.
+    pub(crate) fn mark_dead(&self, node_id: i32) {
+        self.by_node.lock().entry(node_id).or_default().has_died = true;
+        self.gossip.lock().remove(&node_id);
     }
 
-    /// Whether it has.
     pub(crate) fn has_died(&self, node_id: i32) -> bool {
         self.of(node_id).is_some_and(|session| session.has_died)
     }
 
-    /// What a node has said last.
+    /// Returns a node's latest heartbeat.
     pub fn of(&self, node_id: i32) -> Option<Session> {
-        self.heard.lock().get(&node_id).copied()
+        self.by_node.lock().get(&node_id).copied()
     }
 
     /// The nodes that have reported a later applied metadata offset.
     pub(super) fn ahead_of(&self, applied: i64) -> Vec<i32> {
-        let sessions = self.heard.lock();
+        let sessions = self.by_node.lock();
         let ahead = sessions.iter().filter(|(_, it)| it.applied > applied && !it.has_died);
         ahead.map(|(node_id, _)| *node_id).collect()
     }
 
-    /// All sessions start anew: a new controller has not listened before.
-    pub(crate) fn begin(&self, nodes: impl Iterator<Item = i32>, now_ms: u64) {
-        let mut sessions = self.heard.lock();
+    /// Restarts the nodes' session timers, to give them a grace period under a new controller.
+    pub(crate) fn reset(&self, nodes: impl Iterator<Item = i32>, now_ms: u64) {
+        let mut sessions = self.by_node.lock();
         for node_id in nodes {
             sessions.entry(node_id).or_default().heard_ms = now_ms;
         }
     }
 
-    /// Whether a node was heard within this time.
-    pub(crate) fn was_heard(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
+    pub(crate) fn seen_within(&self, node_id: i32, within_ms: u64, now_ms: u64) -> bool {
         self.of(node_id)
             .is_some_and(|session| now_ms < session.heard_ms + within_ms)
     }
 
-    /// Whether a node was not heard for so long. One that was never heard has that time from now on.
-    pub(crate) fn is_silent(&self, node_id: i32, for_ms: u64, now_ms: u64) -> bool {
-        let mut sessions = self.heard.lock();
+    /// Whether a node has sent no heartbeat for `timeout_ms`. For an unknown node, the timer starts now.
+    pub(crate) fn is_expired(&self, node_id: i32, timeout_ms: u64, now_ms: u64) -> bool {
+        let mut sessions = self.by_node.lock();
         let session = sessions.entry(node_id).or_insert(Session {
             heard_ms: now_ms,
             ..Session::default()
         });
-        now_ms.saturating_sub(session.heard_ms) >= for_ms
+        now_ms.saturating_sub(session.heard_ms) >= timeout_ms
     }
 }

@@ -22,20 +22,19 @@ use crate::store::partition::Partition;
 use crate::transport::{Manifest, OutboundFrame};
 
 const LOG_TARGET: &str = "broker::node::peers::install";
-/// Partitions of which it is remembered that files are missing: their leaders say it again.
-const LACKING_AT_ONCE: usize = 1_000;
-/// Bytes that are taken at once.
-const PIECE: u64 = 128 << 10;
-/// So long the files of a transfer that broke off wait for the next one.
-const PAUSED_MS: u64 = 10 * 60_000;
+/// Requests beyond this limit are dropped; their leaders repeat them.
+const MAX_QUEUED_INSTALLS: usize = 1_000;
+const CHUNK_BYTES: u64 = 128 << 10;
+/// How long the files of an interrupted transfer are kept for resuming.
+const PAUSED_TTL_MS: u64 = 10 * 60_000;
 
-/// Who has the files of a manifest. Segments are named by their place in it.
+/// Provides the files of a manifest. Segments are identified by their index in the manifest.
 pub trait Source {
-    /// Whether a segment begins with these bytes.
+    /// Whether a segment starts with the described prefix.
     fn begins_with(&mut self, segment: usize, beginning: Beginning) -> io::Result<bool>;
-    /// Gives at least one byte of a segment, from this position on; how many.
-    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize>;
-    /// What it gave of a segment cannot be: it is to verify that one.
+    /// Reads at least one byte of a segment at `position`, and returns the number of bytes read.
+    fn read(&mut self, segment: usize, position: u64, chunk: &mut [u8]) -> io::Result<usize>;
+    /// Reports that a segment's data was invalid, so that the source verifies it.
     fn doubt(&mut self, segment: usize);
 }
 
@@ -45,9 +44,9 @@ impl Source for Offer {
         Ok(beginning.len <= outline.size && Beginning::of(&**file, beginning.len)? == beginning)
     }
 
-    fn read(&mut self, segment: usize, position: u64, piece: &mut [u8]) -> io::Result<usize> {
+    fn read(&mut self, segment: usize, position: u64, chunk: &mut [u8]) -> io::Result<usize> {
         let (_, file) = self.segments.get(segment).ok_or(io::ErrorKind::InvalidInput)?;
-        read_exact_at(&**file, piece, position).map(|()| piece.len())
+        read_exact_at(&**file, chunk, position).map(|()| chunk.len())
     }
 
     fn doubt(&mut self, segment: usize) {
@@ -58,13 +57,13 @@ impl Source for Offer {
     }
 }
 
-/// Why files have not taken a replica's place. Its leader offers them again.
+/// Why a snapshot install failed. The leader offers the snapshot again.
 #[derive(Debug, thiserror::Error)]
 pub enum InstallError {
-    /// What has come stays, and the next try goes on with it.
+    /// The received data is kept, and the next attempt resumes from it.
     #[error("the transfer was interrupted: {0}")]
     BrokeOff(#[from] io::Error),
-    /// What came is wrong, or cannot be written.
+    /// The received data is invalid, or cannot be written.
     #[error(transparent)]
     Refused(#[from] IncomingError),
 }
@@ -75,34 +74,34 @@ impl From<LogError> for InstallError {
     }
 }
 
-/// The replicas here that lack files, and the transfers for them.
+/// The local replicas that need a snapshot, and their transfers.
 #[derive(Debug, Default)]
 pub(crate) struct Installs {
     state: Mutex<State>,
-    wanted: Condvar,
+    has_queued: Condvar,
     /// See [`Node::note_transfer_activity`].
     pub(crate) activity: AtomicU64,
 }
 
-/// Transfers go by the directory that they write to: a topic that is made anew has that of the one before.
+/// Transfers are keyed by target directory, because a recreated topic reuses its predecessor's directory.
 #[derive(Debug, Default)]
 struct State {
-    /// Who leads each, and where its files go; those of internal topics first.
-    lacking: BTreeMap<(bool, GroupId), (i32, PathBuf)>,
+    /// The leader and target directory of each replica that needs a snapshot. Internal topics sort first.
+    queued: BTreeMap<(bool, GroupId), (i32, PathBuf)>,
     pending_io: BTreeSet<PathBuf>,
     paused: BTreeMap<PathBuf, Paused>,
 }
 
-/// A transfer that another may go on with.
+/// An interrupted transfer that can be resumed.
 #[derive(Debug, Clone, Copy)]
 struct Paused {
     since_ms: u64,
-    /// What has come.
+    /// Bytes received so far.
     bytes: u64,
 }
 
 impl Node {
-    /// As the leader of a partition, or the source of a backfill: what one that lacks files is to get first. `None`: not now.
+    /// On the leader or a backfill source, returns the snapshot for a lagging replica; `None` if none is available yet.
     pub fn offer(&self, group: GroupId) -> Option<Offer> {
         let partition = self.partition_of(group)?;
         let offer = match partition.needs_local_log() {
@@ -116,12 +115,12 @@ impl Node {
         Some(offer)
     }
 
-    /// A partition whose replica here lacks files, and the node that leads it, of those that the caller takes.
-    pub fn next_install(&self, takes: impl Fn(GroupId, i32) -> bool) -> Option<(GroupId, i32)> {
+    /// Dequeues a partition that needs a snapshot and that `accepts` allows. Returns it with its leader's node id.
+    pub fn next_install(&self, accepts: impl Fn(GroupId, i32) -> bool) -> Option<(GroupId, i32)> {
         let state = &mut *self.installs.state.lock();
         let mut taken = state
-            .lacking
-            .extract_if(.., |(_, group), (leader, _)| takes(*group, *leader));
+            .queued
+            .extract_if(.., |(_, group), (leader, _)| accepts(*group, *leader));
         let ((_, group), (leader, _)) = taken.find(|(_, (_, dir))| !state.pending_io.contains(dir))?;
         Some((group, leader))
     }
@@ -132,15 +131,15 @@ impl Node {
         self.installs.activity.fetch_add(1, Relaxed);
     }
 
-    /// Waits so long, or until a replica lacks files where none did.
-    pub fn await_lacking(&self, for_at_most: Duration) {
+    /// Blocks until the install queue becomes non-empty, or the timeout passes.
+    pub fn await_lacking(&self, timeout: Duration) {
         self.installs
-            .wanted
-            .wait_for(&mut self.installs.state.lock(), for_at_most);
+            .has_queued
+            .wait_for(&mut self.installs.state.lock(), timeout);
     }
 
-    /// Takes the files of a manifest, which then take the place of what the replica has. `false`: it needs none, or is busy, and is told
-    /// again if it lacks something.
+    /// Downloads the files of a manifest and replaces the replica's log with them. Returns `false` if the replica needs
+    /// no snapshot or is busy; the leader notifies it again if necessary.
     pub fn take_over(
         &self,
         group: GroupId,
@@ -154,16 +153,16 @@ impl Node {
         if !self.installs.state.lock().pending_io.insert(dir.clone()) {
             return Ok(false);
         }
-        let taken = match self.is_lacking(&partition, manifest) {
+        let installed = match self.needs_snapshot(&partition, manifest) {
             true => self.install(&partition, manifest, source),
             false => Ok(false),
         };
         self.installs.state.lock().pending_io.remove(&dir);
-        taken
+        installed
     }
 
-    /// Not where its files are in the hands of a start.
-    fn is_lacking(&self, partition: &Partition, manifest: &Manifest) -> bool {
+    /// False while the journal has an unfinished install, whose files belong to recovery.
+    fn needs_snapshot(&self, partition: &Partition, manifest: &Manifest) -> bool {
         let (index, term) = manifest.needed;
         let is_installing = self
             .context
@@ -172,7 +171,7 @@ impl Node {
             .is_some_and(|it| it.is_installing);
         !is_installing
             && !partition.dir().is_offline()
-            && manifest.is_for(partition.member)
+            && manifest.has_member(partition.member)
             && (partition.with_replica(|replica| Ok(replica.has_entry(index, term))))
                 .is_some_and(|has_entry| !has_entry || partition.needs_files_from(manifest.start_offset))
     }
@@ -197,7 +196,7 @@ impl Node {
             false => frozen_until_ms.store(0, Relaxed),
         }
         let outcome = match transferred {
-            // After an error here the journal may have decided for the files: they are not this transfer's any more.
+            // After an error here, the journal may have committed the install, so the files must not be touched.
             Ok(segments) => match self.replace_log((group, &dir), manifest, segments)? {
                 true => {
                     log::info!(%partition, end = manifest.end, "installed the replica's log from the leader");
@@ -210,7 +209,7 @@ impl Node {
         if was_frozen {
             frozen_until_ms.store(0, Relaxed);
         }
-        if matches!(outcome, Err(InstallError::Refused(_))) || !self.is_lacking(partition, manifest) {
+        if matches!(outcome, Err(InstallError::Refused(_))) || !self.needs_snapshot(partition, manifest) {
             self.drop_incoming(&dir);
         } else {
             let (since_ms, bytes) = (
@@ -238,7 +237,7 @@ impl Node {
         }
     }
 
-    /// Brings all files, and makes them durable. `bytes` counts what is here of them.
+    /// Downloads and syncs all files. `bytes` counts the bytes that are present locally.
     fn transfer(
         &self,
         partition: &Partition,
@@ -248,16 +247,16 @@ impl Node {
         bytes: &mut u64,
     ) -> Result<Vec<CleanedSegment>, InstallError> {
         let files = partition.reader().files();
-        let all = manifest
+        let total_bytes = manifest
             .segments
             .iter()
             .fold(0u64, |sum, it| sum.saturating_add(it.size));
         if !self
             .space
             .of(partition)
-            .has_for(all.saturating_sub(paused.map_or(0, |it| it.bytes)))
+            .can_fit(total_bytes.saturating_sub(paused.map_or(0, |it| it.bytes)))
         {
-            return Err(no_room(partition));
+            return Err(disk_full_error(partition));
         }
         let kept = paused.map_or(&[][..], |_| &manifest.segments);
         let producers = (&manifest.producers[..], manifest.producers_from);
@@ -282,29 +281,29 @@ impl Node {
         &self,
         partition: &Partition,
         incoming: &mut IncomingLog,
-        (place, outline): (usize, Outline),
+        (index, outline): (usize, Outline),
         source: &mut impl Source,
         bytes: &mut u64,
     ) -> Result<(), InstallError> {
-        // By their bytes: the cleaner may have been there since, or another node may lead.
+        // Compare the content before resuming: the segment may have been compacted, or the leader may have changed.
         let mut position = match incoming.left_of(&outline)? {
-            Some(left) if source.begins_with(place, left)? => left.len,
+            Some(prefix) if source.begins_with(index, prefix)? => prefix.len,
             _ => 0,
         };
         incoming.begin_segment(outline, position)?;
         *bytes += position;
-        let mut piece = vec![0; PIECE.min(outline.size - position) as usize];
+        let mut chunk = vec![0; CHUNK_BYTES.min(outline.size - position) as usize];
         while position < outline.size {
             if partition.is_closed() {
                 return Err(io::Error::other("the replica no longer exists").into());
             }
             if self.space.of(partition).is_full() {
-                return Err(no_room(partition));
+                return Err(disk_full_error(partition));
             }
-            let piece = &mut piece[..PIECE.min(outline.size - position) as usize];
-            let len = source.read(place, position, piece)?;
-            incoming.write(&piece[..len])?;
-            self.space.of(partition).take(len);
+            let chunk = &mut chunk[..CHUNK_BYTES.min(outline.size - position) as usize];
+            let len = source.read(index, position, chunk)?;
+            incoming.write(&chunk[..len])?;
+            self.space.of(partition).consume(len);
             self.note_transfer_activity();
             position += len as u64;
             *bytes += len as u64;
@@ -312,68 +311,69 @@ impl Node {
         Ok(incoming.end_segment()?)
     }
 
-    /// Removes the files of transfers that nobody has gone on with for long, or whose room is needed.
+    /// Removes the files of interrupted transfers that have expired, or whose disk is full.
     pub(super) fn drop_paused_installs(&self) {
         let now_ms = self.context.clock.monotonic_ms();
         let is_full = |dir: &PathBuf| {
             self.context
                 .dirs
-                .around(dir)
-                .is_some_and(|it| self.space.at(it).is_full())
+                .containing(dir)
+                .is_some_and(|it| self.space.of_dir(it).is_full())
         };
         let mut state = self.installs.state.lock();
         let State { paused, pending_io, .. } = &mut *state;
-        let is_over = |dir: &PathBuf, it: &mut Paused| {
-            (is_full(dir) || now_ms >= it.since_ms + PAUSED_MS) && pending_io.insert(dir.clone())
+        let is_expired = |dir: &PathBuf, it: &mut Paused| {
+            (is_full(dir) || now_ms >= it.since_ms + PAUSED_TTL_MS) && pending_io.insert(dir.clone())
         };
-        let over: Vec<_> = paused.extract_if(.., is_over).collect();
+        let expired: Vec<_> = paused.extract_if(.., is_expired).collect();
         drop(state);
-        for (dir, _) in over {
+        for (dir, _) in expired {
             self.drop_incoming(&dir);
             self.installs.state.lock().pending_io.remove(&dir);
         }
     }
 
     fn drop_incoming(&self, dir: &Path) {
-        if let Some(Err(error)) = self.context.dirs.around(dir).map(|it| it.disk.remove_dir_all(dir)) {
+        if let Some(Err(error)) = self.context.dirs.containing(dir).map(|it| it.disk.remove_dir_all(dir)) {
             log::debug!(dir = %dir.display(), %error, "cannot remove the files received for a replica; they stay until the next start");
         }
     }
 
-    /// As the leader of a trimmed metadata log, tells the nodes that are behind its start.
+    /// On the leader of a trimmed metadata log, offers a snapshot to the nodes that are behind its start offset.
     pub(crate) fn offer_metadata_files(&self) {
         let metadata = self.hosted.metadata();
         let start = metadata.reader().start_offset();
         // A repair can leave a log without its start and without a snapshot, from which no other node could build the image.
         if metadata.leader_epoch().is_some() && start > 0 && self.metadata.replayed().snapshots.newest >= Some(start) {
-            self.tell_lagging(&metadata);
+            self.notify_lagging(&metadata);
         }
     }
 
-    /// Tells the members that need files of a log that this node leads.
-    pub(super) fn tell_lagging(&self, partition: &Arc<Partition>) {
+    /// On the leader, notifies the members that need a snapshot.
+    pub(super) fn notify_lagging(&self, partition: &Arc<Partition>) {
         let lagging = partition
             .with_replica(|replica| Ok(replica.take_lagging()))
             .unwrap_or_default();
         for node_id in lagging.into_iter().filter_map(node_of) {
-            self.peers
-                .with_outbox(node_id, |outbox| outbox.push(OutboundFrame::Lacking(partition.id)));
+            self.peers.with_outbox(node_id, |outbox| {
+                outbox.push(OutboundFrame::NeedsSnapshot(partition.id))
+            });
         }
     }
 
-    /// This node lacks files of a partition that another one has.
-    pub(crate) fn lacks(&self, group: GroupId, leader: i32) {
+    /// Queues a snapshot install from `leader`.
+    pub(crate) fn queue_install(&self, group: GroupId, leader: i32) {
         let Some(partition) = self.partition_of(group) else {
             return;
         };
-        let is_of_users = !partition.topic.starts_with("__");
+        let is_user_topic = !partition.topic.starts_with("__");
         let mut state = self.installs.state.lock();
-        if state.lacking.len() < LACKING_AT_ONCE || !is_of_users {
+        if state.queued.len() < MAX_QUEUED_INSTALLS || !is_user_topic {
             let dir = install_dir(&partition.reader().files().dir);
-            if state.lacking.is_empty() {
-                self.installs.wanted.notify_all();
+            if state.queued.is_empty() {
+                self.installs.has_queued.notify_all();
             }
-            state.lacking.insert((is_of_users, group), (leader, dir));
+            state.queued.insert((is_user_topic, group), (leader, dir));
         }
     }
 }
@@ -401,7 +401,7 @@ fn drop_uploaded(offer: &mut Offer) {
     });
 }
 
-fn no_room(partition: &Partition) -> InstallError {
+fn disk_full_error(partition: &Partition) -> InstallError {
     let full = LogError::Full {
         path: partition.reader().files().dir.clone(),
         room: NoSpace::Device,

@@ -1,8 +1,8 @@
 //! A node that is cut off from the controller while the rest of the cluster goes on.
 //!
-//! Its metadata is *stale* if its [lease](crate::base::metadata_lease) has expired and a node that it hears has applied more. It then
-//! transfers its leaderships to such nodes, and takes no writes to compacted topics, which may have gained a unique index. If the
-//! controller quorum itself is down, no node gets ahead, and partitions keep serving.
+//! Its metadata is *stale* if its [lease](crate::base::metadata_lease) has expired and a reachable node has applied
+//! more. It then transfers its leaderships to such nodes, and rejects writes to compacted topics, which may have gained
+//! a unique index. If the controller quorum itself is down, no node gets ahead, and partitions keep serving.
 
 use std::sync::atomic::Ordering;
 
@@ -33,7 +33,7 @@ impl Node {
         self.is_metadata_stale() && partition.settings().log.compact && !is_internal_topic(&partition.topic)
     }
 
-    /// Called on every tick, so that it does not wait for a disk.
+    /// Runs on the tick thread, which never blocks on disk I/O.
     pub(super) fn check_staleness(&self) {
         let is_stale = !self.is_metadata_confirmed() && !self.nodes_ahead().is_empty();
         match (self.is_stale.swap(is_stale, Ordering::Relaxed), is_stale) {
@@ -55,9 +55,9 @@ impl Node {
         }
         let topics = self.hosted.topics.load_full();
         for partition in topics.partitions().filter(|it| it.leader_epoch().is_some()) {
-            // Not all to the same node.
+            // Spread the leaderships across the nodes.
             ahead.rotate_left(1);
-            _ = ahead.iter().any(|node| partition.hand_over(Some(*node), now_ms));
+            _ = ahead.iter().any(|node| partition.transfer_leader(Some(*node), now_ms));
         }
     }
 
@@ -70,12 +70,12 @@ impl Node {
     /// Whether the controller is gone for longer than an election takes, as far as this node can tell.
     pub fn lacks_controller(&self) -> bool {
         let leader = self.hosted.metadata().known_leader();
-        !self.is_metadata_confirmed() && leader.is_none_or(|(leader, _)| !self.lives(leader))
+        !self.is_metadata_confirmed() && leader.is_none_or(|(leader, _)| !self.is_alive(leader))
     }
 
     fn nodes_ahead(&self) -> Vec<i32> {
         let mut ahead = self.sessions.ahead_of(self.applied_end());
-        ahead.retain(|node| self.lives(*node));
+        ahead.retain(|node| self.is_alive(*node));
         ahead
     }
 }

@@ -1,4 +1,4 @@
-//! What an orderly stop of a node would cost clients, beyond the majorities that [`ClusterStatus`] counts for its loss.
+//! How a clean shutdown of a node would affect clients, beyond the lost majorities that [`ClusterStatus`] reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use crate::metadata::image::{Placement, ResourceType};
 use crate::node::Node;
 use crate::transport::KnownLeader;
 
-/// The partitions that suffer if one node stops now.
+/// The partitions affected if one node stops now.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub struct StopImpact {
@@ -27,15 +27,15 @@ pub struct StopImpact {
 enum Impact {
     BelowMinIsr,
     LastInSync,
-    /// It has two replicas, and the other one continues alone.
+    /// The partition has two replicas, and the other one continues alone.
     Tolerated,
-    /// Its majority remains, but `min.insync.replicas` needs both of its listed replicas.
+    /// A majority remains, but `min.insync.replicas` needs both listed replicas.
     Interrupted,
-    /// Only its majority decides.
+    /// Availability depends only on whether a majority remains.
     ByMajority,
 }
 
-/// What decides the impact on a partition.
+/// The inputs for computing the impact on a partition.
 struct PartitionView<'a> {
     placement: &'a Placement,
     /// Whether its tie-breaker shares a rack with a listed replica, and so does not count for `min.insync.replicas`.
@@ -92,7 +92,7 @@ impl Node {
                 let Some(placement) = image.placement(group) else {
                     continue;
                 };
-                let leader = self.living_leader(group);
+                let leader = self.live_leader(group);
                 let view = PartitionView {
                     placement: &placement,
                     shares_rack: image.tie_breaker_shares_rack(group),
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_is_held_back_by_min_insync_replicas() {
+    fn reports_stop_that_would_violate_min_insync_replicas() {
         assert_eq!(impact((3, 2), &[1, 2, 3], &[], false), ByMajority);
         assert_eq!(impact((3, 3), &[1, 2, 3], &[], false), BelowMinIsr);
         assert_eq!(impact((3, 9), &[1, 2, 3], &[], false), BelowMinIsr);

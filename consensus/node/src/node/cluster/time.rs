@@ -17,7 +17,7 @@ impl Node {
         self.cluster_clock.skew_ms()
     }
 
-    /// What an operator should know about this node's clock.
+    /// A warning for the operator if the clock is skewed or no cluster time is agreed.
     #[doc(hidden)]
     pub fn clock_problem(&self) -> Option<String> {
         if self.clock().agreed_wall_ms().is_none() {
@@ -44,16 +44,16 @@ impl Node {
             ids.filter(|id| *id != self.meta.node_id).collect()
         };
         let connected = self.peers.connected();
-        let (heard, silent): (BTreeSet<_>, _) = others(true)
+        let (reachable, silent): (BTreeSet<_>, _) = others(true)
             .into_iter()
-            .partition(|id| self.lives(*id) && connected.contains(id));
+            .partition(|id| self.is_alive(*id) && connected.contains(id));
         self.cluster_clock.set_members(Members {
             active: others(false),
-            heard,
+            reachable,
             // A node that has just joined does not know the others yet.
-            has_silent: !silent.is_empty() || image.broker(self.meta.node_id).is_none(),
+            has_unreachable: !silent.is_empty() || image.broker(self.meta.node_id).is_none(),
         });
-        // So that retention notices a jump before its first check.
+        // Sample the clock, so that retention detects a jump before its first check.
         self.retention.expiry_ms();
         // Without a controller, other messages name the cause.
         if self.is_metadata_confirmed()

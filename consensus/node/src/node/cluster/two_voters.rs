@@ -20,7 +20,7 @@ use crate::store::partition::Partition;
 use crate::transport::{OutboundFrame, STOPPING};
 
 /// A stop waits at least this long after its announcement: a promotion may have been proposed just before that arrived.
-const SETTLE_MS: u64 = 250;
+const MIN_STOP_DELAY_MS: u64 = 250;
 
 /// The replicas of a stopping node that may have to become learners first.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Node {
     /// Whether a group still needs this node's vote, and can soon do without it. Call it repeatedly, for a limited time.
     pub fn awaits_demotions(&self, demotions: &mut Demotions) -> bool {
         let now_ms = self.context.clock.monotonic_ms();
-        if now_ms >= demotions.announced_ms + SETTLE_MS {
+        if now_ms >= demotions.announced_ms + MIN_STOP_DELAY_MS {
             demotions.partitions.retain(|it| self.awaits_demotion(it, now_ms));
         }
         !demotions.partitions.is_empty()
@@ -70,22 +70,22 @@ impl Node {
         let is_awaited = members.voters.contains(&partition.member) && members.voters.len() <= 2 && others.any(stays);
         if is_awaited && partition.leader_epoch().is_some() {
             // It may have been elected, or have promoted the other replica, since the first transfers.
-            partition.hand_over(None, now_ms);
+            partition.transfer_leader(None, now_ms);
         }
         is_awaited
     }
 
-    /// Called on every tick, so that it does not wait for a disk.
+    /// Runs on the tick thread, which never blocks on disk I/O.
     pub(super) fn announce_if_stopping(&self) {
         if self.peers.stopping.has_this_node() {
             let group = self.hosted.metadata().id;
             self.peers
-                .each(|_, outbox| outbox.push(OutboundFrame::HandOver(group, STOPPING)));
+                .for_each(|_, outbox| outbox.push(OutboundFrame::TransferLeader(group, STOPPING)));
         }
     }
 
-    /// A stop cannot wait for the next periodic [`Node::maintain_two_voters`].
-    pub(crate) fn hurry_demotions(&self) {
+    /// Runs [`Node::maintain_two_voters`] early, because a stopping node is waiting for it.
+    pub(crate) fn demote_stopping_voters(&self) {
         if self.peers.stopping.has_any(self.context.clock.monotonic_ms()) {
             self.maintain_two_voters();
         }
@@ -102,14 +102,14 @@ impl Node {
             let Some(assignment) = image.partition(partition.id).filter(|it| may_have_two_voters(it)) else {
                 continue;
             };
-            let is_there = partition.who_is_there(now_ms);
+            let is_caught_up = partition.caught_up_filter(now_ms);
             let state_of = |member| match node_of(member) {
                 // If both stop, both keep their votes, and no record is left on one disk alone.
                 Some(node) if stopping.has(node, now_ms) && !stopping.has_this_node() => OtherReplica::Stopping,
-                Some(node) if is_there(member) && self.is_running(node) => OtherReplica::CaughtUp,
-                _ => OtherReplica::Away,
+                Some(node) if is_caught_up(member) && self.is_running(node) => OtherReplica::CaughtUp,
+                _ => OtherReplica::Unavailable,
             };
-            // A reassignment promotes by itself.
+            // A reassignment does its own promotions.
             let assigned = |member| {
                 !assignment.is_changing() && node_of(member).and_then(|node| assignment.member(node)) == Some(member)
             };
@@ -120,7 +120,7 @@ impl Node {
     }
 
     fn is_running(&self, node_id: i32) -> bool {
-        self.lives(node_id) && !self.sessions.has_died(node_id)
+        self.is_alive(node_id) && !self.sessions.has_died(node_id)
     }
 }
 
@@ -133,10 +133,10 @@ fn may_have_two_voters(assignment: &Assignment) -> bool {
 enum OtherReplica {
     Stopping,
     CaughtUp,
-    Away,
+    Unavailable,
 }
 
-/// What the `leader` proposes next. `AddLearner` demotes a voter.
+/// The next membership change that `leader` proposes. `AddLearner` demotes a voter.
 fn next_change(
     members: &Membership,
     leader: u64,
@@ -180,7 +180,7 @@ mod tests {
     #[test]
     fn a_stopping_voter_is_demoted_and_promoted_after_it_has_caught_up() {
         assert_eq!(next([&[1, 2], &[], &[]], true, Stopping), Some(AddLearner(1)));
-        for other in [Stopping, Away] {
+        for other in [Stopping, Unavailable] {
             assert_eq!(next([&[2], &[], &[1]], true, other), None);
         }
         assert_eq!(next([&[2], &[], &[1]], true, CaughtUp), Some(Enter(vec![1, 2])));
@@ -189,8 +189,12 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_changes_the_voters() {
-        assert_eq!(next([&[1, 2], &[], &[]], true, Away), None, "it may have crashed");
+    fn no_change_on_crash_reassignment_or_three_voters() {
+        assert_eq!(
+            next([&[1, 2], &[], &[]], true, Unavailable),
+            None,
+            "it may have crashed"
+        );
         assert_eq!(next([&[1, 2, 3], &[], &[]], true, Stopping), None);
         assert_eq!(next([&[2], &[], &[1]], false, CaughtUp), None, "it is being reassigned");
         assert_eq!(next([&[1, 2], &[2, 3], &[]], false, Stopping), None);

@@ -14,18 +14,18 @@ use crate::node::Node;
 
 /// A member is down after it has been out of sync for this many session timeouts: longer than a restart takes.
 const DOWN_AFTER_SESSIONS: u64 = 3;
-/// After a longer gap between two observations, this node was paused, and its records say nothing about the others.
+/// A longer gap between two observations means that this node was paused, so its history of the others is discarded.
 const MAX_GAP_MS: u64 = 2_000;
 
 /// What this node has observed of the metadata quorum.
 #[derive(Debug, Default)]
 pub(super) struct QuorumHealth {
     observations: Mutex<Observations>,
-    /// The voters when the replica could last be asked.
+    /// Cached for when the replica's lock is unavailable.
     voters: Mutex<Vec<u64>>,
 }
 
-/// Of this node's current leadership.
+/// Observations made during this node's current leader epoch.
 #[derive(Debug, Default)]
 struct Observations {
     epoch: i32,
@@ -39,7 +39,7 @@ struct Observations {
 #[derive(Clone, Copy, Debug)]
 struct MemberHistory {
     in_sync_ms: u64,
-    /// It gets no vote before this time, because it was down.
+    /// A member that was down is not made a voter before this time.
     probation_until_ms: u64,
 }
 
@@ -67,7 +67,7 @@ fn member(broker: &Broker) -> Option<u64> {
 }
 
 impl Node {
-    /// The nodes that vote on the metadata, as far as this node has its log. During a change, both the old and the new ones.
+    /// The metadata voters according to the local log. During a membership change, includes both old and new voters.
     pub fn metadata_voters(&self) -> Vec<i32> {
         let mut nodes: Vec<i32> = self.voting_members().into_iter().filter_map(node_of).collect();
         nodes.sort_unstable();
@@ -75,7 +75,7 @@ impl Node {
         nodes
     }
 
-    /// [`Node::metadata_voters`] without the nodes whose vote still belongs to a data directory that was given up.
+    /// [`Node::metadata_voters`] without the nodes whose vote still belongs to a data directory that was declared lost.
     pub fn usable_metadata_voters(&self) -> Vec<i32> {
         let (image, members) = (self.image(), self.voting_members());
         let is_usable = |node: &i32| {
@@ -88,7 +88,7 @@ impl Node {
         self.metadata_voters().into_iter().filter(is_usable).collect()
     }
 
-    /// Whether the metadata quorum is in a joint configuration, or cannot be asked right now.
+    /// Whether the metadata quorum is in a joint configuration. Also true if the replica is busy.
     pub fn are_voters_changing(&self) -> bool {
         let members = self.hosted.metadata().try_members();
         members.is_none_or(|members| !members.outgoing.is_empty())
@@ -120,7 +120,7 @@ impl Node {
             };
         }
         seen.last_ms = now_ms;
-        let is_there = metadata.who_is_there(now_ms);
+        let is_caught_up = metadata.caught_up_filter(now_ms);
         let mut before = std::mem::take(&mut seen.members);
         let mut health = BTreeMap::new();
         for &member in members.voters.iter().chain(&members.learners) {
@@ -128,7 +128,7 @@ impl Node {
                 in_sync_ms: now_ms,
                 probation_until_ms: 0,
             });
-            let is_in_sync = is_there(member) && !node_of(member).is_some_and(|node| self.sessions.has_died(node));
+            let is_in_sync = is_caught_up(member) && !node_of(member).is_some_and(|node| self.sessions.has_died(node));
             let votes = members.voters.contains(&member);
             health.insert(member, history.observe(is_in_sync, votes, session_ms, now_ms));
             seen.members.insert(member, history);
@@ -143,11 +143,11 @@ impl Node {
 
     /// The next voters and learners of a configured quorum, sorted.
     pub(super) fn configured_members(&self) -> Option<(Vec<u64>, Vec<u64>)> {
-        // In this order: the state vouches only for an image that is read after it.
+        // Read the state first: it only guarantees that an image read afterwards is current.
         let (state, image) = (self.quorum_state(), self.image());
         let voters = match state {
             Some(state) => Quorum::of(&image)?.next_voters(&state),
-            // Nothing new is begun, but a joint configuration is left.
+            // Start no new change, but finish a joint configuration.
             None => {
                 let members = self.hosted.metadata().members();
                 return (!members.outgoing.is_empty()).then_some((members.voters, members.learners));

@@ -1,7 +1,8 @@
-//! The copy of a partition's directory on another disk: made piece by piece while the partition serves, and ended when it is closed.
+//! Copies a partition directory to another disk: incrementally while the partition is online, and the remainder after
+//! it is closed.
 //!
-//! Invariant: what is copied while it serves is committed, so it is never cut; and it counts only as long as the log has that very
-//! segment, in whose place the cleaner may have put another.
+//! Invariant: only committed data is copied while online, so it is never truncated. A copied segment is valid only
+//! while the log still has that same segment, which the cleaner may replace.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,68 +15,67 @@ use storage::planted::{Bug, is_planted};
 
 use crate::store::dirs::LogDir;
 
-/// Bytes that are read and written at once.
-const PIECE: u64 = 1 << 20;
-/// What is made of a closed segment and may be large. Each is checked before it is used, so an old one does no harm.
-const DERIVED: [&str; 3] = [INDEX, TIME_INDEX, KEYS];
+const CHUNK_BYTES: u64 = 1 << 20;
+/// Potentially large files derived from a closed segment. Each is validated before use, so a stale copy is harmless.
+const DERIVED_SUFFIXES: [&str; 3] = [INDEX, TIME_INDEX, KEYS];
 
-/// A copy under way.
-pub(super) struct Copy {
+pub(super) struct LogCopy {
     to: Arc<LogDir>,
     pub(super) dir: PathBuf,
-    /// By their base offsets.
-    segments: BTreeMap<i64, Copied>,
-    /// Other files that were copied ahead, with their lengths.
-    ahead: BTreeMap<String, u64>,
+    /// Keyed by base offset.
+    segments: BTreeMap<i64, CopiedSegment>,
+    /// Other files copied while the partition was online, with their lengths.
+    precopied: BTreeMap<String, u64>,
     has_saved_indexes: bool,
 }
 
 #[derive(Default)]
-struct Copied {
-    of: Weak<Segment>,
+struct CopiedSegment {
+    source: Weak<Segment>,
     len: u64,
-    /// All of it is, and what is made of it.
-    is_whole: bool,
+    /// The whole segment and its derived files have been copied.
+    is_done: bool,
 }
 
-impl Copy {
-    /// Begins one in `dir`, where whatever was there goes.
+impl LogCopy {
+    /// Starts a copy in `dir`, removing any previous contents.
     pub(super) fn begin(to: Arc<LogDir>, dir: PathBuf) -> io::Result<Self> {
         to.disk.remove_dir_all(&dir)?;
         to.disk.create_dir_all(&dir)?;
-        Ok(Copy {
+        Ok(LogCopy {
             to,
             dir,
             segments: BTreeMap::new(),
-            ahead: BTreeMap::new(),
+            precopied: BTreeMap::new(),
             has_saved_indexes: false,
         })
     }
 
-    /// Bytes of batches that it has.
+    /// The segment bytes copied so far.
     pub(super) fn size(&self) -> u64 {
         self.segments.values().map(|it| it.len).sum()
     }
 
-    /// The base offset of the first segment that it does not have whole.
-    pub(super) fn reaches(&self) -> i64 {
-        let open = self.segments.iter().find(|(_, it)| !it.is_whole);
+    /// The base offset of the first segment that is not completely copied.
+    pub(super) fn copied_offset(&self) -> i64 {
+        let open = self.segments.iter().find(|(_, it)| !it.is_done);
         open.or(self.segments.last_key_value()).map_or(0, |(base, _)| *base)
     }
 
-    /// Copies about `budget` bytes of what is committed, and syncs them. Answers how many: fewer where there were no more.
+    /// Copies and syncs about `budget` bytes of committed data. Returns the bytes copied, which is less once the copy
+    /// has caught up.
     pub(super) fn advance(&mut self, log: &LogReader, budget: u64) -> io::Result<u64> {
         let committed = log.high_watermark();
         let segments = log.segments();
-        self.forget_gone(&segments)?;
+        self.remove_stale(&segments)?;
         let mut bytes = 0;
         for segment in segments
             .iter()
             .take_while(|it| it.base_offset() <= committed.segment_base)
         {
             let base = segment.base_offset();
-            let (from, is_whole) = self.segments.get(&base).map_or((0, false), |it| (it.len, it.is_whole));
-            if is_whole {
+            let (from, is_done) = self.segments.get(&base).map_or((0, false), |it| (it.len, it.is_done));
+            if is_done {
                 continue;
             }
             let is_closed = base < committed.segment_base;
@@ -85,19 +85,19 @@ impl Copy {
                 committed.position.min(segment.size())
             };
             let len = end.min(from + budget - bytes).max(from);
-            match self.write(&name_of(base, LOG), &**segment.file(), from..len, true) {
-                // Retention or the cleaner has taken it meanwhile: the next step sees what is in its place.
+            match self.write(&file_name(base, LOG), &**segment.file(), from..len, true) {
+                // Retention or compaction removed the segment meanwhile. The next step picks up its replacement.
                 Err(_) if !log.segments().iter().any(|it| Arc::ptr_eq(it, segment)) => {
-                    self.segments.insert(base, Copied::default()); // of a segment that is gone
+                    self.segments.insert(base, CopiedSegment::default()); // marks the copy as stale
                     return Ok(budget);
                 }
                 written => written?,
             }
             bytes += len - from;
-            let (of, is_whole) = (Arc::downgrade(segment), is_closed && len == end);
-            self.segments.insert(base, Copied { of, len, is_whole });
-            for suffix in DERIVED.iter().filter(|_| is_whole) {
-                bytes += self.copy_ahead(log.files(), name_of(base, suffix))?;
+            let (source, is_done) = (Arc::downgrade(segment), is_closed && len == end);
+            self.segments.insert(base, CopiedSegment { source, len, is_done });
+            for suffix in DERIVED_SUFFIXES.iter().filter(|_| is_done) {
+                bytes += self.precopy(log.files(), file_name(base, suffix))?;
             }
             if bytes >= budget {
                 return Ok(bytes);
@@ -106,17 +106,17 @@ impl Copy {
         if !std::mem::replace(&mut self.has_saved_indexes, true) {
             for entry in log.files().disk.list(&log.files().dir)? {
                 if matches!(parse_name(&entry.name), Some((_, ENTRIES))) {
-                    bytes += self.copy_ahead(log.files(), entry.name)?;
+                    bytes += self.precopy(log.files(), entry.name)?;
                 }
             }
         }
         Ok(bytes)
     }
 
-    /// Makes it what the log's directory is, durably. Nobody changes that any more. `is_replacing`: the journal knows of a cleaned
-    /// segment that may not have its name yet.
-    pub(super) fn end(&mut self, log: &LogReader, is_replacing: bool) -> io::Result<()> {
-        self.forget_gone(&log.segments())?;
+    /// Copies and syncs the remainder. The source must no longer change. `is_replacing`: the journal records a cleaned
+    /// segment that may not have been renamed yet.
+    pub(super) fn finish(&mut self, log: &LogReader, is_replacing: bool) -> io::Result<()> {
+        self.remove_stale(&log.segments())?;
         let LogFiles { disk, dir, .. } = log.files();
         let mut entries = disk.list(dir)?;
         entries.retain(|entry| {
@@ -133,7 +133,7 @@ impl Copy {
             let len = file.len()?;
             let from = match parse_name(&entry.name) {
                 Some((base, LOG)) => self.segments.get(&base).map(|it| it.len).filter(|it| *it <= len),
-                _ => self.ahead.get(&entry.name).copied().filter(|it| *it == len),
+                _ => self.precopied.get(&entry.name).copied().filter(|it| *it == len),
             };
             if from != Some(len) {
                 let syncs = !is_planted(Bug::MovedBeforeSync);
@@ -144,24 +144,28 @@ impl Copy {
         self.to.disk.sync_dir(&self.to.path)
     }
 
-    /// Removes what is of segments that the log has no more.
-    fn forget_gone(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
-        let is_gone = |base: &i64, copied: &mut Copied| {
-            let place = segments.binary_search_by_key(base, |it| it.base_offset());
-            !place.is_ok_and(|place| std::ptr::eq(Arc::as_ptr(&segments[place]), copied.of.as_ptr()))
+    /// Removes the copies of segments that the log no longer has.
+    fn remove_stale(&mut self, segments: &[Arc<Segment>]) -> io::Result<()> {
+        let is_gone = |base: &i64, copied: &mut CopiedSegment| {
+            let index = segments.binary_search_by_key(base, |it| it.base_offset());
+            !index.is_ok_and(|index| std::ptr::eq(Arc::as_ptr(&segments[index]), copied.source.as_ptr()))
         };
         let gone: Vec<_> = self.segments.extract_if(.., is_gone).collect();
         for (base, _) in gone {
-            for name in DERIVED.iter().chain([&LOG]).map(|suffix| name_of(base, suffix)) {
+            for name in DERIVED_SUFFIXES
+                .iter()
+                .chain([&LOG])
+                .map(|suffix| file_name(base, suffix))
+            {
                 remove_if_there(&*self.to.disk, &self.dir.join(&name))?;
-                self.ahead.remove(&name);
+                self.precopied.remove(&name);
             }
         }
         Ok(())
     }
 
-    /// Copies a file that may not be there, or be replaced meanwhile; its bytes.
-    fn copy_ahead(&mut self, from: &LogFiles, name: String) -> io::Result<u64> {
+    /// Copies a file that may be missing or concurrently replaced. Returns the bytes copied.
+    fn precopy(&mut self, from: &LogFiles, name: String) -> io::Result<u64> {
         let copy = || {
             let file = from.disk.open(&from.dir.join(&name))?;
             let len = file.len()?;
@@ -169,32 +173,32 @@ impl Copy {
         };
         match copy() {
             Ok(len) => {
-                self.ahead.insert(name, len);
+                self.precopied.insert(name, len);
                 Ok(len)
             }
-            // The end sees to it.
+            // `finish` copies it.
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => Ok(0),
             Err(error) => Err(error),
         }
     }
 
-    /// Adds bytes of a file to its copy, which ends where they begin, or is made anew where that is the file's beginning.
+    /// Appends a byte range of `source` to its copy. A range that starts at 0 recreates the file.
     fn write(&self, name: &str, source: &dyn DiskFile, bytes: std::ops::Range<u64>, syncs: bool) -> io::Result<()> {
         let path = self.dir.join(name);
         let file = match bytes.start {
             0 => remove_if_there(&*self.to.disk, &path).and_then(|()| self.to.disk.create(&path))?,
             _ => self.to.disk.open(&path)?,
         };
-        let mut piece = vec![0; PIECE.min(bytes.end - bytes.start) as usize];
-        for position in bytes.clone().step_by(PIECE as usize) {
-            let piece = &mut piece[..PIECE.min(bytes.end - position) as usize];
-            read_exact_at(source, piece, position)?;
-            write_all_at(&*file, &[piece], position)?;
+        let mut chunk = vec![0; CHUNK_BYTES.min(bytes.end - bytes.start) as usize];
+        for position in bytes.clone().step_by(CHUNK_BYTES as usize) {
+            let chunk = &mut chunk[..CHUNK_BYTES.min(bytes.end - position) as usize];
+            read_exact_at(source, chunk, position)?;
+            write_all_at(&*file, &[chunk], position)?;
         }
         if syncs { file.sync_data() } else { Ok(()) }
     }
 }
 
-fn name_of(base: i64, suffix: &str) -> String {
+fn file_name(base: i64, suffix: &str) -> String {
     format!("{base:020}.{suffix}")
 }

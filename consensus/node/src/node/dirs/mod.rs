@@ -12,17 +12,17 @@ use crate::store::dirs::LogDir;
 use crate::store::ring::RingSettings;
 
 impl Node {
-    /// Its directories: the first, the others of `log.dirs`, then those that have partitions and are not named there.
+    /// The directories of `log.dirs` in order, followed by any that hold partitions but are no longer configured.
     pub fn log_dirs(&self) -> &[Arc<LogDir>] {
         self.context.dirs.all()
     }
 
-    /// How many `log.dirs` names beside the first.
+    /// The number of directories in `log.dirs` other than the first.
     pub fn further_dirs(&self) -> u32 {
-        self.context.dirs.named as u32 - 1
+        self.context.dirs.configured as u32 - 1
     }
 
-    /// Whether a directory is to get no more partitions (`cordoned.log.dirs`).
+    /// Whether a directory accepts no new partitions (`cordoned.log.dirs`).
     pub fn is_cordoned(&self, dir: &LogDir) -> bool {
         self.context.dirs.is_cordoned(dir, &self.image(), self.meta.node_id)
     }
@@ -33,9 +33,9 @@ impl Node {
         self.context.dirs.use_rings(settings);
     }
 
-    /// Lets those rings grow after large bursts, until they have `total_bytes` together.
+    /// Lets the write-ahead rings grow after large bursts, up to a combined `total_bytes`.
     #[doc(hidden)]
     pub fn let_rings_grow(&self, total_bytes: u64) {
-        self.context.dirs.let_rings_grow(total_bytes);
+        self.context.dirs.set_max_ring_bytes(total_bytes);
     }
 }

@@ -1,9 +1,10 @@
-//! A partition moves to another directory of its node while it serves (AlterReplicaLogDirs).
+//! Moves an online partition to another log directory of its node (AlterReplicaLogDirs).
 //!
-//! Order: the journal has the wish, synced, before it is answered. The log is copied to `<partition>.<topic id>-future`. When little is
-//! left the partition is closed, and the rest is copied; files and names are synced. Then the journal says that the log lies there; that
-//! is synced, and decides. Who opens the partition does what is left ([`crate::store::partition::finish_move`]). A start before the decision removes
-//! the copy, and begins again.
+//! Order: the request is synced to the journal before the response. The log is copied to
+//! `<partition>.<topic id>-future`. When little is left, the partition is closed, the rest is copied, and files and
+//! directories are synced. Syncing the new location to the journal is the commit point. Reopening the partition
+//! completes the move ([`crate::store::partition::finish_move`]). A restart before the commit point removes the copy
+//! and starts over.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,9 +15,9 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use storage::journal::{GroupId, Home, Moving, Record, RecoveredJournal};
 
-use super::copy::Copy;
+use super::copy::LogCopy;
 use crate::base::log;
-use crate::data_dir::partition_dir::{is_there, move_aside, topic_id_of};
+use crate::data_dir::partition_dir::{dir_exists, move_aside, topic_id_of};
 use crate::metadata::image::Image;
 use crate::node::Node;
 use crate::store::dirs::{Dirs, LogDir};
@@ -24,95 +25,98 @@ use crate::store::partition::Partition;
 use crate::store::partition::finish_move::future_of;
 
 const LOG_TARGET: &str = "broker::node::dirs::moves";
-/// The property that bounds the bytes a second of all moves of a node.
-const RATE: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
-/// Bytes that are copied and synced in one step, at most; about so many are left for when the partition is closed.
+/// Limits the combined bytes per second of all moves on a node.
+const RATE_PROPERTY: &str = "replica.alter.log.dirs.io.max.bytes.per.second";
+/// The maximum bytes copied and synced per step. Also about the most that is copied while the partition is closed.
 const STEP_BYTES: u64 = 4 << 20;
-/// Into how many steps the rate is cut.
+/// A throttled move copies one second's quota in this many steps.
 const STEPS_PER_SECOND: u64 = 10;
-/// No step is paid for with a longer pause: the rate may be raised meanwhile.
+/// Caps the throttle delay after a step, so that a raised rate takes effect soon.
 const MAX_PAUSE_US: u64 = 10_000_000;
-/// So long a partition that is about to be closed may take to give its lead away, and to commit what it has taken.
-const DRAIN: Duration = Duration::from_secs(2);
+/// How long a partition may take to transfer leadership and commit pending writes before it is closed.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How far a move has come.
+/// The progress of a move.
 #[derive(Clone)]
 pub struct Move {
-    /// Where it goes.
+    /// The target directory.
     pub to: Arc<LogDir>,
-    /// Bytes of batches that are there.
+    /// Bytes copied so far.
     pub bytes: u64,
-    /// All below this offset is.
+    /// All records below this offset have been copied.
     pub offset: i64,
 }
 
-/// Why a partition does not move.
+/// Why a move was rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MoveError {
-    /// The node has no replica of it. One that comes is put there.
+    /// The node has no replica of the partition. A future replica will be created in the requested directory.
     NotHere,
-    /// The directory is to get no partitions.
+    /// The directory accepts no new partitions.
     Cordoned,
-    /// The partition or the directory is out of service, there is no room, or the journal refuses.
+    /// The partition or directory is out of service, the disk lacks space, or the journal write failed.
     Storage,
 }
 
-/// The moves of a node.
+/// A node's pending moves between log directories.
 #[derive(Default)]
 pub(crate) struct Moves {
-    wished: Mutex<BTreeMap<GroupId, Move>>,
-    /// The rate allows no more before this, in microseconds of the monotonic clock.
-    paid_until: AtomicU64,
+    pending: Mutex<BTreeMap<GroupId, Move>>,
+    /// Monotonic time before which the rate limit allows no copying.
+    resume_at_us: AtomicU64,
 }
 
-/// What the one has at hand who brings partitions to a directory, one after the other.
+/// The copy in progress to one directory. Partitions are moved there one at a time.
 #[derive(Default)]
-pub(crate) struct Mover(Option<(GroupId, Copy)>);
+pub(crate) struct Mover(Option<(GroupId, LogCopy)>);
 
 impl Moves {
-    /// Those that the life before has left.
-    pub(crate) fn recall(&self, dirs: &Dirs, journal: &RecoveredJournal) {
+    /// Resumes the unfinished moves recorded in the journal.
+    pub(crate) fn restore(&self, dirs: &Dirs, journal: &RecoveredJournal) {
         for (group, state) in &journal.groups {
             if let Moving::To(id) = state.home.moving
                 && let Some(to) = dirs.online().find(|dir| dir.id == id)
             {
-                self.wish(*group, to);
+                self.add(*group, to);
             }
         }
     }
 
-    /// What was copied so far is paid for.
     #[cfg(test)]
-    pub(super) fn forget_rate(&self) {
-        self.paid_until.store(0, Ordering::Relaxed);
+    pub(super) fn reset_throttle(&self) {
+        self.resume_at_us.store(0, Ordering::Relaxed);
     }
 
-    fn wish(&self, group: GroupId, to: &Arc<LogDir>) {
-        let mut wished = self.wished.lock();
-        if wished.get(&group).is_none_or(|known| known.to.id != to.id) {
+    fn add(&self, group: GroupId, to: &Arc<LogDir>) {
+        let mut pending = self.pending.lock();
+        if pending.get(&group).is_none_or(|entry| entry.to.id != to.id) {
             let (to, bytes, offset) = (to.clone(), 0, 0);
-            wished.insert(group, Move { to, bytes, offset });
+            pending.insert(group, Move { to, bytes, offset });
         }
     }
 }
 
 impl Node {
-    /// Has each partition move to a directory. One that lies there stays, wherever it was to go. It waits for one sync of the journal.
-    pub fn move_partitions(&self, wishes: &[(GroupId, Arc<LogDir>)]) -> Vec<Result<(), MoveError>> {
-        let _nothing_changes = self.reconciler.applying.lock();
-        let noted: Vec<_> = wishes.iter().map(|(group, to)| self.note_wish(*group, to)).collect();
+    /// Starts moving each partition to the given directory. Naming its current directory cancels a pending move. Blocks
+    /// for one journal sync.
+    pub fn move_partitions(&self, requests: &[(GroupId, Arc<LogDir>)]) -> Vec<Result<(), MoveError>> {
+        let _apply_guard = self.reconciler.applying.lock();
+        let recorded: Vec<_> = requests
+            .iter()
+            .map(|(group, to)| self.request_move(*group, to))
+            .collect();
         let synced = self.context.journal.sync().map(drop).map_err(|_| MoveError::Storage);
-        noted.into_iter().map(|noted| noted.and(synced)).collect()
+        recorded.into_iter().map(|recorded| recorded.and(synced)).collect()
     }
 
-    /// The partitions that are on their way.
+    /// The moves in progress.
     pub fn moves(&self) -> BTreeMap<GroupId, Move> {
-        let mut moves = self.moves.wished.lock().clone();
+        let mut moves = self.moves.pending.lock().clone();
         moves.retain(|_, it| !it.to.is_offline());
         moves
     }
 
-    fn note_wish(&self, group: GroupId, to: &Arc<LogDir>) -> Result<(), MoveError> {
+    fn request_move(&self, group: GroupId, to: &Arc<LogDir>) -> Result<(), MoveError> {
         let partition = self.hosted.topics.partition_by_id(group.topic_id, group.partition);
         let stays = partition.as_ref().is_some_and(|it| it.dir().id == to.id);
         if to.is_offline() {
@@ -123,8 +127,8 @@ impl Node {
         }
         let Some(partition) = partition else {
             let (mut preferred, image) = (self.reconciler.preferred.lock(), self.image());
-            preferred.insert(group, to.place);
-            // Now and then, so that there are never many more than partitions.
+            preferred.insert(group, to.index);
+            // Prune deleted partitions occasionally, to bound the map.
             if preferred.len() > 2 * image.partition_count() {
                 preferred.retain(|group, _| image.partition(*group).is_some());
             }
@@ -132,30 +136,30 @@ impl Node {
         };
         let (home, moving) = (self.context.journal.home(group), Moving::To(to.id));
         if stays {
-            return self.call_off(group, home);
+            return self.cancel_move(group, home);
         }
-        let is_on_its_way = home.moving == moving;
-        let has_room = is_on_its_way
+        let is_moving = home.moving == moving;
+        let has_space = is_moving
             || to
                 .free_and_total()
                 .is_ok_and(|(free, _)| free > partition.reader().size());
-        if !has_room || home.moving == Moving::Arriving || partition.out_of_service().is_some() {
+        if !has_space || home.moving == Moving::Arriving || partition.out_of_service().is_some() {
             return Err(MoveError::Storage);
         }
-        let noted = self
+        let recorded = self
             .context
             .journal
             .append(&[(group, Record::Home(Home { moving, ..home }))]);
-        noted.map_err(|_| MoveError::Storage)?;
-        self.moves.wish(group, to);
-        if !is_on_its_way {
+        recorded.map_err(|_| MoveError::Storage)?;
+        self.moves.add(group, to);
+        if !is_moving {
             log::info!(%partition, to = %to.path.display(), "moving the partition to another log directory");
         }
         Ok(())
     }
 
-    /// The caller keeps the node's partitions from changing.
-    fn call_off(&self, group: GroupId, home: Home) -> Result<(), MoveError> {
+    /// The caller must hold the reconciler's `applying` lock.
+    fn cancel_move(&self, group: GroupId, home: Home) -> Result<(), MoveError> {
         if matches!(home.moving, Moving::To(_)) {
             let stays = Record::Home(Home {
                 moving: Moving::No,
@@ -166,105 +170,106 @@ impl Node {
                 .append(&[(group, stays)])
                 .map_err(|_| MoveError::Storage)?;
         }
-        self.moves.wished.lock().remove(&group);
+        self.moves.pending.lock().remove(&group);
         Ok(())
     }
 
-    /// One step of the moves to a directory; whether there was one to take.
-    pub(crate) fn move_on(&self, to: &Arc<LogDir>, Mover(at_hand): &mut Mover) -> bool {
-        if let Some((_, copy)) = at_hand.take_if(|(group, _)| self.to_be_moved(*group, to).is_none()) {
+    /// Runs one step of the moves to a directory. Returns whether there was work.
+    pub(crate) fn advance_moves(&self, to: &Arc<LogDir>, Mover(current): &mut Mover) -> bool {
+        if let Some((_, copy)) = current.take_if(|(group, _)| self.movable_partition(*group, to).is_none()) {
             discard(to, &copy);
         }
-        let next = match at_hand {
-            Some((group, _)) => self.to_be_moved(*group, to),
+        let next = match current {
+            Some((group, _)) => self.movable_partition(*group, to),
             None => self.next_to_move(to),
         };
         let now_us = self.context.clock.monotonic_ms() * 1_000;
-        let is_paid = self.moves.paid_until.load(Ordering::Relaxed) <= now_us;
-        let Some(partition) = next.filter(|it| is_paid && !it.is_closed()) else {
+        let has_quota = self.moves.resume_at_us.load(Ordering::Relaxed) <= now_us;
+        let Some(partition) = next.filter(|it| has_quota && !it.is_closed()) else {
             return false;
         };
-        if let Err(error) = self.step(&partition, to, at_hand, now_us) {
-            let is_worthless = self.give_up(&partition, to, &error);
-            if let Some((_, copy)) = at_hand.take().filter(|_| is_worthless) {
+        if let Err(error) = self.copy_step(&partition, to, current, now_us) {
+            let can_discard = self.abort_move(&partition, to, &error);
+            if let Some((_, copy)) = current.take().filter(|_| can_discard) {
                 discard(to, &copy);
             }
         }
         true
     }
 
-    /// A step has failed. Whether the copy may go: a decision that the journal has refused may be on its disk until it takes more.
-    fn give_up(&self, partition: &Partition, to: &LogDir, error: &io::Error) -> bool {
-        let _nothing_changes = self.reconciler.applying.lock();
+    /// Aborts a move after a failed step. Returns whether the copy can be removed: a commit record whose write failed
+    /// may still be on disk until a later journal write succeeds.
+    fn abort_move(&self, partition: &Partition, to: &LogDir, error: &io::Error) -> bool {
+        let _apply_guard = self.reconciler.applying.lock();
         let home = self.context.journal.home(partition.id);
-        // Of a partition that was deleted or opened anew meanwhile it is no failure.
-        if home.moving != Moving::To(to.id) || (partition.is_closed() && !partition.is_leaving()) {
+        // Not a failure if the partition was deleted or reopened meanwhile.
+        if home.moving != Moving::To(to.id) || (partition.is_closed() && !partition.is_moving()) {
             return true;
         }
         log::error!(%partition, to = %to.path.display(), %error, "cannot move the partition; it stays in its current log directory");
-        self.moves.wished.lock().remove(&partition.id);
-        self.call_off(partition.id, home).is_ok()
+        self.moves.pending.lock().remove(&partition.id);
+        self.cancel_move(partition.id, home).is_ok()
     }
 
     fn next_to_move(&self, to: &LogDir) -> Option<Arc<Partition>> {
-        let wished = self.moves.wished.lock();
-        let groups: Vec<_> = wished
+        let pending = self.moves.pending.lock();
+        let groups: Vec<_> = pending
             .iter()
             .filter(|(_, it)| it.to.id == to.id)
             .map(|(group, _)| *group)
             .collect();
-        drop(wished);
-        groups.into_iter().find_map(|group| self.to_be_moved(group, to))
+        drop(pending);
+        groups.into_iter().find_map(|group| self.movable_partition(group, to))
     }
 
-    /// A partition that is to go there, and can. One that is out of service waits.
-    fn to_be_moved(&self, group: GroupId, to: &LogDir) -> Option<Arc<Partition>> {
-        let mut wished = self.moves.wished.lock();
+    /// Returns the partition if it has a pending move to `to` and is in service.
+    fn movable_partition(&self, group: GroupId, to: &LogDir) -> Option<Arc<Partition>> {
+        let mut pending = self.moves.pending.lock();
         if self.context.journal.home(group).moving != Moving::To(to.id) {
-            if wished.get(&group).is_some_and(|it| it.to.id == to.id) {
-                wished.remove(&group);
+            if pending.get(&group).is_some_and(|it| it.to.id == to.id) {
+                pending.remove(&group);
             }
             return None;
         }
-        wished.get(&group)?;
-        drop(wished);
+        pending.get(&group)?;
+        drop(pending);
         let partition = self.hosted.topics.partition_by_id(group.topic_id, group.partition);
         partition.filter(|it| it.out_of_service().is_none())
     }
 
-    fn step(
+    fn copy_step(
         &self,
         partition: &Arc<Partition>,
         to: &Arc<LogDir>,
-        at_hand: &mut Option<(GroupId, Copy)>,
+        current: &mut Option<(GroupId, LogCopy)>,
         now_us: u64,
     ) -> io::Result<()> {
         let (group, log) = (partition.id, partition.reader());
-        let (_, copy) = match at_hand {
-            Some(at_hand) => at_hand,
+        let (_, copy) = match current {
+            Some(current) => current,
             None => {
-                let dir = future_of(&to.of_partition(&partition.topic, group), group);
-                at_hand.insert((group, Copy::begin(to.clone(), dir)?))
+                let dir = future_of(&to.partition_path(&partition.topic, group), group);
+                current.insert((group, LogCopy::begin(to.clone(), dir)?))
             }
         };
-        let room = self.space.at(to);
-        if !room.has_for(log.size().saturating_sub(copy.size())) {
+        let space = self.space.of_dir(to);
+        if !space.can_fit(log.size().saturating_sub(copy.size())) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         let rate = self.move_rate(&self.image());
         let budget = (rate / STEPS_PER_SECOND).clamp(1, STEP_BYTES);
         let bytes = copy.advance(log, budget)?;
-        room.take(bytes as usize);
-        self.moves.paid_until.fetch_max(now_us, Ordering::Relaxed);
-        self.moves.paid_until.fetch_add(
+        space.consume(bytes as usize);
+        self.moves.resume_at_us.fetch_max(now_us, Ordering::Relaxed);
+        self.moves.resume_at_us.fetch_add(
             (bytes.saturating_mul(1_000_000) / rate).min(MAX_PAUSE_US),
             Ordering::Relaxed,
         );
-        if let Some(known) = self.moves.wished.lock().get_mut(&group).filter(|it| it.to.id == to.id) {
-            (known.bytes, known.offset) = (copy.size(), copy.reaches());
+        if let Some(entry) = self.moves.pending.lock().get_mut(&group).filter(|it| it.to.id == to.id) {
+            (entry.bytes, entry.offset) = (copy.size(), copy.copied_offset());
         }
-        if bytes < budget && self.switch(partition, to, copy)? {
-            *at_hand = None;
+        if bytes < budget && self.switch_dir(partition, to, copy)? {
+            *current = None;
         }
         Ok(())
     }
@@ -272,82 +277,89 @@ impl Node {
     fn move_rate(&self, image: &Image) -> u64 {
         let rate = self
             .broker_overrides(image)
-            .get(RATE)
+            .get(RATE_PROPERTY)
             .and_then(|it| it.trim().parse().ok());
         rate.unwrap_or(u64::MAX).max(1)
     }
 
-    /// Closes the partition, ends the copy, and opens the partition again: there, if all went well. Whether it did.
-    pub(super) fn switch(&self, partition: &Arc<Partition>, to: &Arc<LogDir>, copy: &mut Copy) -> io::Result<bool> {
+    /// Closes the partition, finishes the copy, and reopens the partition, on success in the new directory. Returns
+    /// whether it moved.
+    pub(super) fn switch_dir(
+        &self,
+        partition: &Arc<Partition>,
+        to: &Arc<LogDir>,
+        copy: &mut LogCopy,
+    ) -> io::Result<bool> {
         let (group, journal) = (partition.id, &self.context.journal);
-        if !self.clear_name(partition, to)? || !partition.begin_leaving() {
+        if !self.clear_target_path(partition, to)? || !partition.begin_move() {
             return Ok(false);
         }
-        let end = Instant::now() + DRAIN;
-        let is_led_away = partition.leader_epoch().is_some()
+        let deadline = Instant::now() + DRAIN_TIMEOUT;
+        let is_transferring = partition.leader_epoch().is_some()
             && partition.has_company()
-            && partition.hand_over(None, self.context.clock.monotonic_ms());
+            && partition.transfer_leader(None, self.context.clock.monotonic_ms());
         partition.sync_soon();
         self.flush_until(partition, || {
             let leads = partition.leader_epoch().is_some();
-            let is_awaited = partition.uncommitted_end().is_some() && (leads || is_led_away);
-            !(is_awaited || (leads && is_led_away) || (leads && partition.is_queued())) || Instant::now() >= end
+            let is_awaited = partition.uncommitted_end().is_some() && (leads || is_transferring);
+            !(is_awaited || (leads && is_transferring) || (leads && partition.is_queued()))
+                || Instant::now() >= deadline
         });
-        // So that little is read when it is opened.
-        self.flusher.of(partition.dir()).write_marks();
+        // Record progress, so that reopening has little to recover.
+        self.flusher.for_dir(partition.dir()).write_marks();
         partition.close();
-        // While the flusher has it, it is not left alone.
+        // The flusher may still touch the files while the partition is queued.
         self.flush_until(partition, || !partition.is_queued());
         let copied = match partition.out_of_service() {
             Some(reason) => Err(io::Error::other(reason)),
-            None => copy.end(partition.reader(), journal.is_replacing(group)),
+            None => copy.finish(partition.reader(), journal.is_replacing(group)),
         };
-        let _nothing_changes = self.reconciler.applying.lock();
-        if !self.still_has(partition) {
-            // It was deleted, or has made way for another replica.
+        let _apply_guard = self.reconciler.applying.lock();
+        if !self.still_hosts(partition) {
+            // The replica was deleted or replaced.
             return Ok(false);
         }
-        let decided = copied.and_then(|()| match journal.home(group).moving == Moving::To(to.id) {
+        let committed = copied.and_then(|()| match journal.home(group).moving == Moving::To(to.id) {
             true => {
                 let (dir, moving) = (to.id, Moving::Arriving);
-                let noted = journal.append(&[(group, Record::Home(Home { dir, moving }))]);
-                noted.map(|_| true).map_err(io::Error::other)
+                let recorded = journal.append(&[(group, Record::Home(Home { dir, moving }))]);
+                recorded.map(|_| true).map_err(io::Error::other)
             }
             false => Err(io::Error::other("the move was cancelled")),
         });
-        self.reconciler.open_again(partition);
-        if decided.is_ok() {
-            self.moves.wished.lock().remove(&group);
+        self.reconciler.reopen_moved(partition);
+        if committed.is_ok() {
+            self.moves.pending.lock().remove(&group);
             log::info!(%partition, to = %to.path.display(), "moved the partition to another log directory");
         }
-        decided
+        committed
     }
 
-    /// Whether it is still the one that is found.
-    fn still_has(&self, partition: &Arc<Partition>) -> bool {
+    /// Whether this instance of the partition is still in the topic map.
+    fn still_hosts(&self, partition: &Arc<Partition>) -> bool {
         let topics = self.hosted.topics.load();
         topics
             .partition(partition.id)
             .is_some_and(|it| Arc::ptr_eq(it, partition))
     }
 
-    /// Puts aside what has the partition's name in the directory that it goes to. The end of the copy syncs that. `false`: the
-    /// partition is gone, and the name may be that of one which serves, as of a topic that was made anew.
-    fn clear_name(&self, partition: &Arc<Partition>, to: &LogDir) -> io::Result<bool> {
-        let dir = to.of_partition(&partition.topic, partition.id);
-        if !is_there(&*to.disk, &dir)? {
+    /// Renames any directory that has the partition's name in the target; finishing the copy syncs the rename. Returns
+    /// `false` if the partition is gone, since the name may then belong to a live partition of a recreated topic.
+    fn clear_target_path(&self, partition: &Arc<Partition>, to: &LogDir) -> io::Result<bool> {
+        let dir = to.partition_path(&partition.topic, partition.id);
+        if !dir_exists(&*to.disk, &dir)? {
             return Ok(true);
         }
-        let _nothing_changes = self.reconciler.applying.lock();
-        if !self.still_has(partition) {
+        let _apply_guard = self.reconciler.applying.lock();
+        if !self.still_hosts(partition) {
             return Ok(false);
         }
         move_aside(&*to.disk, &dir, topic_id_of(&*to.disk, &dir)?, false).map(|()| true)
     }
 
-    /// Waits, and does the partition's flushes where no thread does.
+    /// Waits for `is_done`, running flush passes itself if there are no flusher threads.
     fn flush_until(&self, partition: &Partition, is_done: impl Fn() -> bool) {
-        let flusher = self.flusher.of(partition.dir());
+        let flusher = self.flusher.for_dir(partition.dir());
         while !is_done() && !partition.dir().is_offline() {
             if flusher.has_threads() || !flusher.pass() {
                 std::thread::sleep(Duration::from_millis(1));
@@ -356,7 +368,7 @@ impl Node {
     }
 }
 
-fn discard(to: &LogDir, copy: &Copy) {
+fn discard(to: &LogDir, copy: &LogCopy) {
     if let Err(error) = to.disk.remove_dir_all(&copy.dir) {
         log::warn!(dir = %copy.dir.display(), %error, "cannot remove an unused partition copy; it stays until the next start");
     }

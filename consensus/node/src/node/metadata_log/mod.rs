@@ -1,5 +1,5 @@
-//! The upkeep of the metadata log: the controller writes snapshots into it, each node trims it up to one, and a node that is
-//! behind the leader's log start installs the leader's files.
+//! Maintenance of the metadata log: the controller writes snapshots into it, each node trims it up to a snapshot, and a
+//! node that is behind the leader's log start installs the leader's files.
 
 mod replica;
 mod snapshot;
@@ -12,9 +12,8 @@ use crate::node::Node;
 pub(crate) use replica::OpenMetadata;
 use snapshot::SnapshotWriter;
 
-/// A node's state for this.
 #[derive(Debug, Default)]
-pub(crate) struct MetadataUpkeep {
+pub(crate) struct MetadataMaintenance {
     settings: Mutex<SnapshotSettings>,
     writer: Mutex<SnapshotWriter>,
 }
@@ -22,6 +21,6 @@ pub(crate) struct MetadataUpkeep {
 impl Node {
     /// Replaces the default settings for metadata snapshots.
     pub fn set_snapshot_settings(&self, settings: SnapshotSettings) {
-        *self.metadata_upkeep.settings.lock() = settings;
+        *self.metadata_maintenance.settings.lock() = settings;
     }
 }

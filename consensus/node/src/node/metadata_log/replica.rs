@@ -23,7 +23,7 @@ use crate::transport::{Manifest, Peers};
 
 const LOG_TARGET: &str = "broker::node::start::metadata";
 
-/// What the metadata's replica is opened with, and shares with those that follow.
+/// The resources for opening the metadata replica, which the other partitions then share.
 #[derive(Default)]
 pub(crate) struct OpenMetadata {
     pub(crate) queue: Arc<FlushQueue>,
@@ -33,7 +33,7 @@ pub(crate) struct OpenMetadata {
 }
 
 impl OpenMetadata {
-    pub(crate) fn opening<'a>(
+    pub(crate) fn open_options<'a>(
         &'a self,
         context: &'a NodeContext,
         meta: &Meta,
@@ -41,8 +41,10 @@ impl OpenMetadata {
         stop: StopKind,
     ) -> OpenPartition<'a> {
         let id = GroupId::new(METADATA_TOPIC_ID, 0);
-        let alone = member_of(meta.node_id, FOUNDER);
-        let (member, first) = meta.place.map_or((alone, alone), |place| (place.own, place.first));
+        let standalone = member_of(meta.node_id, FOUNDER);
+        let (member, first) = meta
+            .place
+            .map_or((standalone, standalone), |identity| (identity.own, identity.first));
         OpenPartition {
             topic: METADATA_TOPIC.into(),
             id,
@@ -53,12 +55,12 @@ impl OpenMetadata {
             dir: context.dirs.first().clone(),
             dirs: context.dirs.all(),
             removals: None,
-            is_shared: meta.place.is_some(),
+            is_replicated: meta.place.is_some(),
             settings: Arc::new(settings),
             member,
-            founders: vec![first],
+            initial_voters: vec![first],
             is_in_cluster: meta.place.is_some(),
-            refounded: None,
+            unclean_recovery: None,
             remote: None,
             journal: &context.journal,
             flush_queue: &self.queue,
@@ -74,37 +76,37 @@ impl OpenMetadata {
 }
 
 impl Node {
-    /// From now on what the metadata's replica commits is applied.
-    pub(crate) fn follow_metadata(&self) {
-        let follower = ApplyMetadata::new(&self.errands, &self.reconciler, &self.newly_elected);
-        self.hosted.metadata().set_follower(Some(Arc::new(follower)));
+    /// Subscribes the reconciler to committed metadata records.
+    pub(crate) fn subscribe_to_metadata(&self) {
+        let subscriber = ApplyMetadata::new(&self.tasks, &self.reconciler, &self.newly_elected);
+        self.hosted.metadata().set_follower(Some(Arc::new(subscriber)));
     }
 
-    /// Opens the metadata's replica anew from disk if it has failed, as is done for partitions. The image stays: it is of
-    /// committed records, and goes on once the replica knows again that there are more.
-    pub(crate) fn rebuild_metadata(&self) {
-        let _nothing_changes = self.reconciler.applying.lock();
+    /// Reopens the metadata replica from disk if it has failed. The image holds only committed records, so it is kept,
+    /// and advances again after the replica's commit offset has passed it.
+    pub(crate) fn reopen_failed_metadata(&self) {
+        let _apply_guard = self.reconciler.applying.lock();
         let failed = self.hosted.metadata();
-        if !self.reconciler.close_to_rebuild(&failed) {
+        if !self.reconciler.close_for_reopen(&failed) {
             return;
         }
         self.reopen_metadata(&failed);
     }
 
-    /// Replaces the metadata's log with files from its leader. `false`: the log has all of that by now, or is busy.
+    /// Replaces the metadata log with the leader's files. Returns `false` if the log has caught up or is busy.
     pub(crate) fn install_metadata(
         &self,
         manifest: &Manifest,
         segments: Vec<CleanedSegment>,
     ) -> Result<bool, LogError> {
-        let _nothing_changes = self.reconciler.applying.lock();
+        let _apply_guard = self.reconciler.applying.lock();
         let metadata = self.hosted.metadata();
         // Synced before the journal commits to a trimmed log, which older releases would misread.
-        let raised = self.metadata.keep_out_before(WITH_LEVEL_2, &self.context);
+        let raised = self.metadata.require_format(WITH_LEVEL_2, &self.context);
         let dir = self.context.data_dir.clone();
         raised.map_err(|error| LogError::plain_io("raise the format of", dir, io::Error::other(error)))?;
-        // Its follower would report the closing as a failure.
-        if !finish_install::close_for(&metadata, manifest, || metadata.set_follower(None)) {
+        // Unsubscribe, or the subscriber would report the closing as a failure.
+        if !finish_install::close_for_install(&metadata, manifest, || metadata.set_follower(None)) {
             return Ok(false);
         }
         let placed = finish_install::commit(&metadata, &self.context.journal, manifest, segments);
@@ -112,7 +114,7 @@ impl Node {
         placed.map(|()| true)
     }
 
-    /// Opens the replica that succeeds a closed one. The caller keeps the reconciler from applying metadata.
+    /// Opens a new replica in place of a closed one. The caller must hold the reconciler's `applying` lock.
     fn reopen_metadata(&self, closed: &Partition) {
         let (queue, counters) = self.flusher.queue_and_counters();
         let shared = OpenMetadata {
@@ -124,21 +126,21 @@ impl Node {
         let failures = self.flusher.filesystem_failures();
         let settings = PartitionSettings::clone(&closed.settings());
         let (metadata, _) = shared
-            .opening(&self.context, &self.meta, settings, StopKind::Killed)
+            .open_options(&self.context, &self.meta, settings, StopKind::Killed)
             .run();
         let metadata = Arc::new(metadata);
         if self.meta.place.is_some() {
-            metadata.start_replication(&self.errands, &self.flusher);
+            metadata.start_replication(&self.tasks, &self.flusher);
         }
         self.hosted.set_metadata(metadata.clone());
-        self.flusher.doubt_names_after(failures);
+        self.flusher.handle_syncfs_failures(failures);
         if let Some(reason) = metadata.out_of_service() {
             if let Some(repeated) = self.may_say("opening the metadata", &reason) {
                 log::error!(reason, repeated, "the metadata log is out of service");
             }
             return;
         }
-        self.follow_metadata();
+        self.subscribe_to_metadata();
         self.flusher.push(&metadata, Urgency::Now);
     }
 }

@@ -1,7 +1,7 @@
 //! The controller appends snapshots to the metadata log, where they are replicated and synced like any other batch.
 //!
-//! Decisions wait only for single appends. The image is immutable, so it is encoded without a lock, and other changes are
-//! appended between the snapshot's batches. If the leadership ends first, the snapshot stays without a footer.
+//! Metadata changes wait for one append at most. The image is immutable, so it is encoded without a lock, and other
+//! changes are appended between the snapshot's batches. If leadership is lost first, the snapshot gets no footer.
 
 use std::collections::VecDeque;
 
@@ -25,7 +25,7 @@ const RETRY_MS: u64 = 600_000;
 /// The controller's progress with snapshots. Times are on the monotonic clock.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotWriter {
-    writing: Option<Writing>,
+    writing: Option<PendingSnapshot>,
     /// When this controller first saw a change that the newest snapshot lacks.
     changed_at_ms: Option<u64>,
     not_before_ms: u64,
@@ -33,7 +33,7 @@ pub(super) struct SnapshotWriter {
 
 /// A snapshot whose header is appended.
 #[derive(Debug)]
-struct Writing {
+struct PendingSnapshot {
     /// The leader epoch of its batches.
     epoch: i32,
     remaining: VecDeque<SnapshotPart>,
@@ -44,7 +44,7 @@ struct Writing {
 impl Node {
     /// As the controller, begins a snapshot if one is due, or continues it.
     pub(crate) fn write_snapshot(&self, now_ms: u64) {
-        let writer = &mut *self.metadata_upkeep.writer.lock();
+        let writer = &mut *self.metadata_maintenance.writer.lock();
         let Some(epoch) = self.hosted.metadata().established_epoch() else {
             *writer = SnapshotWriter::default();
             return;
@@ -57,9 +57,9 @@ impl Node {
     }
 
     fn advance_snapshot(&self, writer: &mut SnapshotWriter, epoch: i32, now_ms: u64) -> Result<(), MetadataError> {
-        let (committed, settings) = (self.metadata.replayed(), *self.metadata_upkeep.settings.lock());
-        let is_committed = |writing: &Writing| committed.image.offset() + 1 >= writing.end;
-        let is_over = |it: &mut Writing| it.epoch != epoch || (it.remaining.is_empty() && is_committed(it));
+        let (committed, settings) = (self.metadata.replayed(), *self.metadata_maintenance.settings.lock());
+        let is_committed = |writing: &PendingSnapshot| committed.image.offset() + 1 >= writing.end;
+        let is_over = |it: &mut PendingSnapshot| it.epoch != epoch || (it.remaining.is_empty() && is_committed(it));
         writer.writing.take_if(is_over);
         // The reserve of a full disk is for the changes that free space.
         if self.is_full() {
@@ -92,7 +92,7 @@ impl Node {
                 log::info!(offset, bytes = payload.len(), "writing a metadata snapshot");
                 let remaining = parts_of(offset, &payload, batch_bytes);
                 writer.changed_at_ms = None;
-                self.append_parts(writer.writing.insert(Writing { epoch, remaining, end }))
+                self.append_parts(writer.writing.insert(PendingSnapshot { epoch, remaining, end }))
             }
             Err(error) => {
                 log::error!(offset, %error, "cannot snapshot the metadata, so its log keeps growing; please report this");
@@ -102,7 +102,7 @@ impl Node {
         }
     }
 
-    fn append_parts(&self, writing: &mut Writing) -> Result<(), MetadataError> {
+    fn append_parts(&self, writing: &mut PendingSnapshot) -> Result<(), MetadataError> {
         for _ in 0..MAX_UNCOMMITTED_PARTS {
             let Some(part) = writing.remaining.front() else { break };
             (_, writing.end) = self.append_part(writing.epoch, part)?;

@@ -38,24 +38,24 @@ impl Node {
     fn advance_metadata_start(&self) -> Result<(), MetadataError> {
         let (committed, metadata) = (self.metadata.replayed(), self.hosted.metadata());
         let (reader, is_level_2) = (metadata.reader(), has_level_2(&committed.image));
-        let is_hasty = Defect::TrimmedBeforeSnapshotIsSynced.is_planted();
-        let newest = match is_hasty {
+        let trims_early = Defect::TrimmedBeforeSnapshotIsSynced.is_planted();
+        let newest = match trims_early {
             true => committed.snapshots.last_header.map(|(offset, _)| offset),
             false => committed.snapshots.newest,
         };
         let Some(newest) = newest.filter(|_| is_level_2 || self.meta.place.is_none()) else {
             return Ok(());
         };
-        let mut settings = *self.metadata_upkeep.settings.lock();
+        let mut settings = *self.metadata_maintenance.settings.lock();
         if !is_level_2 {
-            // A small log is not worth losing the way back to an older release.
+            // Trimming prevents downgrades, which is not worth it for a small log.
             settings.retention_ms = None;
         }
         let (segments, start) = (reader.segments(), reader.start_offset());
         let sizes = segments.iter().map(|it| (it.base_offset(), it.size()));
         let sizes: Vec<_> = sizes.filter(|(base, _)| *base >= start).collect();
         let skipped = segments.len() - sizes.len();
-        let age_ms = |place: usize| Some(self.context.clock.wall_ms() - first_timestamp(&segments[skipped + place])?);
+        let age_ms = |index: usize| Some(self.context.clock.wall_ms() - first_timestamp(&segments[skipped + index])?);
         let cutoff = first_retained(&sizes, newest, &settings, age_ms);
         if !is_level_2 {
             // A repair may have trimmed the log already.
@@ -67,9 +67,9 @@ impl Node {
         let Some(cutoff) = cutoff else { return Ok(()) };
         let log = CommittedLog::of(reader);
         for base in log.segments().into_iter().filter(|it| (cutoff..=newest).contains(it)) {
-            if read_payload(&log, base)?.is_some() || (is_hasty && base == newest) {
-                self.metadata.keep_out_before(WITH_LEVEL_2, &self.context)?;
-                self.retention.follow_starts(&[(metadata.clone(), base)]);
+            if read_payload(&log, base)?.is_some() || (trims_early && base == newest) {
+                self.metadata.require_format(WITH_LEVEL_2, &self.context)?;
+                self.retention.apply_start_offsets(&[(metadata.clone(), base)]);
                 break;
             }
         }
@@ -77,7 +77,7 @@ impl Node {
     }
 
     fn raise_standalone_to_level_2(&self) -> Result<(), MetadataError> {
-        self.metadata.keep_out_before(WITH_LEVEL_2, &self.context)?;
+        self.metadata.require_format(WITH_LEVEL_2, &self.context)?;
         let raise = |image: &Image| {
             let level_2 = Record::FeatureLevel(FeatureLevelRecord {
                 name: WEIR_VERSION.to_owned(),
@@ -130,7 +130,7 @@ mod tests {
         let first = |newest, bytes, ms| {
             let mut settings = SnapshotSettings::default();
             (settings.retention_bytes, settings.retention_ms) = (bytes, ms);
-            first_retained(&segments, newest, &settings, |place| Some([40, 30, 20, 10][place]))
+            first_retained(&segments, newest, &settings, |index| Some([40, 30, 20, 10][index]))
         };
         assert_eq!(first(30, None, None), None);
         assert_eq!(first(30, Some(400), Some(30)), None);

@@ -14,11 +14,11 @@ use crate::metadata::image::Partition as Assignment;
 use crate::node::Node;
 use crate::store::partition::Partition;
 
-/// Leaves time for the next copy to begin.
+/// How long a replica rejects batches while waiting for the next copy to begin.
 const FROZEN_MS: u64 = 3_000;
 
 impl Node {
-    /// Asks for files if it is this replica's turn. Returns the offset to report.
+    /// Queues a snapshot install if this replica is next in line. Returns the local start offset to report.
     pub(crate) fn backfill(&self, partition: &Partition) -> Option<i64> {
         let starts = self.local_starts(partition)?;
         let known = || starts.iter().filter_map(|(node, start)| Some(((*start)?, *node)));
@@ -27,7 +27,7 @@ impl Node {
             .find(|(start, _)| *start > first)
             .is_some_and(|(_, node)| node == own)
         {
-            self.lacks(partition.id, source);
+            self.queue_install(partition.id, source);
         }
         known().find(|(_, node)| *node == own).map(|(start, _)| start)
     }
@@ -46,7 +46,7 @@ impl Node {
     pub(crate) fn removes_backfill_source(&self, partition: &Partition, wanted: &Assignment) -> bool {
         let starts = self.local_starts(partition).unwrap_or_default().into_iter();
         let known = starts.filter_map(|(node, start)| Some((start?, wanted.removing_replicas.contains(&node))));
-        // A table reports all the time, and its new replicas get the whole log anyway.
+        // A table's replicas always report their start offsets, and its new replicas get the whole log anyway.
         !partition.remote_rules().is_enabled && known.min().is_some_and(|(_, is_removed)| is_removed)
     }
 
@@ -55,7 +55,7 @@ impl Node {
         let now_ms = self.context.clock.monotonic_ms();
         partition.peer_disks.frozen_until_ms.store(now_ms + FROZEN_MS, Relaxed);
         if partition.leader_epoch().is_some() {
-            partition.hand_over(None, now_ms);
+            partition.transfer_leader(None, now_ms);
         }
     }
 

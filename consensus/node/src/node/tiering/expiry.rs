@@ -9,7 +9,8 @@ use super::leader::Task;
 use super::{LOG_TARGET, TaskError};
 use crate::base::log;
 
-/// An idle log expires in at most about so many steps. Each leaves two entries in the journal until the next segment is removed.
+/// Limits the number of steps in which an idle log expires. Each step leaves two entries in the journal until the next
+/// segment is removed.
 const IDLE_STEPS: i64 = 256;
 
 impl Task<'_> {
@@ -47,7 +48,7 @@ impl Task<'_> {
         let Some(start) = expired.await?.filter(|start| *start > self.committed_start()) else {
             return Ok(());
         };
-        if self.confirm_rules().await && self.partition.settings().log == config {
+        if self.confirm_settings().await && self.partition.settings().log == config {
             self.commit_start(start).await?;
             self.leader.expired = Some((now_ms, log_end));
             log::info!(partition = %self.partition, log_start_offset = start, "expired records of a tiered log");
@@ -60,10 +61,10 @@ impl Task<'_> {
         let (reader, from) = (self.partition.reader(), pointer.end());
         let (segments, log_end, committed) = (reader.segments(), reader.end(), reader.committed());
         let (mut extents, mut total) = (Vec::new(), 0);
-        for (place, segment) in segments.iter().enumerate() {
+        for (index, segment) in segments.iter().enumerate() {
             let start = segment.base_offset();
             let end = segments
-                .get(place + 1)
+                .get(index + 1)
                 .map_or(log_end.offset, |next| next.base_offset());
             let bytes = match () {
                 () if start >= from || Defect::RemoteSizeCountedTwice.is_planted() => segment.size(),

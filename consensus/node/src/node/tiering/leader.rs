@@ -1,4 +1,4 @@
-//! What the leader of a tiered partition does, one round at a time.
+//! The leader's upload, expiry and compaction of a tiered partition, one round at a time.
 //!
 //! Order of a round: check the store's owner, PUT the segments, PUT the manifest, check the owner again, propose the pointer in the same
 //! epoch, wait until it is committed. Only then may replicas remove local segments, and may what the round has dropped be deleted. A
@@ -22,10 +22,10 @@ use crate::node::Node;
 use crate::store::flush::Urgency;
 use crate::store::partition::Partition;
 
-/// If the deletes of more rounds are waiting, a sweep takes their place.
+/// If more rounds than this have pending deletes, a sweep replaces the oldest.
 const MAX_WAITING_DELETES: usize = 1_000;
-/// The store is claimed moments after the first topic is tiered. So long that is no failure.
-const CLAIM_MS: u64 = 10_000;
+/// The store is claimed shortly after the first topic is tiered. An unclaimed store is not an error for this long.
+const CLAIM_GRACE_MS: u64 = 10_000;
 
 /// The state of one leadership.
 pub(super) struct Leader {
@@ -47,7 +47,7 @@ pub(super) struct Leader {
     pub(super) pending: Option<(i64, u64)>,
 }
 
-/// A leader at work.
+/// The context of one run of a leader's tiering work.
 pub(super) struct Task<'a> {
     pub(super) node: &'a Node,
     pub(super) tiering: &'a Tiering,
@@ -88,7 +88,7 @@ impl Leader {
         }
     }
 
-    /// Does what is due. Returns whether more may be due at once.
+    /// Runs the work that is due. Returns whether to run again immediately.
     pub(super) async fn run(&mut self, node: &Node, tiering: &Tiering) -> Result<bool, TaskError> {
         let partition = self.partition.clone();
         let mut task = Task {
@@ -98,11 +98,11 @@ impl Leader {
             partition,
             leader: self,
         };
-        task.repair_if_asked().await;
-        // None of these holds up the others.
+        task.repair_if_requested().await;
+        // A failure in one of these steps does not skip the others.
         let expired = task.expire().await;
         let has_more = task.next_round().await;
-        task.note_comparison(has_more.as_ref().err());
+        task.record_comparison(has_more.as_ref().err());
         let deleted = task.delete_garbage().await;
         if has_more.is_err() {
             task.leader.compaction = None;
@@ -122,7 +122,7 @@ impl<'a> Task<'a> {
             return Ok(false);
         }
         let is_claimed = owner_of(&self.node.image())?.is_some_and(|(_, is_claimed)| is_claimed);
-        if !is_claimed && self.now_ms() < self.leader.began_ms + CLAIM_MS {
+        if !is_claimed && self.now_ms() < self.leader.began_ms + CLAIM_GRACE_MS {
             return Err(TaskError::Deposed);
         }
         if matches!(purpose, Some(Purpose::Disable)) && self.leader.is_reconciled {
@@ -138,7 +138,7 @@ impl<'a> Task<'a> {
         let empty = Manifest::empty(writer.new_id(Kind::Manifest, 0), &topic, self.partition.start_offset());
         match purpose {
             Some(Purpose::Update(pointer)) => self.update(reader, &writer, &pointer, uploadable).await,
-            Some(_) if !self.confirm_rules().await => Ok(false),
+            Some(_) if !self.confirm_settings().await => Ok(false),
             Some(Purpose::Enable) => {
                 self.commit(reader, empty, Garbage::default()).await?;
                 log::info!(partition = %self.partition, "tiered storage is enabled");
@@ -178,7 +178,8 @@ impl<'a> Task<'a> {
         let Some(pointer) = pointer else {
             return rules.is_enabled.then_some(Purpose::Enable);
         };
-        // Without that consent, metadata that was rolled back to before the topic was tiered would delete its history.
+        // Require `remote.log.delete.on.disable`, or a metadata rollback to before the topic was tiered would delete
+        // its history.
         if !rules.is_enabled && rules.deletes_on_disable {
             return Some(Purpose::Disable);
         }
@@ -200,7 +201,7 @@ impl<'a> Task<'a> {
         let (id, log_start) = (writer.new_id(Kind::Manifest, 0), self.committed_start());
         let mut garbage = Garbage::default();
         let mut manifest = match reader.manifest(self.partition.id, pointer).await {
-            // DeleteRecords gets past a manifest that is lost.
+            // If DeleteRecords has covered the whole remote log, a lost manifest is not needed.
             Err(RemoteError::Missing(_) | RemoteError::Corrupt { .. }) if log_start >= pointer.end() => {
                 garbage.needs_sweep = true;
                 Manifest {
@@ -250,7 +251,7 @@ impl<'a> Task<'a> {
         })
     }
 
-    /// Continues or begins a pass. Returns whether that changed the manifest.
+    /// Starts or continues a compaction pass. Returns whether the manifest changed.
     async fn compact(
         &mut self,
         writer: &Writer,
@@ -265,7 +266,7 @@ impl<'a> Task<'a> {
         if running.is_none()
             && options.is_due(&manifest.pointer())
             && let Ok(permit) = self.tiering.compaction.clone().try_acquire_owned()
-            && self.confirm_rules().await
+            && self.confirm_settings().await
         {
             running = Compaction::begin(writer, manifest, options).await?.map(|pass| {
                 (
@@ -323,7 +324,10 @@ impl<'a> Task<'a> {
             }
         }
         self.leader.has_orphans = false;
-        self.leader.progress.lock().note_uploaded(pointer.end(), self.now_ms());
+        self.leader
+            .progress
+            .lock()
+            .record_uploaded(pointer.end(), self.now_ms());
         self.delete_later(garbage);
         Ok(())
     }
@@ -356,7 +360,7 @@ impl<'a> Task<'a> {
         let Some(pointer) = pointer.filter(|_| due > 0 || now_ms >= self.leader.sweep_ms) else {
             return Ok(());
         };
-        // First, so that partitions which queue for a sweep do not keep the others from uploading.
+        // Acquire the sweep permit first, so that partitions waiting for it do not block other uploads.
         let needs_sweep = self.leader.deletes.range(..due).any(|(_, it)| it.needs_sweep);
         let _only_sweep = match needs_sweep || now_ms >= self.leader.sweep_ms {
             true => Some(self.tiering.sweep.acquire().await),
@@ -382,7 +386,7 @@ impl<'a> Task<'a> {
             let waiting: std::collections::BTreeSet<_> = waiting.collect();
             garbage.objects.retain(|id| !waiting.contains(id));
             garbage.delete(reader.bucket(), group).await?;
-            // From its end: slow sweeps would otherwise follow each other, and starve the rounds.
+            // Count from the end of the sweep, or slow sweeps would run back to back and starve uploads.
             self.leader.sweep_ms = self.now_ms() + self.tiering.settings().sweep_interval_ms;
         }
         Ok(())
@@ -399,7 +403,7 @@ impl<'a> Task<'a> {
         Ok(reader)
     }
 
-    /// Begins a round.
+    /// Starts a new round and returns its writer.
     pub(super) fn writer(&mut self, reader: &Reader) -> Writer {
         self.leader.counter += 1;
         let settings = self.tiering.settings();
@@ -418,7 +422,7 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Proposes an entry, as soon as the replica takes one.
+    /// Proposes a Raft entry, retrying until the replica accepts it.
     pub(super) async fn propose(
         &self,
         propose: impl Fn(&mut Replica) -> Result<(), AppendError>,
@@ -436,12 +440,12 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Whether the controller confirms that the settings by which this task decides are still the topic's.
-    pub(super) async fn confirm_rules(&self) -> bool {
+    /// Whether the controller confirms that the topic settings used by this task are current.
+    pub(super) async fn confirm_settings(&self) -> bool {
         let log = self.partition.settings().log.clone();
         Defect::RemoteDisabledOnUnconfirmedSettings.is_planted()
             || (self.tiering.confirm_metadata(self.node).await
-                && !super::repair_store::are_settings_in_doubt(self.node)
+                && !super::repair_store::may_have_stale_settings(self.node)
                 && self.partition.remote_rules() == self.rules
                 && self.partition.settings().log == log)
     }
@@ -468,8 +472,8 @@ impl<'a> Task<'a> {
         self.tiering.runtime.monotonic_ms()
     }
 
-    /// The time by which segments are due for upload.
+    /// The wall time used to decide which segments are due for upload.
     pub(super) fn wall_ms(&self) -> i64 {
-        self.node.cleaner.settled_wall_ms()
+        self.node.cleaner.stable_wall_ms()
     }
 }

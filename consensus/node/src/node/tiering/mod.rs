@@ -49,7 +49,7 @@ const LOG_TARGET: &str = "broker::node::tiering";
 const SCAN_MS: u64 = 1_000;
 const FIRST_RETRY_MS: u64 = 500;
 const MAX_RETRY_MS: u64 = 30_000;
-/// A task looks this often whether what it waits for on this node has happened.
+/// How often a task polls for a local event, such as a commit.
 const POLL_MS: u64 = 10;
 /// A decision that the controller has not confirmed after this long is dropped, and made again later.
 const CONFIRMATION_MS: u64 = 2_000;
@@ -58,7 +58,7 @@ const CONFIRMATION_MS: u64 = 2_000;
 pub struct RemoteStorage {
     /// `weir.remote.store`.
     pub store: Arc<dyn Store>,
-    /// Runs the tasks. Those hold the node, so it must drop them when the node stops.
+    /// Runs the tiering tasks. They hold the node, so the runtime must drop them when the node stops.
     pub runtime: Arc<dyn Runtime>,
     /// The keys, if objects are encrypted.
     pub keys: Option<Arc<dyn Keys>>,
@@ -69,7 +69,7 @@ pub struct RemoteStorage {
 /// The tiered storage of a node.
 pub(crate) struct Tiering {
     node: Weak<Node>,
-    /// Without a cipher, which only the owner in the metadata gives.
+    /// Has no cipher: that is derived from the owner record in the metadata.
     bucket: Bucket,
     runtime: Arc<dyn Runtime>,
     keys: Option<Arc<dyn Keys>>,
@@ -82,7 +82,7 @@ pub(crate) struct Tiering {
     compaction: Arc<Semaphore>,
     /// One sweep at a time: each holds a listing.
     sweep: Semaphore,
-    led: Mutex<BTreeMap<GroupId, Led>>,
+    leaderships: Mutex<BTreeMap<GroupId, Leadership>>,
     controller: Mutex<Controller>,
     read_failures: Mutex<BTreeMap<GroupId, ReadFailure>>,
     repairs: Mutex<repair_requests::Repairs>,
@@ -91,10 +91,10 @@ pub(crate) struct Tiering {
 }
 
 /// A tiered partition that this node leads.
-struct Led {
+struct Leadership {
     partition: Arc<Partition>,
     epoch: i32,
-    /// `None` while a task has it.
+    /// `None` while a task is running.
     leader: Option<Box<Leader>>,
     due_ms: u64,
     failures: u32,
@@ -104,7 +104,7 @@ struct Led {
 /// Why a task ended early.
 #[derive(Debug, thiserror::Error)]
 enum TaskError {
-    /// Not a failure: the work is another node's or task's now.
+    /// Not a failure: another node or task takes over the work.
     #[error("this node no longer leads")]
     Deposed,
     #[error(transparent)]
@@ -119,7 +119,7 @@ enum TaskError {
 }
 
 impl Node {
-    /// Switches tiered storage on. It asks nothing of the store until a topic is tiered.
+    /// Enables tiered storage. The store is not accessed until a topic is tiered.
     pub fn start_tiering(self: &Arc<Self>, storage: RemoteStorage) {
         let settings = storage.settings;
         let tiering = Tiering {
@@ -133,7 +133,7 @@ impl Node {
             rounds: Semaphore::new(settings.max_rounds.clamp(1, Semaphore::MAX_PERMITS)),
             compaction: Arc::new(Semaphore::new(1)),
             sweep: Semaphore::new(1),
-            led: Mutex::default(),
+            leaderships: Mutex::default(),
             controller: Mutex::default(),
             read_failures: Mutex::default(),
             repairs: Mutex::default(),
@@ -171,7 +171,7 @@ impl Node {
         if let Some(reader) = tiering.reader.get() {
             return Ok(reader);
         }
-        // A store keeps its data key for ever.
+        // A store's data key never changes, so the reader can be cached.
         let cipher = self.remote_owner()?.cipher(tiering.keys.as_deref())?;
         let (bucket, settings) = (tiering.bucket.with_cipher(cipher), tiering.settings.lock());
         Ok(tiering
@@ -201,14 +201,14 @@ impl Node {
         tiering.run_controller(&node, now_ms);
         tiering.run_leaders(&node, now_ms);
         tiering.run_recoveries(&node, now_ms);
-        tiering.forget_read_failures(now_ms);
+        tiering.expire_read_failures(now_ms);
         tiering.slots.release_idle();
         if let Some(reader) = tiering.reader.get() {
             reader.release_idle();
         }
     }
 
-    /// From now on no task changes a partition or the metadata.
+    /// After this call, no tiering task changes a partition or the metadata.
     pub(crate) fn stop_tiering(&self) {
         if let Some(tiering) = self.tiering.get() {
             tiering.is_stopping.store(true, Ordering::SeqCst);
@@ -226,7 +226,7 @@ impl Tiering {
     }
 
     fn run_leaders(self: &Arc<Self>, node: &Arc<Node>, now_ms: u64) {
-        let (topics, mut all) = (node.hosted.topics.load_full(), self.led.lock());
+        let (topics, mut all) = (node.hosted.topics.load_full(), self.leaderships.lock());
         all.retain(|_, led| !led.partition.is_closed() && epoch_of(&led.partition) == Some(led.epoch));
         for partition in topics.partitions() {
             let is_tiered = || partition.remote_rules().is_enabled || partition.remote_state().is_some();
@@ -236,7 +236,7 @@ impl Tiering {
             let led = all.entry(partition.id).or_insert_with(|| {
                 let progress = Arc::<Mutex<Progress>>::default();
                 let leader = Leader::new(self, partition.clone(), epoch, progress.clone());
-                Led {
+                Leadership {
                     partition: partition.clone(),
                     epoch,
                     leader: Some(Box::new(leader)),
@@ -246,13 +246,13 @@ impl Tiering {
                 }
             });
             if let Some(leader) = led.leader.take_if(|_| now_ms >= led.due_ms) {
-                let task = self.clone().lead(node.clone(), leader);
+                let task = self.clone().run_leader_task(node.clone(), leader);
                 self.runtime.spawn(Lane::Background, Box::pin(task));
             }
         }
     }
 
-    async fn lead(self: Arc<Self>, node: Arc<Node>, mut leader: Box<Leader>) {
+    async fn run_leader_task(self: Arc<Self>, node: Arc<Node>, mut leader: Box<Leader>) {
         let (partition, progress) = (leader.partition.clone(), leader.progress.clone());
         let outcome = loop {
             match self.polled_regularly(leader.run(&node, &self)).await {
@@ -260,7 +260,7 @@ impl Tiering {
                 outcome => break outcome,
             }
         };
-        let mut all = self.led.lock();
+        let mut all = self.leaderships.lock();
         let led = all.get_mut(&partition.id);
         let Some(led) = led.filter(|led| Arc::ptr_eq(&led.progress, &progress)) else {
             return;
@@ -281,7 +281,8 @@ impl Tiering {
         progress.lock().error = error;
     }
 
-    /// An overloaded cache does not wake all who wait for it. A fetch times out, but a leader would wait for ever.
+    /// Polls `future` periodically, because an overloaded cache does not wake all waiters. A fetch times out, but a
+    /// leader would wait forever.
     async fn polled_regularly<T>(&self, future: impl Future<Output = T>) -> T {
         let (mut future, mut timer) = (pin!(future), self.runtime.sleep(SCAN_MS));
         poll_fn(|context| {
@@ -299,7 +300,7 @@ impl Tiering {
         ms - self.runtime.random() % (ms / 4)
     }
 
-    /// Whether the controller confirms soon that this node has every change of the metadata up to now.
+    /// Waits briefly for the controller to confirm that this node's metadata is current. Returns `false` on timeout.
     async fn confirm_metadata(&self, node: &Node) -> bool {
         let decided_ms = node.context.clock.monotonic_ms();
         while !node.context.lease.confirms(decided_ms) {

@@ -1,7 +1,7 @@
 //! The controller claims the store for the cluster, and keeps checking that it is still the same store.
 //!
-//! Order: the metadata has the owner; the store has it; the metadata says so. Leaders use the store only after that, and from then on a
-//! store without an owner is a wrong one.
+//! Order: the owner is recorded in the metadata, then written to the store, then marked as claimed in the metadata.
+//! Leaders use the store only after that. From then on, a store without an owner object is treated as the wrong store.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ const CLAIMED: &str = "claimed";
 /// The owner is read this often, so that health shows a lost store even if all partitions are idle.
 const PROBE_MS: u64 = 60_000;
 
-/// The controller's work on the store.
+/// The state of the controller's task for the remote store.
 #[derive(Default)]
 pub(super) struct Controller {
     is_running: bool,
@@ -38,13 +38,13 @@ pub(super) struct Controller {
     pub(super) purges: Purges,
 }
 
-/// The store's owner according to the metadata, and whether the store is known to have had it.
+/// The store's owner according to the metadata, and whether the claim has been written to the store.
 pub fn owner_of(image: &Image) -> Result<Option<(Owner, bool)>, RemoteError> {
     let owner = image.state(SECTION, OWNER).map(Owner::decode).transpose()?;
     Ok(owner.map(|owner| (owner, image.state(SECTION, CLAIMED).is_some())))
 }
 
-/// The records after which [`owner_of`] returns this.
+/// The metadata records that store an owner: the inverse of [`owner_of`].
 pub fn owner_records(owner: &Owner, is_claimed: bool) -> Vec<Record> {
     let claimed = is_claimed.then(|| Record::state(SECTION, CLAIMED, Some("true")));
     [Record::state(SECTION, OWNER, Some(&owner.encode()))]
@@ -80,12 +80,14 @@ impl Tiering {
         }
         if now_ms >= controller.due_ms {
             controller.is_running = true;
-            self.runtime
-                .spawn(Lane::Background, Box::pin(self.clone().control(node.clone())));
+            self.runtime.spawn(
+                Lane::Background,
+                Box::pin(self.clone().run_controller_task(node.clone())),
+            );
         }
     }
 
-    async fn control(self: Arc<Self>, node: Arc<Node>) {
+    async fn run_controller_task(self: Arc<Self>, node: Arc<Node>) {
         let outcome = match self.claim(&node).await {
             Ok(()) => self.purge_deleted_topics(&node).await,
             failed => failed,
@@ -111,7 +113,8 @@ impl Tiering {
         let is_claimed = known.as_ref().is_some_and(|(_, is_claimed)| *is_claimed);
         let owner = self.wanted_owner(node, known.clone())?;
         if known.as_ref().is_none_or(|(known, _)| *known != owner) {
-            self.record(node, &known, owner_records(&owner, is_claimed)).await?;
+            self.commit_if_owner(node, &known, owner_records(&owner, is_claimed))
+                .await?;
         }
         let found = self.bucket.get_owner().await?;
         if is_claimed || found.is_some() {
@@ -121,12 +124,12 @@ impl Tiering {
             self.bucket.replace_owner(found.as_ref(), &owner).await?;
         }
         if !is_claimed {
-            self.record(node, &Some((owner.clone(), false)), owner_records(&owner, true))
+            self.commit_if_owner(node, &Some((owner.clone(), false)), owner_records(&owner, true))
                 .await?;
             log::info!(store_id = %owner.store_id, is_encrypted = owner.sealed_key.is_some(), "claimed the remote store");
         }
         self.check_encryption(&owner)?;
-        self.follow_metadata_epoch(node).await
+        self.refresh_recorded_epoch(node).await
     }
 
     /// The owner with this node's keys. Until the store is claimed nothing depends on its data key.
@@ -165,7 +168,7 @@ impl Tiering {
     }
 
     /// Commits records, unless the metadata's owner is no longer `expected`.
-    pub(super) async fn record(
+    pub(super) async fn commit_if_owner(
         &self,
         node: &Node,
         expected: &Option<(Owner, bool)>,

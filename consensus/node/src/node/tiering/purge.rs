@@ -12,8 +12,8 @@ use crate::base::log;
 use crate::node::Node;
 
 /// After a deletion the store is listed once more after this long, for uploads that were in flight.
-const SECOND_LOOK_MS: u64 = 300_000;
-/// Unknown ids that are reported.
+const RELIST_DELAY_MS: u64 = 300_000;
+/// The maximum number of unknown topic ids to report.
 const MAX_UNKNOWN: usize = 100;
 
 /// When the root of the store is listed next.
@@ -22,7 +22,7 @@ pub(super) struct Purges {
     /// How many topics had been deleted at the last listing.
     deletions: Option<u64>,
     due_ms: u64,
-    /// The directories in the store that are of no topic that the metadata knows.
+    /// Topic ids in the store that the metadata does not know.
     pub(super) unknown: Vec<Uuid>,
 }
 
@@ -47,7 +47,7 @@ impl Tiering {
             let is_unknown = !node.is_deleted(id) && node.image().topic_by_id(id).is_none();
             if deleted.contains(&id) || (is_unknown && Defect::RemoteUnknownTopicSwept.is_planted()) {
                 let _only_sweep = self.sweep.acquire().await;
-                // The marker outlasts the other objects, so a restore never takes a half-purged topic for a damaged one.
+                // The marker is deleted last, so a restore never mistakes a half-purged topic for a corrupt one.
                 let marker = deletion_marker(id);
                 self.bucket.put(&marker, bytes::Bytes::new()).await?;
                 let listed = self.bucket.list(&name).await?.into_iter().map(|it| it.name);
@@ -68,7 +68,7 @@ impl Tiering {
         let pause_ms = if purges.deletions == deletions {
             interval_ms
         } else {
-            interval_ms.min(SECOND_LOOK_MS)
+            interval_ms.min(RELIST_DELAY_MS)
         };
         *purges = Purges {
             deletions,

@@ -12,24 +12,24 @@ use storage::planted::Defect;
 use crate::node::Node;
 use crate::store::partition::{Isolation, Partition};
 
-/// What a read finds.
+/// The result of a read across both tiers.
 #[derive(Debug)]
 pub enum TieredRead {
-    /// What [`Partition::fetch_isolated`] returns.
+    /// The result of [`Partition::fetch_isolated`].
     Local(Option<Fetched>),
-    /// Batches from the remote store. Their aborted transactions are there for any isolation.
+    /// Batches from the remote store. Includes the aborted transactions at any isolation level.
     Remote(Batches),
-    /// They are being downloaded, and the waker is woken when that ends. If too many downloads wait, it is not.
+    /// A download is in progress and wakes the waker when it ends, unless too many downloads are queued.
     Pending,
 }
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The local log, or the offset.
+    /// The local read failed, or the offset is out of range.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// The remote store. Clients should retry.
+    /// The remote read failed. Clients should retry.
     #[error(transparent)]
     Remote(#[from] RemoteError),
 }
@@ -68,10 +68,10 @@ impl Node {
                 let Poll::Ready(read) = read else {
                     return Ok(TieredRead::Pending);
                 };
-                self.note_remote_read(partition, &pointer, read.as_ref().err());
+                self.record_remote_read(partition, &pointer, read.as_ref().err());
                 match read {
                     Ok(Some(batches)) => return Ok(TieredRead::Remote(batches)),
-                    // Compaction has left nothing up to there.
+                    // Compaction left no remote records from this offset on.
                     Ok(None) => from = first_local,
                     Err(_) if Defect::RemoteErrorAsOutOfRange.is_planted() => return Err(out_of_range.into()),
                     Err(error) => return Err(error.into()),
@@ -102,7 +102,7 @@ impl Node {
             .remote_reader()?
             .offset_for_timestamp(log, offsets, timestamp, max_decompressed)
             .await;
-        self.note_remote_read(partition, &pointer, found.as_ref().err());
+        self.record_remote_read(partition, &pointer, found.as_ref().err());
         found
     }
 
@@ -123,7 +123,7 @@ impl Node {
             .remote_reader()?
             .max_timestamp(log, offsets, at_least, max_decompressed)
             .await;
-        self.note_remote_read(partition, &pointer, found.as_ref().err());
+        self.record_remote_read(partition, &pointer, found.as_ref().err());
         Ok(found?.or(local))
     }
 }

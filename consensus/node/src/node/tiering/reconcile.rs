@@ -63,7 +63,7 @@ impl Task<'_> {
     }
 
     /// Publishes for `weir remote verify` whether the remote log has diverged, given how the last round ended.
-    pub(super) fn note_comparison(&self, error: Option<&TaskError>) {
+    pub(super) fn record_comparison(&self, error: Option<&TaskError>) {
         let comparison = &mut self.leader.progress.lock().comparison;
         match error {
             _ if self.leader.is_reconciled => *comparison = Some(Ok(())),
@@ -74,12 +74,12 @@ impl Task<'_> {
         }
     }
 
-    /// DeleteRecords, and disabling, get past a manifest that is lost.
+    /// A lost manifest does not matter if all remote records are deleted, or tiering is being disabled.
     fn needs_segments(&self, pointer: &Pointer) -> bool {
         self.committed_start() < pointer.end() && (self.rules.is_enabled || !self.rules.deletes_on_disable)
     }
 
-    /// That is an error only if a majority still follows this leader.
+    /// Reports divergence only if a majority confirms that this node is still the leader.
     async fn diverged(&self, reason: String) -> Result<(), TaskError> {
         match self.partition.confirm_lead_in(self.leader.epoch).await {
             Ok(()) => Err(TaskError::Diverged(reason)),
@@ -88,7 +88,7 @@ impl Task<'_> {
     }
 }
 
-/// Why a remote log is not of this local one, which counts up to `log_end`.
+/// Returns the reason if a remote log does not match the local log up to `log_end`.
 pub(super) fn mismatch(reader: &LogReader, log_end: i64, remote: &Pointer) -> Result<Option<String>, LogError> {
     let last = remote.end() - 1;
     if remote.end() > log_end {

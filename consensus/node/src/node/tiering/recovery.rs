@@ -20,7 +20,7 @@ use super::{TaskError, Tiering};
 use crate::node::Node;
 use crate::store::partition::remote_recovery::{PreparedLog, Resolution, RestartLog, Survivor};
 
-/// A downloaded segment takes no batch beyond this size.
+/// The size at which a downloaded segment is rolled.
 const SEGMENT_BYTES: u64 = 128 << 20;
 
 /// Why a recovery cannot continue yet.
@@ -37,7 +37,7 @@ enum RecoveryError {
     #[error("{0}; restore that object, or delete it to continue from an older state")]
     Manifest(RemoteError),
     #[error("the table needs {0} bytes, which the disk does not have")]
-    NoRoom(u64),
+    NoSpace(u64),
 }
 
 impl Tiering {
@@ -143,9 +143,9 @@ impl Tiering {
         manifest: &Manifest,
         log: &mut NewLog,
     ) -> Result<(), RecoveryError> {
-        let (space, bytes) = (node.space.at(&survivor.dir), manifest.pointer().all.bytes);
-        if !space.has_for(bytes) {
-            return Err(RecoveryError::NoRoom(bytes));
+        let (space, bytes) = (node.space.of_dir(&survivor.dir), manifest.pointer().all.bytes);
+        if !space.can_fit(bytes) {
+            return Err(RecoveryError::NoSpace(bytes));
         }
         let mut segments: Vec<Segment> = Vec::new();
         for page in &manifest.pages {
@@ -164,7 +164,7 @@ impl Tiering {
             for (header, bytes) in Footer::batches(&blocks).filter(|(it, _)| it.next_offset() > from) {
                 log.append(&header, &blocks[bytes])?;
             }
-            space.take(blocks.len());
+            space.consume(blocks.len());
         }
         Ok(())
     }

@@ -21,10 +21,10 @@ use super::{LOG_TARGET, TaskError};
 use crate::base::log;
 use crate::metadata::remote_repair::{Options, Report};
 
-/// A report names at most so many objects, and so many gaps.
+/// The maximum number of objects, and of gaps, listed in a report.
 const MAX_REPORTED: usize = 20;
 
-/// How the remote log is put together again.
+/// The plan for rebuilding the remote log.
 #[derive(Debug, PartialEq, Eq)]
 struct Plan {
     /// The offsets that neither tier has.
@@ -35,7 +35,7 @@ struct Plan {
 
 impl Task<'_> {
     /// Runs the repair that was requested, if any.
-    pub(super) async fn repair_if_asked(&mut self) {
+    pub(super) async fn repair_if_requested(&mut self) {
         let (subject, epoch) = (Some(self.partition.id), self.leader.epoch);
         if let Some(options) = self.tiering.start_repair(subject, epoch) {
             let outcome = self.repair(options).await;
@@ -43,7 +43,7 @@ impl Task<'_> {
                 log::warn!(partition = %self.partition, problems = ?report.problems, losses = ?report.losses, "repaired the remote log");
                 self.leader.progress.lock().error = None;
                 self.leader.progress.lock().comparison = None;
-                self.note_comparison(None);
+                self.record_comparison(None);
                 self.tiering.read_failures.lock().remove(&self.partition.id);
             }
             self.tiering.end_repair(subject, epoch, outcome);
@@ -61,7 +61,7 @@ impl Task<'_> {
         let (base, foreign) = self.choose_base(reader, &inspector, options, &mut report).await?;
         let found = inspector.inspect(base.map(|it| it.manifest)).await?;
         let faults = found.faults.iter().filter(|_| base.is_some()).map(ToString::to_string);
-        report.problems.extend(abridged(faults.collect()));
+        report.problems.extend(truncate_lines(faults.collect()));
         if base.map(|it| it.manifest) != pointer.map(|it| it.manifest) {
             report
                 .problems
@@ -88,14 +88,14 @@ impl Task<'_> {
             self.partition.first_local_read(),
             prefers_local,
         );
-        report.problems.extend(abridged(
+        report.problems.extend(truncate_lines(
             plan.lost
                 .iter()
-                .map(|it| format!("neither the store nor the leader has {}", named(it)))
+                .map(|it| format!("neither the store nor the leader has {}", format_offsets(it)))
                 .collect(),
         ));
         if !plan.lost.is_empty() {
-            let discarded = named(&(offsets.start..plan.kept.start));
+            let discarded = format_offsets(&(offsets.start..plan.kept.start));
             report
                 .losses
                 .push(format!("{discarded}: the log will start at offset {}", plan.kept.start));
@@ -115,14 +115,14 @@ impl Task<'_> {
         let Some(base) = base else { return Ok(report) };
 
         let writer = self.writer(reader);
-        // Some of what waits for its deletion may be named again. A sweep follows the commit.
+        // The new manifest may refer to objects queued for deletion, so clear the queue. A sweep follows the commit.
         self.leader.deletes.clear();
         (self.leader.has_orphans, self.leader.compaction) = (true, None);
         let mut manifest = match &found.manifest {
             Some(manifest) => manifest.clone(),
-            None => self.manifest_of(&base, inspector.epochs(&segments).await?)?,
+            None => self.rebuild_manifest(&base, inspector.epochs(&segments).await?)?,
         };
-        self.fill(&writer, &mut manifest, segments, &plan).await?;
+        self.fill_manifest(&writer, &mut manifest, segments, &plan).await?;
         self.commit_start(plan.kept.start).await?;
         let id = manifest.id;
         self.commit(reader, manifest, Garbage::default()).await?;
@@ -136,7 +136,7 @@ impl Task<'_> {
         Ok(report)
     }
 
-    /// The newest state that is of this log, and whether the store has later ones that are not.
+    /// Returns the newest pointer that matches this log, and whether the store has later manifests that do not.
     async fn choose_base(
         &self,
         reader: &Reader,
@@ -175,7 +175,7 @@ impl Task<'_> {
             let from = base.map_or(log.start_offset(), |it| it.end());
             let offsets = end
                 .filter(|end| *end > from)
-                .map_or(format!("offsets from {from} on"), |end| named(&(from..end)));
+                .map_or(format!("offsets from {from} on"), |end| format_offsets(&(from..end)));
             let alternative = match options.accepts_loss {
                 true => "",
                 false => "; to keep those instead, use `weir restore --from-remote`",
@@ -187,8 +187,8 @@ impl Task<'_> {
         Ok((base, foreign_end.is_some()))
     }
 
-    /// What a lost manifest said about its end.
-    fn manifest_of(&self, base: &Pointer, epochs: LeaderEpochs) -> Result<Manifest, TaskError> {
+    /// Reconstructs the end state of a lost manifest from its pointer and the local log.
+    fn rebuild_manifest(&self, base: &Pointer, epochs: LeaderEpochs) -> Result<Manifest, TaskError> {
         // The first marker of each producer may also end a transaction that began later, which is harmless.
         let log = self.partition.reader();
         let open = first_markers(log, base.end(), log.committed())?.into_values();
@@ -207,8 +207,8 @@ impl Task<'_> {
         })
     }
 
-    /// Makes a manifest that of this round: with the segments that are kept, and new ones up to its end.
-    async fn fill(
+    /// Fills this round's manifest with the retained segments, and uploads new ones up to its end.
+    async fn fill_manifest(
         &self,
         writer: &Writer,
         manifest: &mut Manifest,
@@ -225,13 +225,13 @@ impl Task<'_> {
         (manifest.pages, manifest.tail) = (Vec::new(), kept);
         if manifest.end < end {
             let log = self.partition.reader();
-            let lacking = Uploadable {
+            let missing = Uploadable {
                 end,
                 committed: log.committed(),
                 is_indivisible: true,
                 segments: log.segments(),
             };
-            self.upload(writer, manifest, &lacking).await?;
+            self.upload(writer, manifest, &missing).await?;
         }
         assert_eq!(manifest.end, end, "a repair keeps the remote end");
         manifest.epochs.truncate_from_start(manifest.log_start);
@@ -262,7 +262,7 @@ impl Plan {
 /// The newest manifest goes last: while it is there, no leader adopts an older one whose segments are gone.
 async fn delete_in_order(reader: &Reader, group: GroupId, mut objects: Vec<ObjectId>) -> Result<(), RemoteError> {
     let newest = objects.iter().rposition(|id| id.kind == Kind::Manifest);
-    let newest = Vec::from_iter(newest.map(|place| objects.remove(place)));
+    let newest = Vec::from_iter(newest.map(|index| objects.remove(index)));
     for objects in [objects, newest] {
         let garbage = Garbage {
             objects,
@@ -273,11 +273,11 @@ async fn delete_in_order(reader: &Reader, group: GroupId, mut objects: Vec<Objec
     Ok(())
 }
 
-fn named(offsets: &Range<i64>) -> String {
+fn format_offsets(offsets: &Range<i64>) -> String {
     format!("offsets {} to {}", offsets.start, offsets.end - 1)
 }
 
-fn abridged(mut lines: Vec<String>) -> Vec<String> {
+fn truncate_lines(mut lines: Vec<String>) -> Vec<String> {
     let more = lines.len().saturating_sub(MAX_REPORTED);
     lines.truncate(MAX_REPORTED);
     lines.extend((more > 0).then(|| format!("and {more} more")));

@@ -1,4 +1,5 @@
-//! Takes the requests of `weir remote repair`. A partition's repair runs in its leader's task, so never beside a round.
+//! Handles the requests of `weir remote repair`. A partition's repair runs in its leader's task, so never concurrently
+//! with a round.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +12,12 @@ use super::{TaskError, Tiering, not_configured};
 use crate::metadata::remote_repair::{Options, Reply, Report, Request};
 use crate::node::Node;
 
-/// The last repair of each partition that nobody has collected; `None` is the store's.
+/// Each partition's latest repair, until its result is fetched. The key `None` is the repair of the store itself.
 pub(super) type Repairs = BTreeMap<Option<GroupId>, Repair>;
 
 pub(super) struct Repair {
     options: Options,
-    /// Consent to a loss holds only for the leadership in which it was given.
+    /// The operator's acceptance of data loss is valid only in this leader epoch.
     epoch: i32,
     is_started: bool,
     outcome: Option<Reply>,
@@ -50,7 +51,7 @@ impl Node {
             return Reply::Failed("it is not tiered".to_owned());
         }
         let reply = tiering.poll_repair(Some(partition.id), epoch, options);
-        if let Some(led) = tiering.led.lock().get_mut(&partition.id) {
+        if let Some(led) = tiering.leaderships.lock().get_mut(&partition.id) {
             led.due_ms = 0;
         }
         tiering.next_scan_ms.store(0, Ordering::Relaxed);
@@ -60,7 +61,7 @@ impl Node {
 
 impl Tiering {
     fn comparison(&self, group: GroupId, epoch: i32) -> Option<Result<(), String>> {
-        let all = self.led.lock();
+        let all = self.leaderships.lock();
         let led = all.get(&group).filter(|it| it.epoch == epoch)?;
         led.progress.lock().comparison.clone()
     }

@@ -19,7 +19,7 @@ const UNCONFIRMED: &str = "the cluster metadata was recovered and may have older
     compacted or deleted: check the settings of the tiered topics, then run `weir remote repair --confirm-recovery`";
 
 /// Whether the topics' settings may be older than those by which the store was written.
-pub(super) fn are_settings_in_doubt(node: &Node) -> bool {
+pub(super) fn may_have_stale_settings(node: &Node) -> bool {
     let is_claimed = matches!(owner_of(&node.image()), Ok(Some((_, true))));
     let epoch = node.hosted.metadata().known_leader().map(|(_, epoch)| epoch);
     !is_claimed || recorded_epoch(node).is_some_and(|recorded| epoch.is_none_or(|it| it - recorded >= RECOVERY_GAP))
@@ -34,15 +34,15 @@ fn epoch_record(epoch: i32) -> Record {
 }
 
 impl Tiering {
-    /// Keeps the recorded epoch within reach of ordinary elections. An error after a recovery that is not confirmed.
-    pub(super) async fn follow_metadata_epoch(&self, node: &Node) -> Result<(), TaskError> {
+    /// Refreshes the recorded epoch, so elections never look like a recovery. Fails after an unconfirmed recovery.
+    pub(super) async fn refresh_recorded_epoch(&self, node: &Node) -> Result<(), TaskError> {
         let epoch = node.hosted.metadata().established_epoch().ok_or(TaskError::Deposed)?;
         match recorded_epoch(node).map(|recorded| epoch - recorded) {
             Some(RECOVERY_GAP..) => Err(RemoteError::Misconfigured(UNCONFIRMED.to_owned()).into()),
             Some(elections) if (0..RECOVERY_GAP / 10).contains(&elections) => Ok(()),
             _ => {
                 let known = owner_of(&node.image())?;
-                self.record(node, &known, vec![epoch_record(epoch)]).await
+                self.commit_if_owner(node, &known, vec![epoch_record(epoch)]).await
             }
         }
     }
@@ -60,7 +60,7 @@ impl Tiering {
                 report
                     .problems
                     .push("the `owner` object is missing or corrupt".to_owned());
-                report.losses.extend(self.why_not_own_store(node).await?);
+                report.losses.extend(self.wrong_store_warning(node).await?);
                 lost = Some(owner);
             }
             (Some((owner, true)), found) => owner.check(found.as_ref())?,
@@ -87,7 +87,7 @@ impl Tiering {
             self.bucket.replace_owner(None, owner).await?;
         }
         if !records.is_empty() {
-            self.record(node, &known, records).await?;
+            self.commit_if_owner(node, &known, records).await?;
         }
         log::warn!(problems = ?report.problems, "repaired the remote store");
         self.controller.lock().due_ms = 0;
@@ -95,8 +95,8 @@ impl Tiering {
         Ok(report)
     }
 
-    /// A store without an owner may also be a wrong one, or a folder that is not mounted.
-    async fn why_not_own_store(&self, node: &Node) -> Result<Option<String>, RemoteError> {
+    /// Returns a warning if a store without an owner may be the wrong store, or an unmounted folder.
+    async fn wrong_store_warning(&self, node: &Node) -> Result<Option<String>, RemoteError> {
         let (names, image) = (self.bucket.list_root().await?, node.image());
         for topic in names.iter().filter_map(|name| image.topic_by_id(name.parse().ok()?)) {
             // A mount point may have the objects of a round that failed there, but no committed manifest.

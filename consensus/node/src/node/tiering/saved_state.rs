@@ -1,4 +1,4 @@
-//! What the controller needs to save the cluster's state in the store. The broker does that, because it takes a Kafka client.
+//! Support for saving the cluster's state in the remote store. The broker saves it, because that needs a Kafka client.
 
 use remote::{Bucket, RemoteError};
 

@@ -10,7 +10,7 @@ pub struct RemoteSettings {
     pub interval_ms: u64,
     /// `remote.log.manager.copier.thread.pool.size`: segments that are being uploaded, each in memory.
     pub max_uploads: usize,
-    /// Partitions that upload, expire or delete at a time.
+    /// The maximum number of partitions that upload, expire or delete concurrently.
     pub max_rounds: usize,
     /// `remote.log.manager.copy.max.bytes.per.second`.
     pub copy_bytes_per_second: u64,
@@ -18,7 +18,7 @@ pub struct RemoteSettings {
     pub reader: ReaderSettings,
     /// `follower.fetch.last.tiered.offset.enable`: a new replica gets only the segments that are not uploaded.
     pub skips_uploaded_segments: bool,
-    /// The bound on the map of a remote compaction.
+    /// The maximum size of a remote compaction's key map.
     pub compaction_map_bytes: usize,
     /// See [`Writer::segment_bytes`].
     pub segment_bytes: usize,
@@ -26,7 +26,7 @@ pub struct RemoteSettings {
     pub block_bytes: usize,
     /// See [`Writer::page_segments`].
     pub page_segments: usize,
-    /// A round begins no further segment after so many bytes.
+    /// A round starts no new segment after uploading this many bytes.
     pub round_bytes: u64,
     /// How often each partition's objects, and the store's root, are listed for garbage.
     pub sweep_interval_ms: u64,

@@ -1,4 +1,4 @@
-//! How the tiers of a partition, and the store, stand. Nothing here asks the store or locks a replica.
+//! The status of tiered partitions and of the remote store. Never accesses the store or locks a replica.
 
 use std::ops::Range;
 
@@ -27,7 +27,7 @@ pub struct RemoteStatus {
     pub local_bytes: u64,
     /// On the leader: about how many bytes are due for upload.
     pub lag_bytes: u64,
-    /// On the leader: how long the oldest of them have been due.
+    /// On the leader: how long the oldest records have been due for upload.
     pub lag_ms: u64,
     /// On the leader: why its last attempt to upload, expire or delete failed.
     pub upload_error: Option<String>,
@@ -39,7 +39,7 @@ pub struct RemoteStatus {
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct StoreStatus {
-    /// Has the counters of requests.
+    /// Provides the request counters.
     pub bucket: Bucket,
     /// Bytes that count against `weir.remote.cache.bytes`.
     pub cached_bytes: usize,
@@ -49,7 +49,7 @@ pub struct StoreStatus {
     pub unknown_topics: Vec<Uuid>,
 }
 
-/// What a leader has yet to upload.
+/// A leader's upload backlog.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     due_end: i64,
@@ -69,18 +69,18 @@ pub(super) struct ReadFailure {
 }
 
 impl Progress {
-    /// Returns for how long the last stable offset has been this one.
-    pub(super) fn note_stable(&mut self, offset: i64, now_ms: u64) -> u64 {
+    /// Returns how long the last stable offset has been unchanged.
+    pub(super) fn record_stable(&mut self, offset: i64, now_ms: u64) -> u64 {
         self.stable.take_if(|(noted, _)| *noted != offset);
         now_ms.saturating_sub(self.stable.get_or_insert((offset, now_ms)).1)
     }
 
-    pub(super) fn note_due(&mut self, offsets: Range<i64>, now_ms: u64) {
+    pub(super) fn record_due(&mut self, offsets: Range<i64>, now_ms: u64) {
         self.due_end = offsets.end;
-        self.note_uploaded(offsets.start, now_ms);
+        self.record_uploaded(offsets.start, now_ms);
     }
 
-    pub(super) fn note_uploaded(&mut self, end: i64, now_ms: u64) {
+    pub(super) fn record_uploaded(&mut self, end: i64, now_ms: u64) {
         let oldest = self.oldest.filter(|(oldest_end, _)| *oldest_end > end);
         self.oldest = (self.due_end > end).then(|| oldest.unwrap_or((self.due_end, now_ms)));
     }
@@ -107,13 +107,17 @@ impl Node {
             status.upload_error = Some(not_configured().to_string());
             return Some(status);
         };
-        let progress = tiering.led.lock().get(&partition.id).map(|led| led.progress.clone());
+        let progress = tiering
+            .leaderships
+            .lock()
+            .get(&partition.id)
+            .map(|led| led.progress.clone());
         if let Some(progress) = progress.filter(|_| partition.leader_epoch().is_some()) {
             let (progress, from) = (
                 progress.lock(),
                 pointer.map_or(0, |it| it.end()).max(status.local_start),
             );
-            status.lag_bytes = bytes_of(partition, from..progress.due_end);
+            status.lag_bytes = estimate_bytes(partition, from..progress.due_end);
             let since_ms = progress.oldest.map(|(_, since_ms)| since_ms);
             status.lag_ms = since_ms.map_or(0, |since_ms| tiering.runtime.monotonic_ms().saturating_sub(since_ms));
             status.upload_error = progress.error.clone();
@@ -149,11 +153,11 @@ impl Node {
         })
     }
 
-    pub(super) fn note_remote_read(&self, partition: &Partition, pointer: &Pointer, error: Option<&RemoteError>) {
+    pub(super) fn record_remote_read(&self, partition: &Partition, pointer: &Pointer, error: Option<&RemoteError>) {
         let Some(tiering) = self.tiering.get() else { return };
         let mut failures = tiering.read_failures.lock();
         let Some(error) = error else {
-            // Another object that can be read says nothing about one that is lost.
+            // A successful read of one object does not clear the loss of another.
             let is_lost = |it: &ReadFailure| matches!(it.error, RemoteError::Missing(_) | RemoteError::Corrupt { .. });
             if failures.get(&partition.id).is_some_and(|it| !is_lost(it)) {
                 failures.remove(&partition.id);
@@ -174,7 +178,7 @@ impl Node {
 }
 
 impl Tiering {
-    pub(super) fn forget_read_failures(&self, now_ms: u64) {
+    pub(super) fn expire_read_failures(&self, now_ms: u64) {
         self.read_failures
             .lock()
             .retain(|_, it| now_ms < it.at_ms + READ_FAILURE_MS);
@@ -182,7 +186,7 @@ impl Tiering {
 }
 
 /// Estimates the bytes of a range of the local log from the segments' sizes.
-fn bytes_of(partition: &Partition, offsets: Range<i64>) -> u64 {
+fn estimate_bytes(partition: &Partition, offsets: Range<i64>) -> u64 {
     let (segments, log_end) = (partition.reader().segments(), partition.reader().end_offset());
     let ends = segments.iter().skip(1).map(|it| it.base_offset()).chain([log_end]);
     let parts = segments.iter().zip(ends).map(|(segment, end)| {

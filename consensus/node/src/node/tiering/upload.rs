@@ -19,18 +19,18 @@ const ROUND_MS: u64 = 60_000;
 
 /// Local records that are due for upload.
 pub(super) struct Uploadable {
-    /// The offset after them.
+    /// The exclusive end offset.
     pub(super) end: i64,
-    /// The high watermark at which they were stable.
+    /// The high watermark at which these records were stable.
     pub(super) committed: i64,
-    /// They must be uploaded in one round.
+    /// The records must all be uploaded in one round.
     pub(super) is_indivisible: bool,
     pub(super) segments: Arc<Vec<Arc<LocalSegment>>>,
 }
 
-/// What a manifest says about its end.
+/// The state of the log at the end of a manifest.
 #[derive(Clone)]
-struct End {
+struct EndState {
     offset: i64,
     last_batch: LastBatch,
     epochs: LeaderEpochs,
@@ -38,11 +38,11 @@ struct End {
 }
 
 impl Task<'_> {
-    /// What is due for upload, which is also noted as the partition's lag.
+    /// Returns the records that are due for upload, and updates the partition's upload lag.
     pub(super) fn uploadable(&mut self) -> Result<Option<Uploadable>, TaskError> {
         let (reader, pointer) = (self.partition.reader().clone(), self.partition.remote_pointer());
         let from = self.partition.start_offset().max(pointer.map_or(0, |it| it.end()));
-        // In this order: the segments must have the markers of all that is stable.
+        // Read the watermarks first, so that the segments contain the markers of all stable records.
         let (marks, segments) = (reader.watermarks(), reader.segments());
         let stable = match () {
             () if Defect::RemoteUploadAboveWatermark.is_planted() => reader.end_offset(),
@@ -59,7 +59,7 @@ impl Task<'_> {
             }
             false => (from, from),
         };
-        self.leader.progress.lock().note_due(from..due_end, self.now_ms());
+        self.leader.progress.lock().record_due(from..due_end, self.now_ms());
         // Replicas have compacted differently until now. Parts from two of them could keep a value and lack its tombstone.
         let is_indivisible = self.partition.settings().log.compact
             && pointer.is_some_and(|it| !it.has_uploaded)
@@ -93,14 +93,14 @@ impl Task<'_> {
     /// which is lag too. An idle active segment counts as closed, and is not rolled for that.
     fn due_ends(&self, segments: &[Arc<LocalSegment>], from: i64, stable: i64) -> Result<(i64, i64), TaskError> {
         let (reader, now_ms) = (self.partition.reader(), self.wall_ms());
-        // Timestamps alone do not tell: a backfill of old records would be uploaded in small pieces.
-        let unchanged_ms = self.leader.progress.lock().note_stable(stable, self.now_ms());
+        // Timestamps alone cannot show idleness: a backfill of old records would be uploaded in small pieces.
+        let unchanged_ms = self.leader.progress.lock().record_stable(stable, self.now_ms());
         let is_idle = unchanged_ms >= self.tiering.settings().interval_ms / 2;
         let (mut end, mut bytes_after) = (from, segments.iter().map(|it| it.size()).sum::<u64>());
         let mut stable_end = from;
-        for (place, segment) in segments.iter().enumerate() {
+        for (index, segment) in segments.iter().enumerate() {
             bytes_after = bytes_after.saturating_sub(segment.size());
-            let next = segments.get(place + 1).map(|next| next.base_offset());
+            let next = segments.get(index + 1).map(|next| next.base_offset());
             let segment_end = next.unwrap_or(stable);
             if segment_end <= end {
                 continue;
@@ -178,9 +178,9 @@ impl Task<'_> {
         writer: &Writer,
         manifest: &Manifest,
         due: &Uploadable,
-        started: &mut Vec<(Segment, End, Upload)>,
+        started: &mut Vec<(Segment, EndState, Upload)>,
     ) -> Result<(), TaskError> {
-        let mut end = End {
+        let mut end = EndState {
             offset: manifest.end,
             last_batch: manifest.last_batch,
             epochs: manifest.epochs.clone(),
@@ -218,7 +218,7 @@ fn build_segment(
     reader: &LogReader,
     writer: &Writer,
     due: &Uploadable,
-    end: &mut End,
+    end: &mut EndState,
     now_ms: i64,
 ) -> Result<(Segment, bytes::Bytes), LogError> {
     let (start, segments) = (end.offset, &due.segments[..]);
@@ -232,7 +232,7 @@ fn build_segment(
             return ControlFlow::Break(());
         }
         builder.push(header, batch);
-        end.pass(header);
+        end.apply_batch(header);
         ControlFlow::Continue(())
     })?;
     if is_cut {
@@ -253,8 +253,8 @@ fn build_segment(
     Ok(builder.finish(until, aborted, true, now_ms))
 }
 
-impl End {
-    fn pass(&mut self, header: &storage::record_batch::BatchHeader) {
+impl EndState {
+    fn apply_batch(&mut self, header: &storage::record_batch::BatchHeader) {
         self.last_batch = LastBatch {
             epoch: header.leader_epoch,
             crc: Some(header.crc),
@@ -270,14 +270,14 @@ impl End {
             open.binary_search_by_key(&header.producer_id, |it| it.producer_id),
             header.attributes.is_control(),
         ) {
-            (Ok(place), true) => _ = open.remove(place),
-            (Err(place), false) => {
+            (Ok(index), true) => _ = open.remove(index),
+            (Err(index), false) => {
                 let transaction = OpenTransaction {
                     producer_id: header.producer_id,
                     producer_epoch: header.producer_epoch,
                     commits: true,
                 };
-                open.insert(place, transaction);
+                open.insert(index, transaction);
             }
             _ => {}
         }

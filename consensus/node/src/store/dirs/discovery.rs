@@ -1,7 +1,7 @@
 //! Matches the paths of `log.dirs` to the node's directories at startup, and finds those that are new or missing.
 //!
-//! A path that the node has never had is made a directory of its own, or stops the start. One that it knows and that does not show its
-//! id is offline: it may be where a disk is to be mounted.
+//! An unknown path is initialized as a new log directory, or else fails the startup. A known path without its id is
+//! marked offline, since it may be an unmounted mount point.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,17 +13,17 @@ use uuid::Uuid;
 
 use super::{Dirs, FurtherDirs, LogDir};
 use crate::base::log;
-use crate::data_dir::roster::{Found, Listed, ROSTER, Roster, boot_id, text_of, value_of};
+use crate::data_dir::roster::{DirContent, Listed, ROSTER, Roster, boot_id, read_text, value_of};
 use crate::data_dir::{self, DataDirError, META, Meta, WITH_SEVERAL_DIRS, raise_format, whole};
 
 const LOG_TARGET: &str = "broker::node::dirs::find";
 
-/// Refuses a first directory that has no data while another one has: it would begin a new node. Changes nothing.
+/// Fails if the first directory is empty but another has data, since starting would create a new node. Read-only.
 pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result<(), DataDirError> {
-    if further.is_empty() || !matches!(text_of(disk, &first.join(META)), Ok(None)) {
+    if further.is_empty() || !matches!(read_text(disk, &first.join(META)), Ok(None)) {
         return Ok(());
     }
-    let used = |dir: &'_ PathBuf| Some((dir.clone(), text_of(disk, &dir.join(META)).ok()??));
+    let used = |dir: &'_ PathBuf| Some((dir.clone(), read_text(disk, &dir.join(META)).ok()??));
     let used: Vec<_> = further.iter().filter_map(used).collect();
     if let Some((dir, _)) = used.iter().find(|(_, meta)| value_of(meta, "dir.id").is_none()) {
         return Err(DataDirError::Unfit(
@@ -38,23 +38,23 @@ pub fn check_first(disk: &dyn Disk, first: &Path, further: &[PathBuf]) -> Result
 }
 
 impl Dirs {
-    /// Finds those of a node whose first directory is open.
+    /// Discovers the log directories of a node whose first directory is open.
     pub(crate) fn open(
         (disk, first): (&Arc<dyn Disk>, &Path),
         meta: &Meta,
         further: FurtherDirs,
         journal: &RecoveredJournal,
     ) -> Result<Self, DataDirError> {
-        let mut dirs = Dirs::one(disk.clone(), first.to_owned());
+        let mut dirs = Dirs::single(disk.clone(), first.to_owned());
         (dirs.cordoned, dirs.timeout_ms) = (further.cordoned, further.timeout_ms);
-        dirs.named += further.dirs.len();
+        dirs.configured += further.dirs.len();
         let homes: BTreeSet<Uuid> = journal.groups.values().map(|it| it.home.dir).collect();
         let known = Roster::read(&**disk, first)?;
         if known.is_some() || !further.dirs.is_empty() {
             let mut roster = known.clone().unwrap_or_else(|| Roster {
                 cluster_id: meta.cluster_id.clone(),
                 node_id: meta.node_id,
-                set: Uuid::new_v4(),
+                set_id: Uuid::new_v4(),
                 listed: Vec::new(),
             });
             let found = identify(&roster, &further.dirs)?;
@@ -62,7 +62,7 @@ impl Dirs {
                 raise_format(&**disk, first, WITH_SEVERAL_DIRS, journal.is_new)?;
                 roster.write(&**disk, first)?;
             }
-            dirs.enter(&mut roster, further.dirs, found, &homes)?;
+            dirs.register_dirs(&mut roster, further.dirs, found, &homes)?;
             if known.as_ref() != Some(&roster) {
                 roster.write(&**disk, first)?;
             }
@@ -78,16 +78,16 @@ impl Dirs {
         Ok(dirs)
     }
 
-    /// Adds those that are named and those that are missed, and has the roster say where they are now.
-    fn enter(
+    /// Adds the configured and the missing directories, and updates their paths in `roster`.
+    fn register_dirs(
         &mut self,
         roster: &mut Roster,
-        named: Vec<(PathBuf, Arc<dyn Disk>)>,
+        configured: Vec<(PathBuf, Arc<dyn Disk>)>,
         found: Vec<(Uuid, Option<String>)>,
         homes: &BTreeSet<Uuid>,
     ) -> Result<(), DataDirError> {
         let (first, mut before) = (self.first().clone(), std::mem::take(&mut roster.listed));
-        for ((path, disk), (id, why_absent)) in named.into_iter().zip(found) {
+        for ((path, disk), (id, why_absent)) in configured.into_iter().zip(found) {
             let known = before.extract_if(.., |it| it.id == id).next();
             let is_new = known.is_none();
             let listed = Listed {
@@ -127,45 +127,51 @@ impl Dirs {
         dir
     }
 
-    /// That of all directories, given that of the first.
+    /// The combined boot id of all directories, given that of the first.
     pub(crate) fn boot_id(&self, of_first: String) -> String {
         boot_id(of_first, self.online().skip(1).map(|dir| (&*dir.disk, &*dir.path)))
     }
 }
 
-/// For each path the id of its directory, and why that is not there, if it is not. Changes nothing.
-fn identify(roster: &Roster, named: &[(PathBuf, Arc<dyn Disk>)]) -> Result<Vec<(Uuid, Option<String>)>, DataDirError> {
-    let found: Vec<Found> = named.iter().map(|(path, disk)| roster.look(&**disk, path)).collect();
-    let is_found = |id| found.contains(&Found::Own(id));
-    let mut missed: Vec<&Listed> = roster.listed.iter().filter(|it| !is_found(it.id)).collect();
+/// Returns each path's directory id, and the reason if that directory is absent. Read-only.
+fn identify(
+    roster: &Roster,
+    configured: &[(PathBuf, Arc<dyn Disk>)],
+) -> Result<Vec<(Uuid, Option<String>)>, DataDirError> {
+    let found: Vec<DirContent> = configured
+        .iter()
+        .map(|(path, disk)| roster.inspect(&**disk, path))
+        .collect();
+    let is_found = |id| found.contains(&DirContent::Own(id));
+    let mut missing: Vec<&Listed> = roster.listed.iter().filter(|it| !is_found(it.id)).collect();
     let mut ids = Vec::new();
-    for (place, (path, disk)) in named.iter().enumerate() {
+    for (index, (path, disk)) in configured.iter().enumerate() {
         let unfit = |why: String| Err(DataDirError::Unfit(path.clone(), why));
         let whole = whole(path);
         let is_known = roster.listed.iter().any(|it| it.path == whole);
-        // Where disks were swapped, one that is missed was seen last at a path that another one has now.
+        // If disks were swapped, a missing directory's last path now holds a different directory.
         let was_swapped = |it: &&Listed| {
-            let mut there = named.iter().zip(&found);
-            there.any(|((path, _), found)| data_dir::whole(path) == it.path && matches!(found, Found::Own(_)))
+            let mut paths = configured.iter().zip(&found);
+            paths.any(|((path, _), found)| data_dir::whole(path) == it.path && matches!(found, DirContent::Own(_)))
         };
-        let meant = missed.iter().position(|it| it.path == whole);
-        let meant = meant.or_else(|| missed.iter().position(was_swapped).filter(|_| is_known));
-        ids.push(match (&found[place], meant) {
-            (Found::Own(id), _) => match found[..place].iter().position(|it| *it == Found::Own(*id)) {
+        let expected = missing.iter().position(|it| it.path == whole);
+        let expected = expected.or_else(|| missing.iter().position(was_swapped).filter(|_| is_known));
+        ids.push(match (&found[index], expected) {
+            (DirContent::Own(id), _) => match found[..index].iter().position(|it| *it == DirContent::Own(*id)) {
                 Some(other) => {
                     return unfit(format!(
                         "it is the same directory as {}, or a copy of it",
-                        named[other].0.display()
+                        configured[other].0.display()
                     ));
                 }
                 None => (*id, None),
             },
-            (_, Some(meant)) => {
-                let id = missed.remove(meant).id;
+            (_, Some(expected)) => {
+                let id = missing.remove(expected).id;
                 (id, roster.why_absent(&**disk, &Listed::new(id, path)))
             }
-            (Found::Nothing, None) => (Uuid::new_v4(), None),
-            (Found::Other(why), None) => return unfit(why.clone()),
+            (DirContent::Empty, None) => (Uuid::new_v4(), None),
+            (DirContent::Unusable(why), None) => return unfit(why.clone()),
         });
     }
     Ok(ids)

@@ -10,15 +10,16 @@ use super::{Dirs, LOG_TARGET, LogDir, Space};
 use crate::base::log;
 use crate::data_dir::META;
 use crate::data_dir::partition_dir::count_strays;
-use crate::data_dir::roster::{text_of, value_of};
+use crate::data_dir::roster::{read_text, value_of};
 use crate::store::partition::HostedPartitions;
 
-/// A directory that has kept somebody waiting for so long gets no new partitions meanwhile.
+/// A directory whose I/O has been pending this long gets no new partitions until it responds.
 pub(crate) const STALLED_MS: u64 = 2_000;
 /// Why a directory that [is blocked](LogDir::is_blocked) refuses requests.
 pub(crate) const NOT_RESPONDING: &str = "its disk is not responding";
 
-/// What waits for a disk, and for how long. The time is counted by who watches: a process that was paused has waited for nothing.
+/// Pending I/O operations and their ages. The watcher thread counts the time, so that a paused process does not look
+/// like a stalled disk.
 #[derive(Default)]
 pub(super) struct PendingIo {
     next: AtomicU64,
@@ -26,27 +27,27 @@ pub(super) struct PendingIo {
 }
 
 impl LogDir {
-    /// Does something that the disk has to answer in time.
-    pub(crate) fn watched<T>(&self, act: impl FnOnce() -> T) -> T {
+    /// Runs an I/O operation that is subject to the directory's failure timeout.
+    pub(crate) fn track_io<T>(&self, operation: impl FnOnce() -> T) -> T {
         if self.is_first() {
-            return act();
+            return operation();
         }
         let number = self.pending_io.next.fetch_add(1, Ordering::Relaxed);
         self.pending_io.waited_ms.lock().push((number, 0));
-        let done = act();
+        let result = operation();
         self.pending_io.waited_ms.lock().retain(|(it, _)| *it != number);
-        done
+        result
     }
 
-    /// Lets time pass; how long the oldest has waited.
-    fn waited_ms(&self, passed_ms: u64) -> u64 {
+    /// Ages the pending operations by `elapsed_ms`, and returns the age of the oldest.
+    fn age_pending_io(&self, elapsed_ms: u64) -> u64 {
         let mut all = self.pending_io.waited_ms.lock();
-        all.iter_mut().for_each(|(_, ms)| *ms += passed_ms);
+        all.iter_mut().for_each(|(_, ms)| *ms += elapsed_ms);
         all.first().map_or(0, |(_, ms)| *ms)
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        self.is_blocked() || self.waited_ms(0) >= STALLED_MS
+        self.is_blocked() || self.age_pending_io(0) >= STALLED_MS
     }
 
     /// Whether a thread has held the lock of one of its partitions for seconds, as in a write to a hung disk. A slow sync is not
@@ -56,16 +57,16 @@ impl LogDir {
         self.is_blocked.load(Ordering::Relaxed)
     }
 
-    /// How its filesystem stands. Only the first directory's disk is asked; of the others it is what was seen a moment ago.
+    /// The filesystem's usage. Measured now for the first directory; the others return the result of their last probe.
     pub fn space(&self) -> io::Result<Space> {
         match self.why_offline() {
             Some(reason) => Err(io::Error::other(reason)),
             None if self.is_first() => self.measure(),
-            None => Ok(*self.seen.lock()),
+            None => Ok(*self.last_space.lock()),
         }
     }
 
-    /// Bytes that are free, and all; likewise.
+    /// Free and total bytes, cached as in [`LogDir::space`].
     pub fn free_and_total(&self) -> io::Result<(u64, u64)> {
         match self.is_first() {
             true => Ok((self.disk.free_bytes(&self.path)?, self.disk.total_bytes(&self.path)?)),
@@ -81,10 +82,10 @@ impl LogDir {
         })
     }
 
-    /// Asks a directory beyond the first whether it is there and takes changes. It writes nothing.
+    /// Checks that a secondary directory is present and writable, without writing data.
     pub(crate) fn probe(&self) {
-        let ask = || {
-            let meta = text_of(&*self.disk, &self.path.join(META))?.unwrap_or_default();
+        let check = || {
+            let meta = read_text(&*self.disk, &self.path.join(META))?.unwrap_or_default();
             if value_of(&meta, "dir.id") != Some(&self.id.to_string()) {
                 return Err(io::Error::other(format!(
                     "its {META} is missing or belongs to another directory"
@@ -93,9 +94,9 @@ impl LogDir {
             self.disk.sync_dir(&self.path)?;
             self.measure()
         };
-        match self.watched(ask) {
-            Ok(space) => *self.seen.lock() = space,
-            // That says nothing of the disk.
+        match self.track_io(check) {
+            Ok(space) => *self.last_space.lock() = space,
+            // These errors do not indicate a disk failure.
             Err(error) if is_out_of_descriptors(&error) || error.kind() == io::ErrorKind::OutOfMemory => {}
             Err(error) => self.fail(&error),
         }
@@ -103,10 +104,10 @@ impl LogDir {
 }
 
 impl Dirs {
-    /// Updates [`LogDir::is_blocked`], `passed_ms` after the last time. It waits for no disk.
-    pub(crate) fn watch_locks(&self, passed_ms: u64, hosted: &HostedPartitions) {
+    /// Updates [`LogDir::is_blocked`], `elapsed_ms` after the previous call. Never blocks on disk I/O.
+    pub(crate) fn watch_locks(&self, elapsed_ms: u64, hosted: &HostedPartitions) {
         let mut blocked = vec![false; self.all().len()];
-        hosted.each(|partition| blocked[partition.dir().place] |= partition.sample_lock(passed_ms));
+        hosted.for_each(|partition| blocked[partition.dir().index] |= partition.sample_lock(elapsed_ms));
         for (dir, is_blocked) in self.all().iter().zip(blocked) {
             let was_blocked = dir.is_blocked.swap(is_blocked, Ordering::Relaxed);
             if is_blocked && !was_blocked {
@@ -117,11 +118,11 @@ impl Dirs {
         }
     }
 
-    /// So much time has passed: takes directories offline that do not answer, and tells who waits for the partitions of all that are.
-    /// It waits for no disk.
-    pub(crate) fn watch(&self, passed_ms: u64, hosted: &HostedPartitions) {
+    /// Takes directories offline whose I/O has timed out, and fails the waiters of all partitions in offline
+    /// directories. Never blocks on disk I/O.
+    pub(crate) fn check_timeouts(&self, elapsed_ms: u64, hosted: &HostedPartitions) {
         for dir in self.online().skip(1) {
-            if dir.waited_ms(passed_ms) > self.timeout_ms {
+            if dir.age_pending_io(elapsed_ms) > self.timeout_ms {
                 let ms = self.timeout_ms;
                 dir.fail(&format!(
                     "its disk has not responded for {ms} ms (log.dir.failure.timeout.ms)"
@@ -129,7 +130,7 @@ impl Dirs {
             }
         }
         if self.all().iter().any(|dir| dir.is_offline()) {
-            hosted.each(|partition| partition.follow_dir());
+            hosted.for_each(|partition| partition.fail_if_dir_offline());
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The directories of `log.dirs`: the first has the journal and the metadata, and each has partitions.
 //!
-//! Invariant: the journal says where a log lies, by the id of a directory and never by its path, and has that synced before the log
-//! gets a batch there. Nothing is read from, or written to, a directory that does not show its id.
+//! Invariant: the journal records each log's directory by id, never by path, and that is synced before the log gets a
+//! batch there. A directory is never read or written unless it contains the expected id.
 
 pub(crate) mod discovery;
 mod health;
@@ -26,77 +26,77 @@ pub(crate) use health::{NOT_RESPONDING, STALLED_MS};
 
 const LOG_TARGET: &str = "broker::node::dirs";
 
-/// What a node is told of its directories beyond the first.
+/// The configuration of a node's secondary log directories: all but the first.
 #[derive(Default)]
 pub struct FurtherDirs {
-    /// Each with its disk. Those of one filesystem have the same.
+    /// Each path with its disk. Directories on one filesystem share a `Disk`.
     pub dirs: Vec<(PathBuf, Arc<dyn Disk>)>,
-    /// `cordoned.log.dirs` as the node is started with it.
+    /// The static value of `cordoned.log.dirs`.
     pub cordoned: Vec<String>,
     /// `log.dir.failure.timeout.ms`.
     pub timeout_ms: u64,
 }
 
-/// One directory.
+/// A log directory: one entry of `log.dirs`.
 pub struct LogDir {
-    /// Its place among the node's.
-    pub(crate) place: usize,
-    /// Nil for the first.
+    /// The position in the node's list of directories.
+    pub(crate) index: usize,
+    /// Nil for the first directory.
     pub(crate) id: Uuid,
-    /// Those whose disks were lost, and whose partitions it is to have.
+    /// The ids of lost directories whose partitions this one took over.
     pub(crate) replaced: Vec<Uuid>,
     pub(crate) path: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
-    /// What writes followers' batches here; the first directory has the node's.
-    pub(crate) errands: Option<Arc<Errands>>,
+    /// The task queue that writes replicated batches here. The first directory uses the node's queue.
+    pub(crate) tasks: Option<Arc<Errands>>,
     pub(crate) ring: DirRing,
     offline: OnceLock<String>,
     pending_io: PendingIo,
     /// See [`LogDir::is_blocked`].
     is_blocked: AtomicBool,
-    /// What was seen of it last: nobody who asks waits for its disk.
-    seen: Mutex<Space>,
+    /// The last measurement, so that callers never block on this disk.
+    last_space: Mutex<Space>,
 }
 
-/// How a directory's filesystem stands.
+/// The usage of a log directory's filesystem.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Space {
-    /// Its bytes.
+    /// Capacity in bytes.
     pub total: u64,
-    /// Those that are free.
+    /// Free bytes.
     pub free: u64,
-    /// Directories that are kept there, and belong to no topic.
+    /// The number of stray directories, which belong to no topic.
     pub strays: u32,
 }
 
 impl LogDir {
-    fn new(place: usize, id: Uuid, path: PathBuf, disk: Arc<dyn Disk>) -> Self {
+    fn new(index: usize, id: Uuid, path: PathBuf, disk: Arc<dyn Disk>) -> Self {
         LogDir {
-            place,
+            index,
             id,
             replaced: Vec::new(),
             path,
             disk,
-            errands: (place > 0).then(Arc::default),
+            tasks: (index > 0).then(Arc::default),
             ring: DirRing::default(),
             offline: OnceLock::new(),
             pending_io: PendingIo::default(),
             is_blocked: AtomicBool::new(false),
-            seen: Mutex::default(),
+            last_space: Mutex::default(),
         }
     }
 
-    /// Where it is, from the root on: as clients name it.
+    /// The absolute path, by which clients refer to the directory.
     pub fn whole_path(&self) -> PathBuf {
         whole(&self.path)
     }
 
-    /// Whether it is the one with the journal.
+    /// Whether this is the first directory, which holds the journal.
     pub fn is_first(&self) -> bool {
-        self.place == 0
+        self.index == 0
     }
 
-    /// Why it is out of service until a restart, if it is.
+    /// The reason if the directory is offline, which lasts until a restart.
     pub fn why_offline(&self) -> Option<&str> {
         self.offline.get().map(String::as_str)
     }
@@ -105,7 +105,7 @@ impl LogDir {
         self.offline.get().is_some()
     }
 
-    /// Takes it out of service. The first never is: without the journal nothing serves.
+    /// Takes the directory offline. Not allowed for the first directory: the node cannot run without its journal.
     pub(crate) fn fail(&self, why: &dyn std::fmt::Display) {
         assert!(!self.is_first(), "the first directory was to go offline");
         let reason = format!("log directory {} is offline: {why}", self.whole_path().display());
@@ -116,27 +116,26 @@ impl LogDir {
         }
     }
 
-    /// Where a partition's directory is, if it lies here.
-    pub(crate) fn of_partition(&self, topic: &str, group: GroupId) -> PathBuf {
+    /// The path of a partition within this directory.
+    pub(crate) fn partition_path(&self, topic: &str, group: GroupId) -> PathBuf {
         self.path.join(format!("{topic}-{}", group.partition))
     }
 }
 
-/// All directories of a node: the first, those of `log.dirs`, then those that it misses.
+/// A node's log directories: those of `log.dirs` in order, then known directories that are no longer configured.
 pub(crate) struct Dirs {
     all: Vec<Arc<LogDir>>,
-    /// How many of them `log.dirs` names.
-    pub(crate) named: usize,
+    /// The number of directories in `log.dirs`.
+    pub(crate) configured: usize,
     cordoned: Vec<String>,
     timeout_ms: u64,
 }
 
 impl Dirs {
-    /// Of a node with one.
-    pub(crate) fn one(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
+    pub(crate) fn single(disk: Arc<dyn Disk>, path: PathBuf) -> Self {
         Dirs {
             all: vec![Arc::new(LogDir::new(0, Uuid::nil(), path, disk))],
-            named: 1,
+            configured: 1,
             cordoned: Vec::new(),
             timeout_ms: u64::MAX,
         }
@@ -150,7 +149,7 @@ impl Dirs {
         &self.all[0]
     }
 
-    pub(crate) fn are_several(&self) -> bool {
+    pub(crate) fn has_multiple(&self) -> bool {
         self.all.len() > 1
     }
 
@@ -158,7 +157,7 @@ impl Dirs {
         self.all.iter().filter(|dir| !dir.is_offline())
     }
 
-    /// The one that the journal means. A start has made one for each that it names.
+    /// Resolves a directory id from the journal. Startup creates an entry for every such id.
     pub(crate) fn by_id(&self, id: Uuid) -> &Arc<LogDir> {
         self.find(id)
             .expect("the journal names only directories that the node knows")
@@ -168,26 +167,26 @@ impl Dirs {
         self.all.iter().find(|dir| dir.id == id || dir.replaced.contains(&id))
     }
 
-    /// The one in which this lies, unless it is offline.
-    pub(crate) fn around(&self, path: &Path) -> Option<&Arc<LogDir>> {
+    /// The online log directory that is the parent of `path`.
+    pub(crate) fn containing(&self, path: &Path) -> Option<&Arc<LogDir>> {
         self.online().find(|dir| path.parent() == Some(&dir.path))
     }
 
-    /// Whether a directory is to get no more partitions.
+    /// Whether a directory accepts no new partitions.
     pub(crate) fn is_cordoned(&self, dir: &LogDir, image: &Image, node_id: i32) -> bool {
-        // Whatever a node with one directory is told means that one.
-        let is_meant = |name: &str| !name.is_empty() && (self.named == 1 || names_dir(name, &dir.path));
+        // On a node with a single directory, any entry matches it.
+        let is_match = |name: &str| !name.is_empty() && (self.configured == 1 || names_dir(name, &dir.path));
         match image
             .overrides(ResourceType::Broker, &node_id.to_string())
             .get(CORDONED)
         {
-            Some(names) => names.split(',').map(str::trim).any(is_meant),
-            None => self.cordoned.iter().map(String::as_str).any(is_meant),
+            Some(names) => names.split(',').map(str::trim).any(is_match),
+            None => self.cordoned.iter().map(String::as_str).any(is_match),
         }
     }
 }
 
-/// Whether an entry of `cordoned.log.dirs` means this directory.
+/// Whether an entry of `cordoned.log.dirs` matches this directory.
 pub fn names_dir(name: &str, dir: &Path) -> bool {
     name == "*" || whole(Path::new(name)) == whole(dir)
 }

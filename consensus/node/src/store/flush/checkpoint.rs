@@ -11,12 +11,11 @@ use super::flusher::Flusher;
 use super::queue::Urgency;
 use crate::store::partition::Partition;
 
-/// Partitions that are checkpointed in one pass, at most.
-const CHECKPOINTS_AT_ONCE: usize = 1_000;
+const MAX_CHECKPOINTS_PER_PASS: usize = 1_000;
 /// Files that a checkpoint writes: the log, its indexes, the producers' snapshot and the epochs.
 const CHECKPOINT_FILES: usize = 5;
-/// Partitions in the first round, which measures the speed.
-const FIRST_ROUND: usize = 100;
+/// The number of partitions in the first round, which measures the checkpoint rate.
+const FIRST_ROUND_SIZE: usize = 100;
 
 impl Flusher {
     /// Limits the shutdown's checkpoints to those that can be written within this time from now.
@@ -26,7 +25,7 @@ impl Flusher {
         _ = self.checkpoint_deadline_ms.set(deadline_ms);
     }
 
-    /// Syncs all partitions, and writes out what they derive from their logs.
+    /// Syncs all partitions, and writes their indexes, producer snapshots and epoch files.
     pub(crate) fn checkpoint(&self, partitions: &[Arc<Partition>]) {
         let Some(&deadline_ms) = self.checkpoint_deadline_ms.get() else {
             return self.checkpoint_all(partitions);
@@ -35,25 +34,28 @@ impl Flusher {
         while self.pass() {}
         let mut partitions = partitions.to_vec();
         partitions.sort_by_cached_key(|it| Reverse(it.reader().size()));
-        let (mut left, mut count) = (&partitions[..], FIRST_ROUND);
+        let (mut left, mut count) = (&partitions[..], FIRST_ROUND_SIZE);
         let mut now_ms = self.context.clock.monotonic_ms();
         while !left.is_empty() && count > 0 && now_ms < deadline_ms {
             let (round, rest) = left.split_at(count.min(left.len()));
             self.checkpoint_all(round);
             let began_ms = std::mem::replace(&mut now_ms, self.context.clock.monotonic_ms());
             let affordable = deadline_ms.saturating_sub(now_ms) * round.len() as u64 / (now_ms - began_ms).max(1);
-            (left, count) = (rest, (affordable as usize / 2).min(CHECKPOINTS_AT_ONCE));
+            (left, count) = (rest, (affordable as usize / 2).min(MAX_CHECKPOINTS_PER_PASS));
         }
     }
 
     fn checkpoint_all(&self, partitions: &[Arc<Partition>]) {
-        // What is written stays open until it is synced: not all of thousands at once.
-        self.further.iter().for_each(|lane| lane.checkpoint_all(partitions));
-        let is_own = |it: &&Arc<Partition>| it.dir().place == self.dir.place;
+        // Written files stay open until they are synced, so work in chunks.
+        self.secondaries
+            .iter()
+            .for_each(|flusher| flusher.checkpoint_all(partitions));
+        let is_own = |it: &&Arc<Partition>| it.dir().index == self.dir.index;
         let partitions: Vec<_> = partitions.iter().filter(is_own).collect();
-        let at_once = (self.dir.disk.max_dirty_files() / CHECKPOINT_FILES).clamp(1, CHECKPOINTS_AT_ONCE);
-        for some in partitions.chunks(at_once) {
-            some.iter()
+        let chunk_size = (self.dir.disk.max_dirty_files() / CHECKPOINT_FILES).clamp(1, MAX_CHECKPOINTS_PER_PASS);
+        for chunk in partitions.chunks(chunk_size) {
+            chunk
+                .iter()
                 .for_each(|partition| self.queue.push(partition, Urgency::Now));
             if let Some(batch) = self.queue.take() {
                 self.flush(batch, true);

@@ -20,10 +20,10 @@ const MAX_DELAY: Duration = Duration::from_millis(2);
 pub(super) struct CommitDelay {
     /// The count of all awaited writes so far.
     pub(super) arrived: u64,
-    /// That count when the last pass began, and how many writes that pass took.
+    /// The value of `arrived` when the last pass began. `taken` is the number of writes in that pass.
     taken_until: u64,
     taken: u64,
-    /// The count that the next pass waits for, and until when.
+    /// The value of `arrived` that the next pass waits for, and its deadline.
     wait: Option<(u64, Instant)>,
     /// The shortest recent write of the ring, which is about the cost of a sync without its bytes; zero if the last pass synced segments.
     pub(super) sync_time: Duration,

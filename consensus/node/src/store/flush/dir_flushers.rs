@@ -1,6 +1,6 @@
-//! One flusher per log directory, each with its own queue and threads. That of the first is the node's, and has the others.
+//! One flusher per log directory, each with its own queue and threads. The first directory's flusher owns the others.
 //!
-//! Those of one filesystem share what is known of its syncs as a whole: the kernel tells of an error once.
+//! Flushers on the same filesystem share their `syncfs` state, because the kernel reports an error only once.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,64 +9,64 @@ use super::{FlushCounters, FlushQueue, Flusher};
 use crate::store::dirs::LogDir;
 
 impl Flusher {
-    /// With those of the node's other directories.
-    pub(crate) fn with_further(mut self) -> Self {
+    /// Adds a flusher for each secondary directory.
+    pub(crate) fn with_secondaries(mut self) -> Self {
         for dir in self.context.clone().dirs.all().iter().skip(1) {
-            let mut lane = Flusher::new(
+            let mut flusher = Flusher::new(
                 self.context.clone(),
                 self.hosted.clone(),
                 Arc::default(),
                 Arc::default(),
                 u64::MAX,
             );
-            let is_beside = |it: &&Flusher| Arc::ptr_eq(&it.dir.disk, &dir.disk);
-            if let Some(beside) = self.lanes().find(is_beside) {
-                (lane.counters, lane.whole_sync) = (beside.counters.clone(), beside.whole_sync.clone());
+            let shares_disk = |it: &&Flusher| Arc::ptr_eq(&it.dir.disk, &dir.disk);
+            if let Some(sibling) = self.per_dir().find(shares_disk) {
+                (flusher.counters, flusher.syncfs) = (sibling.counters.clone(), sibling.syncfs.clone());
             }
-            lane.dir = dir.clone();
-            self.further.push(lane);
+            flusher.dir = dir.clone();
+            self.secondaries.push(flusher);
         }
-        if !self.further.is_empty() {
-            FlushQueue::join(&self.lanes().map(|lane| lane.queue.clone()).collect::<Vec<_>>());
+        if !self.secondaries.is_empty() {
+            FlushQueue::link(&self.per_dir().map(|flusher| flusher.queue.clone()).collect::<Vec<_>>());
         }
         self
     }
 
-    /// That of a directory.
-    pub(crate) fn of(&self, dir: &LogDir) -> &Flusher {
-        match dir.place == self.dir.place {
+    /// The flusher of a log directory.
+    pub(crate) fn for_dir(&self, dir: &LogDir) -> &Flusher {
+        match dir.index == self.dir.index {
             true => self,
-            false => &self.further[dir.place - 1],
+            false => &self.secondaries[dir.index - 1],
         }
     }
 
-    /// This one, and those that it has.
-    pub(crate) fn lanes(&self) -> impl Iterator<Item = &Flusher> {
-        std::iter::once(self).chain(&self.further)
+    /// This flusher and those of the secondary directories.
+    pub(crate) fn per_dir(&self) -> impl Iterator<Item = &Flusher> {
+        std::iter::once(self).chain(&self.secondaries)
     }
 
-    /// Whether threads of its own do its passes.
+    /// Whether background threads run this flusher's passes.
     pub(crate) fn has_threads(&self) -> bool {
-        self.syncing.get().is_some()
+        self.sync_pool.get().is_some()
     }
 
-    /// A count of what all have done so far.
+    /// Sums a counter over the flushers of all directories.
     pub fn count(&self, counter: impl Fn(&FlushCounters) -> &AtomicU64) -> u64 {
-        let mut all: Vec<_> = self.lanes().map(|lane| &lane.counters).collect();
+        let mut all: Vec<_> = self.per_dir().map(|flusher| &flusher.counters).collect();
         all.sort_by_key(|counters| Arc::as_ptr(counters));
         all.dedup_by_key(|counters| Arc::as_ptr(counters));
         all.into_iter().map(|it| counter(it).load(Ordering::Relaxed)).sum()
     }
 
-    /// How many syncs of each one's filesystem have failed, for [`Flusher::doubt_all_names_after`].
+    /// Each flusher's count of `syncfs` failures, for [`Flusher::handle_all_syncfs_failures`].
     pub(crate) fn all_filesystem_failures(&self) -> Vec<u64> {
-        self.lanes().map(Flusher::filesystem_failures).collect()
+        self.per_dir().map(Flusher::filesystem_failures).collect()
     }
 
-    /// [`Flusher::doubt_names_after`] for each.
-    pub(crate) fn doubt_all_names_after(&self, failures_before: &[u64]) {
-        for (lane, before) in self.lanes().zip(failures_before) {
-            lane.doubt_names_after(*before);
+    /// Calls [`Flusher::handle_syncfs_failures`] on each directory's flusher.
+    pub(crate) fn handle_all_syncfs_failures(&self, failures_before: &[u64]) {
+        for (flusher, before) in self.per_dir().zip(failures_before) {
+            flusher.handle_syncfs_failures(*before);
         }
     }
 }

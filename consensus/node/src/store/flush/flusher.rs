@@ -1,4 +1,4 @@
-//! The flusher: who has written something says so here, and needs to know nothing of threads, passes and syncs.
+//! The flusher's interface. Writers report their appends here, and need not know about threads, passes or syncs.
 
 use std::io;
 use std::sync::atomic::Ordering;
@@ -8,37 +8,36 @@ use std::time::Instant;
 use consensus::{BatchEnd, Durability, Fate};
 
 use super::parallel::ParallelPool;
-use super::pass::{FlushCounters, FlushPass, PendingFlush, or_abort, sync_log};
+use super::pass::{FlushCounters, FlushPass, PendingFlush, abort_on_panic, sync_log};
 use super::queue::{FlushQueue, Urgency};
-use super::recovery_points::Marks;
-use super::stalled::SetAside;
+use super::recovery_points::PendingMarks;
+use super::stalled::StalledPartitions;
 use super::syncfs::FilesystemSync;
-use super::write_caching::Cached;
+use super::write_caching::CachedWrites;
 use crate::store::context::NodeContext;
 use crate::store::dirs::LogDir;
 use crate::store::partition::{HostedPartitions, Partition};
 
-/// Makes durable what the partitions write.
+/// Makes the partitions' writes durable.
 pub struct Flusher {
     pub(super) context: Arc<NodeContext>,
     pub(super) hosted: Arc<HostedPartitions>,
-    /// The directory whose partitions it flushes, and the flushers of the others: see [`super::dir_flushers`].
+    /// The directory whose partitions this flusher syncs: see [`super::dir_flushers`].
     pub(super) dir: Arc<LogDir>,
-    pub(super) further: Vec<Flusher>,
+    pub(super) secondaries: Vec<Flusher>,
     pub(super) queue: Arc<FlushQueue>,
     pub(super) counters: Arc<FlushCounters>,
-    /// Set where the flusher has threads of its own.
-    pub(super) syncing: OnceLock<ParallelPool<PendingFlush>>,
-    pub(super) whole_sync: Arc<FilesystemSync>,
+    /// Set only if the flusher has background threads.
+    pub(super) sync_pool: OnceLock<ParallelPool<PendingFlush>>,
+    pub(super) syncfs: Arc<FilesystemSync>,
     /// See [`Flusher::limit_checkpoints`].
     pub(super) checkpoint_deadline_ms: OnceLock<u64>,
-    cached: Cached,
-    marks: Marks,
-    set_aside: SetAside,
+    cached: CachedWrites,
+    marks: PendingMarks,
+    stalled: StalledPartitions,
 }
 
 impl Flusher {
-    /// Of the partitions that have this queue and these counters.
     pub(crate) fn new(
         context: Arc<NodeContext>,
         hosted: Arc<HostedPartitions>,
@@ -48,75 +47,72 @@ impl Flusher {
     ) -> Self {
         Flusher {
             dir: context.dirs.first().clone(),
-            further: Vec::new(),
+            secondaries: Vec::new(),
             context,
             hosted,
             queue,
             counters,
-            syncing: OnceLock::new(),
-            whole_sync: Arc::default(),
+            sync_pool: OnceLock::new(),
+            syncfs: Arc::default(),
             checkpoint_deadline_ms: OnceLock::new(),
-            cached: Cached::new(max_cached_bytes),
-            marks: Marks::default(),
-            set_aside: SetAside::default(),
+            cached: CachedWrites::new(max_cached_bytes),
+            marks: PendingMarks::default(),
+            stalled: StalledPartitions::default(),
         }
     }
 
-    /// What it did so far.
     pub fn counters(&self) -> &FlushCounters {
         &self.counters
     }
 
-    /// What it stands on.
     pub(crate) fn context(&self) -> &Arc<NodeContext> {
         &self.context
     }
 
-    /// The directory whose partitions it flushes.
     pub(crate) fn dir(&self) -> &LogDir {
         &self.dir
     }
 
-    /// What partitions are opened with: they ask for their flushes themselves.
+    /// Partitions are opened with these, so that they can request flushes themselves.
     pub(crate) fn queue_and_counters(&self) -> (&Arc<FlushQueue>, &Arc<FlushCounters>) {
         (&self.queue, &self.counters)
     }
 
-    /// A partition is to be flushed.
+    /// Queues a partition for flushing.
     pub(crate) fn push(&self, partition: &Arc<Partition>, urgency: Urgency) {
-        self.of(partition.dir()).queue.push(partition, urgency);
+        self.for_dir(partition.dir()).queue.push(partition, urgency);
     }
 
-    /// A partition's segments are to be synced now, even if the write-ahead ring has their batches.
+    /// Requests an immediate sync of a partition's segments, even if the write-ahead ring has their batches.
     pub(crate) fn sync_segments(&self, partition: &Arc<Partition>) {
         if partition.dir().ring.is_active() {
-            partition.ask_for_segment_sync();
+            partition.request_segment_sync();
         }
         self.push(partition, Urgency::Now);
     }
 
-    /// What is queued is flushed at once, all in one pass.
-    pub(crate) fn hurry(&self) {
-        self.queue.hurry();
+    /// Starts a pass for all queued partitions without lingering.
+    pub(crate) fn expedite(&self) {
+        self.queue.expedite();
     }
 
-    /// Sees to it that what was written to a partition is flushed: at once, or in time. `end`: where the batch ends.
-    pub(crate) fn written(&self, partition: &Arc<Partition>, bytes: usize, end: BatchEnd, urgency: Urgency) {
+    /// Schedules the flush of a batch that ends at `end`. With write caching, the flush is deferred.
+    pub(crate) fn on_append(&self, partition: &Arc<Partition>, bytes: usize, end: BatchEnd, urgency: Urgency) {
         let settings = partition.settings();
         if partition.durability() == Durability::Synced || partition.wants_flush() {
             self.push(partition, urgency);
         } else {
-            if !partition.flush_planned.load(Ordering::Acquire) {
+            if !partition.flush_scheduled.load(Ordering::Acquire) {
                 let due = self.context.clock.monotonic_ms() + settings.flush_ms;
-                self.cached.plan(partition, due);
+                self.cached.schedule(partition, due);
             }
-            if self.cached.count(bytes) {
+            if self.cached.add_bytes(bytes) {
                 self.push_all(self.cached.take_all());
             }
         }
-        // A pass may have come by before it was queued: then nobody waits for what is queued now.
+        // A pass may have committed the batch before it was queued. Then no waiter will start the next pass.
         if urgency == Urgency::WhenAwaited && partition.fate(end) != Fate::Open {
-            self.of(partition.dir()).queue.look_after();
+            self.for_dir(partition.dir()).queue.wake_if_unattended();
         }
     }
 
@@ -126,65 +122,65 @@ impl Flusher {
         }
     }
 
-    /// Sends to the disk what has stayed in memory for long enough, and what was left to a pass that became slow.
+    /// Flushes cached writes whose deadline has passed, and partitions queued behind a slow pass.
     pub(crate) fn flush_due(&self, now_ms: u64) {
         self.push_all(self.cached.take_due(now_ms));
-        if Marks::is_sync_due(&self.context, now_ms) {
+        if PendingMarks::is_sync_due(&self.context, now_ms) {
             self.context.journal.hurry();
             self.queue.push_journal();
         }
-        self.requeue_set_aside();
-        for lane in self.lanes() {
-            lane.queue.look_after();
+        self.requeue_stalled();
+        for flusher in self.per_dir() {
+            flusher.queue.wake_if_unattended();
         }
     }
 
-    /// Queues again the partitions that passes left out, if their locks are free.
-    pub(crate) fn requeue_set_aside(&self) {
-        for lane in self.lanes() {
-            lane.set_aside.requeue_free(&lane.queue);
+    /// Requeues the stalled partitions that passes skipped, if their locks are free.
+    pub(crate) fn requeue_stalled(&self) {
+        for flusher in self.per_dir() {
+            flusher.stalled.requeue_free(&flusher.queue);
         }
     }
 
-    /// Notes in the journal how far the partitions are synced.
+    /// Records the partitions' synced offsets in the journal.
     pub(crate) fn write_marks(&self) {
         self.marks.write(&self.context);
     }
 
-    /// A thread of the flusher: passes until [`Flusher::stop`].
+    /// The body of a flusher thread: runs passes until [`Flusher::stop`].
     pub fn run(&self) {
-        self.syncing.get_or_init(|| ParallelPool::new(sync_log));
+        self.sync_pool.get_or_init(|| ParallelPool::new(sync_log));
         self.queue.add_thread();
-        or_abort(|| {
+        abort_on_panic(|| {
             while let Some((mut batch, begun)) = self.queue.wait() {
-                self.set_aside.take_stalled(&mut batch);
+                self.stalled.take_stalled(&mut batch);
                 let has_synced = self.flush(batch, false);
-                self.queue.done(begun, has_synced);
+                self.queue.end_pass(begun, has_synced);
             }
         });
     }
 
-    /// Lets the threads end once all that is queued is flushed. Nothing may be appended any more.
+    /// Lets the threads exit after the queue is flushed. No appends may follow.
     pub fn stop(&self) {
-        for lane in self.lanes() {
-            lane.dir.ring.stop();
-            lane.queue.stop();
+        for flusher in self.per_dir() {
+            flusher.dir.ring.stop();
+            flusher.queue.stop();
         }
     }
 
-    /// Flushes what is queued on the caller's thread, where that has been fast of late.
+    /// Runs a pass on the caller's thread if recent passes were fast.
     pub(crate) fn pass_if_fast(&self) {
         let Some((mut batch, begun)) = self.queue.take_if_fast() else {
             return;
         };
-        or_abort(|| {
-            self.set_aside.take_stalled(&mut batch);
+        abort_on_panic(|| {
+            self.stalled.take_stalled(&mut batch);
             let has_synced = self.flush(batch, false);
-            self.queue.done_here(begun, has_synced);
+            self.queue.end_inline_pass(begun, has_synced);
         });
     }
 
-    /// A partition is to be flushed now: on the caller's thread, where that has been fast of late.
+    /// Flushes a partition now: on the caller's thread if recent passes were fast, otherwise on a flusher thread.
     pub(crate) fn flush_here_if_fast(&self, partition: &Arc<Partition>) {
         if !partition.dir().is_first() {
             return self.push(partition, Urgency::Now);
@@ -196,16 +192,17 @@ impl Flusher {
         }
     }
 
-    /// One pass on the caller's thread, if anything is queued; whether there was.
+    /// Runs one pass on the caller's thread. Returns whether anything was queued.
     pub fn pass(&self) -> bool {
-        self.lanes().for_each(|lane| lane.set_aside.requeue_all(&lane.queue));
+        self.per_dir()
+            .for_each(|flusher| flusher.stalled.requeue_all(&flusher.queue));
         let passes = self
-            .lanes()
-            .filter_map(|lane| Some(lane.flush(lane.queue.take()?, false)));
+            .per_dir()
+            .filter_map(|flusher| Some(flusher.flush(flusher.queue.take()?, false)));
         passes.count() > 0
     }
 
-    /// Whether there was anything to sync.
+    /// Runs a pass over `partitions`. Returns whether there was anything to sync.
     pub(super) fn flush(&self, partitions: Vec<Arc<Partition>>, checkpoint: bool) -> bool {
         let mut pass = FlushPass::begin(partitions, self, checkpoint);
         let has_work = pass.has_work();
@@ -223,58 +220,60 @@ impl Flusher {
         self.end(pass);
     }
 
-    /// [`Flusher::pass`] in three parts, for who wants to act in between: takes what is queued, if anything is.
+    /// The first of the three phases of [`Flusher::pass`], for callers that act in between: takes the queued
+    /// partitions, if any.
     pub fn begin(&self) -> Option<FlushPass> {
         self.queue
             .take()
             .map(|partitions| FlushPass::begin(partitions, self, false))
     }
 
-    /// The second part: syncs it.
+    /// The second phase of a pass: syncs the files.
     pub fn sync(&self, pass: &mut FlushPass) {
         let failures = self.filesystem_failures();
         pass.sync(self);
-        self.doubt_names_after(failures);
+        self.handle_syncfs_failures(failures);
     }
 
-    /// The last part: what was synced counts from now on.
+    /// The last phase of a pass: reports the results to the partitions.
     pub fn end(&self, pass: FlushPass) {
         let failures = self.filesystem_failures();
         let flushed = pass.end(self);
-        self.doubt_names_after(failures);
-        self.marks.later(flushed);
+        self.handle_syncfs_failures(failures);
+        self.marks.schedule(flushed);
     }
 
-    /// See [`FilesystemSync::doubted`].
-    pub(crate) fn names_doubted(&self) -> u64 {
-        self.whole_sync.doubted()
+    /// See [`FilesystemSync::handled_failures`].
+    pub(crate) fn handled_syncfs_failures(&self) -> u64 {
+        self.syncfs.handled_failures()
     }
 
     pub(crate) fn filesystem_failures(&self) -> u64 {
         self.counters.filesystem_failures.load(Ordering::Acquire)
     }
 
-    /// An error of the filesystem names nobody: if there was one since, new names that wait for another pass are in doubt.
-    pub(crate) fn doubt_names_after(&self, failures_before: u64) {
+    /// A `syncfs` error identifies no file. So if one occurred since `failures_before`, this fails every partition on
+    /// the filesystem that has unsynced directory entries.
+    pub(crate) fn handle_syncfs_failures(&self, failures_before: u64) {
         let failures = self.filesystem_failures();
         if failures == failures_before {
             return;
         }
-        self.hosted.each(|partition| {
+        self.hosted.for_each(|partition| {
             if Arc::ptr_eq(&partition.dir().disk, &self.dir.disk) {
-                partition.doubt_names();
+                partition.fail_if_dir_unsynced();
             }
         });
-        self.whole_sync.note_doubted(failures);
+        self.syncfs.set_handled_failures(failures);
     }
 
-    /// Syncs the filesystem as a whole; whether it did.
-    pub(crate) fn sync_whole(&self) -> bool {
+    /// Runs `syncfs`, and returns whether it succeeded.
+    pub(crate) fn try_syncfs(&self) -> bool {
         let LogDir { disk, path, .. } = &*self.dir;
-        !self.dir.is_offline() && self.sync_whole_by(|| disk.sync_filesystem(path))
+        !self.dir.is_offline() && self.try_syncfs_with(|| disk.sync_filesystem(path))
     }
 
-    pub(crate) fn sync_whole_by(&self, sync: impl FnOnce() -> io::Result<()>) -> bool {
-        self.whole_sync.run(&self.counters, sync)
+    pub(crate) fn try_syncfs_with(&self, sync: impl FnOnce() -> io::Result<()>) -> bool {
+        self.syncfs.run(&self.counters, sync)
     }
 }

@@ -1,4 +1,4 @@
-//! What was written becomes durable: who asks for a flush, when a pass begins, and what it syncs.
+//! Makes writes durable: flush requests, the scheduling of flush passes, and the syncs in a pass.
 
 mod checkpoint;
 mod commit_delay;
@@ -17,5 +17,5 @@ pub use flusher::Flusher;
 pub use pass::{FlushCounters, FlushPass};
 pub use wakeups::WakeRelay;
 
-pub(crate) use pass::{PendingFlush, or_abort};
+pub(crate) use pass::{PendingFlush, abort_on_panic};
 pub(crate) use queue::{FlushQueue, Urgency};

@@ -1,8 +1,7 @@
 //! Runs jobs in parallel on threads that are kept for reuse.
 //!
-//! Made for `fdatasync`: each commits the filesystem's journal and flushes the device's cache, and those that wait at the
-//! same time share both (ext4 without a journal, 16 KB in each of 6 files: 1.5 ms one after the other, 0.45 side by side; of
-//! 12: 2.9 and 0.7). Where it takes no time, as on a tmpfs, waking a thread takes more: then the caller does all of it.
+//! Used for `fdatasync`: each call commits the filesystem's journal and flushes the device cache, and concurrent calls
+//! share both. If a sync is faster than waking a thread, as on tmpfs, the caller does all the work.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -11,24 +10,24 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 
-/// What takes longer than this is worth waking a thread for.
-const WORTH_A_THREAD: Duration = Duration::from_micros(100);
+/// Jobs that take longer than this are worth waking a thread for.
+const SLOW_JOB: Duration = Duration::from_micros(100);
 
-/// Threads beside the caller.
+/// Not counting the caller's thread.
 const MAX_THREADS: usize = 11;
 
-/// Does some work on items, several at a time where that is worth it.
+/// Applies a function to items, in parallel if the jobs are slow.
 pub(crate) struct ParallelPool<T> {
     shared: Arc<Shared<T>>,
-    /// Whether an item took long of late.
-    is_worth_it: AtomicBool,
+    /// Whether the last measured job exceeded [`SLOW_JOB`].
+    is_slow: AtomicBool,
     next_run: AtomicU64,
 }
 
 struct Shared<T> {
     work: fn(&mut T),
     state: Mutex<State<T>>,
-    filled: Condvar,
+    not_empty: Condvar,
 }
 
 struct State<T> {
@@ -44,7 +43,7 @@ struct Job<T> {
 }
 
 impl<T: Send + 'static> ParallelPool<T> {
-    /// The work may not panic: the process would end.
+    /// A panic in `work` aborts the process.
     pub(crate) fn new(work: fn(&mut T)) -> Self {
         let state = State {
             jobs: Vec::new(),
@@ -55,46 +54,46 @@ impl<T: Send + 'static> ParallelPool<T> {
             shared: Arc::new(Shared {
                 work,
                 state: Mutex::new(state),
-                filled: Condvar::new(),
+                not_empty: Condvar::new(),
             }),
-            is_worth_it: AtomicBool::new(false),
+            is_slow: AtomicBool::new(false),
             next_run: AtomicU64::new(0),
         }
     }
 
-    /// Does the work on each item. They come back in any order.
+    /// Processes all items, and returns them in any order.
     pub(crate) fn run(&self, items: Vec<T>) -> Vec<T> {
         let count = items.len();
         let mut done = Vec::with_capacity(count);
         let mut items = items.into_iter();
         let Some(mut item) = items.next() else { return done };
         let run = self.next_run.fetch_add(1, Ordering::Relaxed);
-        let mut answers = None;
-        if count > 1 && self.is_worth_it.load(Ordering::Relaxed) {
-            answers = Some(self.hand_out(run, items.by_ref()));
+        let mut results = None;
+        if count > 1 && self.is_slow.load(Ordering::Relaxed) {
+            results = Some(self.submit(run, items.by_ref()));
         }
         let begun = Instant::now();
         (self.shared.work)(&mut item);
-        let is_worth_it = begun.elapsed() > WORTH_A_THREAD;
-        self.is_worth_it.store(is_worth_it, Ordering::Relaxed);
+        let is_slow = begun.elapsed() > SLOW_JOB;
+        self.is_slow.store(is_slow, Ordering::Relaxed);
         done.push(item);
-        if is_worth_it && items.len() > 1 {
-            answers = Some(self.hand_out(run, items.by_ref()));
+        if is_slow && items.len() > 1 {
+            results = Some(self.submit(run, items.by_ref()));
         }
-        // What was not handed out, and what no thread has begun.
+        // Process the items that were not submitted, and those that no thread has started.
         while let Some(mut item) = items.next().or_else(|| self.take_back(run)) {
             (self.shared.work)(&mut item);
             done.push(item);
         }
-        if let Some(answers) = answers {
-            done.extend(answers);
+        if let Some(results) = results {
+            done.extend(results);
         }
         done
     }
 
-    /// The receiver ends when the last of them is done, here or there.
-    fn hand_out(&self, run: u64, items: impl Iterator<Item = T>) -> Receiver<T> {
-        let (done, answers) = channel();
+    /// Submits items to the pool. The channel closes when each has been processed or taken back.
+    fn submit(&self, run: u64, items: impl Iterator<Item = T>) -> Receiver<T> {
+        let (done, results) = channel();
         let mut state = self.shared.state.lock();
         let before = state.jobs.len();
         state.jobs.extend(items.map(|item| Job {
@@ -107,16 +106,16 @@ impl<T: Send + 'static> ParallelPool<T> {
         for _ in 0..missing {
             let shared = self.shared.clone();
             let thread = std::thread::Builder::new().name("weir-sync".to_owned());
-            // Without it the work is done by those that there are.
-            if thread.spawn(move || shared.serve()).is_ok() {
+            // If spawning fails, the existing threads and the caller do the work.
+            if thread.spawn(move || shared.worker_loop()).is_ok() {
                 state.threads += 1;
             }
         }
         drop(state);
         for _ in 0..count.min(MAX_THREADS) {
-            self.shared.filled.notify_one();
+            self.shared.not_empty.notify_one();
         }
-        answers
+        results
     }
 
     fn take_back(&self, run: u64) -> Option<T> {
@@ -127,11 +126,10 @@ impl<T: Send + 'static> ParallelPool<T> {
 }
 
 impl<T> Shared<T> {
-    /// A thread's life.
-    fn serve(&self) {
+    fn worker_loop(&self) {
         while let Some(mut job) = self.next() {
-            super::pass::or_abort(|| (self.work)(&mut job.item));
-            // The caller waits for it.
+            super::pass::abort_on_panic(|| (self.work)(&mut job.item));
+            // Cannot fail: the caller is waiting for the result.
             let _ = job.done.send(job.item);
         }
     }
@@ -145,7 +143,7 @@ impl<T> Shared<T> {
             if state.is_stopped {
                 return None;
             }
-            self.filled.wait(&mut state);
+            self.not_empty.wait(&mut state);
         }
     }
 }
@@ -153,7 +151,7 @@ impl<T> Shared<T> {
 impl<T> Drop for ParallelPool<T> {
     fn drop(&mut self) {
         self.shared.state.lock().is_stopped = true;
-        self.shared.filled.notify_all();
+        self.shared.not_empty.notify_all();
     }
 }
 
@@ -161,36 +159,36 @@ impl<T> Drop for ParallelPool<T> {
 mod tests {
     use super::*;
 
-    /// An item, how long it takes, and how often the work was done on it.
+    /// An index, the job's duration, and the number of times it was processed.
     type Item = (usize, Duration, usize);
 
-    fn work((_, takes, times): &mut Item) {
-        if !takes.is_zero() {
-            std::thread::sleep(*takes);
+    fn work((_, duration, times): &mut Item) {
+        if !duration.is_zero() {
+            std::thread::sleep(*duration);
         }
         *times += 1;
     }
 
-    fn run(parallel: &ParallelPool<Item>, count: usize, takes: Duration) -> Duration {
+    fn run(parallel: &ParallelPool<Item>, count: usize, duration: Duration) -> Duration {
         let begun = Instant::now();
-        let mut done = parallel.run((0..count).map(|index| (index, takes, 0)).collect());
+        let mut done = parallel.run((0..count).map(|index| (index, duration, 0)).collect());
         let took = begun.elapsed();
         done.sort();
-        let expected: Vec<Item> = (0..count).map(|index| (index, takes, 1)).collect();
+        let expected: Vec<Item> = (0..count).map(|index| (index, duration, 1)).collect();
         assert_eq!(done, expected);
         took
     }
 
     #[test]
-    fn each_item_is_done_once_whoever_does_it() {
+    fn processes_each_item_once_with_concurrent_callers() {
         let parallel = ParallelPool::new(work);
         std::thread::scope(|scope| {
             for caller in 0..3 {
                 let parallel = &parallel;
                 scope.spawn(move || {
                     for round in 0..40 {
-                        let takes = Duration::from_micros(if (round + caller) % 4 == 0 { 0 } else { 150 });
-                        run(parallel, round, takes);
+                        let duration = Duration::from_micros(if (round + caller) % 4 == 0 { 0 } else { 150 });
+                        run(parallel, round, duration);
                     }
                 });
             }
@@ -198,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_help_where_items_take_long_and_are_not_made_where_they_do_not() {
+    fn spawns_threads_only_for_slow_jobs() {
         let parallel = ParallelPool::new(work);
         for _ in 0..3 {
             run(&parallel, 100, Duration::ZERO);

@@ -1,13 +1,12 @@
-//! Group commit: one pass syncs what all partitions wrote since the last, then tells each.
+//! Group commit: one pass syncs everything written since the previous pass, then notifies each partition.
 //!
-//! Order in a pass: what is dirty is taken; journal and segments are synced, in either order, since neither vouches for
-//! the other; only then does a replica count what was in the flush. A partition is in one flush at a time, so a later
-//! flush never finishes before an earlier one of the same partition.
+//! Order in a pass: collect the dirty files; sync the journal and the segments, in either order, since neither depends
+//! on the other; only then report to the replicas. A partition is in one flush at a time, so its flushes end in order.
 //!
-//! Small appends go into the [write-ahead ring](crate::store::ring) instead. Its drain is a pass too, which runs beside the others: a partition
-//! can be in a drain and in a write of the ring at once, but never in two syncs of its segments.
+//! Small appends go to the [write-ahead ring](crate::store::ring) instead. Draining the ring is also a pass, and runs
+//! concurrently with the others: a partition can be in a drain and a ring write at once, but not in two segment syncs.
 //!
-//! When a pass begins, and who does it, says [`super::queue`].
+//! [`super::queue`] decides when a pass starts, and on which thread.
 
 use std::io::Write as _;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -29,17 +28,15 @@ use crate::store::partition::Partition;
 use crate::store::ring::{Drain, RingWrite};
 
 const LOG_TARGET: &str = "broker::node::flush::pass";
-/// From this many files on, one `syncfs` is cheaper than syncing each (measured on ext4 without a journal, 16 KB in each: 12
-/// files 0.42 ms against 0.67 side by side, 32 files 0.85 against 1.27).
-const SYNC_FILESYSTEM_FROM: usize = 12;
-/// A drain syncs one log after the other if as many writes of the ring take this long at most. Nobody waits for it, and the ring
-/// gets the device in between.
+/// With at least this many files, one `syncfs` is cheaper than syncing each file.
+const MIN_FILES_FOR_SYNCFS: usize = 12;
+/// A drain syncs its logs serially if that is estimated to take at most this long. No client waits for a drain, and
+/// ring writes can use the device in between.
 const SERIAL_DRAIN_TIME: Duration = Duration::from_millis(32);
 
-/// Counts of what the flusher did.
+/// The flusher's metrics.
 #[derive(Debug, Default)]
 pub struct FlushCounters {
-    /// Passes.
     pub passes: AtomicU64,
     /// `fdatasync` and `fsync` calls on files and directories.
     pub syncs: AtomicU64,
@@ -47,49 +44,47 @@ pub struct FlushCounters {
     pub filesystem_syncs: AtomicU64,
     /// Syncs that failed.
     pub failures: AtomicU64,
-    /// `syncfs` calls that failed. No later sync of a directory proves that the names in it are durable which were not at
-    /// that time.
+    /// Failed `syncfs` calls. Directory entries unsynced at such a failure cannot be proven durable by a later sync.
     pub filesystem_failures: AtomicU64,
 }
 
-/// What one partition has in a pass, and how its sync ended.
+/// One partition's part of a pass, and the result of its sync.
 pub(crate) type PendingFlush = (Arc<Partition>, Option<ReplicaFlush>, Result<(), LogError>);
 
-/// One pass on its way: taken, then synced, then told. Appends go on at any time in between.
+/// A flush pass in progress: collect, sync, report. Appends continue throughout.
 pub struct FlushPass {
     flushes: Vec<PendingFlush>,
     ring_write: Option<RingWrite>,
-    /// Those whose segments are to be synced while a drain is syncing them. Its end queues them again.
+    /// Partitions that need a segment sync while a drain is syncing them. They are requeued when the drain ends.
     deferred: Vec<Arc<Partition>>,
     /// Set if this pass is a drain.
     drain: Option<Drain>,
-    /// [`FilesystemSync::doubted`](super::syncfs::FilesystemSync::doubted) when it was taken.
-    doubted: u64,
-    /// It was synced with the whole filesystem.
-    is_whole: bool,
+    /// The number of `syncfs` failures that had been handled when this pass began.
+    handled_failures: u64,
+    used_syncfs: bool,
 }
 
-/// The order in which partitions are told: new names may have to wait for a sync of the filesystem that is under way.
+/// Partitions with new directory entries are notified last, because they may have to wait for a running `syncfs`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum NotifyOrder {
     Data,
-    DataWithNewNames,
+    DataWithNewFiles,
 }
 
 impl NotifyOrder {
     fn of((_, flush, _): &PendingFlush) -> NotifyOrder {
         match flush {
-            Some(flush) if covers_names(flush) => NotifyOrder::DataWithNewNames,
+            Some(flush) if has_dir_entries(flush) => NotifyOrder::DataWithNewFiles,
             _ => NotifyOrder::Data,
         }
     }
 }
 
 impl FlushPass {
-    /// Takes what is dirty. With `checkpoint` the logs' derived files are written out as well.
+    /// Collects the partitions' dirty files. With `checkpoint`, the logs' derived files are written as well.
     pub(crate) fn begin(mut partitions: Vec<Arc<Partition>>, flusher: &Flusher, checkpoint: bool) -> Self {
         flusher.counters.passes.fetch_add(1, Ordering::Relaxed);
-        let doubted = flusher.names_doubted();
+        let handled_failures = flusher.handled_syncfs_failures();
         let ring_write = match checkpoint {
             true => None,
             false => RingWrite::take(&flusher.dir, &mut partitions, flusher.context.clock.monotonic_ms()),
@@ -108,20 +103,20 @@ impl FlushPass {
             ring_write,
             deferred,
             drain: None,
-            doubted,
-            is_whole: false,
+            handled_failures,
+            used_syncfs: false,
         }
     }
 
     /// A drain of the ring. Its partitions are not marked as queued.
-    pub(crate) fn of_drain(flushes: Vec<PendingFlush>, doubted: u64, drain: Drain) -> Self {
+    pub(crate) fn for_drain(flushes: Vec<PendingFlush>, handled_failures: u64, drain: Drain) -> Self {
         FlushPass {
             flushes,
             ring_write: None,
             deferred: Vec::new(),
             drain: Some(drain),
-            doubted,
-            is_whole: false,
+            handled_failures,
+            used_syncfs: false,
         }
     }
 
@@ -134,34 +129,33 @@ impl FlushPass {
         self.flushes.iter().any(|(_, flush, _)| flush.is_some())
     }
 
-    /// Syncs it.
     pub(crate) fn sync(&mut self, flusher: &Flusher) {
         let dir = &flusher.dir;
         if let Some(write) = &mut self.ring_write {
-            dir.watched(|| write.write(dir, &flusher.counters));
+            dir.track_io(|| write.write(dir, &flusher.counters));
         }
         if let Some(drain) = &mut self.drain {
-            dir.watched(|| drain.sync_orphans(flusher));
+            dir.track_io(|| drain.sync_orphans(flusher));
         }
         let journal_result = sync_journal(&self.flushes, flusher);
         let begun = Instant::now();
         let is_short = |sync: Duration| sync * self.flushes.len() as u32 <= SERIAL_DRAIN_TIME;
         let is_serial = self.drain.is_some() && flusher.queue.ring_write_time().is_some_and(is_short);
-        self.is_whole = !is_serial && dir.watched(|| sync_filesystem(&self.flushes, flusher));
+        self.used_syncfs = !is_serial && dir.track_io(|| sync_filesystem(&self.flushes, flusher));
         let parallel_from = match self.drain {
             Some(_) if is_serial => usize::MAX,
-            Some(_) => SYNC_FILESYSTEM_FROM,
+            Some(_) => MIN_FILES_FOR_SYNCFS,
             None => 2,
         };
         match journal_result {
-            Err(error) => self.set_results(|_| Err(poisoned_by(&error))),
-            Ok(()) if self.is_whole => {
+            Err(error) => self.set_results(|_| Err(journal_sync_error(&error))),
+            Ok(()) if self.used_syncfs => {
                 self.set_results(|flush| flush.log.as_ref().map_or(Ok(()), LogFlush::check_sound))
             }
-            Ok(()) => dir.watched(|| sync_logs(&mut self.flushes, flusher, parallel_from)),
+            Ok(()) => dir.track_io(|| sync_logs(&mut self.flushes, flusher, parallel_from)),
         }
         if !dir.ring.is_active() && self.flushes.iter().any(could_use_ring) {
-            dir.ring.note_sync(begun.elapsed());
+            dir.ring.record_sync(begun.elapsed());
         }
     }
 
@@ -173,8 +167,8 @@ impl FlushPass {
         }
     }
 
-    /// Tells every partition, writes the checkpoints that were due, and queues again the partitions that were written to
-    /// meanwhile. Returns the partitions that were in the pass.
+    /// Reports the results, writes the checkpoints that are due, and requeues partitions with new writes. Returns the
+    /// partitions of the pass.
     pub(crate) fn end(mut self, flusher: &Flusher) -> Vec<Arc<Partition>> {
         let stalled = self.split_off_stalled();
         let mut partitions = self.report(flusher);
@@ -182,7 +176,7 @@ impl FlushPass {
         partitions
     }
 
-    /// The partitions whose lock is stalled, as a pass of their own. Nobody waits for a drain.
+    /// Splits off the partitions whose lock is stalled, to report to them last. A drain has no waiters to delay.
     fn split_off_stalled(&mut self) -> Option<FlushPass> {
         if self.drain.is_some() {
             return None;
@@ -195,8 +189,8 @@ impl FlushPass {
             ring_write,
             deferred: Vec::new(),
             drain: None,
-            doubted: self.doubted,
-            is_whole: self.is_whole,
+            handled_failures: self.handled_failures,
+            used_syncfs: self.used_syncfs,
         })
     }
 
@@ -214,8 +208,8 @@ impl FlushPass {
             .flushes
             .chunk_by_mut(|a, b| NotifyOrder::of(a) == NotifyOrder::of(b))
         {
-            if !self.is_whole {
-                doubt_new_names(flushes, flusher, self.doubted);
+            if !self.used_syncfs {
+                check_dir_entries(flushes, flusher, self.handled_failures);
             }
             report_together(flusher, || {
                 for (partition, flush, result) in flushes {
@@ -228,7 +222,7 @@ impl FlushPass {
         if write_checkpoints(&self.flushes, flusher).is_err() {
             self.flushes
                 .iter()
-                .for_each(|(partition, _, _)| partition.check_sound());
+                .for_each(|(partition, _, _)| partition.check_healthy());
         }
         let ignores_failures = Defect::RingFreedAfterFailedSync.is_planted();
         let succeeded = self
@@ -254,14 +248,15 @@ impl FlushPass {
         for partition in &partitions {
             partition.queued.store(false, Ordering::SeqCst);
             if partition.wants_another_flush() {
-                flusher.queue.push_again(partition);
+                flusher.queue.requeue(partition);
             }
         }
         for partition in &self.deferred {
-            // Before the drain is looked at: its end does these in the other order.
+            // Clear `queued` before checking for a drain. The end of a drain does these in the opposite order, so no
+            // flush is missed.
             partition.queued.store(false, Ordering::SeqCst);
             if !partition.is_syncing_segments() && partition.wants_another_flush() {
-                flusher.queue.push_again(partition);
+                flusher.queue.requeue(partition);
             }
         }
         partitions
@@ -270,14 +265,10 @@ impl FlushPass {
 
 /// Runs `report`. Its responses go to each leader in one write, and each event loop is woken once.
 fn report_together(flusher: &Flusher, report: impl FnOnce()) {
-    flusher
-        .hosted
-        .metadata()
-        .peers()
-        .together(|| wakeups::deferring(report));
+    flusher.hosted.metadata().peers().batched(|| wakeups::deferring(report));
 }
 
-/// Whether a flush has only batches that wait for their sync.
+/// Whether a flush contains only appended batches, which the write-ahead ring could have made durable.
 fn could_use_ring((partition, flush, _): &PendingFlush) -> bool {
     let log = flush.as_ref().and_then(|flush| flush.log.as_ref());
     log.is_some_and(|log| log.bytes > 0 && log.count() == 1)
@@ -285,54 +276,52 @@ fn could_use_ring((partition, flush, _): &PendingFlush) -> bool {
         && partition.id.topic_id != crate::base::METADATA_TOPIC_ID
 }
 
-/// A directory could not be synced.
-struct NamesInDoubt;
+struct DirSyncFailed;
 
-fn covers_names(flush: &ReplicaFlush) -> bool {
+fn has_dir_entries(flush: &ReplicaFlush) -> bool {
     flush.log.as_ref().is_some_and(LogFlush::covers_names)
 }
 
-/// New names that were synced for themselves are in doubt if the filesystem's sync failed meanwhile: it was told of the error
-/// that they may have met.
-fn doubt_new_names(flushes: &mut [PendingFlush], flusher: &Flusher, doubted: u64) {
-    let is_named = |taken: &PendingFlush| taken.2.is_ok() && taken.1.as_ref().is_some_and(covers_names);
-    if flushes.iter().any(is_named) && flusher.whole_sync.failures(&flusher.counters) != doubted {
-        let named = flushes.iter_mut().filter(|taken| is_named(taken));
-        named.for_each(|(_, _, result)| *result = Err(names_lost()));
+/// Fails the flushes with new directory entries if a `syncfs` failed meanwhile, because it may have consumed the error
+/// that their own sync would have reported.
+fn check_dir_entries(flushes: &mut [PendingFlush], flusher: &Flusher, handled_failures: u64) {
+    let has_entries = |taken: &PendingFlush| taken.2.is_ok() && taken.1.as_ref().is_some_and(has_dir_entries);
+    if flushes.iter().any(has_entries) && flusher.syncfs.failures(&flusher.counters) != handled_failures {
+        let affected = flushes.iter_mut().filter(|taken| has_entries(taken));
+        affected.for_each(|(_, _, result)| *result = Err(dir_sync_error()));
     }
 }
 
-/// Writes the small files that speak of what is durable now. One filesystem sync does for many what each would need two
-/// syncs for: an orderly stop writes them for every partition. After an error some partition's names are in doubt, and its log
-/// takes no writes.
-fn write_checkpoints(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), NamesInDoubt> {
+/// Writes the checkpoint files of the synced logs. For many partitions, as at a clean shutdown, `syncfs` replaces two
+/// fsyncs each. After an error, some log's directory entries may not be durable, and that log rejects writes.
+fn write_checkpoints(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), DirSyncFailed> {
     let durable = flushes.iter().filter(|(_, _, result)| result.is_ok());
     let logs: Vec<&LogFlush> = durable
         .filter_map(|(_, flush, _)| flush.as_ref()?.log.as_ref())
         .collect();
     let checkpoints: Vec<CheckpointFiles<'_>> = logs.iter().filter_map(|log| log.begin_checkpoint()).collect();
     let failures = flusher.filesystem_failures();
-    let contents_synced = checkpoints.len() >= SYNC_FILESYSTEM_FROM && flusher.sync_whole();
+    let contents_synced = checkpoints.len() >= MIN_FILES_FOR_SYNCFS && flusher.try_syncfs();
     let renamed: Vec<_> = checkpoints
         .into_iter()
         .filter(|checkpoint| (contents_synced || checkpoint.sync()) && checkpoint.rename())
         .collect();
-    let names_synced = contents_synced && flusher.sync_whole();
+    let names_synced = contents_synced && flusher.try_syncfs();
     let mut synced = renamed;
     let count = synced.len();
     if !names_synced {
         synced.retain(CheckpointFiles::sync_names);
-        if !synced.is_empty() && flusher.whole_sync.failures(&flusher.counters) != failures {
-            // It is not known whether the names are durable: what the new files replace stays.
-            return Err(NamesInDoubt);
+        if !synced.is_empty() && flusher.syncfs.failures(&flusher.counters) != failures {
+            // The renames may not be durable, so keep the files that the new ones supersede.
+            return Err(DirSyncFailed);
         }
     }
-    let in_doubt = count - synced.len();
+    let failed = count - synced.len();
     synced.into_iter().for_each(CheckpointFiles::tidy);
-    flusher.counters.failures.fetch_add(in_doubt as u64, Ordering::Relaxed);
-    match in_doubt {
+    flusher.counters.failures.fetch_add(failed as u64, Ordering::Relaxed);
+    match failed {
         0 => Ok(()),
-        _ => Err(NamesInDoubt),
+        _ => Err(DirSyncFailed),
     }
 }
 
@@ -343,12 +332,12 @@ fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), Journ
         .filter_map(|(_, flush, _)| flush.as_ref().map(|flush| flush.journal))
         .max()
         .unwrap_or(JournalPosition::default());
-    // Another directory waits for the first one's disk only where it has to.
+    // A secondary directory waits for the first directory's disk only if its flushes need the journal.
     if needed > journal.synced() || (flusher.dir.is_first() && journal.needs_sync()) {
         counters.syncs.fetch_add(1, Ordering::Relaxed);
         return journal.sync().map(|_| ()).inspect_err(|error| {
             counters.failures.fetch_add(1, Ordering::Relaxed);
-            if let Some(repeated) = flusher.context.may_say("syncing the journal", error) {
+            if let Some(repeated) = flusher.context.rate_limit_log("syncing the journal", error) {
                 log::error!(%error, repeated, "cannot sync the journal");
             }
         });
@@ -356,9 +345,8 @@ fn sync_journal(flushes: &[PendingFlush], flusher: &Flusher) -> Result<(), Journ
     Ok(())
 }
 
-/// Runs a pass, or many. Without its flusher nothing could be acknowledged any more: should it panic the process ends, and
-/// its next start recovers.
-pub(crate) fn or_abort(flush: impl FnOnce()) {
+/// Aborts the process if `flush` panics. Without a flusher, no write could be acknowledged; a restart recovers.
+pub(crate) fn abort_on_panic(flush: impl FnOnce()) {
     if catch_unwind(AssertUnwindSafe(flush)).is_err() {
         let message = "weir: the log flusher panicked, so writes cannot be made durable; aborting. Restart the process: it \
                        recovers as after a kill\n";
@@ -368,8 +356,8 @@ pub(crate) fn or_abort(flush: impl FnOnce()) {
     }
 }
 
-/// Syncs the whole filesystem where that is cheaper and most of what is dirty is to be durable at once; whether it did.
-/// An error names no file: then each file is synced for itself, and the one that has it fails.
+/// Uses `syncfs` if there are many files and at least half are without write caching. Returns whether it succeeded. An
+/// error identifies no file, so the caller then syncs each file to find the one that failed.
 fn sync_filesystem(flushes: &[PendingFlush], flusher: &Flusher) -> bool {
     let logs = || {
         flushes
@@ -377,20 +365,20 @@ fn sync_filesystem(flushes: &[PendingFlush], flusher: &Flusher) -> bool {
             .filter_map(|(partition, flush, _)| Some((partition, flush.as_ref()?.log.as_ref()?)))
     };
     let files: usize = logs().map(|(_, log)| log.count()).sum();
-    if files < SYNC_FILESYSTEM_FROM {
+    if files < MIN_FILES_FOR_SYNCFS {
         return false;
     }
     let durable: usize = logs()
         .filter(|(partition, _)| partition.durability() == Durability::Synced)
         .map(|(_, log)| log.count())
         .sum();
-    durable * 2 >= files && flusher.sync_whole()
+    durable * 2 >= files && flusher.try_syncfs()
 }
 
-/// Syncs each log for itself; several side by side, where the node has threads for that.
+/// Syncs each log individually, in parallel if the flusher has threads.
 fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: usize) {
     let has_log = |taken: &PendingFlush| taken.1.as_ref().is_some_and(|flush| flush.log.is_some());
-    match flusher.syncing.get() {
+    match flusher.sync_pool.get() {
         Some(syncing) if flushes.iter().filter(|taken| has_log(taken)).count() >= parallel_from => {
             let (logs, others) = std::mem::take(flushes).into_iter().partition(has_log);
             *flushes = syncing.run(logs);
@@ -412,18 +400,18 @@ fn sync_logs(flushes: &mut Vec<PendingFlush>, flusher: &Flusher, parallel_from: 
     }
 }
 
-/// Syncs the log in a pass, if it has one.
+/// Syncs the log of one pending flush, if it has one.
 pub(crate) fn sync_log((_, flush, result): &mut PendingFlush) {
     if let Some(log) = flush.as_ref().and_then(|flush| flush.log.as_ref()) {
         *result = log.sync();
     }
 }
 
-fn poisoned_by(error: &JournalError) -> LogError {
+fn journal_sync_error(error: &JournalError) -> LogError {
     LogError::plain_io("sync", "the journal".into(), std::io::Error::other(error.to_string()))
 }
 
-fn names_lost() -> LogError {
+fn dir_sync_error() -> LogError {
     LogError::plain_io(
         "sync",
         "the names of new files".into(),

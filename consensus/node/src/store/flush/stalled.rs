@@ -13,21 +13,21 @@ use crate::store::partition::Partition;
 
 /// How long a pass waits for locks, in all, before it begins without their partitions.
 const BEGIN_TIMEOUT: Duration = Duration::from_millis(50);
-/// How long it waits before it reports to the other partitions first.
+/// How long a pass waits for locks before it reports to the other partitions first.
 pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(2);
 
-/// A test for partitions whose lock is not released within `timeout`, which all of them share.
+/// Returns a predicate for partitions whose lock is not released within `timeout`. All calls share one deadline.
 pub(super) fn stays_locked_for(timeout: Duration) -> impl FnMut(&Partition) -> bool {
     let mut deadline = None;
     move |partition| partition.stays_locked(|| *deadline.get_or_insert_with(|| Instant::now() + timeout))
 }
 
-/// The partitions that passes have left out.
+/// The partitions that flush passes skipped because their lock was stalled.
 #[derive(Default)]
-pub(super) struct SetAside(Mutex<Vec<Arc<Partition>>>);
+pub(super) struct StalledPartitions(Mutex<Vec<Arc<Partition>>>);
 
-impl SetAside {
-    /// Takes the stalled ones out of the partitions of a pass.
+impl StalledPartitions {
+    /// Moves the stalled partitions out of a pass.
     pub(super) fn take_stalled(&self, partitions: &mut Vec<Arc<Partition>>) {
         let mut is_stalled = stays_locked_for(BEGIN_TIMEOUT);
         for stalled in partitions.extract_if(.., |it| is_stalled(it)) {
@@ -35,7 +35,7 @@ impl SetAside {
         }
     }
 
-    /// Queues those again whose lock is free.
+    /// Requeues the partitions whose lock is free again.
     pub(super) fn requeue_free(&self, queue: &FlushQueue) {
         self.requeue(queue, |it| !it.stays_locked(|| Instant::now() + REPORT_TIMEOUT));
     }

@@ -1,7 +1,7 @@
 //! Syncs of a whole filesystem, which make every earlier write durable.
 //!
-//! Invariant: after one that failed none begins. The kernel tells of an error once: a later one could answer well though what
-//! the first one failed at is lost. Those that are under way at the same time are told as well.
+//! Invariant: no `syncfs` starts after one has failed. The kernel reports an error only once, so a later call could
+//! succeed although data was lost. Concurrent calls all receive the error.
 
 use super::pass::FlushCounters;
 use crate::base::log;
@@ -12,21 +12,22 @@ use parking_lot::RwLock;
 
 const LOG_TARGET: &str = "broker::node::flush::whole_sync";
 
-/// Where the filesystem is synced as a whole.
+/// The `syncfs` state of one filesystem.
 #[derive(Debug, Default)]
 pub(crate) struct FilesystemSync {
-    /// Held shared by those that are under way.
+    /// Read-locked by each running `syncfs`.
     pending_io: RwLock<()>,
-    /// The disk cannot, and never will.
+    /// The disk does not support `syncfs`.
     is_unsupported: AtomicBool,
-    /// Of [`FlushCounters::filesystem_failures`] those after which all new names that wait for a flush were put in doubt.
-    doubted: AtomicU64,
+    /// How many of [`FlushCounters::filesystem_failures`] were handled by failing logs with unsynced directory entries.
+    handled_failures: AtomicU64,
 }
 
 impl FilesystemSync {
-    /// Syncs the filesystem; whether it did. Where it cannot be, or has failed once, each file tells for itself.
+    /// Runs `syncfs`, and returns whether it succeeded. If it is unsupported or has ever failed, files must be synced
+    /// individually.
     pub(crate) fn run(&self, counters: &FlushCounters, sync: impl FnOnce() -> io::Result<()>) -> bool {
-        let _under_way = self.pending_io.read();
+        let _running = self.pending_io.read();
         if self.is_unsupported.load(Ordering::Relaxed) || counters.filesystem_failures.load(Ordering::Acquire) > 0 {
             return false;
         }
@@ -50,20 +51,20 @@ impl FilesystemSync {
         }
     }
 
-    /// How many have failed, of those that have begun.
+    /// Waits for running calls, then returns the number of failures.
     pub(crate) fn failures(&self, counters: &FlushCounters) -> u64 {
-        let _none_is_under_way = self.pending_io.write();
+        let _none_running = self.pending_io.write();
         counters.filesystem_failures.load(Ordering::Acquire)
     }
 
-    /// After so many failures the names that no flush had taken were put in doubt.
-    pub(crate) fn note_doubted(&self, failures: u64) {
-        self.doubted.fetch_max(failures, Ordering::AcqRel);
+    /// Records that this many failures have been handled.
+    pub(crate) fn set_handled_failures(&self, failures: u64) {
+        self.handled_failures.fetch_max(failures, Ordering::AcqRel);
     }
 
-    /// What a flush that is taken now has nothing to do with: names that are older than these failures are not in it.
-    pub(crate) fn doubted(&self) -> u64 {
-        self.doubted.load(Ordering::Acquire)
+    /// The number of failures that cannot affect a flush taken now: it contains no directory entries from before them.
+    pub(crate) fn handled_failures(&self) -> u64 {
+        self.handled_failures.load(Ordering::Acquire)
     }
 }
 
@@ -78,35 +79,35 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_waited_for_and_none_begins_after_it() {
-        let (whole, counters) = (FilesystemSync::default(), FlushCounters::default());
+    fn failure_count_waits_for_running_syncfs_and_failure_disables_it() {
+        let (syncfs, counters) = (FilesystemSync::default(), FlushCounters::default());
         let (begun, has_begun) = channel();
         let (end, may_end) = channel();
         std::thread::scope(|scope| {
             let first = scope.spawn(|| {
-                whole.run(&counters, move || {
+                syncfs.run(&counters, move || {
                     begun.send(()).unwrap();
                     may_end.recv().unwrap();
                     failed()
                 })
             });
             has_begun.recv().unwrap();
-            let failures = scope.spawn(|| whole.failures(&counters));
+            let failures = scope.spawn(|| syncfs.failures(&counters));
             std::thread::sleep(Duration::from_millis(50));
             assert!(!failures.is_finished());
             end.send(()).unwrap();
             assert!(!first.join().unwrap());
             assert_eq!(failures.join().unwrap(), 1);
         });
-        assert!(!whole.run(&counters, || unreachable!("it would prove nothing")));
+        assert!(!syncfs.run(&counters, || unreachable!("it would prove nothing")));
         assert_eq!(counters.filesystem_syncs.load(Ordering::Relaxed), 1);
     }
 
     #[test]
-    fn what_the_disk_cannot_do_is_no_failure() {
-        let (whole, counters) = (FilesystemSync::default(), FlushCounters::default());
-        assert!(!whole.run(&counters, || Err(io::ErrorKind::Unsupported.into())));
-        assert!(!whole.run(&counters, || unreachable!("it was said once")));
-        assert_eq!(whole.failures(&counters), 0);
+    fn unsupported_syncfs_is_not_a_failure() {
+        let (syncfs, counters) = (FilesystemSync::default(), FlushCounters::default());
+        assert!(!syncfs.run(&counters, || Err(io::ErrorKind::Unsupported.into())));
+        assert!(!syncfs.run(&counters, || unreachable!("it was said once")));
+        assert_eq!(syncfs.failures(&counters), 0);
     }
 }

@@ -21,7 +21,7 @@ thread_local! {
 #[derive(Debug, Default)]
 pub struct WakeRelay {
     woken: Mutex<Vec<Arc<RelayedWaker>>>,
-    filled: Notify,
+    not_empty: Notify,
 }
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ impl WakeRelay {
     /// Never returns. It must run on the event loop for as long as the wrapped tasks do.
     pub async fn run(&self) {
         loop {
-            self.filled.notified().await;
+            self.not_empty.notified().await;
             let woken = std::mem::take(&mut *self.woken.lock());
             woken.iter().for_each(|it| it.task.wake_by_ref());
         }
@@ -80,7 +80,7 @@ pub(super) fn deferring(complete: impl FnOnce()) {
             task.wake_by_ref();
         } else {
             relay.woken.lock().extend_from_slice(of_relay);
-            relay.filled.notify_one();
+            relay.not_empty.notify_one();
         }
     }
 }

@@ -1,4 +1,4 @@
-//! A leader's appends, and the gate that they pass.
+//! Appends on the leader, and the gate that validates them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -6,32 +6,32 @@ use std::sync::atomic::Ordering;
 use consensus::{Append, AppendError, ReplicaError};
 use storage::record_batch::{Admission, Admitted, Marker, ProducedBatch};
 
-use super::{Gate, HeldReplica, Partition};
+use super::{Gate, Partition, ReplicaGuard};
 
 impl Partition {
-    /// Appends a validated batch as the leader, unless its gate refuses it. What happens to it after that,
-    /// [`Partition::committed`] tells.
+    /// Appends a validated batch on the leader, unless the gate rejects it. Use [`Partition::committed`] to wait for
+    /// the outcome.
     pub fn append(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         loop {
             if let Some(gate) = self.gate.get() {
                 return gate.append(self, batch, now_ms);
             }
             let replica = self.lock_replica();
-            // It may have been set while the lock was waited for.
-            if !self.gate.is_taken() {
+            // A gate may have been set while this thread waited for the lock.
+            if !self.gate.is_set() {
                 return self.append_to(replica, (batch, None), now_ms);
             }
         }
     }
 
-    /// Ends a producer's transaction here, if it has one. `bumps_epoch`: the marker is of transaction version 2, and has a later epoch
-    /// than the transaction. As [`Partition::append`] it has nothing flushed: [`Node::append_marker`](crate::Node::append_marker) does.
+    /// Ends a producer's open transaction, if any. `bumps_epoch`: the marker uses transaction version 2, and has a
+    /// later epoch than the transaction. Unlike [`Node::append_marker`](crate::Node::append_marker), does not flush.
     pub fn append_marker(&self, marker: Marker, bumps_epoch: bool, now_ms: i64) -> Result<Append, AppendError> {
         self.append(&marker_batch(marker, bumps_epoch, now_ms), now_ms)
     }
 
-    /// Whether a producer's coordinator has to be asked before its transactional batch is appended. An error where this node does
-    /// not lead, or knows a later epoch of the producer.
+    /// Whether a transactional batch must first be verified with the producer's coordinator. Fails if this node is not
+    /// the leader, or the producer epoch is stale.
     pub fn admission(&self, producer_id: i64, producer_epoch: i16) -> Result<Admission, AppendError> {
         match self.is_closed() {
             true => Err(AppendError::NotLeader),
@@ -40,17 +40,24 @@ impl Partition {
         }
     }
 
-    /// As [`Partition::append`] behind the gate, which has looked at the log as it was in the epoch `led`: after another leader that counts for nothing.
-    pub fn append_ungated(&self, batch: &ProducedBatch, led: Option<i32>, now_ms: i64) -> Result<Append, AppendError> {
-        self.append_to(self.lock_replica(), (batch, led), now_ms)
+    /// Like [`Partition::append`], bypassing the gate. If `epoch` is given, fails unless this node still leads in that
+    /// epoch, since a leader change invalidates the caller's checks.
+    pub fn append_ungated(
+        &self,
+        batch: &ProducedBatch,
+        epoch: Option<i32>,
+        now_ms: i64,
+    ) -> Result<Append, AppendError> {
+        self.append_to(self.lock_replica(), (batch, epoch), now_ms)
     }
 
-    /// The same where nobody is behind the gate `gone` any more. If another has taken its place, that one is asked.
+    /// Appends on behalf of the gate `gone`, whose owner no longer exists. If another gate has replaced it, the batch
+    /// goes through that gate.
     pub fn append_past(&self, gone: &dyn Gate, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError> {
         self.append_past_in(gone, batch, None, now_ms)
     }
 
-    /// The batch in the log that this one repeats, if it does. Nothing is appended.
+    /// Returns the earlier append if this batch is a duplicate. Appends nothing.
     pub fn repeat_of(&self, batch: &ProducedBatch, now_ms: i64) -> Result<Option<Append>, AppendError> {
         match batch.header.has_producer() {
             true => self
@@ -60,16 +67,16 @@ impl Partition {
         }
     }
 
-    /// `led`: only if this node still leads in that epoch.
+    /// If `in_epoch` is given, fails unless this node still leads in that epoch.
     pub(super) fn append_to(
         &self,
-        mut replica: HeldReplica<'_>,
-        (batch, led): (&ProducedBatch, Option<i32>),
+        mut replica: ReplicaGuard<'_>,
+        (batch, in_epoch): (&ProducedBatch, Option<i32>),
         now_ms: i64,
     ) -> Result<Append, AppendError> {
         let result = {
-            let is_gone = self.closed.load(Ordering::Relaxed) || self.is_leaving();
-            if is_gone || led.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
+            let is_gone = self.closed.load(Ordering::Relaxed) || self.is_moving();
+            if is_gone || in_epoch.is_some_and(|epoch| self.leader_epoch() != Some(epoch)) {
                 return Err(AppendError::NotLeader);
             }
             // Settings change under the same lock.
@@ -78,10 +85,10 @@ impl Partition {
                 Admitted::Copied { .. } => {}
                 _ => self.check_not_linked()?,
             }
-            let was_sound = replica.failure().is_none();
+            let was_healthy = replica.failure().is_none();
             let result = replica.append_admitted((&batch.header, &batch.bytes), batch.admitted, now_ms);
-            if was_sound && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
-                // What a failed write had left was cut off, and that could not be synced: no flush knows of it.
+            if was_healthy && matches!(replica.failure(), Some(ReplicaError::Poisoned(_))) {
+                // Syncing the truncation of a failed write has failed. No flush pass sees that, so count it here.
                 self.counters.failures.fetch_add(1, Ordering::Relaxed);
             }
             drop(replica);
@@ -93,27 +100,27 @@ impl Partition {
         }
         match &result {
             Err(AppendError::Replica(_)) => self.announce_failure(),
-            // With caching the watermark has moved already.
-            Ok(_) => self.announce(),
+            // With write caching, the high watermark may already have advanced.
+            Ok(_) => self.announce_commit(),
             Err(_) => {}
         }
         result
     }
 
-    /// An error where only a link writes here.
+    /// Fails if the topic is a mirror that only its cluster link may write.
     pub fn check_not_linked(&self) -> Result<(), AppendError> {
         let link = self.settings().link.clone();
         link.map_or(Ok(()), |link| Err(AppendError::Linked(link)))
     }
 
-    /// Who looks at each append from now on, if anybody: those that went before are in the log when this returns.
+    /// Sets or removes the gate. On return, all appends that bypassed it are in the log.
     pub fn set_gate(&self, gate: Option<Arc<dyn Gate>>) {
         let _no_append = self.lock_replica();
         self.gate.set(gate);
     }
 }
 
-/// The batch of a marker, with how its epoch is to be checked.
+/// Builds a transaction marker's batch, with the rule for validating its producer epoch.
 pub(crate) fn marker_batch(marker: Marker, bumps_epoch: bool, now_ms: i64) -> ProducedBatch {
     let mut batch = marker.batch(now_ms);
     if bumps_epoch {

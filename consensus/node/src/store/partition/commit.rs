@@ -1,4 +1,4 @@
-//! What a producer waits for before it is answered.
+//! Waiting for a batch to commit before acknowledging it.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -9,8 +9,8 @@ use consensus::{BatchEnd, Fate};
 use super::Partition;
 use super::waiters::Committed;
 
-/// The end of a batch, which the high watermark has to reach. Until it is awaited, hurried or dropped, nobody is woken to
-/// send or flush the batch, so that one pass takes all that arrives together.
+/// A pending commit of a batch. No thread is woken to replicate or flush the batch until this is awaited, hurried or
+/// dropped, so that batches that arrive together share one pass.
 #[must_use = "the batch is flushed only when this is awaited, hurried or dropped"]
 pub struct Commit {
     partition: Arc<Partition>,
@@ -18,48 +18,47 @@ pub struct Commit {
 }
 
 impl Commit {
-    /// Of the batch that ends there.
+    /// Tracks the batch that ends at `end`.
     pub fn new(partition: Arc<Partition>, end: BatchEnd) -> Self {
-        partition.expect(end.offset);
+        partition.expect_commit(end.offset);
         Commit { partition, end }
     }
 
-    /// The partition.
     pub fn partition(&self) -> &Arc<Partition> {
         &self.partition
     }
 
-    /// Whether the batch is committed, and kept by as many replicas as `min.insync.replicas` asks for.
+    /// Whether the batch is committed and stored on `min.insync.replicas` replicas.
     pub fn is_done(&self) -> bool {
-        self.partition.fate(self.end) == Fate::Committed && self.partition.is_kept(self.end)
+        self.partition.fate(self.end) == Fate::Committed && self.partition.is_met(self.end)
     }
 
-    /// Has it flushed, for one who will wait later.
+    /// Starts replicating and flushing the batch without waiting.
     pub fn hurry(&self) {
         match self.is_done() {
             true => self.partition.dispatch(),
-            false => self.partition.hurry(),
+            false => self.partition.expedite(),
         }
     }
 
-    /// Waits until it is done, or never will be. Polled again while it waits, it hurries all that is queued: requests behind
-    /// this one on its connection are not polled before it is answered.
+    /// Waits for the outcome. Each repeated poll expedites the whole flush queue, because later requests on the same
+    /// connection are not polled until this one completes.
     pub async fn done(self) -> Committed {
         if self.is_done() {
             return Committed::Yes;
         }
-        let mut told = self.partition.committed(self.end);
+        let mut outcome = self.partition.committed(self.end);
         let mut is_first = true;
         let polled = poll_fn(|cx| {
-            let polled = Pin::new(&mut told).poll(cx);
+            let polled = Pin::new(&mut outcome).poll(cx);
             if polled.is_pending() && !std::mem::take(&mut is_first) {
-                self.partition.hurry_all();
+                self.partition.expedite_all();
             }
             polled
         });
-        // Its sender tells before it goes.
+        // The sender always sends a result before it is dropped.
         match polled.await.unwrap_or(Committed::Never) {
-            Committed::Yes if !self.partition.kept(self.end).await => Committed::Unknown,
+            Committed::Yes if !self.partition.wait_for_min_isr(self.end).await => Committed::Unknown,
             committed => committed,
         }
     }

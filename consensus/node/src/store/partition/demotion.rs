@@ -1,4 +1,4 @@
-//! The membership changes with which a group of two voters outlasts an orderly stop: see
+//! Membership changes that keep a group of two voters available during a clean shutdown: see
 //! [`two_voters`](crate::node::cluster::two_voters).
 
 use consensus::{Membership, MembershipChange};

@@ -1,8 +1,8 @@
 //! Replaces a partition's directory with a log received from another replica.
 //!
-//! Order: the files are durable beside the directory; the journal says so in one write with the whole state of the log, synced, which
-//! decides; the old directory goes aside, and the new one gets its name, each name synced; the journal is told, synced, before
-//! anybody writes beside the directory again. A start goes on from any point.
+//! Order, each step synced: the files are written to a staging directory; one journal write records the install and the
+//! log's whole state (the commit point); the old directory is removed; the new one is renamed; the journal records
+//! completion before the staging directory is reused. Recovery resumes from any step.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,21 +16,21 @@ use storage::log::{LogError, LogPosition, install_dir};
 use storage::planted::{Bug, is_planted};
 
 use super::Partition;
-use crate::data_dir::partition_dir::{is_there, move_aside};
+use crate::data_dir::partition_dir::{dir_exists, move_aside};
 use crate::transport::Manifest;
 
 /// Closes a replica if these files may replace its log; returns whether it did. `closing` runs just before, under the replica's lock.
-pub(crate) fn close_for(partition: &Partition, manifest: &Manifest, closing: impl FnOnce()) -> bool {
-    // While the flusher has it, it is not left alone.
+pub(crate) fn close_for_install(partition: &Partition, manifest: &Manifest, closing: impl FnOnce()) -> bool {
+    // The flusher may still touch the files while the partition is queued.
     !partition.is_queued()
         && partition.close_if(|replica| {
-            // What it has beyond the offer may have been answered already.
+            // Entries beyond the snapshot may already have been acknowledged.
             let is_backfill = partition.needs_files_from(manifest.start_offset)
                 && replica.reach().is_some_and(|it| it.last_index == manifest.index);
-            let may_go = manifest.is_for(partition.member)
+            let is_replaceable = manifest.has_member(partition.member)
                 && !matches!(replica.role(), Role::Leader(_))
                 && (is_backfill || !replica.has_entry(manifest.index, manifest.term));
-            may_go.then(closing).is_some()
+            is_replaceable.then(closing).is_some()
         })
 }
 
@@ -44,19 +44,19 @@ pub(crate) fn commit(
     let (group, dir) = (partition.id, &partition.reader().files().dir);
     let known = journal.group(group).unwrap_or_default();
     let records: Vec<_> = records(&known, manifest, segments).map(|it| (group, it)).collect();
-    let decided = journal.append(&records).and_then(|_| journal.sync());
-    decided.map_err(|error| LogError::plain_io("note", dir.clone(), std::io::Error::other(error.to_string())))?;
-    put_in_place(&partition.dir().disk, journal, group, dir)
+    let committed = journal.append(&records).and_then(|_| journal.sync());
+    committed.map_err(|error| LogError::plain_io("note", dir.clone(), std::io::Error::other(error.to_string())))?;
+    swap_in(&partition.dir().disk, journal, group, dir)
 }
 
-/// The journal's records of a log that consists of such files.
+/// The journal records that describe an installed log.
 pub(crate) fn records(
     known: &GroupState,
     manifest: &Manifest,
     segments: Vec<CleanedSegment>,
 ) -> impl Iterator<Item = Record> + use<> {
     let Manifest { end, index, term, .. } = *manifest;
-    // What this replica has promised counts on; and it never goes back behind the term of what it has.
+    // Keep the replica's term and vote, but the term must be at least that of the installed log.
     let hard_state = match known.hard_state.term >= term && !is_planted(Bug::InstallDropsVote) {
         true => known.hard_state,
         false => HardState { term, vote: 0 },
@@ -97,35 +97,30 @@ pub(crate) fn records(
         .chain([Record::Installed { is_in_place: false }])
 }
 
-/// Gives the new log its place, as far as that was not done, and tells the journal.
-pub(crate) fn put_in_place(
-    disk: &Arc<dyn Disk>,
-    journal: &Journal,
-    group: GroupId,
-    dir: &Path,
-) -> Result<(), LogError> {
+/// Moves the installed log into place, unless that is already done, and records completion in the journal.
+pub(crate) fn swap_in(disk: &Arc<dyn Disk>, journal: &Journal, group: GroupId, dir: &Path) -> Result<(), LogError> {
     let new = install_dir(dir);
     let io = |operation: &'static str, path: &Path| {
         let path = path.to_owned();
         move |source| LogError::plain_io(operation, path, source)
     };
-    // Before the old log goes it is certain that the new one counts.
+    // The commit record must be durable before the old log is removed.
     journal.sync().map_err(|error| {
         let error = std::io::Error::other(error.to_string());
         io("replace", dir)(error)
     })?;
-    let is_there = |path: &Path| is_there(&**disk, path).map_err(io("list", path));
+    let exists = |path: &Path| dir_exists(&**disk, path).map_err(io("list", path));
     let parent = dir.parent().unwrap_or(Path::new("."));
-    if is_there(&new)? {
-        if is_there(dir)? {
+    if exists(&new)? {
+        if exists(dir)? {
             move_aside(&**disk, dir, Some(group.topic_id), true).map_err(io("rename", dir))?;
             disk.sync_dir(parent).map_err(io("sync", parent))?;
         }
         disk.rename(&new, dir).map_err(io("rename", &new))?;
         disk.sync_dir(parent).map_err(io("sync", parent))?;
     }
-    let told = journal.append(&[(group, Record::Installed { is_in_place: true })]);
-    told.and_then(|_| journal.sync()).map_err(|error: JournalError| {
+    let appended = journal.append(&[(group, Record::Installed { is_in_place: true })]);
+    appended.and_then(|_| journal.sync()).map_err(|error: JournalError| {
         let error = std::io::Error::other(error.to_string());
         io("record the installation of", dir)(error)
     })?;
@@ -139,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_replica_has_promised_outlives_its_log() {
+    fn install_keeps_vote_unless_term_advances() {
         let manifest = Manifest {
             needed: (7, 3),
             end: 30,
@@ -153,7 +148,7 @@ mod tests {
             producers: Bytes::new(),
             producers_from: 0,
         };
-        let promised = |hard_state: HardState| {
+        let after_install = |hard_state: HardState| {
             let known = GroupState {
                 hard_state,
                 ..GroupState::default()
@@ -165,8 +160,8 @@ mod tests {
             })
         };
         let voted = HardState { term: 3, vote: 2 };
-        assert_eq!(promised(voted), Some(voted));
+        assert_eq!(after_install(voted), Some(voted));
         let older = HardState { term: 2, vote: 2 };
-        assert_eq!(promised(older), Some(HardState { term: 3, vote: 0 }));
+        assert_eq!(after_install(older), Some(HardState { term: 3, vote: 0 }));
     }
 }

@@ -1,7 +1,8 @@
 //! Records a partition's log directory in the journal, and completes a move to another directory.
 //!
-//! Order, once the journal says that the log has moved: that is synced; the copy gets the partition's name, synced; the old directory goes
-//! aside, synced; the journal is told, synced, before a copy of that name is made again. A start goes on from any point.
+//! Order, each step synced: the journal records the new location; the copy is renamed to the partition's name; the old
+//! directory is renamed for deletion; the journal records completion before another copy is started. Recovery resumes
+//! from any step.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -13,28 +14,28 @@ use uuid::Uuid;
 
 use super::open::OpenPartition;
 use crate::base::log;
-use crate::data_dir::partition_dir::{DELETE_SUFFIX, is_partition_name, is_there, name_aside, topic_id_of};
+use crate::data_dir::partition_dir::{DELETE_SUFFIX, dir_exists, is_partition_name, retired_path, topic_id_of};
 use crate::store::dirs::LogDir;
 
 const LOG_TARGET: &str = "broker::node::partition::arrival";
 /// Suffix of the copy of a partition that moves, as in Kafka.
 const FUTURE_SUFFIX: &str = "-future";
 
-/// What the copy is called until it is the partition's directory `dir`.
+/// The temporary path of a copy that will become the partition directory `dir`.
 pub fn future_of(dir: &Path, group: GroupId) -> PathBuf {
-    name_aside(dir, group.topic_id, FUTURE_SUFFIX)
+    retired_path(dir, group.topic_id, FUTURE_SUFFIX)
 }
 
-/// The partition whose copy has this name.
-pub(crate) fn group_of_future(name: &str) -> Option<GroupId> {
+/// Parses the name of a `-future` directory.
+pub(crate) fn parse_future_name(name: &str) -> Option<GroupId> {
     let (partition, id) = name.strip_suffix(FUTURE_SUFFIX)?.rsplit_once('.')?;
     let (_, index) = partition.rsplit_once('-').filter(|_| is_partition_name(partition))?;
     Some(GroupId::new(Uuid::try_parse(id).ok()?, index.parse().ok()?))
 }
 
 impl OpenPartition<'_> {
-    /// Sees to it that the partition's directory is where the journal says, and has its name.
-    pub(super) fn arrive(&mut self) -> Result<(), ReplicaError> {
+    /// Completes a committed move, if any, and records the partition's log directory in the journal.
+    pub(super) fn finish_move(&mut self) -> Result<(), ReplicaError> {
         if let Some(reason) = self.dir.why_offline() {
             return Err(ReplicaError::Poisoned(reason.to_owned()));
         }
@@ -42,69 +43,72 @@ impl OpenPartition<'_> {
             if !is_planted(Bug::MovedBeforeJournal) {
                 self.journal.sync()?;
             }
-            let refused = |error| ReplicaError::Unavailable(format!("move to {}: {error}", self.files.dir.display()));
-            self.name_copy().map_err(refused)?;
-            for left in self
+            let unavailable =
+                |error| ReplicaError::Unavailable(format!("move to {}: {error}", self.files.dir.display()));
+            self.rename_copy().map_err(unavailable)?;
+            for old_dir in self
                 .dirs
                 .iter()
                 .filter(|it| it.id != self.dir.id && !it.is_offline() && !it.is_stalled())
             {
-                if let Err(error) = self.leave(left) {
-                    log::warn!(dir = %left.path.display(), %error, "cannot remove the old directory of a moved partition");
+                if let Err(error) = self.remove_old_dir(old_dir) {
+                    log::warn!(dir = %old_dir.path.display(), %error, "cannot remove the old directory of a moved partition");
                 }
             }
             self.state.home.moving = Moving::No;
             self.journal.append(&[(self.id, Record::Home(self.state.home))])?;
             self.journal.sync()?;
         }
-        // It is synced before the log gets its first batch, as all that the journal has when a replica is opened.
-        if self.state.home != self.home() && !self.is_lost() {
-            self.journal.append(&[(self.id, Record::Home(self.home()))])?;
-            self.state.home = self.home();
+        // Opening a replica syncs the journal before the first append, which covers this record.
+        if self.state.home != self.location() && !self.is_lost() {
+            self.journal.append(&[(self.id, Record::Home(self.location()))])?;
+            self.state.home = self.location();
         }
         Ok(())
     }
 
-    /// What the journal is to say.
-    pub(super) fn home(&self) -> Home {
+    /// The location to record in the journal.
+    pub(super) fn location(&self) -> Home {
         Home {
             dir: self.dir.id,
             ..self.state.home
         }
     }
 
-    /// Whether other replicas may count on records that went with a disk, of which no mark need tell.
+    /// Whether the log was on a replaced disk. Other replicas may rely on its records even without a journal mark.
     pub(super) fn is_lost(&self) -> bool {
-        self.is_shared && !self.state.is_blank() && self.dir.replaced.contains(&self.state.home.dir)
+        self.is_replicated && !self.state.is_blank() && self.dir.replaced.contains(&self.state.home.dir)
     }
 
-    fn name_copy(&self) -> io::Result<()> {
+    fn rename_copy(&self) -> io::Result<()> {
         let (disk, dir) = (&*self.files.disk, &self.files.dir);
         let copy = future_of(dir, self.id);
-        match (is_there(disk, &copy)?, is_there(disk, dir)?) {
+        match (dir_exists(disk, &copy)?, dir_exists(disk, dir)?) {
             (true, false) => disk.rename(&copy, dir)?,
-            // Files of its leader have taken its place since.
+            // A snapshot install has superseded the copy.
             (true, true) => disk.remove_dir_all(&copy)?,
             (false, _) => {}
         }
         disk.sync_dir(&self.dir.path)
     }
 
-    /// Has the old directory removed, if it is there.
-    fn leave(&self, left: &LogDir) -> io::Result<()> {
-        let old = left.of_partition(&self.topic, self.id);
-        // Where the new one is lost, that is all there is.
-        if topic_id_of(&*left.disk, &old)? != Some(self.id.topic_id) || !is_there(&*self.files.disk, &self.files.dir)? {
+    /// Schedules the removal of the partition's directory in `old_dir`, if it exists.
+    fn remove_old_dir(&self, old_dir: &LogDir) -> io::Result<()> {
+        let old = old_dir.partition_path(&self.topic, self.id);
+        // If the new directory is missing, the old one is the only copy.
+        if topic_id_of(&*old_dir.disk, &old)? != Some(self.id.topic_id)
+            || !dir_exists(&*self.files.disk, &self.files.dir)?
+        {
             return Ok(());
         }
-        let aside = name_aside(&old, self.id.topic_id, DELETE_SUFFIX);
-        // Of a move before.
-        left.disk.remove_dir_all(&aside)?;
-        left.disk.rename(&old, &aside)?;
-        left.disk.sync_dir(&left.path)?;
+        let aside = retired_path(&old, self.id.topic_id, DELETE_SUFFIX);
+        // May be left over from an earlier move.
+        old_dir.disk.remove_dir_all(&aside)?;
+        old_dir.disk.rename(&old, &aside)?;
+        old_dir.disk.sync_dir(&old_dir.path)?;
         self.removals
             .iter()
-            .for_each(|removals| removals.remove_left(aside.clone()));
+            .for_each(|removals| removals.remove_moved_dir(aside.clone()));
         Ok(())
     }
 }

@@ -1,4 +1,4 @@
-//! What the flusher asks of a partition, and tells it.
+//! The interface between a partition and the flusher.
 
 use std::sync::atomic::Ordering;
 
@@ -6,20 +6,20 @@ use consensus::{Durability, Replica, ReplicaError, ReplicaFlush, RingFlush, Role
 use storage::log::LogError;
 use storage::planted::Defect;
 
-use super::{Partition, SETTLED};
+use super::{NOT_NEW, Partition};
 use crate::base::clock::TICK_MS;
 use crate::base::{METADATA_TOPIC_ID, log};
 
 const LOG_TARGET: &str = "broker::node::partition::flushing";
 
 impl Partition {
-    /// Whether the flusher has to come by at once: something waits for a sync.
+    /// Whether the partition needs a flush now, because something is waiting for a sync.
     pub(crate) fn wants_flush(&self) -> bool {
-        // A closed partition's flushes take nothing: it would come round for ever.
+        // Flushing a closed partition does nothing, so it would be requeued forever.
         !self.is_closed() && self.is_flush_due(&self.lock_replica())
     }
 
-    /// The same for who holds the replica. A follower that caches counts the time in ticks.
+    /// Like `wants_flush`, for holders of the replica lock. A follower with write caching measures `flush.ms` in ticks.
     pub(super) fn is_flush_due(&self, replica: &Replica) -> bool {
         let settings = self.settings.load();
         match self.unflushed.load(Ordering::Relaxed) >= settings.flush_messages {
@@ -28,7 +28,7 @@ impl Partition {
         }
     }
 
-    /// At the end of a flush: whether there is to be another one.
+    /// Whether the partition must be requeued at the end of a flush.
     pub(crate) fn wants_another_flush(&self) -> bool {
         let again = self.flush_again.swap(false, Ordering::SeqCst);
         self.wants_flush() || (!self.is_closed() && (self.wants_segment_sync() || (again && self.needs_flush())))
@@ -38,7 +38,7 @@ impl Partition {
         self.lock_replica().needs_flush()
     }
 
-    /// Takes the right to sync its segments, which one flush has at a time; `false` if another has it.
+    /// Acquires the exclusive right to sync the segments. Returns `false` if another flush holds it.
     pub(crate) fn begin_segment_sync(&self) -> bool {
         !self.is_syncing_segments.swap(true, Ordering::SeqCst)
     }
@@ -51,8 +51,8 @@ impl Partition {
         self.is_syncing_segments.load(Ordering::SeqCst)
     }
 
-    /// Its next flush is not to use the write-ahead ring.
-    pub(crate) fn ask_for_segment_sync(&self) {
+    /// Makes the next flush bypass the write-ahead ring.
+    pub(crate) fn request_segment_sync(&self) {
         self.wants_segment_sync.store(true, Ordering::SeqCst);
     }
 
@@ -60,7 +60,8 @@ impl Partition {
         self.wants_segment_sync.load(Ordering::SeqCst)
     }
 
-    /// What the write-ahead ring can make durable. The metadata never uses it, so that tools find all of it in its segments.
+    /// Takes the batches that the write-ahead ring can make durable. The metadata log never uses the ring, so that
+    /// tools find all of it in its segments.
     pub(crate) fn take_ring_flush(&self) -> Option<RingFlush> {
         let is_metadata = self.id.topic_id == METADATA_TOPIC_ID && !Defect::RingTakesMetadata.is_planted();
         let may_use_ring = !is_metadata && self.durability() == Durability::Synced;
@@ -71,14 +72,15 @@ impl Partition {
         self.with_replica(|replica| Ok(replica.take_ring_flush()))?
     }
 
-    /// What a pass has to sync. Segments whose batches are in the ring are left to its drain, unless somebody has asked.
+    /// Takes the files that a pass must sync. Segments covered by the ring are left to its drain, unless a segment sync
+    /// was requested.
     pub(crate) fn take_flush(&self, checkpoint: bool) -> Option<ReplicaFlush> {
         self.flush_again.store(false, Ordering::SeqCst);
-        let is_asked = self.wants_segment_sync.swap(false, Ordering::SeqCst);
-        self.take_segments(checkpoint, checkpoint || is_asked)
+        let is_requested = self.wants_segment_sync.swap(false, Ordering::SeqCst);
+        self.take_segments(checkpoint, checkpoint || is_requested)
     }
 
-    /// What a drain of the ring has to sync. `None` if everything is synced, or the partition has failed.
+    /// Takes the files that a ring drain must sync. `None` if everything is synced, or the partition has failed.
     pub(crate) fn take_drain_flush(&self) -> Option<ReplicaFlush> {
         self.wants_segment_sync.store(false, Ordering::SeqCst);
         self.take_segments(false, true)
@@ -87,12 +89,12 @@ impl Partition {
     fn take_segments(&self, checkpoint: bool, despite_ring: bool) -> Option<ReplicaFlush> {
         self.unflushed.store(0, Ordering::Relaxed);
         let mut replica = self.lock_replica();
-        // It may write new files.
+        // Taking a flush may create files, which a closed partition must not do.
         if self.is_closed() || (!despite_ring && replica.is_durable_in_ring()) {
             return None;
         }
         let flush = replica.take_flush(checkpoint);
-        // What appends left for Raft is carried out here, and may have failed.
+        // `take_flush` also runs the Raft work that appends deferred, which may have failed.
         if flush.is_none() && replica.role() == Role::Down {
             drop(replica);
             self.announce_failure();
@@ -113,16 +115,16 @@ impl Partition {
             let mut replica = self.lock_replica();
             let result = report(&mut replica);
             if self.leader_epoch().is_some() {
-                self.made_at.store(SETTLED, Ordering::Release);
+                self.prior_count.store(NOT_NEW, Ordering::Release);
             }
             result
         };
         match result {
             Ok(()) => {
-                self.announce();
+                self.announce_commit();
                 self.announce_leadership();
                 self.announce_writable();
-                self.waiters.lock().flushed();
+                self.waiters.lock().notify_flushed();
             }
             // The files of a deleted topic may be gone before its last flush.
             Err(_) if self.is_closed() => {}
@@ -133,24 +135,25 @@ impl Partition {
         }
     }
 
-    /// A sync failed that new names in the partition's directory may have needed.
-    pub(crate) fn doubt_names(&self) {
+    /// After a failed `syncfs`, fails the partition if it has unsynced directory entries.
+    pub(crate) fn fail_if_dir_unsynced(&self) {
         if self.with_replica(|replica| Ok(replica.doubt_names())) == Some(true) {
             self.announce_failure();
         }
     }
 
-    /// A flush may have left the log such that it takes no writes: then it is out of service.
-    pub(crate) fn check_sound(&self) {
+    /// Takes the partition out of service if a flush has left its log unwritable.
+    pub(crate) fn check_healthy(&self) {
         self.with_replica(Replica::check_sound);
     }
 
-    /// A file in the partition's directory was replaced: the next flush makes its name durable.
+    /// Makes the next flush sync the partition's directory. Call after replacing a file in it.
     pub fn note_new_name(&self) {
         self.with_replica(|replica| replica.with_log(|log| log.note_new_name()));
     }
 
-    /// Whether all below an offset is synced, in the segments or the write-ahead ring, which with `write.caching` comes after it is committed.
+    /// Whether all records below `offset` are synced, in the segments or the write-ahead ring. With `write.caching`
+    /// this happens after the commit.
     pub fn is_synced_to(&self, offset: i64) -> bool {
         let end = self.lock_replica().durable_end();
         end.is_some_and(|end| end.offset >= offset)

@@ -13,7 +13,6 @@ pub(crate) struct HostedPartitions {
 }
 
 impl HostedPartitions {
-    /// No other partition yet.
     pub(crate) fn new(metadata: Partition) -> Self {
         HostedPartitions {
             topics: TopicMap::default(),
@@ -21,27 +20,27 @@ impl HostedPartitions {
         }
     }
 
-    /// The metadata's own, as of now.
+    /// The current metadata partition.
     pub(crate) fn metadata(&self) -> Arc<Partition> {
         self.metadata.load_full()
     }
 
-    /// The metadata's own was opened anew.
+    /// Replaces the metadata partition after it was reopened.
     pub(crate) fn set_metadata(&self, metadata: Arc<Partition>) {
         let before = self.metadata.swap(metadata);
         assert!(before.is_closed(), "two replicas would write the metadata's log");
     }
 
-    /// Does something with each of them as of now, the metadata's own at the end.
-    pub(crate) fn each(&self, act: impl FnMut(&Arc<Partition>)) {
+    /// Visits each partition, the metadata partition last.
+    pub(crate) fn for_each(&self, visit: impl FnMut(&Arc<Partition>)) {
         let topics = self.topics.load_full();
-        topics.partitions().chain([&self.metadata()]).for_each(act);
+        topics.partitions().chain([&self.metadata()]).for_each(visit);
     }
 
-    /// Each of them as of now, the metadata's own at the end.
+    /// All partitions, the metadata partition last.
     pub(crate) fn all(&self) -> Vec<Arc<Partition>> {
         let mut all = Vec::new();
-        self.each(|partition| all.push(partition.clone()));
+        self.for_each(|partition| all.push(partition.clone()));
         all
     }
 }

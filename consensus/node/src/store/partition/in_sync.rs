@@ -1,6 +1,7 @@
-//! Which replicas are in sync, as the partition's leader sees them: clients are told, and `min.insync.replicas` counts them.
+//! The leader's view of the in-sync replicas (ISR), which clients see and `min.insync.replicas` counts.
 //!
-//! What is committed is kept by a majority. Where more are asked for, who waits for a batch waits until so many have it.
+//! A committed batch is on a majority. If `min.insync.replicas` is higher, the acknowledgement waits until that many
+//! replicas have it.
 
 mod tie_breaker;
 
@@ -14,39 +15,39 @@ use super::Partition;
 use crate::transport::LeaderReport;
 use tie_breaker::TieBreaker;
 
-/// So long a replica counts as there that was not heard.
-const HEARD_MS: u64 = 3_000;
-/// Who has lost the lead says so to all nodes if nobody else leads for so long.
-const TAKEN_OVER_MS: u64 = 1_000;
-/// While all followers are in sync they are looked at so often, and not at each tick. Raft forgets each second whom it has heard, and
-/// hears them again within 400 ms: no two looks in a row fall in between.
-const WHOLE_MS: u64 = 450;
-/// As many as there are.
+/// A follower counts as alive for this long after its last response.
+const FOLLOWER_TIMEOUT_MS: u64 = 3_000;
+/// A deposed leader reports the loss to all nodes if no successor appears within this time.
+const SUCCESSOR_WAIT_MS: u64 = 1_000;
+/// While the ISR is full, followers are checked at this interval instead of every tick. Raft clears their activity
+/// flags each second and they respond within 400 ms, so two consecutive checks never both fall in that gap.
+const FULL_ISR_CHECK_MS: u64 = 450;
+/// An ISR size that means "all replicas".
 const ALL: usize = usize::MAX;
 
-/// What a leader knows of its followers.
+/// A leader's ISR state.
 #[derive(Debug)]
 pub(super) struct InSync {
-    seen: Mutex<FollowerLags>,
-    /// How many replicas are in sync; [`ALL`] while nothing is known of the others.
+    tracker: Mutex<IsrTracker>,
+    /// The ISR size; [`ALL`] if it is full or not known yet.
     count: AtomicUsize,
-    /// How many have what is committed, at least.
+    /// The minimum number of replicas that have each committed batch.
     quorum: AtomicUsize,
-    /// Since when a member is known not to be in sync, on the monotonic clock; 0: all are. Followers know that, too.
-    away_ms: AtomicU64,
-    /// Told whenever something was heard of a follower.
-    pub(super) moved: Notify,
+    /// The monotonic time since which some member has been out of sync; 0 if none is. Also tracked on followers.
+    lagging_since_ms: AtomicU64,
+    /// Notified whenever a follower may have made progress.
+    pub(super) progress: Notify,
     tie_breaker: TieBreaker,
 }
 
 impl Default for InSync {
     fn default() -> Self {
         InSync {
-            seen: Mutex::default(),
+            tracker: Mutex::default(),
             count: AtomicUsize::new(ALL),
             quorum: AtomicUsize::new(0),
-            away_ms: AtomicU64::new(0),
-            moved: Notify::new(),
+            lagging_since_ms: AtomicU64::new(0),
+            progress: Notify::new(),
             tie_breaker: TieBreaker::default(),
         }
     }
@@ -55,13 +56,13 @@ impl Default for InSync {
 /// Keeps [`InSync`] from being updated.
 pub(super) struct FrozenInSync<'a> {
     in_sync: &'a InSync,
-    _seen: MutexGuard<'a, FollowerLags>,
+    _guard: MutexGuard<'a, IsrTracker>,
 }
 
 impl InSync {
     pub(super) fn try_freeze(&self) -> Option<FrozenInSync<'_>> {
-        let _seen = self.seen.try_lock()?;
-        Some(FrozenInSync { in_sync: self, _seen })
+        let _guard = self.tracker.try_lock()?;
+        Some(FrozenInSync { in_sync: self, _guard })
     }
 }
 
@@ -73,93 +74,94 @@ impl FrozenInSync<'_> {
 }
 
 #[derive(Debug, Default)]
-struct FollowerLags {
-    /// What the other nodes were last told.
-    told: Option<LeaderReport>,
+struct IsrTracker {
+    /// The last report sent to the other nodes.
+    reported: Option<LeaderReport>,
     followers: Vec<SeenFollower>,
-    /// What was committed when they were last looked at: who has that now has everything, though more comes all the time.
+    /// The commit index at the last check. A follower that has reached it counts as caught up, even if the log has
+    /// grown since.
     committed: Option<u64>,
-    /// When this replica was seen to lead, on the monotonic clock.
+    /// When this replica was first seen as leader, on the monotonic clock.
     since_ms: u64,
-    /// When they were last looked at.
-    looked_ms: u64,
-    /// When it was seen to lead no longer, and nobody else to do it; 0: that is not so.
+    /// When the followers were last checked.
+    checked_ms: u64,
+    /// When this replica lost leadership without a known successor; 0 otherwise.
     lost_ms: u64,
 }
 
-/// When a follower was last well, on the monotonic clock; 0: not since this replica leads.
+/// A follower's progress as seen by the leader. Times are monotonic; 0 means never in this leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SeenFollower {
-    /// The member.
+    /// The follower's Raft member id.
     pub member: u64,
-    /// It was heard.
+    /// When the follower last responded.
     pub heard_ms: u64,
-    /// It had everything.
+    /// When the follower was last caught up.
     pub full_ms: u64,
 }
 
 impl SeenFollower {
-    fn is_full(&self, now_ms: u64) -> bool {
-        self.full_ms > 0 && now_ms < self.full_ms + HEARD_MS
+    fn is_caught_up(&self, now_ms: u64) -> bool {
+        self.full_ms > 0 && now_ms < self.full_ms + FOLLOWER_TIMEOUT_MS
     }
 
     fn is_in_sync(&self, max_lag_ms: u64, now_ms: u64) -> bool {
         self.full_ms > 0 && now_ms < self.full_ms.saturating_add(max_lag_ms)
     }
 
-    /// Notes how it stands; it has everything if it has all up to `everything`.
-    fn look(&mut self, follower: &Follower, everything: u64, now_ms: u64) {
+    /// Updates the timestamps. The follower is caught up if it has matched `target_index`.
+    fn update(&mut self, follower: &Follower, target_index: u64, now_ms: u64) {
         if follower.is_heard {
             self.heard_ms = now_ms;
         }
-        if now_ms >= self.heard_ms + HEARD_MS {
-            // When it is back it has to catch up before anybody counts on it.
+        if now_ms >= self.heard_ms + FOLLOWER_TIMEOUT_MS {
+            // After it returns, the follower must catch up before it rejoins the ISR.
             self.full_ms = 0;
-        } else if follower.is_heard && follower.matched >= everything {
+        } else if follower.is_heard && follower.matched >= target_index {
             self.full_ms = now_ms;
         }
     }
 }
 
-fn is_full(followers: &[SeenFollower], member: u64, now_ms: u64) -> bool {
+fn is_caught_up(followers: &[SeenFollower], member: u64, now_ms: u64) -> bool {
     let mut followers = followers.iter();
-    followers.any(|seen| seen.member == member && seen.is_full(now_ms))
+    followers.any(|seen| seen.member == member && seen.is_caught_up(now_ms))
 }
 
 impl Partition {
-    /// Whether fewer replicas are in sync than `min.insync.replicas` asks for: then acks=all is refused.
+    /// Whether the ISR is smaller than `min.insync.replicas`, so that acks=all is rejected.
     pub fn lacks_replicas(&self) -> bool {
         self.replication.in_sync.count.load(Ordering::Relaxed) < self.min_replicas()
     }
 
-    /// Whether a committed batch is kept by as many replicas as are asked for.
-    pub(super) fn is_kept(&self, end: BatchEnd) -> bool {
+    /// Whether a committed batch is on `min.insync.replicas` replicas.
+    pub(super) fn is_met(&self, end: BatchEnd) -> bool {
         if !self.has_company() {
             return true;
         }
-        if let Some(is_kept) = self.is_kept_by_listed(end) {
-            return is_kept;
+        if let Some(is_met) = self.is_on_listed_replicas(end) {
+            return is_met;
         }
-        let wanted = self.min_replicas();
+        let required = self.min_replicas();
         let quorum = self.replication.in_sync.quorum.load(Ordering::Relaxed).max(1);
-        wanted <= quorum || self.lock_replica().is_held_by(end.offset, wanted)
+        required <= quorum || self.lock_replica().is_held_by(end.offset, required)
     }
 
-    /// Waits until it is; `false` where too few are in sync by now, or another node leads.
-    pub(super) async fn kept(&self, end: BatchEnd) -> bool {
+    /// Waits until a batch meets `min.insync.replicas`. Returns `false` if the ISR is too small or leadership is lost.
+    pub(super) async fn wait_for_min_isr(&self, end: BatchEnd) -> bool {
         loop {
-            let moved = self.replication.in_sync.moved.notified();
-            if self.is_kept(end) {
+            let progress = self.replication.in_sync.progress.notified();
+            if self.is_met(end) {
                 return true;
             }
             if self.leader_epoch().is_none() || self.lacks_replicas() {
                 return false;
             }
-            moved.await;
+            progress.await;
         }
     }
 
-    /// Whether a member is not in sync, as the leader tells, and has not been so for longer than the cleaner waits.
+    /// Whether compaction should wait for a member that the leader reports as out of sync. The wait is limited.
     pub(crate) fn awaits_replica(&self, now_ms: u64) -> bool {
         let led = self.replication.peers.leaders().of(self.id);
         let Membership {
@@ -168,19 +170,19 @@ impl Partition {
             learners,
         } = self.members();
         let members = [voters, outgoing, learners].into_iter().flatten();
-        let is_away = |node| led.as_ref().is_some_and(|led| !led.in_sync.contains(&node));
-        let away_ms = &self.replication.in_sync.away_ms;
-        if !members.filter_map(consensus::node_of).any(is_away) {
-            away_ms.store(0, Ordering::Relaxed);
+        let is_lagging = |node| led.as_ref().is_some_and(|led| !led.in_sync.contains(&node));
+        let since_ms = &self.replication.in_sync.lagging_since_ms;
+        if !members.filter_map(consensus::node_of).any(is_lagging) {
+            since_ms.store(0, Ordering::Relaxed);
             return false;
         }
-        _ = away_ms.compare_exchange(0, now_ms.max(1), Ordering::Relaxed, Ordering::Relaxed);
-        now_ms < away_ms.load(Ordering::Relaxed) + self.settings().catch_up.spared_ms
+        _ = since_ms.compare_exchange(0, now_ms.max(1), Ordering::Relaxed, Ordering::Relaxed);
+        now_ms < since_ms.load(Ordering::Relaxed) + self.settings().catch_up.spared_ms
     }
 
-    /// The followers, as this replica has seen them while it leads.
+    /// On the leader, each follower's progress.
     pub fn seen_followers(&self) -> Vec<SeenFollower> {
-        self.replication.in_sync.seen.lock().followers.clone()
+        self.replication.in_sync.tracker.lock().followers.clone()
     }
 
     /// While this replica leads: the followers' nodes, and how many committed batches each lacks.
@@ -191,83 +193,86 @@ impl Partition {
             .collect()
     }
 
-    /// The nodes whose replicas follow this one, and had everything a moment ago.
+    /// The node ids of the followers that were recently caught up.
     pub fn full_followers(&self, now_ms: u64) -> Vec<i32> {
         let followers = self.seen_followers();
-        let full = followers.iter().filter(|seen| seen.is_full(now_ms));
+        let full = followers.iter().filter(|seen| seen.is_caught_up(now_ms));
         full.filter_map(|seen| consensus::node_of(seen.member)).collect()
     }
 
-    /// The members that had everything a moment ago, and said so: one that has died keeps what it had, and helps nobody. Nor
-    /// does one that is stopping.
-    pub(crate) fn who_is_there(&self, now_ms: u64) -> impl Fn(u64) -> bool + use<> {
+    /// Returns a predicate for members that recently confirmed being caught up. Excludes dead members, whose matched
+    /// index may still look current, and stopping ones.
+    pub(crate) fn caught_up_filter(&self, now_ms: u64) -> impl Fn(u64) -> bool + use<> {
         let mut followers = self.seen_followers();
         let was_stopping = |node, seen_ms| self.peers().stopping.was_stopping(node, seen_ms);
         followers.retain(|it| !consensus::node_of(it.member).is_some_and(|node| was_stopping(node, it.full_ms)));
         let own = self.member;
-        move |member| member == own || is_full(&followers, member, now_ms)
+        move |member| member == own || is_caught_up(&followers, member, now_ms)
     }
 
-    /// Whether it has told that it leads, and not taken that back.
-    pub(crate) fn has_told_lead(&self) -> bool {
-        self.replication.in_sync.seen.lock().told.is_some()
+    /// Whether this replica has reported itself as leader and not retracted that.
+    pub(crate) fn has_reported_leadership(&self) -> bool {
+        self.replication.in_sync.tracker.lock().reported.is_some()
     }
 
-    /// What is to be told of its lead, if that has changed since it was told; everything where `all`. To be called at each tick.
-    pub(crate) fn lead_to_tell(&self, own_node: i32, now_ms: u64, all: bool) -> Option<LeaderReport> {
+    /// Updates the ISR. Returns a leader report if it has changed or `force` is set. Call on every tick.
+    pub(crate) fn poll_leader_report(&self, own_node: i32, now_ms: u64, force: bool) -> Option<LeaderReport> {
         let in_sync = &self.replication.in_sync;
-        let epoch = self.leadership.established_epoch().filter(|_| !self.is_withdrawn());
-        let mut seen = in_sync.seen.lock();
+        let epoch = self
+            .leadership
+            .established_epoch()
+            .filter(|_| !self.is_closed_or_offline());
+        let mut state = in_sync.tracker.lock();
         let Some(epoch) = epoch else {
-            let told = seen.told.take()?;
+            let last = state.reported.take()?;
             in_sync.count.store(ALL, Ordering::Relaxed);
             in_sync.quorum.store(0, Ordering::Relaxed);
-            let lost_ms = match seen.lost_ms {
+            let lost_ms = match state.lost_ms {
                 0 => now_ms.max(1),
                 lost_ms => lost_ms,
             };
-            *seen = FollowerLags::default();
-            // Mostly another one leads within a moment, and tells it.
+            *state = IsrTracker::default();
+            // Usually a successor is elected quickly and reports itself.
             if self.is_closed() || self.known_leader().is_some_and(|(leader, _)| leader != own_node) {
                 return None;
             }
-            if now_ms < lost_ms + TAKEN_OVER_MS {
-                (seen.told, seen.lost_ms) = (Some(told), lost_ms);
+            if now_ms < lost_ms + SUCCESSOR_WAIT_MS {
+                (state.reported, state.lost_ms) = (Some(last), lost_ms);
                 return None;
             }
-            return Some(told.lost());
+            return Some(last.into_resignation());
         };
-        let is_whole = |told: &LeaderReport| told.epoch == epoch && told.in_sync.len() > seen.followers.len();
-        if !all && seen.told.as_ref().is_some_and(is_whole) {
-            if now_ms < seen.looked_ms + WHOLE_MS {
+        let is_full_isr = |last: &LeaderReport| last.epoch == epoch && last.in_sync.len() > state.followers.len();
+        if !force && state.reported.as_ref().is_some_and(is_full_isr) {
+            if now_ms < state.checked_ms + FULL_ISR_CHECK_MS {
                 return None;
             }
-            // A leader is idle only while all its followers answer and have everything.
-            if seen.followers.iter().all(|it| it.is_full(now_ms)) && self.is_idle() {
-                seen.looked_ms = now_ms;
-                for follower in &mut seen.followers {
+            // A leader is idle only while all its followers respond and are caught up.
+            if state.followers.iter().all(|it| it.is_caught_up(now_ms)) && self.is_idle() {
+                state.checked_ms = now_ms;
+                for follower in &mut state.followers {
                     (follower.heard_ms, follower.full_ms) = (now_ms, now_ms);
                 }
                 return None;
             }
         }
         let Some(replica) = self.try_lock_replica() else {
-            // Who has it may wait for the disk: it is told at the next tick.
-            if all {
-                seen.told = None;
+            // The lock holder may be blocked on disk I/O, so report on the next tick.
+            if force {
+                state.reported = None;
             }
             return None;
         };
-        (seen.lost_ms, seen.looked_ms) = (0, now_ms);
+        (state.lost_ms, state.checked_ms) = (0, now_ms);
         let (followers, committed, members) = (replica.followers(), replica.committed_index(), replica.membership());
         // The pending change may be a demotion.
         let may_commit_alone = members.voters.len() == 2 && replica.is_changing_members();
         drop(replica);
-        if seen.committed.is_none() {
-            seen.since_ms = now_ms;
+        if state.committed.is_none() {
+            state.since_ms = now_ms;
         }
-        let everything = seen.committed.replace(committed).unwrap_or(committed);
-        let before = std::mem::take(&mut seen.followers);
+        let target_index = state.committed.replace(committed).unwrap_or(committed);
+        let before = std::mem::take(&mut state.followers);
         for follower in followers {
             let known = before.iter().find(|known| known.member == follower.member);
             let mut known = known.copied().unwrap_or(SeenFollower {
@@ -275,36 +280,36 @@ impl Partition {
                 heard_ms: 0,
                 full_ms: 0,
             });
-            known.look(&follower, everything, now_ms);
-            seen.followers.push(known);
+            known.update(&follower, target_index, now_ms);
+            state.followers.push(known);
         }
         let max_lag_ms = self.settings().in_sync.max_lag_ms;
-        let others = seen.followers.iter().filter(|it| it.is_in_sync(max_lag_ms, now_ms));
+        let others = state.followers.iter().filter(|it| it.is_in_sync(max_lag_ms, now_ms));
         let others = others.filter_map(|it| consensus::node_of(it.member));
         let mut nodes: Vec<i32> = others.chain([own_node]).collect();
         nodes.sort_unstable();
-        // One that has only begun to lead has not heard all yet, and refuses nobody for that.
-        let is_new = now_ms < seen.since_ms + HEARD_MS;
+        // A new leader has not heard from all followers yet, and must not reject writes because of that.
+        let is_new = now_ms < state.since_ms + FOLLOWER_TIMEOUT_MS;
         let uncounted = self.uncounted_node().is_some_and(|node| nodes.contains(&node));
-        self.note_listed_in_sync(own_node, &nodes, now_ms);
+        self.update_listed_in_sync(own_node, &nodes, now_ms);
         let count = match nodes.len() {
-            count if count <= seen.followers.len() && !is_new => count - usize::from(uncounted),
+            count if count <= state.followers.len() && !is_new => count - usize::from(uncounted),
             _ => ALL,
         };
         in_sync.count.store(count, Ordering::Relaxed);
         let quorum = if may_commit_alone { 1 } else { members.quorum() };
         in_sync.quorum.store(quorum, Ordering::Relaxed);
-        let followers = &seen.followers;
-        let is_there = |member| member == self.member || is_full(followers, member, now_ms);
-        let led = LeaderReport {
+        let followers = &state.followers;
+        let is_current = |member| member == self.member || is_caught_up(followers, member, now_ms);
+        let report = LeaderReport {
             group: self.id,
             epoch,
             in_sync: nodes.into(),
-            indispensable: members.indispensable(is_there).into(),
+            indispensable: members.indispensable(is_current).into(),
         };
-        let is_new = seen.told.as_ref() != Some(&led);
-        seen.told = Some(led.clone());
-        (is_new || all).then_some(led)
+        let is_new = state.reported.as_ref() != Some(&report);
+        state.reported = Some(report.clone());
+        (is_new || force).then_some(report)
     }
 }
 
@@ -313,27 +318,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_is_in_sync_was_heard_and_had_everything_not_long_ago() {
+    fn follower_is_in_sync_if_responsive_and_recently_caught_up() {
         let mut seen = SeenFollower {
             member: 2,
             heard_ms: 0,
             full_ms: 0,
         };
-        let mut look = |now_ms, matched, is_heard| {
+        let mut check = |now_ms, matched, is_heard| {
             let follower = Follower {
                 member: 2,
                 matched,
                 is_heard,
             };
-            seen.look(&follower, 10, now_ms);
+            seen.update(&follower, 10, now_ms);
             seen.is_in_sync(30_000, now_ms)
         };
-        assert!(!look(50_000, 9, true), "it never had everything");
-        assert!(look(51_000, 10, true));
-        assert!(look(80_000, 9, true), "it lags");
-        assert!(!look(81_000, 9, true), "it lags for too long");
-        assert!(look(82_000, 10, true) && look(84_900, 10, false));
-        assert!(!look(85_000, 10, false), "it is gone");
-        assert!(!look(86_000, 9, true), "it is back, and has to catch up");
+        assert!(!check(50_000, 9, true), "it never had everything");
+        assert!(check(51_000, 10, true));
+        assert!(check(80_000, 9, true), "it lags");
+        assert!(!check(81_000, 9, true), "it lags for too long");
+        assert!(check(82_000, 10, true) && check(84_900, 10, false));
+        assert!(!check(85_000, 10, false), "it is gone");
+        assert!(!check(86_000, 9, true), "it is back, and has to catch up");
     }
 }

@@ -2,32 +2,31 @@
 
 use storage::log::{LogPosition, LogReader, Watermarks};
 
-/// What a reader wants to see (`isolation.level`).
+/// A consumer's `isolation.level`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Isolation {
-    /// All that is committed.
+    /// Reads up to the high watermark.
     Uncommitted,
-    /// Of that, what lies before the first open transaction.
+    /// Reads up to the last stable offset.
     Committed,
 }
 
-/// How far readers of a log see, as of one moment.
+/// A consistent snapshot of a log's read limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Visible {
-    /// The high watermark: what lies below is committed.
+    /// The high watermark.
     pub committed: LogPosition,
     /// The last stable offset: no transaction below is open.
     pub stable: LogPosition,
 }
 
 impl Visible {
-    /// How far readers see now.
     pub fn of(reader: &LogReader) -> Self {
         let Watermarks { committed, stable } = reader.watermarks();
         Visible { committed, stable }
     }
 
-    /// Where a reader with this isolation has to stop.
+    /// The read limit for an isolation level.
     pub fn end(self, isolation: Isolation) -> LogPosition {
         match isolation {
             Isolation::Uncommitted => self.committed,

@@ -1,7 +1,7 @@
 //! A partition and its log directory: it goes offline with the directory, or moves to another.
 //!
-//! Invariant: once the directory is offline nobody waits for the replica any longer, whoever a disk that hangs keeps in it. All
-//! get another one, which has failed.
+//! Invariant: after the directory goes offline, no thread waits for the replica lock, whose holder may be stuck in I/O.
+//! All callers get a failed placeholder replica instead.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -13,20 +13,20 @@ use parking_lot::{Mutex, MutexGuard};
 use super::Partition;
 use crate::store::dirs::LogDir;
 
-/// Between two looks whether the replica is still worth waiting for.
-const LOOK: Duration = Duration::from_millis(100);
+/// How often a thread waiting for the replica lock checks whether the directory has gone offline.
+const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A partition's log directory, and the state of a move from it.
 pub(super) struct DirState {
     dir: Arc<LogDir>,
-    /// Stands for the replica once the directory is offline.
+    /// Replaces the replica after the directory goes offline.
     failed: OnceLock<Box<Mutex<Replica>>>,
-    /// Who waited was told of that.
-    is_told: AtomicBool,
-    /// It is about to be opened in another directory, and takes no batches.
-    is_leaving: AtomicBool,
-    /// That is to be done now.
-    has_left: AtomicBool,
+    /// The waiters were notified that the directory is offline.
+    is_notified: AtomicBool,
+    /// The partition is about to be reopened in another directory, and rejects appends.
+    is_moving: AtomicBool,
+    /// The partition is closed for its move, and ready to be reopened.
+    awaits_reopen: AtomicBool,
 }
 
 impl DirState {
@@ -34,21 +34,21 @@ impl DirState {
         DirState {
             dir,
             failed: OnceLock::new(),
-            is_told: AtomicBool::new(false),
-            is_leaving: AtomicBool::new(false),
-            has_left: AtomicBool::new(false),
+            is_notified: AtomicBool::new(false),
+            is_moving: AtomicBool::new(false),
+            awaits_reopen: AtomicBool::new(false),
         }
     }
 }
 
 impl Partition {
-    /// The one of the node's directories in which it lies.
+    /// The log directory that holds the partition.
     pub fn dir(&self) -> &Arc<LogDir> {
         &self.dir_state.dir
     }
 
-    /// The replica, or what stands for it.
-    pub(super) fn replica_in_force(&self) -> &Mutex<Replica> {
+    /// The replica, or a failed placeholder if the directory is offline.
+    pub(super) fn active_replica(&self) -> &Mutex<Replica> {
         let Some(reason) = self.dir().why_offline() else {
             return &self.replica;
         };
@@ -58,52 +58,52 @@ impl Partition {
         })
     }
 
-    /// Waits for it.
-    pub(super) fn await_replica(&self) -> MutexGuard<'_, Replica> {
+    /// Locks the active replica, switching to the placeholder if the directory goes offline meanwhile.
+    pub(super) fn lock_active_replica(&self) -> MutexGuard<'_, Replica> {
         if self.dir().is_first() {
             return self.replica.lock();
         }
         loop {
-            if let Some(replica) = self.replica_in_force().try_lock_for(LOOK) {
+            if let Some(replica) = self.active_replica().try_lock_for(LOCK_POLL_INTERVAL) {
                 return replica;
             }
         }
     }
 
-    /// Whether what its replica has said of the lead counts for nothing any more.
-    pub(super) fn is_withdrawn(&self) -> bool {
+    /// If true, the replica's leadership state is no longer valid.
+    pub(super) fn is_closed_or_offline(&self) -> bool {
         self.is_closed() || self.dir().is_offline()
     }
 
-    /// Tells who waits for it, if its directory has gone offline.
-    pub(crate) fn follow_dir(&self) {
-        if self.dir().is_offline() && !self.dir_state.is_told.swap(true, Ordering::AcqRel) {
-            self.drop_mail();
+    /// Fails the partition's waiters if its directory has gone offline.
+    pub(crate) fn fail_if_dir_offline(&self) {
+        if self.dir().is_offline() && !self.dir_state.is_notified.swap(true, Ordering::AcqRel) {
+            self.clear_inbox();
             self.announce_failure();
         }
     }
 
-    /// Whether the flusher has it, or is to.
+    /// Whether the partition is queued for a flush or being flushed.
     pub(crate) fn is_queued(&self) -> bool {
         self.queued.load(Ordering::SeqCst) || self.is_syncing_segments()
     }
 
-    /// From now on it takes no batches. `false`: it is closed, or somebody else moves it.
-    pub(crate) fn begin_leaving(&self) -> bool {
+    /// Starts rejecting appends for a move. Returns `false` if the partition is closed or already moving.
+    pub(crate) fn begin_move(&self) -> bool {
         let _no_append = self.lock_replica();
-        !self.is_closed() && !self.dir_state.is_leaving.swap(true, Ordering::Relaxed)
+        !self.is_closed() && !self.dir_state.is_moving.swap(true, Ordering::Relaxed)
     }
 
-    pub(crate) fn is_leaving(&self) -> bool {
-        self.dir_state.is_leaving.load(Ordering::Relaxed)
+    pub(crate) fn is_moving(&self) -> bool {
+        self.dir_state.is_moving.load(Ordering::Relaxed)
     }
 
-    /// It is closed, and found only until it is opened again.
-    pub(crate) fn note_left(&self) {
-        self.dir_state.has_left.store(true, Ordering::Relaxed);
+    /// Marks a closed partition for reopening. It stays in the topic map until then.
+    pub(crate) fn mark_for_reopen(&self) {
+        self.dir_state.awaits_reopen.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn has_left(&self) -> bool {
-        self.dir_state.has_left.load(Ordering::Relaxed)
+    pub(crate) fn awaits_reopen(&self) -> bool {
+        self.dir_state.awaits_reopen.load(Ordering::Relaxed)
     }
 }

@@ -1,4 +1,4 @@
-//! One partition of this node: its replica behind a short lock, its log for readers, and who waits for it.
+//! A partition on this node: its Raft replica behind a short-lived lock, its log reader, and its waiters.
 
 mod append;
 mod commit;
@@ -52,23 +52,22 @@ pub use waiters::Committed;
 
 pub(crate) use append::marker_batch;
 pub(crate) use hosted::HostedPartitions;
-pub(crate) use replication::HeldReplica;
+pub(crate) use replication::ReplicaGuard;
 
 const LOG_TARGET: &str = "broker::node::partition";
 
-/// Every append to a partition passes here, where one is set.
+/// A hook that intercepts every append to a partition.
 pub trait Gate: Send + Sync {
-    /// Checks a batch, and appends it with [`Partition::append_ungated`], or refuses it.
+    /// Validates a batch, and either appends it with [`Partition::append_ungated`] or rejects it.
     fn append(&self, partition: &Partition, batch: &ProducedBatch, now_ms: i64) -> Result<Append, AppendError>;
 }
 
-/// One partition.
+/// A partition's replica on this node.
 pub struct Partition {
-    /// The topic's name.
     pub topic: Arc<str>,
     /// Topic id and partition index.
     pub id: GroupId,
-    /// The replica here, as Raft knows it.
+    /// The Raft member id of the local replica.
     pub(crate) member: u64,
     replica: Mutex<Replica>,
     reader: Arc<LogReader>,
@@ -76,52 +75,52 @@ pub struct Partition {
     settings: ArcSwap<PartitionSettings>,
     remote_rules: Mutex<RemoteRules>,
     waiters: Mutex<Waiters>,
-    /// Whether anybody waits for the watermark, to be seen without the lock.
+    /// Whether anything waits for the high watermark. Readable without the lock.
     has_waiters: AtomicBool,
     flush_queue: Arc<FlushQueue>,
     counters: Arc<FlushCounters>,
-    follower: Slot<dyn Follower>,
+    subscriber: Slot<dyn Follower>,
     gate: Slot<dyn Gate>,
     /// In the flusher's queue, or in a flush.
     pub(crate) queued: AtomicBool,
-    /// It was to be flushed while a flush had it.
+    /// A flush was requested while another was in progress.
     pub(crate) flush_again: AtomicBool,
-    /// A pass or a drain of the ring has taken its log's flush.
+    /// A flush pass or a ring drain is syncing the segments.
     is_syncing_segments: AtomicBool,
-    /// Its next flush is to sync the segments, although the ring could make it durable.
+    /// The next flush must sync the segments instead of using the write-ahead ring.
     wants_segment_sync: AtomicBool,
-    /// The watermark that waiters and follower were last told.
+    /// The high watermark last reported to the waiters and the subscriber.
     announced: AtomicI64,
-    /// In the list of those whose progress the journal is to be told.
-    pub(crate) to_mark: AtomicBool,
-    /// A flush is planned in the housekeeping's list.
-    pub(crate) flush_planned: AtomicBool,
+    /// The partition is queued to have its progress written to the journal.
+    pub(crate) mark_pending: AtomicBool,
+    /// A write-caching flush is scheduled.
+    pub(crate) flush_scheduled: AtomicBool,
     /// Records appended since the last flush began.
     unflushed: AtomicU64,
-    /// The highest offset that somebody said to need committed ([`Commit`]).
-    expected: AtomicI64,
-    /// The cleaner leaves all from here on as it is.
+    /// The highest offset that a [`Commit`] waits for.
+    awaited_offset: AtomicI64,
+    /// The cleaner does not compact at or above this offset.
     uncleaned_from: AtomicI64,
     /// The cleaner keeps tombstones as if the time were no later than this.
     tombstone_clock_ms: AtomicI64,
-    /// The node's observer, which may want to set `uncleaned_from`, has yet to be told that this partition is open.
+    /// The topic observer, which may set `uncleaned_from`, has not yet been notified of this partition.
     awaits_observer: AtomicBool,
     closed: AtomicBool,
-    /// The follower was told that it failed.
-    told_failed: AtomicBool,
-    /// The epoch in which the follower was last told that this node leads.
-    told_epoch: Mutex<Option<i32>>,
-    /// Until it leads for the first time after it was made: how many partitions its topic had before. Else [`SETTLED`].
-    made_at: AtomicI32,
-    /// It stands for one that could not be opened.
-    is_stand_in: bool,
+    /// The subscriber was notified of the partition's failure.
+    notified_failure: AtomicBool,
+    /// The leader epoch last reported to the subscriber.
+    notified_epoch: Mutex<Option<i32>>,
+    /// For a new partition without a leader yet, its topic's previous partition count. Otherwise [`NOT_NEW`].
+    prior_count: AtomicI32,
+    /// A placeholder for a partition that could not be opened.
+    is_placeholder: bool,
     pub(crate) replication: replication::Replication,
     pub(crate) peer_disks: peer_disks::PeerDisks,
     dir_state: log_dir::DirState,
 }
 
-/// Of a partition that is not being made: it has led, or has failed, or was there when the node started.
-const SETTLED: i32 = -1;
+/// The partition has had a leader, has failed, or already existed at startup.
+const NOT_NEW: i32 = -1;
 
 impl Partition {
     pub(crate) fn new(
@@ -138,7 +137,7 @@ impl Partition {
         let replication = replication::Replication::new(peers, reader.end_offset());
         let announced = reader.high_watermark().offset.into();
         let leadership = replica.leadership().clone();
-        let is_stand_in = replica.failure().is_some();
+        let is_placeholder = replica.failure().is_some();
         Partition {
             topic,
             id: replica.group(),
@@ -152,63 +151,60 @@ impl Partition {
             has_waiters: AtomicBool::new(false),
             flush_queue,
             counters,
-            follower: Slot::default(),
+            subscriber: Slot::default(),
             gate: Slot::default(),
             queued: AtomicBool::new(false),
             flush_again: AtomicBool::new(false),
             is_syncing_segments: AtomicBool::new(false),
             wants_segment_sync: AtomicBool::new(false),
             announced,
-            to_mark: AtomicBool::new(false),
-            flush_planned: AtomicBool::new(false),
+            mark_pending: AtomicBool::new(false),
+            flush_scheduled: AtomicBool::new(false),
             unflushed: AtomicU64::new(0),
-            expected: AtomicI64::new(0),
+            awaited_offset: AtomicI64::new(0),
             uncleaned_from: AtomicI64::new(i64::MAX),
             tombstone_clock_ms: AtomicI64::new(i64::MAX),
             awaits_observer: AtomicBool::new(true),
             closed: AtomicBool::new(false),
-            told_failed: AtomicBool::new(false),
-            told_epoch: Mutex::new(None),
-            made_at: AtomicI32::new(SETTLED),
-            is_stand_in,
+            notified_failure: AtomicBool::new(false),
+            notified_epoch: Mutex::new(None),
+            prior_count: AtomicI32::new(NOT_NEW),
+            is_placeholder,
             replication,
             peer_disks: peer_disks::PeerDisks::default(),
             dir_state: log_dir::DirState::new(dir),
         }
     }
 
-    /// It was just made, for a topic that had so many partitions before.
-    pub(crate) fn note_made(&self, partitions_before: usize) {
+    /// Marks the partition as newly created, and records its topic's previous partition count.
+    pub(crate) fn mark_created(&self, partitions_before: usize) {
         let before = i32::try_from(partitions_before).unwrap_or(i32::MAX);
-        self.made_at.store(before, Ordering::Release);
+        self.prior_count.store(before, Ordering::Release);
     }
 
-    /// How many partitions its topic had before this one was made, as long as it has yet to lead for the first time.
+    /// The topic's partition count before this partition was created; `None` after its first leader election.
     pub fn made_at(&self) -> Option<usize> {
-        usize::try_from(self.made_at.load(Ordering::Acquire)).ok()
+        usize::try_from(self.prior_count.load(Ordering::Acquire)).ok()
     }
 
-    /// The replica here, as Raft knows it: see [`consensus::member_of`].
+    /// The Raft member id of the local replica: see [`consensus::member_of`].
     pub fn member(&self) -> u64 {
         self.member
     }
 
-    /// The log, for readers.
     pub fn reader(&self) -> &Arc<LogReader> {
         &self.reader
     }
 
-    /// The settings in force.
     pub fn settings(&self) -> arc_swap::Guard<Arc<PartitionSettings>> {
         self.settings.load()
     }
 
-    /// Whether a batch counts once it is synced, or once it is written.
+    /// Whether a batch can commit only after it is synced, or as soon as it is written.
     pub(crate) fn durability(&self) -> Durability {
         self.settings.load().durability
     }
 
-    /// Puts new settings in force.
     pub fn set_settings(&self, settings: Arc<PartitionSettings>) {
         let mut replica = self.lock_replica();
         let log = settings.log.clone();
@@ -223,7 +219,7 @@ impl Partition {
         }
     }
 
-    /// What has become of a batch.
+    /// Whether a batch is committed, still pending, or overwritten by another leader.
     pub fn fate(&self, end: BatchEnd) -> Fate {
         match end.fate(&self.reader) {
             _ if is_planted(Bug::AckBeforeSync) => Fate::Committed,
@@ -255,19 +251,19 @@ impl Partition {
         }
     }
 
-    /// The same, where it is to be committed and is not yet.
+    /// The end of the last batch, if it is not committed yet and the partition is in service.
     pub fn uncommitted_end(&self) -> Option<BatchEnd> {
         let end = self.end();
         let is_open = self.reader.high_watermark().offset < end.offset;
         (is_open && self.out_of_service().is_none()).then_some(end)
     }
 
-    /// Keeps the cleaner from all at and above an offset, which was the log's end just now or lies where it was kept before.
+    /// Prevents compaction at or above `from`, which must be the current log end or already protected.
     pub fn keep_uncleaned(&self, from: Option<i64>) {
         self.uncleaned_from.store(from.unwrap_or(i64::MAX), Ordering::Release);
     }
 
-    /// From where on the cleaner leaves the log as it is.
+    /// The offset from which compaction is held back.
     pub fn uncleaned_from(&self) -> i64 {
         self.uncleaned_from.load(Ordering::Acquire)
     }
@@ -281,49 +277,52 @@ impl Partition {
         self.tombstone_clock_ms.load(Ordering::Acquire)
     }
 
-    /// The observer was told that this partition is open, or there is no observer: the cleaner may take it.
-    pub(crate) fn note_observed(&self) {
+    /// Allows compaction. Call after the topic observer, if any, has been notified of this partition.
+    pub(crate) fn mark_observed(&self) {
         self.awaits_observer.store(false, Ordering::Release);
     }
 
-    /// Whether the cleaner has to wait for [`Partition::note_observed`].
+    /// Whether the cleaner has to wait for [`Partition::mark_observed`].
     pub(crate) fn awaits_observer(&self) -> bool {
         self.awaits_observer.load(Ordering::Acquire)
     }
 
-    /// The replica's part in its group.
+    /// The replica's Raft role.
     pub fn role(&self) -> Role {
         self.lock_replica().role()
     }
 
     /// The leader epoch, if this node leads.
     pub fn leader_epoch(&self) -> Option<i32> {
-        self.leadership.own_epoch().filter(|_| !self.is_withdrawn())
+        self.leadership.own_epoch().filter(|_| !self.is_closed_or_offline())
     }
 
-    /// The leader epoch, if this node leads, and the first entry of that epoch is committed with all before it.
+    /// The leader epoch, if this node is the leader and has committed its first entry of that epoch.
     pub fn established_epoch(&self) -> Option<i32> {
-        self.leadership.established_epoch().filter(|_| !self.is_withdrawn())
+        self.leadership
+            .established_epoch()
+            .filter(|_| !self.is_closed_or_offline())
     }
 
-    /// The node that leads, and its epoch, as this replica knows it.
+    /// The leader's node id and epoch, as known to this replica.
     pub fn known_leader(&self) -> Option<(i32, i32)> {
-        self.leadership.leader().filter(|_| !self.is_withdrawn())
+        self.leadership.leader().filter(|_| !self.is_closed_or_offline())
     }
 
-    /// Whether it takes batches.
+    /// Whether the replica currently accepts appends.
     pub fn is_writable(&self) -> bool {
         self.lock_replica_unless_stuck().is_some_and(|mut it| it.is_writable())
     }
 
-    /// `None` where the replica fails, or the topic is gone: its directory may be another's.
-    pub(crate) fn with_replica<T>(&self, act: impl FnOnce(&mut Replica) -> Result<T, ReplicaError>) -> Option<T> {
+    /// Runs `action` on the locked replica. Returns `None` if it fails, or if the partition is closed, since its
+    /// directory may then belong to another topic.
+    pub(crate) fn with_replica<T>(&self, action: impl FnOnce(&mut Replica) -> Result<T, ReplicaError>) -> Option<T> {
         let mut replica = self.lock_replica();
         if self.is_closed() {
             return None;
         }
         let was_down = replica.role() == Role::Down;
-        match act(&mut replica) {
+        match action(&mut replica) {
             Ok(value) => Some(value),
             Err(error) => {
                 log::debug!(partition = %self, %error, "skipped an operation: the partition is out of service");
@@ -337,9 +336,9 @@ impl Partition {
         }
     }
 
-    /// Looks at the idempotent producers that are remembered; `None` where the partition is out of service.
-    pub fn with_producers<T>(&self, look: impl FnOnce(&ProducerStates) -> T) -> Option<T> {
-        self.with_replica(|replica| replica.with_log(|log| look(log.producers())))
+    /// Runs `read` on the idempotent producer state; `None` if the partition is out of service.
+    pub fn with_producers<T>(&self, read: impl FnOnce(&ProducerStates) -> T) -> Option<T> {
+        self.with_replica(|replica| replica.with_log(|log| read(log.producers())))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Notifies the waiters and the follower of a partition.
+//! Notifies a partition's waiters and its subscriber ([`Follower`]).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,165 +7,165 @@ use consensus::{BatchEnd, Fate};
 use storage::log::Replacement;
 use tokio::sync::{Notify, oneshot};
 
-use super::{Committed, Partition, SETTLED, Waiters};
+use super::{Committed, NOT_NEW, Partition, Waiters};
 use crate::store::subscribers::Follower;
 
 impl Partition {
-    /// Somebody is going to wait until the high watermark reaches `offset`: a flush that follows one under way is not put off.
-    pub(crate) fn expect(&self, offset: i64) {
-        self.expected.fetch_max(offset, Ordering::SeqCst);
+    /// Declares that a client will wait for `offset` to commit, so that the flush after a running one does not linger.
+    pub(crate) fn expect_commit(&self, offset: i64) {
+        self.awaited_offset.fetch_max(offset, Ordering::SeqCst);
         if self.queued.load(Ordering::Relaxed) {
             self.flush_queue.count_awaited();
         }
     }
 
-    /// Resolves once it is known what becomes of a batch.
+    /// Resolves when the outcome of a batch is known.
     pub fn committed(&self, end: BatchEnd) -> oneshot::Receiver<Committed> {
-        let told = self.wait(|waiters| waiters.wait_for(end));
+        let receiver = self.add_waiter(|waiters| waiters.wait_for(end));
         // The watermark may have moved between the append and now, or the partition failed.
         if self.is_known_failed() {
-            self.tell(Waiters::fail);
+            self.update_waiters(Waiters::fail);
         } else if self.fate(end) != Fate::Open {
-            self.tell(|waiters| waiters.advance(end.offset, |end| self.fate(end)));
+            self.update_waiters(|waiters| waiters.advance(end.offset, |end| self.fate(end)));
         }
-        told
+        receiver
     }
 
-    /// Resolves once the partition takes batches; an error if it never will.
+    /// Resolves when the partition accepts appends; fails if it never will.
     pub fn writable(&self) -> oneshot::Receiver<()> {
-        let told = self.wait(Waiters::wait_writable);
+        let receiver = self.add_waiter(Waiters::wait_writable);
         if self.is_known_failed() {
-            self.tell(Waiters::fail);
+            self.update_waiters(Waiters::fail);
         } else {
             self.announce_writable();
         }
-        told
+        receiver
     }
 
-    /// Wakes `fetch` at the next move of the high watermark. Look at it again after this call: it may just have moved.
+    /// Wakes `fetch` when the high watermark next advances. Recheck the watermark afterwards: it may have just moved.
     pub fn watch(&self, fetch: Arc<Notify>) {
-        self.wait(|waiters| waiters.watch(fetch));
+        self.add_waiter(|waiters| waiters.watch(fetch));
     }
 
-    /// Lets somebody wait for the watermark. A flush that would have been put off is not, then.
-    fn wait<T>(&self, begin: impl FnOnce(&mut Waiters) -> T) -> T {
-        let told = {
+    /// Registers a waiter, and expedites any lingering flush.
+    fn add_waiter<T>(&self, register: impl FnOnce(&mut Waiters) -> T) -> T {
+        let receiver = {
             let mut waiters = self.waiters.lock();
             self.has_waiters.store(true, Ordering::SeqCst);
-            begin(&mut waiters)
+            register(&mut waiters)
         };
-        self.hurry();
-        told
+        self.expedite();
+        receiver
     }
 
-    /// Somebody waits: what is queued of it is sent and flushed at once.
-    pub(crate) fn hurry(&self) {
+    /// Sends and flushes this partition's pending writes immediately.
+    pub(crate) fn expedite(&self) {
         self.dispatch();
         if self.queued.load(Ordering::SeqCst) {
-            self.flush_queue.hurry();
+            self.flush_queue.expedite();
         }
     }
 
-    /// Somebody waits: all that is queued is sent and flushed at once.
-    pub(crate) fn hurry_all(&self) {
+    /// Sends and flushes the pending writes of all partitions immediately.
+    pub(crate) fn expedite_all(&self) {
         self.dispatch();
-        self.flush_queue.hurry();
+        self.flush_queue.expedite();
     }
 
-    /// Tells those who wait for the watermark.
-    pub(super) fn tell(&self, tell: impl FnOnce(&mut Waiters)) {
+    /// Runs `update` on the waiters, and refreshes `has_waiters`.
+    pub(super) fn update_waiters(&self, update: impl FnOnce(&mut Waiters)) {
         let mut waiters = self.waiters.lock();
-        tell(&mut waiters);
-        self.has_waiters.store(waiters.await_watermark(), Ordering::Release);
+        update(&mut waiters);
+        self.has_waiters
+            .store(waiters.has_watermark_waiters(), Ordering::Release);
     }
 
-    /// Whether anybody waits for the watermark.
+    /// Whether a request or a subscriber is waiting for the high watermark.
     pub(crate) fn is_awaited(&self) -> bool {
         self.has_waiters.load(Ordering::SeqCst)
-            || self.is_followed()
-            || self.expected.load(Ordering::SeqCst) > self.reader.high_watermark().offset
+            || self.has_subscriber()
+            || self.awaited_offset.load(Ordering::SeqCst) > self.reader.high_watermark().offset
     }
 
-    /// Whether its records mean something to the node.
-    fn is_followed(&self) -> bool {
-        self.follower.is_taken()
+    fn has_subscriber(&self) -> bool {
+        self.subscriber.is_set()
     }
 
-    /// Who follows it from now on, if anybody: that one is told how it stands.
-    pub fn set_follower(&self, follower: Option<Arc<dyn Follower>>) {
-        self.told_failed.store(false, Ordering::Release);
-        *self.told_epoch.lock() = None;
-        self.follower.set(follower);
-        if let Some(follower) = self.follower.get() {
-            follower.committed(self.reader.high_watermark().offset);
+    /// Sets or removes the subscriber. A new subscriber is notified of the current state.
+    pub fn set_follower(&self, subscriber: Option<Arc<dyn Follower>>) {
+        self.notified_failure.store(false, Ordering::Release);
+        *self.notified_epoch.lock() = None;
+        self.subscriber.set(subscriber);
+        if let Some(subscriber) = self.subscriber.get() {
+            subscriber.committed(self.reader.high_watermark().offset);
             self.announce_leadership();
             if self.is_failed() {
-                self.tell_failure();
+                self.fail_subscriber();
             }
         }
     }
 
     pub(crate) fn prune_waiters(&self) {
-        self.tell(Waiters::prune);
+        self.update_waiters(Waiters::prune);
     }
 
-    /// Tells waiters and follower how far the watermark has come.
-    pub(super) fn announce(&self) {
+    /// Notifies the waiters and the subscriber if the high watermark has advanced.
+    pub(super) fn announce_commit(&self) {
         let offset = self.reader.high_watermark().offset;
         if self.announced.fetch_max(offset, Ordering::AcqRel) >= offset {
             return;
         }
-        self.tell(|waiters| waiters.advance(offset, |end| self.fate(end)));
-        if let Some(follower) = self.follower.get() {
-            follower.committed(offset);
+        self.update_waiters(|waiters| waiters.advance(offset, |end| self.fate(end)));
+        if let Some(subscriber) = self.subscriber.get() {
+            subscriber.committed(offset);
         }
     }
 
-    /// Tells the follower in which epoch this node leads, once its first entry is committed.
+    /// Notifies the subscriber of leadership changes. A leader epoch is reported after its first entry commits.
     pub(super) fn announce_leadership(&self) {
-        if !self.is_followed() {
+        if !self.has_subscriber() {
             return;
         }
-        // Held while the follower is told, so that it hears the newest last.
-        let mut told = self.told_epoch.lock();
+        // Hold the lock during the callback, so that notifications arrive in order.
+        let mut notified = self.notified_epoch.lock();
         let epoch = self.leadership.established_epoch();
-        if std::mem::replace(&mut *told, epoch) != epoch
-            && let Some(follower) = self.follower.get()
+        if std::mem::replace(&mut *notified, epoch) != epoch
+            && let Some(subscriber) = self.subscriber.get()
         {
-            follower.leads(epoch);
+            subscriber.leads(epoch);
         }
     }
 
-    /// Tells the follower that the cleaner has put a segment in the place of others.
+    /// Notifies the subscriber that compaction has replaced segments.
     pub(crate) fn announce_cleaned(&self, replacement: &Replacement) {
-        if let Some(follower) = self.follower.get() {
-            follower.cleaned(replacement.segment(), replacement.old());
+        if let Some(subscriber) = self.subscriber.get() {
+            subscriber.cleaned(replacement.segment(), replacement.old());
         }
     }
 
     pub(super) fn announce_writable(&self) {
         let takes_batches = || match self.leader_epoch() {
             Some(_) => self.is_writable(),
-            // Another node does.
+            // Another node is the leader and accepts the appends.
             None => self.known_leader().is_some(),
         };
-        if self.waiters.lock().awaits_writable() && takes_batches() {
-            self.waiters.lock().writable();
+        if self.waiters.lock().has_writable_waiters() && takes_batches() {
+            self.waiters.lock().notify_writable();
         }
     }
 
     pub(super) fn announce_failure(&self) {
-        self.made_at.store(SETTLED, Ordering::Release);
-        self.tell(Waiters::fail);
+        self.prior_count.store(NOT_NEW, Ordering::Release);
+        self.update_waiters(Waiters::fail);
         self.replication.reads.fail();
-        self.tell_failure();
+        self.fail_subscriber();
     }
 
-    fn tell_failure(&self) {
-        if let Some(follower) = self.follower.get()
-            && !self.told_failed.swap(true, Ordering::AcqRel)
+    fn fail_subscriber(&self) {
+        if let Some(subscriber) = self.subscriber.get()
+            && !self.notified_failure.swap(true, Ordering::AcqRel)
         {
-            follower.failed();
+            subscriber.failed();
         }
     }
 }

@@ -25,28 +25,28 @@ use crate::transport::Peers;
 
 const LOG_TARGET: &str = "broker::node::partition::open";
 
-/// What it takes to open a partition.
+/// The parameters for opening a partition.
 pub(crate) struct OpenPartition<'a> {
     pub(crate) topic: Arc<str>,
     pub(crate) id: GroupId,
     pub(crate) files: LogFiles,
-    /// The directory in which they lie, and all of the node.
+    /// The log directory that contains `files`.
     pub(crate) dir: Arc<LogDir>,
     pub(crate) dirs: &'a [Arc<LogDir>],
-    /// Who removes what it has left in another, if it can move.
+    /// Removes the old directory after a move; `None` if the partition cannot move.
     pub(crate) removals: Option<&'a Removals>,
     /// Whether other nodes have replicas.
-    pub(crate) is_shared: bool,
+    pub(crate) is_replicated: bool,
     pub(crate) settings: Arc<PartitionSettings>,
-    /// The replica here, as Raft knows it.
+    /// The Raft member id of the local replica.
     pub(crate) member: u64,
-    /// Those with which the group was founded.
-    pub(crate) founders: Vec<u64>,
-    /// Whether the node is one of several: then another member may take this one's place.
+    /// The group's initial voters.
+    pub(crate) initial_voters: Vec<u64>,
+    /// In a cluster, a new Raft member may supersede this replica.
     pub(crate) is_in_cluster: bool,
-    /// Where the group was founded anew.
-    pub(crate) refounded: Option<UncleanRecovery>,
-    /// What that needs if the partition is tiered.
+    /// The group's last unclean recovery, if any.
+    pub(crate) unclean_recovery: Option<UncleanRecovery>,
+    /// Needed for the unclean recovery of a tiered partition.
     pub(crate) remote: Option<(&'a RemoteRecoveries, RemoteRules)>,
     pub(crate) journal: &'a Arc<Journal>,
     pub(crate) flush_queue: &'a Arc<FlushQueue>,
@@ -57,13 +57,13 @@ pub(crate) struct OpenPartition<'a> {
     pub(crate) now_ms: i64,
     /// Topics that were deleted.
     pub(crate) deleted: &'a Mutex<BTreeSet<Uuid>>,
-    /// The filesystem was synced after [`OpenPartition::settle_lengths`].
+    /// The filesystem was synced after [`OpenPartition::prepare_for_syncfs`].
     pub(crate) is_filesystem_synced: bool,
 }
 
 impl OpenPartition<'_> {
     /// See [`Recovery::settle_lengths`].
-    pub(crate) fn settle_lengths(&self) -> Result<(), LogError> {
+    pub(crate) fn prepare_for_syncfs(&self) -> Result<(), LogError> {
         self.recovery().settle_lengths()
     }
 
@@ -78,11 +78,11 @@ impl OpenPartition<'_> {
         }
     }
 
-    /// Opens the partition. Damage, and a disk that refuses, put it out of service and leave the others alone. Answers as
-    /// well whether its log was read, so that what the last stop may have torn is known.
+    /// Opens the partition. Corruption or an I/O error takes only this partition out of service. Also returns whether
+    /// its log was read, and so checked for torn writes.
     pub(crate) fn run(mut self) -> (Partition, bool) {
         let (replica, was_read) = match self
-            .arrive()
+            .finish_move()
             .and_then(|()| self.change_member())
             .and_then(|()| self.open())
         {
@@ -105,20 +105,20 @@ impl OpenPartition<'_> {
         (partition, was_read)
     }
 
-    /// An error says nothing of what is on the disk.
+    /// Recovers the log and opens the replica. An error does not imply corruption.
     pub(super) fn open(&self) -> Result<Replica, ReplicaError> {
         if self.state.is_installing {
-            let placed = finish_install::put_in_place(&self.files.disk, self.journal, self.id, &self.files.dir);
+            let placed = finish_install::swap_in(&self.files.disk, self.journal, self.id, &self.files.dir);
             placed.map_err(|error| ReplicaError::Unavailable(error.to_string()))?;
         }
         if self.state.replacing.is_some() {
-            // What is opened anew while the node runs: recovery acts on what the journal says.
+            // Recovery acts on the journal's state, which may be unsynced if the partition is reopened at runtime.
             self.journal.sync()?;
         }
         let unreadable = |reason| self.recovery().unreadable(reason);
         let recovered = match self.is_lost() {
             true => Ok(unreadable("its disk was lost and has been replaced".to_owned())),
-            false => self.take_over_directory().and_then(|()| self.recover()),
+            false => self.claim_directory().and_then(|()| self.recover()),
         };
         let mut recovered = match recovered {
             Err(LogError::Damaged(damage)) => unreadable(damage.to_string()),
@@ -140,7 +140,7 @@ impl OpenPartition<'_> {
             Replica::open(OpenReplica {
                 group: self.id,
                 member: self.member,
-                voters: &self.founders,
+                voters: &self.initial_voters,
                 journal: self.journal.clone(),
                 state: &self.state,
                 recovered,
@@ -171,16 +171,16 @@ impl OpenPartition<'_> {
         Ok(recovered)
     }
 
-    /// Whether the directory has records of which the journal knows nothing, though this replica did not found the group.
-    fn is_of_earlier_replica(&self) -> std::io::Result<bool> {
+    /// Whether the directory has records unknown to the journal, although this replica is not an initial voter.
+    fn is_from_earlier_replica(&self) -> std::io::Result<bool> {
         let is_known = self.state.synced_mark.is_some() || self.state.hard_state.term > 0;
         Ok(!is_known
-            && !self.founders.contains(&self.member)
+            && !self.initial_voters.contains(&self.member)
             && !partition_dir::has_no_records(&*self.files.disk, &self.files.dir)?)
     }
 
-    /// A directory of that name may be another topic's, which was deleted; or one whose making never became durable.
-    fn take_over_directory(&self) -> Result<(), LogError> {
+    /// Clears an existing directory that belongs to another topic, or whose creation never became durable.
+    fn claim_directory(&self) -> Result<(), LogError> {
         let disk = &self.files.disk;
         let io = |operation: &'static str| {
             let path = self.files.dir.clone();
@@ -192,8 +192,8 @@ impl OpenPartition<'_> {
             Err(error) => return Err(io("list")(error)),
         };
         match self.topic_id_on_disk().map_err(io("read the topic id of"))? {
-            // One that this node had before its replica here went: the rename was not durable.
-            Some(id) if id == self.id.topic_id && self.is_of_earlier_replica().map_err(io("read"))? => {
+            // Left by an earlier replica on this node, whose removal was not durable.
+            Some(id) if id == self.id.topic_id && self.is_from_earlier_replica().map_err(io("read"))? => {
                 partition_dir::move_aside(&**disk, &self.files.dir, Some(id), true).map_err(io("rename"))
             }
             Some(id) if id == self.id.topic_id => Ok(()),
@@ -215,15 +215,15 @@ impl OpenPartition<'_> {
         }
     }
 
-    /// The topic that the directory names; `None` where it names none. A file that the disk has lost is one of those where the
-    /// journal knows whose log this is: it is made anew.
+    /// Reads the directory's topic id, if any. If the file's data is lost but the journal identifies the log, returns
+    /// `None` so that the file is recreated.
     fn topic_id_on_disk(&self) -> std::io::Result<Option<Uuid>> {
         match partition_dir::topic_id_of(&*self.files.disk, &self.files.dir) {
             Err(error) if is_lost(&error) && self.state.synced_mark.is_some() => {
                 log::warn!(dir = %self.files.dir.display(), %error, "cannot read {PARTITION_METADATA}; recreating it");
                 Ok(None)
             }
-            told => told,
+            result => result,
         }
     }
 
@@ -232,7 +232,7 @@ impl OpenPartition<'_> {
         let path = self.files.dir.join(PARTITION_METADATA);
         if self.topic_id_on_disk()?.is_some() {
             if self.state.synced_mark.is_none() {
-                // Written in a life that may have ended before its first flush.
+                // The run that wrote the file may have crashed before its first flush.
                 log.add_dirty(self.files.disk.open(&path)?);
             }
             return Ok(());
@@ -246,7 +246,7 @@ impl OpenPartition<'_> {
     }
 }
 
-/// What the system said, without what follows from it.
+/// The underlying error message, without the text about its consequences.
 fn reason_of(error: &ReplicaError) -> String {
     match error {
         ReplicaError::Unavailable(reason) | ReplicaError::Panicked(reason) => reason.clone(),

@@ -15,7 +15,7 @@ pub(crate) struct PeerDisks {
     reports: Mutex<BTreeMap<u64, (PeerDisk, u64)>>,
     /// The lowest offset that any replica has reported since the settings changed, even if that replica is gone.
     pub(crate) lowest_kept: Mutex<Option<i64>>,
-    /// The replicas with free space are no majority.
+    /// The replicas with free space do not form a majority.
     pub(crate) is_quorum_full: AtomicBool,
     /// This replica's last report said that its disk is full.
     pub(crate) has_reported_full: AtomicBool,

@@ -1,6 +1,7 @@
 //! Linearizable reads: a reader waits until this replica has everything that was acknowledged before the read began.
 //!
-//! All who ask while a round is under way share the next one ([`Replica::begin_reading`](consensus::Replica::begin_reading)).
+//! Readers that arrive during a ReadIndex round share the next one
+//! ([`Replica::begin_reading`](consensus::Replica::begin_reading)).
 
 use std::sync::Arc;
 
@@ -10,67 +11,68 @@ use tokio::sync::oneshot;
 
 use super::Partition;
 
-/// Who has waited for so many ticks has another round begun: the last one may be lost.
-const PATIENT_TICKS: u32 = 1;
-/// After so many he is told that nobody leads.
-const MAX_TICKS: u32 = 200;
+/// A new round starts if a reader has waited longer than this, since the last round may be lost.
+const RETRY_TICKS: u32 = 1;
+/// After this many ticks, a read fails for lack of a leader.
+const TIMEOUT_TICKS: u32 = 200;
 
-/// Those who wait. Dropped, they learn that nothing comes of it for now.
+/// The waiting readers. Dropping a reader fails its read.
 #[derive(Debug, Default)]
 struct Queue {
     waiting: Vec<Reader>,
-    /// The last round that was begun, and the last one that is over.
-    begun: u64,
-    over: u64,
+    /// The number of the last round started.
+    started: u64,
+    completed: u64,
 }
 
 #[derive(Debug)]
 struct Reader {
-    /// The first round that began after he had asked.
+    /// The first round that starts after this read was requested.
     round: u64,
     ticks: u32,
-    /// The epoch in which this replica led when he read something: he asks whether it does still.
-    leads: Option<i32>,
-    tell: oneshot::Sender<()>,
+    /// If set, the read succeeds only if this replica is still the leader in this epoch.
+    leader_epoch: Option<i32>,
+    sender: oneshot::Sender<()>,
 }
 
 impl Queue {
-    fn join(&mut self, leads: Option<i32>, tell: oneshot::Sender<()>) {
+    fn push(&mut self, leader_epoch: Option<i32>, sender: oneshot::Sender<()>) {
         self.waiting.push(Reader {
-            round: self.begun + 1,
+            round: self.started + 1,
             ticks: 0,
-            leads,
-            tell,
+            leader_epoch,
+            sender,
         });
     }
 
-    /// The round that is to be begun now, if one is.
-    fn next(&mut self) -> Option<u64> {
-        let is_due = self.begun == self.over && !self.waiting.is_empty();
+    /// Starts a round and returns its number, if readers are waiting and none is running.
+    fn next_round(&mut self) -> Option<u64> {
+        let is_due = self.started == self.completed && !self.waiting.is_empty();
         is_due.then(|| self.begin())
     }
 
     fn begin(&mut self) -> u64 {
-        self.begun += 1;
-        self.begun
+        self.started += 1;
+        self.started
     }
 
-    /// A round is over: who had asked before it began may read. `leads`: the epoch in which this replica leads now.
-    fn end(&mut self, round: u64, leads: Option<i32>) {
-        self.over = self.over.max(round);
+    /// Completes a round, releasing the readers that arrived before it started. `leader_epoch` is this replica's
+    /// current one.
+    fn end(&mut self, round: u64, leader_epoch: Option<i32>) {
+        self.completed = self.completed.max(round);
         let ready = self.waiting.extract_if(.., |reader| reader.round <= round);
-        for reader in ready.filter(|reader| reader.leads.is_none() || reader.leads == leads) {
-            // He may be gone.
-            let _ = reader.tell.send(());
+        for reader in ready.filter(|reader| reader.leader_epoch.is_none() || reader.leader_epoch == leader_epoch) {
+            // The reader may have been cancelled.
+            let _ = reader.sender.send(());
         }
     }
 
-    /// A tick of Raft's clock. Answers a round that is to be begun in place of one that may be lost.
+    /// Ages the readers by one Raft tick. Returns a new round to start if the last one may be lost.
     fn tick(&mut self) -> Option<u64> {
         self.waiting.iter_mut().for_each(|reader| reader.ticks += 1);
         self.waiting
-            .retain(|reader| reader.ticks < MAX_TICKS && !reader.tell.is_closed());
-        let is_lost = self.waiting.iter().any(|reader| reader.ticks > PATIENT_TICKS);
+            .retain(|reader| reader.ticks < TIMEOUT_TICKS && !reader.sender.is_closed());
+        let is_lost = self.waiting.iter().any(|reader| reader.ticks > RETRY_TICKS);
         is_lost.then(|| self.begin())
     }
 }
@@ -80,64 +82,64 @@ impl Queue {
 pub(super) struct Reads(Mutex<Queue>);
 
 impl Reads {
-    /// The partition is out of service.
+    /// Fails all waiting reads.
     pub(super) fn fail(&self) {
         self.0.lock().waiting.clear();
     }
 
-    /// A round is over; whether somebody waits for the next.
-    pub(super) fn end(&self, round: u64, leads: Option<i32>) -> bool {
+    /// Completes a round. Returns whether readers are waiting for the next.
+    pub(super) fn end(&self, round: u64, leader_epoch: Option<i32>) -> bool {
         let mut queue = self.0.lock();
-        queue.end(round, leads);
+        queue.end(round, leader_epoch);
         !queue.waiting.is_empty()
     }
 }
 
 impl Partition {
-    /// Resolves once all is committed here that anybody may have been told of by now: by this replica or by another one. `None`: that is
-    /// so already, for nobody else has a say. An error: no leader is followed by a majority, or the partition is out of service.
+    /// ReadIndex: resolves when this replica has committed everything that any replica acknowledged before the call.
+    /// `None` on a sole voter: no wait needed. Fails if no leader has a majority, or the partition is out of service.
     pub fn readable(self: &Arc<Self>) -> Option<oneshot::Receiver<()>> {
         if !self.has_company() || self.lock_replica().leads_alone() {
             return None;
         }
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         if !self.is_failed() {
-            self.replication.reads.0.lock().join(None, tell);
-            self.read_on();
+            self.replication.reads.0.lock().push(None, sender);
+            self.start_next_read();
         }
-        Some(told)
+        Some(receiver)
     }
 
-    /// Resolves once it is known that no other node led the partition at the moment of this call; an error if this one leads no
-    /// longer. Call it when the answer is read, and send that afterwards. While no majority is there it waits: give it a limit.
+    /// Resolves when a majority confirms that this node was the leader at the time of the call; fails if it was
+    /// deposed. Call it between reading and responding. Without a majority it keeps waiting, so use a timeout.
     pub fn confirm_lead(&self) -> oneshot::Receiver<()> {
         match self.leader_epoch() {
-            // Nobody else could lead.
+            // An unreplicated partition can have no other leader.
             None if !self.has_company() => self.confirm_lead_in(0),
             Some(epoch) => self.confirm_lead_in(epoch),
             None => oneshot::channel().1,
         }
     }
 
-    /// The same for who has read what he tells in this epoch, which may be over.
+    /// Like [`Partition::confirm_lead`], for a result that was read in `epoch`, which may have ended.
     pub fn confirm_lead_in(&self, epoch: i32) -> oneshot::Receiver<()> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         if !self.has_company() || is_planted(Bug::DeposedCoordinatorAnswers) {
-            _ = tell.send(());
+            _ = sender.send(());
         } else if self.leader_epoch() == Some(epoch) {
-            self.replication.reads.0.lock().join(Some(epoch), tell);
-            self.read_on();
+            self.replication.reads.0.lock().push(Some(epoch), sender);
+            self.start_next_read();
         }
-        told
+        receiver
     }
 
-    /// Begins the next round, if somebody waits for one.
-    pub(super) fn read_on(&self) {
-        let next = self.replication.reads.0.lock().next();
+    /// Starts the next ReadIndex round if readers are waiting.
+    pub(super) fn start_next_read(&self) {
+        let next = self.replication.reads.0.lock().next_round();
         self.begin_reading(next);
     }
 
-    /// A tick of Raft's clock.
+    /// Retries and expires pending reads. Call on every Raft tick.
     pub(super) fn tick_reads(&self) {
         let next = self.replication.reads.0.lock().tick();
         self.begin_reading(next);
@@ -154,38 +156,38 @@ impl Partition {
 mod tests {
     use super::*;
 
-    fn ask(queue: &mut Queue) -> oneshot::Receiver<()> {
-        let (tell, told) = oneshot::channel();
-        queue.join(None, tell);
-        told
+    fn request_read(queue: &mut Queue) -> oneshot::Receiver<()> {
+        let (sender, receiver) = oneshot::channel();
+        queue.push(None, sender);
+        receiver
     }
 
     #[test]
-    fn who_asks_while_a_round_is_under_way_waits_for_the_next() {
+    fn read_during_a_round_waits_for_the_next_round() {
         let mut queue = Queue::default();
-        let mut first = ask(&mut queue);
-        assert_eq!(queue.next(), Some(1));
-        let (mut second, mut third) = (ask(&mut queue), ask(&mut queue));
-        assert_eq!(queue.next(), None);
+        let mut first = request_read(&mut queue);
+        assert_eq!(queue.next_round(), Some(1));
+        let (mut second, mut third) = (request_read(&mut queue), request_read(&mut queue));
+        assert_eq!(queue.next_round(), None);
         queue.end(1, None);
         assert_eq!(first.try_recv(), Ok(()));
         assert!(second.try_recv().is_err() && third.try_recv().is_err());
-        assert_eq!(queue.next(), Some(2));
+        assert_eq!(queue.next_round(), Some(2));
         queue.end(2, None);
         assert_eq!((second.try_recv(), third.try_recv()), (Ok(()), Ok(())));
-        assert_eq!(queue.next(), None);
+        assert_eq!(queue.next_round(), None);
     }
 
     #[test]
-    fn who_asks_whether_this_replica_leads_still_is_told_of_no_other_lead() {
+    fn leadership_confirmation_fails_for_stale_epoch() {
         let mut queue = Queue::default();
-        let mut ask = |epoch| {
-            let (tell, told) = oneshot::channel();
-            queue.join(Some(epoch), tell);
-            told
+        let mut confirm = |epoch| {
+            let (sender, receiver) = oneshot::channel();
+            queue.push(Some(epoch), sender);
+            receiver
         };
-        let (mut old, mut now) = (ask(4), ask(6));
-        assert_eq!(queue.next(), Some(1));
+        let (mut old, mut now) = (confirm(4), confirm(6));
+        assert_eq!(queue.next_round(), Some(1));
         queue.end(1, Some(6));
         assert_eq!(
             (old.try_recv(), now.try_recv()),
@@ -194,20 +196,20 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_round_is_begun_again_and_in_the_end_given_up() {
+    fn retries_lost_round_and_eventually_times_out() {
         let mut queue = Queue::default();
-        let mut told = ask(&mut queue);
-        assert_eq!(queue.next(), Some(1));
-        let begun = (0..=PATIENT_TICKS).filter_map(|_| queue.tick()).collect::<Vec<_>>();
+        let mut receiver = request_read(&mut queue);
+        assert_eq!(queue.next_round(), Some(1));
+        let begun = (0..=RETRY_TICKS).filter_map(|_| queue.tick()).collect::<Vec<_>>();
         assert_eq!(begun, [2]);
-        // Either may be the one that was answered.
+        // A response to either round releases the reader.
         queue.end(1, None);
-        assert_eq!(told.try_recv(), Ok(()));
-        let mut told = ask(&mut queue);
-        assert_eq!(queue.next(), None, "the second is still under way");
+        assert_eq!(receiver.try_recv(), Ok(()));
+        let mut receiver = request_read(&mut queue);
+        assert_eq!(queue.next_round(), None, "the second is still under way");
         queue.end(2, None);
-        assert_eq!(queue.next(), Some(3));
-        (0..MAX_TICKS).for_each(|_| _ = queue.tick());
-        assert_eq!(told.try_recv(), Err(oneshot::error::TryRecvError::Closed));
+        assert_eq!(queue.next_round(), Some(3));
+        (0..TIMEOUT_TICKS).for_each(|_| _ = queue.tick());
+        assert_eq!(receiver.try_recv(), Err(oneshot::error::TryRecvError::Closed));
     }
 }

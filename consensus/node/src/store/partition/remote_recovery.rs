@@ -1,7 +1,8 @@
 //! Unclean recovery of a tiered partition. The survivor's pointer may be old, absent, or ahead of its log, so the store decides.
 //!
-//! Order: the survivor is read, and stays out of service; a task asks the store, and prepares a new log if the survivor's lacks the
-//! remote end; one write of the journal then founds the group with the new pointer. Until that write a start begins again.
+//! Order: the survivor's log is read, and stays out of service; a task queries the store, and prepares a new log if the
+//! survivor's lacks the remote end; one journal write then restarts the group with the new pointer. A crash before that
+//! write starts the recovery over.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use super::finish_install;
 use super::open::OpenPartition;
 use crate::base::log;
 use crate::config::RemoteRules;
-use crate::data_dir::partition_dir::keep_left_out;
+use crate::data_dir::partition_dir::keep_as_stray;
 use crate::store::dirs::LogDir;
 use crate::transport::Manifest;
 
@@ -27,13 +28,13 @@ const LOG_TARGET: &str = "broker::node::partition::succession";
 /// The recoveries on this node that wait for the store.
 pub(crate) type RemoteRecoveries = Mutex<BTreeMap<GroupId, RemoteRecovery>>;
 
-/// One of them.
+/// The state of one partition's recovery.
 pub(crate) struct RemoteRecovery {
     pub(crate) survivor: Arc<Survivor>,
     /// When the next task may start; `None` while one runs, and after one has succeeded.
     pub(crate) due_ms: Option<u64>,
     pub(crate) failures: u32,
-    /// Of the last task.
+    /// The result of the last task.
     pub(crate) outcome: Option<Result<Resolution, String>>,
 }
 
@@ -55,11 +56,11 @@ pub(crate) struct Resolution {
     pub(crate) log: RestartLog,
 }
 
-/// The log with which it does.
+/// The log with which the group restarts.
 pub(crate) enum RestartLog {
-    /// The survivor's, followed by these markers.
+    /// The survivor's log, followed by these transaction markers.
     Own(Vec<Marker>),
-    /// A new one, which is durable in the install directory.
+    /// A new log, already durable in the install directory.
     Prepared(PreparedLog),
 }
 
@@ -72,8 +73,8 @@ pub(crate) struct PreparedLog {
 }
 
 impl OpenPartition<'_> {
-    /// As [`OpenPartition::refound`], but a tiered partition fails as unavailable until the store has answered.
-    pub(super) fn refound_with_store(
+    /// Like [`OpenPartition::recover_unclean`], but a tiered partition is unavailable until the store has responded.
+    pub(super) fn recover_unclean_tiered(
         &mut self,
         term: u64,
         (recoveries, rules): (&RemoteRecoveries, RemoteRules),
@@ -83,7 +84,9 @@ impl OpenPartition<'_> {
             |it: &&mut RemoteRecovery| it.survivor.member == self.member && Arc::ptr_eq(&it.survivor.dir, &self.dir);
         if let Some(recovery) = all.get_mut(&self.id).filter(is_own) {
             let Some(Ok(resolution)) = recovery.outcome.take_if(|it| it.is_ok()) else {
-                return Err(waiting(recovery.outcome.as_ref().and_then(|it| it.as_ref().err())));
+                return Err(waiting_error(
+                    recovery.outcome.as_ref().and_then(|it| it.as_ref().err()),
+                ));
             };
             all.remove(&self.id);
             drop(all);
@@ -94,15 +97,15 @@ impl OpenPartition<'_> {
         let state = replica.leadership().remote().get();
         let is_tiered = (rules.is_enabled || state.is_some()) && !Defect::RemoteRecoveryKeepsPointer.is_planted();
         // A corrupt survivor comes here again after its repair.
-        let Some(reach) = replica.reach().filter(|_| is_tiered) else {
-            return self.refound_from(replica, term);
+        let Some(progress) = replica.reach().filter(|_| is_tiered) else {
+            return self.recover_unclean_from(replica, term);
         };
         let survivor = Survivor {
             member: self.member,
             reader: replica.reader().clone(),
             dir: self.dir.clone(),
             state,
-            term: term.max(reach.term + 1),
+            term: term.max(progress.term + 1),
             is_table: rules.is_table,
         };
         // A task of an earlier recovery may still write to the install directory.
@@ -116,11 +119,11 @@ impl OpenPartition<'_> {
             };
             all.insert(self.id, recovery);
         }
-        Err(waiting(None))
+        Err(waiting_error(None))
     }
 
     fn restart(&mut self, Resolution { term, state, log }: Resolution) -> Result<(), ReplicaError> {
-        // The log was read in this life.
+        // The log was already recovered in this run.
         self.stop = StopKind::Killed;
         match log {
             RestartLog::Own(markers) => {
@@ -129,7 +132,7 @@ impl OpenPartition<'_> {
                 if let Some(state) = state.filter(|_| replica.damage().is_none()) {
                     replica.learn_remote_state(state)?;
                 }
-                self.refound_from(replica, term)
+                self.recover_unclean_from(replica, term)
             }
             RestartLog::Prepared(log) => self.replace_log(term, state, log),
         }
@@ -172,11 +175,11 @@ impl OpenPartition<'_> {
             member: Some(self.member),
             ..self.state.clone()
         };
-        self.note(finish_install::records(&known, &manifest, log.segments).collect())?;
+        self.write_journal(finish_install::records(&known, &manifest, log.segments).collect())?;
         let dir = &self.files.dir;
         log::warn!(dir = %dir.display(), end = log.end, "unclean recovery: the partition restarts from the end of its remote log");
         // Otherwise the next opening deletes it, which loses no committed record that the store lacks.
-        if let Err(error) = keep_left_out(&*self.files.disk, dir, dir, self.id.topic_id) {
+        if let Err(error) = keep_as_stray(&*self.files.disk, dir, dir, self.id.topic_id) {
             log::warn!(dir = %dir.display(), %error, "cannot keep the replaced log");
         }
         Ok(())
@@ -189,7 +192,7 @@ impl RemoteRecovery {
     }
 }
 
-fn waiting(error: Option<&String>) -> ReplicaError {
+fn waiting_error(error: Option<&String>) -> ReplicaError {
     let cause = error.map_or(String::new(), |error| format!(": {error}"));
     ReplicaError::Unavailable(format!("its recovery waits for the remote store{cause}"))
 }

@@ -10,52 +10,52 @@ use crate::store::dirs::NOT_RESPONDING;
 use crate::store::fault::{FaultKind, PartitionFault};
 
 impl Partition {
-    /// Why it is out of service, in a sentence; `None` while it serves, or only waits for its disk.
+    /// The reason if the partition is out of service. `None` if it is in service, or only stalled on its disk.
     pub fn out_of_service(&self) -> Option<String> {
         let replica = self.lock_replica_unless_stuck()?;
         let damage = replica.damage().map(ToString::to_string);
         damage.or_else(|| replica.failure().map(ToString::to_string))
     }
 
-    /// The same, with its kind; or what the disk refuses it for now, though it is in service.
+    /// Like [`Partition::out_of_service`], with the kind of fault. Also reports transient I/O errors while in service.
     pub fn trouble(&self) -> Option<PartitionFault> {
         let Some(replica) = self.lock_replica_unless_stuck() else {
             let (kind, reason) = (FaultKind::Unavailable, NOT_RESPONDING.to_owned());
             return Some(PartitionFault { kind, reason });
         };
-        // It is about to be verified. Who was just refused there asks why.
+        // Report unverified corruption too, so that a client whose read just failed can learn why.
         let suspected = self.reader.suspected();
         let suspected = suspected.as_deref().map(|suspected| &suspected.damage);
         let (kind, reason) = match (replica.damage().or(suspected), replica.failure()) {
-            (Some(damage), _) => (FaultKind::Damaged, with_whole_path(damage).to_string()),
+            (Some(damage), _) => (FaultKind::Damaged, with_absolute_path(damage).to_string()),
             (None, Some(failure)) => return Some(failure.into()),
             (None, None) => (FaultKind::Unavailable, self.reader.refused()?),
         };
         Some(PartitionFault { kind, reason })
     }
 
-    /// Whether its replica failed and can be opened again from disk, and why it failed.
-    pub(crate) fn to_be_reopened(&self) -> Option<ReplicaError> {
+    /// The replica's failure, if reopening it from disk can fix that.
+    pub(crate) fn recoverable_failure(&self) -> Option<ReplicaError> {
         let replica = self.lock_replica();
         let failure = replica.failure().cloned();
         failure.filter(|error| matches!(error, ReplicaError::Panicked(_) | ReplicaError::Unavailable(_)))
     }
 
-    /// The members of its group, unless the replica is locked: it may be waiting for a disk that hangs.
+    /// The group's members; `None` if the replica is locked, since the holder may be blocked on a hung disk.
     pub(crate) fn try_members(&self) -> Option<Membership> {
         self.try_lock_replica().map(|replica| replica.membership())
     }
 
-    /// Whether it only stands for one that could not be opened.
-    pub(crate) fn is_stand_in(&self) -> bool {
-        self.is_stand_in
+    /// Whether this is a placeholder for a partition that could not be opened.
+    pub(crate) fn is_placeholder(&self) -> bool {
+        self.is_placeholder
     }
 
     pub(crate) fn is_failed(&self) -> bool {
         self.closed.load(Ordering::Relaxed) || self.lock_replica().role() == Role::Down
     }
 
-    /// The same, but `false` while its lock is stuck. Waiters are told if it fails after that.
+    /// Like `is_failed`, but returns `false` while the lock is stuck. A later failure still notifies the waiters.
     pub(super) fn is_known_failed(&self) -> bool {
         self.is_closed()
             || self
@@ -63,32 +63,33 @@ impl Partition {
                 .is_some_and(|it| it.role() == Role::Down)
     }
 
-    /// Damage was found below the watermark: what lies before it stays readable, up to `end`.
+    /// Takes a corrupt partition out of service. The records before `end` stay readable.
     pub(crate) fn quarantine(&self, damage: Corruption, end: LogPosition) {
         self.lock_replica().quarantine(damage, end);
         self.announce_failure();
     }
 
-    /// It is out of service until a restart.
+    /// Takes the partition out of service until a restart.
     pub(crate) fn poison(&self, reason: String) {
         self.lock_replica().poison(reason);
         self.announce_failure();
     }
 
-    /// The topic is gone: nothing more is appended, no file is made or renamed, and nobody waits any longer.
+    /// Closes the partition: appends are rejected, no file is created or renamed any more, and all waiters fail.
     pub(crate) fn close(&self) {
         self.close_if(|_| true);
     }
 
-    /// The same, if the replica may go; whether it does. It promises nothing to others from then on.
-    pub(crate) fn close_if(&self, may_go: impl FnOnce(&Replica) -> bool) -> bool {
+    /// Closes the partition if `condition` holds under the replica lock, and returns whether it did. A closed replica
+    /// sends no more Raft messages.
+    pub(crate) fn close_if(&self, condition: impl FnOnce(&Replica) -> bool) -> bool {
         let replica = self.lock_replica();
-        if !may_go(&replica) {
+        if !condition(&replica) {
             return false;
         }
         self.closed.store(true, Ordering::Relaxed);
         drop(replica);
-        // Nothing gets a name in a directory that is offline, and who is at it may never end.
+        // No file is created in an offline directory, and waiting for a thread that is stuck there could block forever.
         if !self.dir().is_offline() {
             self.reader.files().let_go();
         }
@@ -96,14 +97,14 @@ impl Partition {
         true
     }
 
-    /// Whether the topic is gone.
+    /// Whether this instance was closed, because the partition was removed or is being reopened.
     pub(crate) fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
     }
 }
 
-/// The data directory may have been named as seen from the broker's working directory.
-fn with_whole_path(damage: &Corruption) -> Corruption {
+/// The configured data directory may be relative to the broker's working directory.
+fn with_absolute_path(damage: &Corruption) -> Corruption {
     let file = std::path::absolute(&damage.file).map_or(damage.file.clone(), |file| file.display().to_string());
     Corruption { file, ..damage.clone() }
 }

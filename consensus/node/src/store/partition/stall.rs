@@ -1,15 +1,16 @@
-//! Detects that a thread hangs with a replica's lock, which is held during writes, so that others need not hang behind it.
+//! Detects a thread that hangs in a write while holding a replica's lock, so that other threads need not block on it.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use super::{HeldReplica, Partition};
+use super::{Partition, ReplicaGuard};
 use crate::store::dirs::STALLED_MS;
 
 /// How often a waiter checks whether the lock is stuck.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// How long the current holder has had the lock. Holders only count themselves: the watcher of the directories keeps the time.
+/// How long the current holder has had the lock. Holders only increment a counter; the directory watcher thread
+/// measures the time.
 #[derive(Debug, Default)]
 pub(super) struct LockAge {
     holders: AtomicU64,
@@ -31,13 +32,13 @@ impl LockAge {
 }
 
 impl Partition {
-    /// Samples the lock, `passed_ms` after the last time. Returns whether it is stuck.
-    pub(crate) fn sample_lock(&self, passed_ms: u64) -> bool {
+    /// Samples the lock, `elapsed_ms` after the previous sample. Returns whether it is stuck.
+    pub(crate) fn sample_lock(&self, elapsed_ms: u64) -> bool {
         let age = &self.replication.lock_age;
         let holders = age.holders.load(Relaxed);
-        let is_same_holder = age.sampled.swap(holders, Relaxed) == holders && self.replica_in_force().is_locked();
+        let is_same_holder = age.sampled.swap(holders, Relaxed) == holders && self.active_replica().is_locked();
         let held_ms = if is_same_holder {
-            age.held_ms.load(Relaxed) + passed_ms
+            age.held_ms.load(Relaxed) + elapsed_ms
         } else {
             0
         };
@@ -46,7 +47,7 @@ impl Partition {
     }
 
     /// The replica, unless its lock is stuck. For status queries and housekeeping, which must not hang with the disk.
-    pub(crate) fn lock_replica_unless_stuck(&self) -> Option<HeldReplica<'_>> {
+    pub(crate) fn lock_replica_unless_stuck(&self) -> Option<ReplicaGuard<'_>> {
         loop {
             if let Some(replica) = self.try_lock_replica() {
                 return Some(replica);
@@ -62,6 +63,6 @@ impl Partition {
 
     /// Whether the lock stays taken until the `deadline`, which is computed only if it is taken now.
     pub(crate) fn stays_locked(&self, deadline: impl FnOnce() -> Instant) -> bool {
-        self.replica_in_force().is_locked() && self.try_lock_replica_until(deadline()).is_none()
+        self.active_replica().is_locked() && self.try_lock_replica_until(deadline()).is_none()
     }
 }

@@ -10,12 +10,12 @@ use super::{Gate, Partition};
 use crate::store::flush::Urgency;
 
 impl Partition {
-    /// As [`Partition::append_past`], but only if this node still leads in the epoch `led`.
+    /// Like [`Partition::append_past`], but only if this node still leads in `epoch`.
     pub fn append_past_in(
         &self,
         gone: &dyn Gate,
         batch: &ProducedBatch,
-        led: Option<i32>,
+        epoch: Option<i32>,
         now_ms: i64,
     ) -> Result<Append, AppendError> {
         let replica = self.lock_replica();
@@ -24,16 +24,17 @@ impl Partition {
                 drop(replica);
                 gate.append(self, batch, now_ms)
             }
-            _ => self.append_to(replica, (batch, led), now_ms),
+            _ => self.append_to(replica, (batch, epoch), now_ms),
         }
     }
 
-    /// Has what is written synced at once, whatever `write.caching` says.
+    /// Requests an immediate sync, regardless of `write.caching`.
     pub fn sync_soon(self: &Arc<Self>) {
         self.flush_queue.push(self, Urgency::Now);
     }
 
-    /// Resolves, as an error, when a flush has ended, or the lead. Look at both again after this call: that may just have happened.
+    /// The channel closes when the next flush completes or leadership is lost. Recheck both after this call: either may
+    /// have just happened.
     pub fn next_flush(&self) -> oneshot::Receiver<()> {
         self.waiters.lock().wait_flush()
     }

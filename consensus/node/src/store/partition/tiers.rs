@@ -1,4 +1,4 @@
-//! Where a partition's records are: below the local log, in the remote store.
+//! Which offsets of a partition are in the local log, and which in the remote store.
 //!
 //! Invariant: the committed pointer, never the topic's configuration, says what the store has. Readers load the local start offset
 //! before the pointer. Segments are removed only after their pointer is published, so the two never show a gap that is not there.
@@ -17,7 +17,7 @@ impl Partition {
         self.last_pointer().filter(|pointer| pointer.is_enabled)
     }
 
-    /// The same, also if it says that tiering was switched off.
+    /// The committed pointer, even if it records that tiering was disabled.
     pub fn last_pointer(&self) -> Option<Pointer> {
         Pointer::decode(&self.remote_state()?.pointer)
     }
@@ -43,7 +43,7 @@ impl Partition {
         (rules.is_table || (!rules.is_enabled && rules.deletes_on_disable)) && self.remote_pointer().is_some()
     }
 
-    /// Whether this replica needs files that begin at an offset, although it may have their last entry.
+    /// Whether this replica must backfill from a snapshot that starts at `offset`, even if it has its last entry.
     pub(crate) fn needs_files_from(&self, offset: i64) -> bool {
         let start = self.committed_start().filter(|_| self.needs_local_log());
         start.is_some_and(|(log_start, _)| offset.max(log_start) < self.start_offset())
@@ -59,7 +59,7 @@ impl Partition {
         self.tiers().1
     }
 
-    /// Those two, and the pointer that goes with them if they differ.
+    /// Returns the log start offset, the first locally read offset, and the remote pointer if the two differ.
     pub(crate) fn tiers(&self) -> (i64, i64, Option<Pointer>) {
         let local = self.start_offset();
         let Some((committed, pointer)) = self.committed_start().filter(|(_, it)| it.is_enabled) else {
@@ -85,7 +85,7 @@ impl Partition {
         Some((state.log_start.max(pointer.log_start), pointer))
     }
 
-    /// The limits of the local log, if tiering is on: then `retention.*` is the leader's to apply.
+    /// The local retention limits, if tiering is on. Only the leader then applies `retention.*`.
     pub(crate) fn local_retention(&self, rules: &RemoteRules) -> Option<LocalRetention> {
         let uploaded_end = match self.remote_pointer() {
             _ if Defect::RemoteRetentionByConfig.is_planted() && !rules.is_enabled => return None,
@@ -118,7 +118,7 @@ impl Partition {
         }
     }
 
-    /// Takes the state that the leader has sent outside of Raft, unless the replica is busy.
+    /// Applies the remote state that the leader sent outside of Raft, unless the replica is locked.
     pub(crate) fn learn_remote_state(&self, state: RemoteState) {
         if let Some(mut replica) = self.try_lock_replica().filter(|_| !self.is_closed()) {
             _ = replica.learn_remote_state(state);

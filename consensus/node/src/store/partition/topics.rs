@@ -12,61 +12,54 @@ use super::Partition;
 /// A topic's partitions on this node.
 #[derive(Debug, Clone)]
 pub struct LocalTopic {
-    /// Its name.
     pub name: Arc<str>,
-    /// Its id.
     pub id: Uuid,
-    /// Its partitions, by index.
     pub partitions: BTreeMap<i32, Arc<Partition>>,
 }
 
-/// All topics with partitions here, as of one moment.
+/// A snapshot of all topics with partitions on this node.
 #[derive(Debug, Clone, Default)]
 pub struct Topics {
     by_id: BTreeMap<Uuid, Arc<LocalTopic>>,
     ids: BTreeMap<Arc<str>, Uuid>,
 }
 
-/// The present [`Topics`], replaced as a whole.
+/// The current [`Topics`], replaced atomically on each change.
 #[derive(Debug, Default)]
 pub struct TopicMap(ArcSwap<Topics>);
 
 impl TopicMap {
-    /// The topics of this moment.
+    /// The current snapshot, for short-lived use.
     pub fn load(&self) -> Guard<Arc<Topics>> {
         self.0.load()
     }
 
-    /// The same, to be kept for longer.
+    /// The current snapshot, for long-lived use.
     pub fn load_full(&self) -> Arc<Topics> {
         self.0.load_full()
     }
 
-    /// Changes the topics. One writer at a time.
+    /// Copy-on-write update. Callers must not run concurrently.
     pub(crate) fn update(&self, change: impl FnOnce(&mut Topics)) {
         let mut topics = Topics::clone(&self.0.load());
         change(&mut topics);
         self.0.store(Arc::new(topics));
     }
 
-    /// The partition by topic name.
     pub fn partition(&self, topic: &str, index: i32) -> Option<Arc<Partition>> {
         self.load().by_name(topic)?.partitions.get(&index).cloned()
     }
 
-    /// The partition by topic id.
     pub fn partition_by_id(&self, topic: Uuid, index: i32) -> Option<Arc<Partition>> {
         self.load().by_id(topic)?.partitions.get(&index).cloned()
     }
 }
 
 impl Topics {
-    /// A topic by name.
     pub fn by_name(&self, name: &str) -> Option<&Arc<LocalTopic>> {
         self.by_id.get(self.ids.get(name)?)
     }
 
-    /// A topic by id.
     pub fn by_id(&self, id: Uuid) -> Option<&Arc<LocalTopic>> {
         self.by_id.get(&id)
     }
@@ -76,20 +69,17 @@ impl Topics {
         self.by_id(id.topic_id)?.partitions.get(&id.partition)
     }
 
-    /// All topics.
     pub fn iter(&self) -> impl Iterator<Item = &Arc<LocalTopic>> {
         self.by_id.values()
     }
 
-    /// All partitions.
     pub fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.by_id.values().flat_map(|topic| topic.partitions.values())
     }
 
-    /// Those that lie in one directory.
     pub(crate) fn partitions_in(&self, dir: &crate::store::dirs::LogDir) -> impl Iterator<Item = &Arc<Partition>> {
-        let place = dir.place;
-        self.partitions().filter(move |it| it.dir().place == place)
+        let index = dir.index;
+        self.partitions().filter(move |it| it.dir().index == index)
     }
 
     pub(crate) fn insert(&mut self, partition: Arc<Partition>) {
@@ -106,7 +96,7 @@ impl Topics {
         self.ids.insert(partition.topic.clone(), partition.id.topic_id);
     }
 
-    /// Takes one partition out; its topic stays.
+    /// Removes a partition but keeps its topic's entry.
     pub(crate) fn remove_partition(&mut self, id: GroupId) {
         if let Some(topic) = self.by_id.get_mut(&id.topic_id) {
             Arc::make_mut(topic).partitions.remove(&id.partition);

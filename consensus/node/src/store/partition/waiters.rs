@@ -1,7 +1,7 @@
-//! Who waits for a partition's high watermark: produces for their batch, fetches for anything new.
+//! Waiters on a partition's high watermark: produce requests for their batch, and fetches for new data.
 //!
-//! Invariant: a waiter is told exactly once: when the watermark passes its batch, or another in its place, or when the partition goes out of
-//! service.
+//! Invariant: a waiter is notified exactly once: when the watermark passes its batch's offset, or when the partition
+//! goes out of service or loses leadership.
 
 use std::collections::BinaryHeap;
 use std::sync::Arc;
@@ -9,74 +9,70 @@ use std::sync::Arc;
 use consensus::{BatchEnd, Fate};
 use tokio::sync::{Notify, oneshot};
 
-/// What a produce learns.
+/// The outcome of waiting for a batch to commit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Committed {
     /// The batch is committed.
     Yes,
-    /// The partition went out of service before.
+    /// The partition went out of service first.
     Never,
-    /// Another leader's batch stands there.
+    /// Another leader's batch replaced it.
     Overruled,
-    /// Another node leads now, and may commit the batch or not.
+    /// Leadership was lost, or too few replicas are in sync. The batch may or may not be committed.
     Unknown,
 }
 
 /// The waiters of one partition.
 #[derive(Default)]
 pub(crate) struct Waiters {
-    produces: BinaryHeap<Waiting>,
+    produces: BinaryHeap<CommitWaiter>,
     fetches: Vec<Arc<Notify>>,
     writable: Vec<oneshot::Sender<()>>,
     flushes: Vec<oneshot::Sender<()>>,
 }
 
-struct Waiting {
+struct CommitWaiter {
     end: BatchEnd,
-    tell: oneshot::Sender<Committed>,
+    sender: oneshot::Sender<Committed>,
 }
 
 impl Waiters {
-    /// A receiver that is told what becomes of the batch that ends there.
+    /// Returns a receiver for the outcome of the batch that ends at `end`.
     pub(crate) fn wait_for(&mut self, end: BatchEnd) -> oneshot::Receiver<Committed> {
-        let (tell, told) = oneshot::channel();
-        self.produces.push(Waiting { end, tell });
-        told
+        let (sender, receiver) = oneshot::channel();
+        self.produces.push(CommitWaiter { end, sender });
+        receiver
     }
 
-    /// A receiver that is told when the partition takes batches; its sender is dropped if it never will.
+    /// Returns a receiver that resolves when the partition accepts appends, and closes if it never will.
     pub(crate) fn wait_writable(&mut self) -> oneshot::Receiver<()> {
-        let (tell, told) = oneshot::channel();
-        self.writable.push(tell);
-        told
+        let (sender, receiver) = oneshot::channel();
+        self.writable.push(sender);
+        receiver
     }
 
-    /// Whether somebody waits for the partition to take batches.
-    pub(crate) fn awaits_writable(&self) -> bool {
+    pub(crate) fn has_writable_waiters(&self) -> bool {
         !self.writable.is_empty()
     }
 
-    /// Whether somebody waits for the high watermark.
-    pub(crate) fn await_watermark(&self) -> bool {
+    pub(crate) fn has_watermark_waiters(&self) -> bool {
         !self.produces.is_empty() || !self.fetches.is_empty()
     }
 
-    /// The partition takes batches now.
-    pub(crate) fn writable(&mut self) {
-        for tell in self.writable.drain(..) {
-            let _ = tell.send(());
+    pub(crate) fn notify_writable(&mut self) {
+        for sender in self.writable.drain(..) {
+            let _ = sender.send(());
         }
     }
 
-    /// A receiver whose sender is dropped at the end of the next flush, or when there may be none.
+    /// Returns a receiver that closes after the next flush, or when the partition fails or loses leadership.
     pub(crate) fn wait_flush(&mut self) -> oneshot::Receiver<()> {
-        let (tell, told) = oneshot::channel();
-        self.flushes.push(tell);
-        told
+        let (sender, receiver) = oneshot::channel();
+        self.flushes.push(sender);
+        receiver
     }
 
-    /// A flush has ended.
-    pub(crate) fn flushed(&mut self) {
+    pub(crate) fn notify_flushed(&mut self) {
         self.flushes.clear();
     }
 
@@ -85,35 +81,35 @@ impl Waiters {
         self.fetches.push(fetch);
     }
 
-    /// The watermark moved to `offset`; `fate` tells whose batches it has passed.
+    /// Completes the waiters up to the new high watermark `offset`. `fate` tells whether a batch was overwritten.
     pub(crate) fn advance(&mut self, offset: i64, fate: impl Fn(BatchEnd) -> Fate) {
-        while self.produces.peek().is_some_and(|waiting| waiting.end.offset <= offset) {
-            if let Some(waiting) = self.produces.pop() {
-                let committed = match fate(waiting.end) {
+        while self.produces.peek().is_some_and(|waiter| waiter.end.offset <= offset) {
+            if let Some(waiter) = self.produces.pop() {
+                let committed = match fate(waiter.end) {
                     Fate::Overruled => Committed::Overruled,
                     Fate::Committed | Fate::Open => Committed::Yes,
                 };
-                // A produce whose connection is gone no longer listens.
-                let _ = waiting.tell.send(committed);
+                // The receiver is gone if the producer has disconnected.
+                let _ = waiter.sender.send(committed);
             }
         }
         self.wake_fetches();
     }
 
-    /// The partition is out of service.
+    /// Fails all waiters, because the partition is out of service.
     pub(crate) fn fail(&mut self) {
-        for waiting in self.produces.drain() {
-            let _ = waiting.tell.send(Committed::Never);
+        for waiter in self.produces.drain() {
+            let _ = waiter.sender.send(Committed::Never);
         }
         self.writable.clear();
         self.flushes.clear();
         self.wake_fetches();
     }
 
-    /// Another node leads, and has the say over what was appended here.
-    pub(crate) fn give_up(&mut self) {
-        for waiting in self.produces.drain() {
-            let _ = waiting.tell.send(Committed::Unknown);
+    /// Completes all waiters with an unknown outcome, because the next leader decides whether their batches commit.
+    pub(crate) fn complete_unknown(&mut self) {
+        for waiter in self.produces.drain() {
+            let _ = waiter.sender.send(Committed::Unknown);
         }
         self.flushes.clear();
         self.wake_fetches();
@@ -125,27 +121,27 @@ impl Waiters {
         }
     }
 
-    /// Forgets fetches that have gone: nobody else holds their handle.
+    /// Drops the waiters of finished fetches, whose handle has no other owner.
     pub(crate) fn prune(&mut self) {
         self.fetches.retain(|fetch| Arc::strong_count(fetch) > 1);
     }
 }
 
-impl PartialEq for Waiting {
+impl PartialEq for CommitWaiter {
     fn eq(&self, other: &Self) -> bool {
         self.end.offset == other.end.offset
     }
 }
 
-impl Eq for Waiting {}
+impl Eq for CommitWaiter {}
 
-impl PartialOrd for Waiting {
+impl PartialOrd for CommitWaiter {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl Ord for Waiting {
+impl Ord for CommitWaiter {
     /// The heap's top is the lowest offset.
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         other.end.offset.cmp(&self.end.offset)

@@ -1,7 +1,7 @@
 //! The background work of a ring: writeback and drains.
 //!
-//! Invariant: a pin goes only after a sync of its segment that began later has succeeded, and no sync of that log has failed. After a
-//! failure the ring fills up and is not used any more, and the next start restores the segment from it.
+//! Invariant: a pin is removed only after a later sync of its segment has succeeded, and no sync of that log has
+//! failed. After a failure the ring fills up and is no longer used, and the next startup restores the segment from it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -16,19 +16,19 @@ use super::pins::Pin;
 use super::policy::DRAIN_AFTER_MS;
 use super::writeback::PAUSE_MS;
 use crate::base::log;
-use crate::store::flush::{FlushPass, Flusher, PendingFlush, or_abort};
+use crate::store::flush::{FlushPass, Flusher, PendingFlush, abort_on_panic};
 use crate::store::partition::Partition;
 
 const LOG_TARGET: &str = "broker::node::ring::drain";
 /// How often deferred writeback continues if no frame is written.
 const WRITEBACK_INTERVAL_MS: u64 = 5;
 
-/// What a pass that drains the ring has beside its flushes.
+/// The extra state of a flush pass that drains the ring.
 pub(crate) struct Drain {
     ring: Arc<Ring>,
     /// The ring's head before the flushes were taken.
     head: u64,
-    /// The pins of partitions that get no flushes any more, and whether their segments are synced.
+    /// The pins of closed or failed partitions, and whether their segments are synced.
     orphans: Vec<(GroupId, Pin, bool)>,
 }
 
@@ -39,14 +39,14 @@ impl Drain {
         }
     }
 
-    /// Frees what is synced now.
+    /// Unpins the synced partitions, and frees the ring up to the oldest remaining pin.
     pub(crate) fn end<'a>(self, flusher: &Flusher, synced: impl Iterator<Item = &'a Arc<Partition>>) {
         let (dir, Drain { ring, head, orphans }) = (flusher.dir(), self);
         let mut state = dir.ring.state.lock();
-        synced.for_each(|it| state.pins.synced_below(it.id, Arc::as_ptr(it), head));
+        synced.for_each(|it| state.pins.unpin_below(it.id, Arc::as_ptr(it), head));
         for (group, pin, is_synced) in orphans {
             if is_synced || Defect::RingFreedAfterFailedSync.is_planted() {
-                state.pins.synced_below(group, pin.partition.as_ptr(), head);
+                state.pins.unpin_below(group, pin.partition.as_ptr(), head);
             }
         }
         let oldest = state.pins.oldest();
@@ -56,7 +56,7 @@ impl Drain {
             state.drain_at_ms.get_or_insert(later);
         }
         drop(state);
-        if let Err(error) = dir.watched(|| ring.free_below(tail)) {
+        if let Err(error) = dir.track_io(|| ring.free_below(tail)) {
             log::error!(dir = %dir.path.display(), %error, "cannot write the write-ahead ring; syncing segments directly until a restart");
         }
         match ring.has_failed() {
@@ -68,13 +68,16 @@ impl Drain {
 }
 
 impl State {
-    /// When the ring's thread has to look again, if ever.
+    /// When the ring's thread must next wake up, if ever.
     fn next_work_ms(&mut self, now_ms: u64) -> Option<u64> {
-        let room = self.room();
-        if self.wanted().is_some() || self.wanted_size(now_ms).is_some() || self.backlog.is_due(now_ms, room) {
+        let headroom = self.headroom();
+        if self.ring_to_create().is_some()
+            || self.resize_target(now_ms).is_some()
+            || self.backlog.is_due(now_ms, headroom)
+        {
             return Some(now_ms);
         }
-        if self.backlog.delays_drain(now_ms, room) {
+        if self.backlog.delays_drain(now_ms, headroom) {
             return Some(now_ms + WRITEBACK_INTERVAL_MS);
         }
         let largest = self.ring()?.size().max(self.sizing.target(now_ms));
@@ -84,9 +87,9 @@ impl State {
 }
 
 impl Flusher {
-    /// The thread that makes and drains the ring of this directory, until [`Flusher::stop`].
+    /// The body of the thread that creates and drains this directory's ring, until [`Flusher::stop`].
     pub(crate) fn run_ring(&self) {
-        or_abort(|| {
+        abort_on_panic(|| {
             while self.wait_for_ring_work() {
                 self.maintain_ring();
             }
@@ -112,9 +115,9 @@ impl Flusher {
         !state.is_stopped
     }
 
-    /// For a node without threads: makes the write-ahead rings that are wanted, and drains those that are due.
+    /// Creates and drains write-ahead rings as needed, for a node without background threads.
     pub fn tend_rings(&self) {
-        self.lanes().for_each(Flusher::maintain_ring);
+        self.per_dir().for_each(Flusher::maintain_ring);
     }
 
     fn maintain_ring(&self) {
@@ -123,27 +126,28 @@ impl Flusher {
         }
     }
 
-    /// [`Flusher::tend_rings`] for the first directory, in the three parts of [`Flusher::begin`]: takes a drain, if one is due.
+    /// The first phase of [`Flusher::tend_rings`] for this directory: starts a drain if one is due. Continue as after
+    /// [`Flusher::begin`].
     pub fn begin_drain(&self) -> Option<FlushPass> {
         self.create_ring();
         self.resize_ring();
         self.begin_due_drain()
     }
 
-    /// Starts the writeback that is due. Then takes a drain, if one is due and finds little to write.
+    /// Starts the writeback that is due. Then starts a drain, if one is due and the writeback backlog is small.
     pub(super) fn begin_due_drain(&self) -> Option<FlushPass> {
         let (dir, now_ms) = (self.dir(), self.context().clock.monotonic_ms());
         let mut state = dir.ring.state.lock();
-        let room = state.room();
-        let due = state.backlog.take_due(now_ms, room).into_iter();
+        let headroom = state.headroom();
+        let due = state.backlog.take_due(now_ms, headroom).into_iter();
         let due: Vec<_> = due
             .filter_map(|(group, left)| Some((state.pins.batches_of(group)?, left)))
             .collect();
-        let is_delayed = state.backlog.delays_drain(now_ms, room);
+        let is_delayed = state.backlog.delays_drain(now_ms, headroom);
         drop(state);
         for (batches, left) in due {
             dir.ring.counters.writebacks.fetch_add(1, Ordering::Relaxed);
-            dir.watched(|| batches.start_writeback_leaving(left));
+            dir.track_io(|| batches.start_writeback_leaving(left));
         }
         (!is_delayed).then(|| self.begin_drain_due_by(now_ms))?
     }
@@ -162,11 +166,11 @@ impl Flusher {
         if Defect::RingFreedBeforeSync.is_planted() {
             _ = ring.free_below(head);
         }
-        let doubted = self.names_doubted();
+        let failures = self.handled_syncfs_failures();
         let (mut flushes, mut orphans) = (Vec::<PendingFlush>::new(), Vec::new());
         for (group, pin) in pins {
             match pin.partition.upgrade() {
-                // A pass is syncing it, and unpins it.
+                // A running pass is syncing this partition and will unpin it.
                 Some(partition) if !partition.begin_segment_sync() => {}
                 Some(partition) => {
                     let flush = partition.take_drain_flush();
@@ -180,10 +184,11 @@ impl Flusher {
                 None => orphans.push((group, pin, false)),
             }
         }
-        Some(FlushPass::of_drain(flushes, doubted, Drain { ring, head, orphans }))
+        Some(FlushPass::for_drain(flushes, failures, Drain { ring, head, orphans }))
     }
 
-    /// At an orderly stop, after the last pass: drains the ring and removes it. Whether nothing is durable only there.
+    /// Drains and removes the ring at a clean shutdown, after the last pass. Returns `false` if some batches are still
+    /// durable only in the ring.
     pub(crate) fn close_ring(&self) -> bool {
         if !self.dir().is_offline() {
             if let Some(pass) = self.begin_drain_due_by(u64::MAX) {

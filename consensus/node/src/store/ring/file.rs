@@ -20,17 +20,17 @@ use crate::base::log;
 use crate::store::flush::Flusher;
 
 const LOG_TARGET: &str = "broker::node::ring::drain";
-/// A ring is made only on a filesystem with this many times its size free. A grown one shrinks at half of that.
-const ROOM_FACTOR: u64 = 8;
+/// A ring is created only if this many times its size is free on disk. A grown ring shrinks at half of that.
+const FREE_SPACE_FACTOR: u64 = 8;
 /// Separates the ids of a directory's successive rings. An id salts the encryption, so none may be used twice.
 const ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15 << 64;
 
 impl State {
-    /// The size of the successor that is to be made now. Filling a larger one waits for a pause in the load.
-    pub(super) fn wanted_size(&self, now_ms: u64) -> Option<u64> {
+    /// The ring's next size, if due. Growing waits for a pause in the load, because the new file must be filled.
+    pub(super) fn resize_target(&self, now_ms: u64) -> Option<u64> {
         let (size, target) = (self.ring()?.size(), self.sizing.target(now_ms));
-        let is_in_the_way = self.sizing.free.is_some_and(|free| free < size * ROOM_FACTOR / 2);
-        let wanted = match size > self.sizing.min && (target < size || is_in_the_way) {
+        let is_disk_low = self.sizing.free.is_some_and(|free| free < size * FREE_SPACE_FACTOR / 2);
+        let wanted = match size > self.sizing.min && (target < size || is_disk_low) {
             true => Some(self.sizing.min),
             false => {
                 (target > size && self.backlog.is_light(now_ms) && now_ms >= self.sizing.retry_at_ms).then_some(target)
@@ -41,18 +41,21 @@ impl State {
 }
 
 impl Flusher {
-    /// Makes a ring of the configured size if it is wanted. After a failure there is none in this run.
+    /// Creates a ring of the configured size if one is due. After a failure, this run uses no ring.
     pub(super) fn create_ring(&self) {
         let dir = self.dir();
-        let Some((id, bytes)) = dir.ring.state.lock().wanted() else {
+        let Some((id, bytes)) = dir.ring.state.lock().ring_to_create() else {
             return;
         };
         let replaces_larger = dir.ring.state.lock().sizing.min > 0;
-        let has_room = match replaces_larger {
+        let has_space = match replaces_larger {
             true => Ok(()),
-            false => dir.disk.free_bytes(&dir.path).and_then(|free| check_room(free, bytes)),
+            false => dir
+                .disk
+                .free_bytes(&dir.path)
+                .and_then(|free| check_free_space(free, bytes)),
         };
-        let ring = has_room.and_then(|()| self.create_file(id, bytes)).inspect_err(|error| {
+        let ring = has_space.and_then(|()| self.create_file(id, bytes)).inspect_err(|error| {
             if error.kind() != io::ErrorKind::Interrupted {
                 log::info!(dir = %dir.path.display(), reason = %error, "not using a write-ahead ring; syncing segments directly");
             }
@@ -64,11 +67,11 @@ impl Flusher {
         state.phase = ring.map_or(Phase::Off, Phase::Active);
     }
 
-    /// Makes a successor if the load asks for another size, and the drain that lets it take over due.
+    /// Prepares a successor if the ring needs another size, and schedules the drain after which it takes over.
     pub(super) fn resize_ring(&self) {
         let (dir, now_ms) = (self.dir(), self.context().clock.monotonic_ms());
         let mut state = dir.ring.state.lock();
-        let Some((mut bytes, size)) = state.wanted_size(now_ms).zip(state.ring().map(|it| it.size())) else {
+        let Some((mut bytes, size)) = state.resize_target(now_ms).zip(state.ring().map(|it| it.size())) else {
             return;
         };
         let id = Uuid::from_u128(state.last_id.as_u128().wrapping_add(ID_STEP));
@@ -81,16 +84,16 @@ impl Flusher {
         let free = state.sizing.free.unwrap_or(u64::MAX);
         drop(state);
         let free = free.min(dir.disk.free_bytes(&dir.path).unwrap_or(0));
-        while bytes > free / ROOM_FACTOR && bytes / 2 > size {
+        while bytes > free / FREE_SPACE_FACTOR && bytes / 2 > size {
             bytes /= 2;
         }
-        let created = check_room(free, bytes).and_then(|()| self.create_file(id, bytes));
+        let created = check_free_space(free, bytes).and_then(|()| self.create_file(id, bytes));
         let mut state = dir.ring.state.lock();
         match created {
             Ok(ring) if state.ring().is_some() => {
                 (state.successor, state.drain_at_ms) = (Some(Phase::Active(ring)), Some(now_ms))
             }
-            // The old one has failed meanwhile.
+            // The old ring has failed meanwhile.
             Ok(ring) => {
                 drop(state);
                 self.context().remove_ring(dir, ring.name());
@@ -140,18 +143,18 @@ impl Flusher {
             self.begin_due_drain().into_iter().for_each(|pass| self.finish(pass));
             dir.ring.state.lock().is_stopped || dir.is_offline()
         })?;
-        // After an error it may be listed, so the file stays for the next start.
-        self.context().list_ring(dir, id).map_err(io::Error::other)?;
+        // After an error the ring may still be listed in `weir.meta`, so the file is kept for the next startup.
+        self.context().register_ring(dir, id).map_err(io::Error::other)?;
         log::info!(file = %ring.name().path(&dir.path).display(), bytes = ring.size(), "using a write-ahead ring for small flushes");
         Ok(Arc::new(ring))
     }
 }
 
-fn check_room(free: u64, bytes: u64) -> io::Result<()> {
-    match free / ROOM_FACTOR >= bytes {
+fn check_free_space(free: u64, bytes: u64) -> io::Result<()> {
+    match free / FREE_SPACE_FACTOR >= bytes {
         true => Ok(()),
         false => Err(io::Error::other(format!(
-            "free disk space is less than {ROOM_FACTOR} times the ring size"
+            "free disk space is less than {FREE_SPACE_FACTOR} times the ring size"
         ))),
     }
 }

@@ -1,7 +1,7 @@
-//! The rings that a run without an orderly stop has left.
+//! Write-ahead rings left by an unclean shutdown.
 //!
-//! Invariant: such a file stays until each partition with batches in it has been opened, set aside with them, or deleted. One that is
-//! out of service keeps it over restarts; the node makes a new ring all the same.
+//! Invariant: a leftover ring is kept until every partition with batches in it has been opened, kept as a stray with
+//! those batches, or deleted. A failed partition keeps it across restarts; the node still creates a new ring.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -23,17 +23,17 @@ use crate::store::dirs::{Dirs, LogDir};
 
 const LOG_TARGET: &str = "broker::node::ring::leftovers";
 
-/// One such ring, with the batches of the partitions that have not been opened yet.
-pub(super) struct Leftover {
+/// A ring from an earlier run, with the batches of the partitions that have not been opened yet.
+pub(super) struct LeftoverRing {
     name: RingName,
     batches: BTreeMap<GroupId, RingBatches>,
 }
 
-impl Leftover {
-    /// One that only waits for its removal. Its file may be missing.
+impl LeftoverRing {
+    /// A ring that only awaits removal. Its file may be missing.
     pub(super) fn empty(name: RingName) -> Self {
         let batches = BTreeMap::new();
-        Leftover { name, batches }
+        LeftoverRing { name, batches }
     }
 
     pub(super) fn release(&mut self, group: GroupId) {
@@ -50,13 +50,13 @@ pub(super) fn find(disk: &dyn Disk, dir: &Path, id: Uuid) -> io::Result<RingName
         .unwrap_or(RingName { id, is_salvaged: false }))
 }
 
-/// Reads the rings that `weir.meta` lists. A directory beyond the first whose ring cannot be read goes offline. Writes nothing,
-/// because the disk may be full. An error is that of the first directory.
+/// Reads the rings that `weir.meta` lists. An unreadable ring is an error in the first directory, and takes any other
+/// directory offline. Writes nothing, because the disk may be full.
 pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> io::Result<()> {
     for ring in listed {
         match dirs.all().iter().find(|dir| dir.id == ring.dir) {
-            // Its directory was replaced or given up.
-            None => dirs.first().ring.leftovers.lock().push(Leftover::empty(RingName {
+            // The ring's directory was replaced or removed.
+            None => dirs.first().ring.leftovers.lock().push(LeftoverRing::empty(RingName {
                 id: ring.id,
                 is_salvaged: false,
             })),
@@ -71,16 +71,16 @@ pub(crate) fn read_all(dirs: &Dirs, listed: &[ListedRing], stop: StopKind) -> io
     Ok(())
 }
 
-fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
+fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<LeftoverRing> {
     let name = find(&*dir.disk, &dir.path, id)?;
     let file = name.path(&dir.path).display().to_string();
     let (leftover, problem) = match RingContents::read(&*dir.disk, &dir.path, name) {
         Ok(RingContents { batches, corrupt_at }) => (
-            Leftover { name, batches },
+            LeftoverRing { name, batches },
             corrupt_at.map(|at| format!("the write-ahead ring {file} is corrupt at byte {at}")),
         ),
         Err(error) if error.kind() == io::ErrorKind::NotFound => (
-            Leftover::empty(name),
+            LeftoverRing::empty(name),
             Some(format!("the write-ahead ring {file} is missing")),
         ),
         Err(error) if is_lost(&error) => {
@@ -100,7 +100,7 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
     Ok(leftover)
 }
 
-/// Acknowledged batches may be lost, and nobody can tell of which partitions.
+/// Acknowledged batches of unknown partitions may be lost.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{0}, so records acknowledged just before the machine stopped may be lost: restore the data directory from a backup, or \
@@ -109,8 +109,8 @@ fn read(dir: &LogDir, id: Uuid, stop: StopKind) -> io::Result<Leftover> {
 pub(crate) struct RingLoss(pub(crate) String);
 
 impl LogDir {
-    /// What the rings have of a partition that is about to be opened. If it is reopened, that includes the ring in use: the sync with
-    /// which recovery begins may fail.
+    /// The batches to replay into a partition that is being opened. On a reopen this includes the active ring, because
+    /// recovery's initial sync may fail.
     pub(crate) fn ring_batches(&self, group: GroupId) -> io::Result<RingBatches> {
         let mut batches = RingBatches::default();
         if Defect::FurtherRingNotReplayed.is_planted() && !self.is_first() {
@@ -142,9 +142,9 @@ impl LogDir {
         leftovers.iter().flat_map(|it| it.batches.keys().copied()).collect()
     }
 
-    /// Makes what the rings have of `group` durable in the log at `path`, if that is its log. To be called before a log that is not
-    /// open is set aside for the operator, and before the journal forgets it. A corrupt log stays as it is.
-    pub(crate) fn complete_stray(
+    /// Durably replays the ring batches of `group` into the log at `path`, if that is its log and it is not corrupt.
+    /// Call before a closed log becomes a stray, and before the journal drops its state.
+    pub(crate) fn replay_into_stray(
         &self,
         journal: &Journal,
         (group, path): (GroupId, &Path),
@@ -163,7 +163,7 @@ impl LogDir {
         if topic_id_of(&*self.disk, path)? != Some(group.topic_id) {
             return Ok(());
         }
-        // Recovery acts on what the journal says.
+        // Recovery acts on the journal's state, so that must be durable first.
         journal.sync().map_err(io::Error::other)?;
         let recovery = Recovery {
             files: LogFiles::new(self.disk.clone(), path.to_owned()),
@@ -191,9 +191,9 @@ impl LogDir {
     /// Removes the rings of earlier runs that no partition needs any more.
     pub(crate) fn remove_leftover_rings(&self, context: &NodeContext) {
         let is_here = |group: GroupId| {
-            context.journal.has_group(group) && context.dirs.by_id(context.journal.home(group).dir).place == self.place
+            context.journal.has_group(group) && context.dirs.by_id(context.journal.home(group).dir).index == self.index
         };
-        let is_done = |leftover: &mut Leftover| {
+        let is_done = |leftover: &mut LeftoverRing| {
             leftover.batches.retain(|group, _| is_here(*group));
             leftover.batches.is_empty() || Defect::RingRemovedBeforeReplay.is_planted()
         };

@@ -1,4 +1,4 @@
-//! The list in `weir.meta` of the write-ahead rings that a start has to read. Releases that know no rings refuse a directory with one.
+//! The list in `weir.meta` of the write-ahead rings that startup must replay. Older releases reject such a directory.
 //!
 //! Invariant: a ring is listed, durably, before its first frame, and leaves the list before its file is removed. A file that is not
 //! listed holds nothing that is needed; a listed ring without a file is a loss.
@@ -10,7 +10,7 @@ use storage::planted::Defect;
 use storage::ring::RingName;
 use uuid::Uuid;
 
-use super::leftovers::Leftover;
+use super::leftovers::LeftoverRing;
 use crate::base::log;
 use crate::data_dir::{DataDirError, ListedRing, change_rings};
 use crate::store::context::NodeContext;
@@ -19,15 +19,16 @@ use crate::store::dirs::LogDir;
 const LOG_TARGET: &str = "broker::node::ring::marker";
 
 impl NodeContext {
-    /// A ring is about to be used.
-    pub(super) fn list_ring(&self, dir: &LogDir, id: Uuid) -> Result<(), DataDirError> {
+    /// Durably lists a ring in `weir.meta`, before its first use.
+    pub(super) fn register_ring(&self, dir: &LogDir, id: Uuid) -> Result<(), DataDirError> {
         let _only_writer = self.meta_lock.lock();
         change_rings(&*self.disk, &self.data_dir, |rings| {
             rings.push(ListedRing { dir: dir.id, id })
         })
     }
 
-    /// A ring is not needed any more. If the disk refuses, housekeeping tries again; a start finds nothing to restore in it.
+    /// Unlists and removes a ring that is no longer needed. Housekeeping retries after an I/O error; replaying the ring
+    /// meanwhile is harmless.
     pub(super) fn remove_ring(&self, dir: &LogDir, mut name: RingName) {
         if Defect::RingNeverRemoved.is_planted() {
             return;
@@ -35,21 +36,21 @@ impl NodeContext {
         if Defect::RingRemovedBeforeUnlisted.is_planted() {
             dir.remove_ring_file(name);
         }
-        let mut unlisted = self.unlist_ring(name.id);
-        let lacks_room = matches!(&unlisted, Err(DataDirError::Io { source, .. }) if is_full(source));
-        if lacks_room && dir.empty_ring_file(&mut name).is_ok() {
-            unlisted = self.unlist_ring(name.id);
+        let mut unlisted = self.unregister_ring(name.id);
+        let is_disk_full = matches!(&unlisted, Err(DataDirError::Io { source, .. }) if is_full(source));
+        if is_disk_full && dir.truncate_ring_file(&mut name).is_ok() {
+            unlisted = self.unregister_ring(name.id);
         }
         let Err(error) = unlisted else {
             return dir.remove_ring_file(name);
         };
-        dir.ring.leftovers.lock().push(Leftover::empty(name));
-        if let Some(repeated) = self.may_say("removing a write-ahead ring", &error) {
+        dir.ring.leftovers.lock().push(LeftoverRing::empty(name));
+        if let Some(repeated) = self.rate_limit_log("removing a write-ahead ring", &error) {
             log::warn!(%error, repeated, "cannot remove a write-ahead ring; will retry. Until then, older releases cannot open the directory");
         }
     }
 
-    fn unlist_ring(&self, id: Uuid) -> Result<(), DataDirError> {
+    fn unregister_ring(&self, id: Uuid) -> Result<(), DataDirError> {
         let _only_writer = self.meta_lock.lock();
         change_rings(&*self.disk, &self.data_dir, |rings| rings.retain(|it| it.id != id))
     }
@@ -65,7 +66,7 @@ impl LogDir {
 
     /// Frees the blocks of a ring that is still listed, because rewriting `weir.meta` needs one. The name of a salvaged ring is
     /// synced before the truncation, so that no start takes the empty file for a loss.
-    fn empty_ring_file(&self, name: &mut RingName) -> io::Result<()> {
+    fn truncate_ring_file(&self, name: &mut RingName) -> io::Result<()> {
         let salvaged = RingName {
             is_salvaged: true,
             ..*name

@@ -1,15 +1,16 @@
-//! The write-ahead ring of a log directory: when it is made, which flushes go into it, and when it is freed.
+//! The write-ahead ring of a log directory: when it is created, which flushes use it, and when its space is freed.
 //!
 //! [`storage::ring`] has the file. A flush pass writes small appends there ([`write`]), which pins their partitions. A *drain* syncs the
 //! segments of the pinned partitions in the background, and frees the ring up to the oldest pin that is left ([`drain`]). Most of
 //! their bytes were sent to the device before ([`writeback`]). What an earlier run has left is read at the start ([`leftovers`]).
 //! After large bursts ([`sizing`]) a larger ring replaces it ([`mod@file`]).
 //!
-//! Which sync orders what:
-//! - the file and its name, then its line in `weir.meta`, which keeps older releases out, then the first frame;
-//! - a frame, then its batches count;
-//! - a segment, then the frame that frees its batches, then their blocks are overwritten;
-//! - all segments, then that line goes, then the file is removed.
+//! Durability order:
+//! - the file and its directory entry, then its line in `weir.meta`, which locks out older releases, then the first
+//!   frame;
+//! - a frame, before its batches count as durable;
+//! - a segment, then the frame that frees its batches, before their blocks are overwritten;
+//! - all segments, then the removal of the line in `weir.meta`, before the file is removed.
 
 mod drain;
 mod file;
@@ -37,7 +38,7 @@ pub(crate) use drain::Drain;
 pub(crate) use write::RingWrite;
 
 use crate::store::dirs::{Dirs, LogDir};
-use leftovers::Leftover;
+use leftovers::LeftoverRing;
 use pins::Pins;
 use policy::PassSizes;
 use sizing::Sizing;
@@ -45,17 +46,17 @@ use writeback::Backlog;
 
 /// A pass whose syncs take longer than this would be faster with a ring.
 const SLOW_SYNC: Duration = Duration::from_micros(50);
-/// A ring is made when so many more passes were slow than fast. A node that is hardly used, or keeps its data in memory, has none.
+/// A ring is created when slow passes outnumber fast ones by this much. A nearly idle node, or one on tmpfs, has none.
 const SLOW_PASSES: u32 = 64;
 
 /// How the log directories of a node use write-ahead rings.
 #[derive(Debug, Clone, Copy)]
 pub struct RingSettings {
-    /// The size of each (`weir.log.ring.bytes`); 0 for none.
+    /// The size of each ring (`weir.log.ring.bytes`); 0 disables rings.
     pub bytes: u64,
     /// Random, and new at each start. The rings' ids are derived from it.
     pub seed: Uuid,
-    /// Whether a ring is made even if no sync has been slow.
+    /// Create the ring even if no sync has been slow.
     pub is_eager: bool,
 }
 
@@ -70,13 +71,13 @@ impl RingSettings {
     }
 }
 
-/// What the ring of a directory has done.
+/// The metrics of a directory's write-ahead ring.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct RingCounters {
     /// Frames with batches that were written.
     pub writes: AtomicU64,
-    /// Their bytes, with headers and padding.
+    /// Bytes written in those frames, including headers and padding.
     pub bytes: AtomicU64,
     /// Passes that synced segments because they were too large for the ring.
     pub bypassed: AtomicU64,
@@ -86,16 +87,16 @@ pub struct RingCounters {
     pub writebacks: AtomicU64,
 }
 
-/// The ring of one directory, whether it has one at the moment or not.
+/// A directory's write-ahead ring state, which exists even while there is no ring file.
 #[derive(Default)]
 pub(crate) struct DirRing {
     state: Mutex<State>,
-    /// Wakes the thread that makes and drains the ring.
+    /// Wakes the thread that creates and drains the ring.
     changed: Condvar,
     /// Whether the phase is `Active`, to be read without the lock.
     is_active: AtomicBool,
     counters: RingCounters,
-    leftovers: Mutex<Vec<Leftover>>,
+    leftovers: Mutex<Vec<LeftoverRing>>,
 }
 
 #[derive(Default)]
@@ -119,10 +120,10 @@ struct State {
 
 #[derive(Default)]
 enum Phase {
-    /// There is none, and will be none in this run.
+    /// No ring is used in this run.
     #[default]
     Off,
-    /// There will be one once `slow_passes` reaches [`SLOW_PASSES`].
+    /// A ring is created when `slow_passes` reaches [`SLOW_PASSES`].
     Waiting {
         id: Uuid,
         bytes: u64,
@@ -140,13 +141,13 @@ impl State {
     }
 
     /// The bytes that the ring can take before a drain must begin. The last quarter is for what arrives during that drain.
-    fn room(&self) -> u64 {
+    fn headroom(&self) -> u64 {
         let ring = self.ring().filter(|_| self.successor.is_none());
         ring.map_or(0, |it| (it.size() / 4 * 3).saturating_sub(it.used()))
     }
 
-    /// The id and size of the ring that is to be made now.
-    fn wanted(&self) -> Option<(Uuid, u64)> {
+    /// The id and size of the ring to create now, if any.
+    fn ring_to_create(&self) -> Option<(Uuid, u64)> {
         match self.phase {
             Phase::Waiting { id, bytes, slow_passes } if slow_passes >= SLOW_PASSES => Some((id, bytes)),
             _ => None,
@@ -159,13 +160,13 @@ impl DirRing {
         self.is_active.load(Ordering::Acquire)
     }
 
-    /// Whether it is active, or may become so.
+    /// Whether a ring is active or may still be created.
     pub(crate) fn is_enabled(&self) -> bool {
         !matches!(self.state.lock().phase, Phase::Off)
     }
 
-    /// A pass has synced segments that somebody may have waited for.
-    pub(crate) fn note_sync(&self, took: Duration) {
+    /// Records the duration of a segment sync that a ring could have replaced.
+    pub(crate) fn record_sync(&self, took: Duration) {
         let mut state = self.state.lock();
         if let Phase::Waiting { slow_passes, .. } = &mut state.phase
             && *slow_passes < SLOW_PASSES
@@ -180,17 +181,17 @@ impl DirRing {
         }
     }
 
-    /// A partition was opened, and its segments are synced: what the rings have of it is not needed any more.
+    /// Drops a partition's batches from all rings, after it has been opened and its segments synced.
     pub(crate) fn release(&self, group: GroupId) {
         self.state.lock().pins.remove(group);
         self.leftovers.lock().iter_mut().for_each(|it| it.release(group));
     }
 
-    pub(crate) fn note_free_bytes(&self, bytes: u64) {
+    pub(crate) fn set_free_bytes(&self, bytes: u64) {
         self.state.lock().sizing.free = Some(bytes);
     }
 
-    /// Lets the thread end.
+    /// Stops the ring's background thread.
     pub(crate) fn stop(&self) {
         self.state.lock().is_stopped = true;
         self.changed.notify_all();
@@ -198,19 +199,18 @@ impl DirRing {
 }
 
 impl LogDir {
-    /// What its write-ahead ring has done.
     pub fn ring_counters(&self) -> &RingCounters {
         &self.ring.counters
     }
 
-    /// The bytes of its write-ahead ring that are in use, and all of them; `None` if it has none.
+    /// The used and total bytes of the directory's write-ahead ring, if it has one.
     pub fn ring_usage(&self) -> Option<(u64, u64)> {
         self.ring.state.lock().ring().map(|ring| (ring.used(), ring.size()))
     }
 }
 
 impl Dirs {
-    pub(crate) fn let_rings_grow(&self, total_bytes: u64) {
+    pub(crate) fn set_max_ring_bytes(&self, total_bytes: u64) {
         // Powers of two, and their halves, consist of whole blocks.
         let each = 1 << (total_bytes / self.all().len() as u64).max(1).ilog2();
         self.online().for_each(|dir| dir.ring.state.lock().sizing.max = each);
@@ -221,7 +221,7 @@ impl Dirs {
             let mut state = dir.ring.state.lock();
             assert!(matches!(state.phase, Phase::Off), "rings are set up once");
             state.phase = Phase::Waiting {
-                id: Uuid::from_u128(settings.seed.as_u128() ^ dir.place as u128),
+                id: Uuid::from_u128(settings.seed.as_u128() ^ dir.index as u128),
                 bytes: settings.bytes,
                 slow_passes: if settings.is_eager { SLOW_PASSES } else { 0 },
             };

@@ -11,18 +11,17 @@ use uuid::Uuid;
 use super::leftovers::find;
 use crate::data_dir::{change_rings, listed_rings};
 
-/// A ring that the next start reads.
+/// A ring that the next startup will replay.
 #[derive(Debug)]
 pub struct StoppedRing {
-    /// Its log directory.
     pub dir: PathBuf,
-    /// The name of its file.
     pub name: RingName,
-    /// What it holds, or why it cannot be read: [`io::ErrorKind::NotFound`] if the file is missing.
+    /// Fails with [`io::ErrorKind::NotFound`] if the file is missing.
     pub contents: io::Result<RingContents>,
 }
 
-/// The rings that `weir.meta` lists. `dir_of` gives the path of a directory beyond the first by its id, if that is there. Changes nothing.
+/// Reads the rings that `weir.meta` lists, without changing anything. `dir_of` resolves a secondary directory's id to
+/// its path, if present.
 pub fn read_rings(
     disk: &dyn Disk,
     data_dir: &Path,
@@ -42,19 +41,17 @@ pub fn read_rings(
 }
 
 impl StoppedRing {
-    /// Its file.
     pub fn path(&self) -> PathBuf {
         self.name.path(&self.dir)
     }
 
-    /// Whether its file is missing.
     pub fn is_missing(&self) -> bool {
         self.contents
             .as_ref()
             .is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
     }
 
-    /// Lets the node start with what can be read of this ring, if anything; on return that is durable.
+    /// Durably accepts the loss, so that the node starts with whatever is readable in this ring.
     pub fn salvage(&self, disk: &dyn Disk, data_dir: &Path) -> io::Result<()> {
         if self.is_missing() {
             return change_rings(disk, data_dir, |rings| rings.retain(|it| it.id != self.name.id))

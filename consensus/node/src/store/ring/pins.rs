@@ -12,9 +12,9 @@ use crate::store::partition::Partition;
 #[derive(Clone)]
 pub(super) struct Pin {
     pub(super) partition: Weak<Partition>,
-    /// Its last batches in the ring. All of them that are not synced lie in that segment.
+    /// The partition's latest batches in the ring. All its unsynced batches are in the same segment.
     pub(super) batches: AppendedRange,
-    /// The positions of its first and last frame.
+    /// The ring position of the partition's first pinned frame.
     first: u64,
     last: u64,
 }
@@ -44,8 +44,8 @@ impl Pins {
         self.0.values().map(|pin| pin.first).min()
     }
 
-    /// Whether it may be pinned: a predecessor that was closed keeps its pin until its own segment is synced.
-    pub(super) fn admits(&self, partition: &Arc<Partition>) -> bool {
+    /// False while a closed earlier instance of the partition holds the pin, that is, until its own segment is synced.
+    pub(super) fn can_pin(&self, partition: &Arc<Partition>) -> bool {
         let known = self.0.get(&partition.id);
         known.is_none_or(|pin| pin.partition.as_ptr() == Arc::as_ptr(partition))
     }
@@ -60,8 +60,8 @@ impl Pins {
         self.0.insert(partition.id, pin);
     }
 
-    /// What a partition has in the frames below `position` is synced in its segment.
-    pub(super) fn synced_below(&mut self, group: GroupId, partition: *const Partition, position: u64) {
+    /// Unpins a partition's frames below `position`, after their batches were synced in its segment.
+    pub(super) fn unpin_below(&mut self, group: GroupId, partition: *const Partition, position: u64) {
         let Some(pin) = self.0.get_mut(&group).filter(|pin| pin.partition.as_ptr() == partition) else {
             return;
         };

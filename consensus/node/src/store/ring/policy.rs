@@ -3,35 +3,35 @@
 //! The ring saves a sync for each partition, and costs writing the bytes twice. The figures are about where the two are equal on ext4 on a
 //! cloud machine's disk.
 
-/// The ring is faster for a pass with up to this many bytes for each partition, and once more for the pass.
+/// The ring is faster for a pass of up to `(partitions + 1)` times this many bytes.
 const BYTES_PER_SYNC: u64 = 96 << 10;
-/// But never for a larger one than this.
+/// Above this pass size, syncing the segments is faster for any number of partitions.
 const MAX_PASS_BYTES: u64 = 1 << 20;
 /// With more deferred writeback than this, a sync would stall the pass, so the ring takes all that fits in a frame.
 const LARGE_BACKLOG_BYTES: u64 = 16 << 20;
-/// The largest frame, in bytes and as a part of the ring.
+/// A frame is limited to this size, and to `1 / MAX_FRAME_DIVISOR` of the ring.
 const MAX_FRAME_BYTES: u64 = (2 << 20) - storage::ring::BLOCK as u64;
-const MAX_FRAME_PART: u64 = 4;
-/// The last pass is this part of the average, and counts as at most so many times the limit.
+const MAX_FRAME_DIVISOR: u64 = 4;
+/// The weight of the latest pass in the moving average. Its size counts as at most [`MAX_RATIO`] times the limit.
 const WEIGHT: f64 = 1.0 / 8.0;
 const MAX_RATIO: f64 = 4.0;
 
-/// A drain is due so long after a frame was written.
+/// A drain is due this long after a frame was written.
 pub(super) const DRAIN_AFTER_MS: u64 = 1_000;
-/// Or when this part of the ring was written.
-pub(super) const DRAIN_AFTER_PART: u64 = 4;
+/// A drain is also due after 1/N of the ring has been written.
+pub(super) const DRAIN_AFTER_DIVISOR: u64 = 4;
 
-/// How large the recent passes were, relative to what the ring is faster for.
+/// The moving average of pass sizes, relative to the size up to which the ring is faster.
 ///
-/// Deciding for each pass by itself would be slower than either way: a sync of a segment has to write what the ring has put off, and
-/// waits for a drain that is under way.
+/// Deciding per pass would be slower than either fixed choice: a segment sync must write what the ring deferred, and
+/// waits for a running drain.
 #[derive(Debug, Default)]
 pub(super) struct PassSizes(f64);
 
 impl PassSizes {
-    /// Notes a pass with so many bytes, of so many partitions; whether it goes into a ring of this size.
+    /// Adds a pass to the average, and returns whether it should use the ring.
     pub(super) fn admits(&mut self, bytes: u64, partitions: usize, ring_bytes: u64, backlog_bytes: u64) -> bool {
-        let max_frame = MAX_FRAME_BYTES.min(ring_bytes / MAX_FRAME_PART);
+        let max_frame = MAX_FRAME_BYTES.min(ring_bytes / MAX_FRAME_DIVISOR);
         let limit = max_frame
             .min(MAX_PASS_BYTES)
             .min((partitions as u64 + 1) * BYTES_PER_SYNC);

@@ -20,7 +20,7 @@ use storage::ring::{BLOCK, MIN_BYTES, RingName};
 use uuid::Uuid;
 
 use super::RingSettings;
-use crate::fixture::{NODE_ID, TestNode, catches};
+use crate::fixture::{NODE_ID, TestNode, assert_detects};
 use crate::metadata::Decision;
 use crate::metadata::image::{Partition as Assigned, ResourceType};
 use crate::metadata::record::{ConfigRecord, Record, RemoveTopicRecord, TopicRecord};
@@ -46,51 +46,51 @@ impl Clock for StepClock {
     }
 }
 
-struct Scene {
+struct Fixture {
     node: Arc<Node>,
     disk: SimulatedDisk,
     clock: Arc<StepClock>,
 }
 
-impl Scene {
-    /// With the topic `t` of two partitions.
+impl Fixture {
+    /// A node with a topic `t` of two partitions.
     fn new() -> Self {
-        let scene = Scene::open(SimulatedDisk::new(1)).unwrap();
+        let scene = Fixture::open(SimulatedDisk::new(1)).unwrap();
         scene.create_topic();
         scene
     }
 
     fn open(disk: SimulatedDisk) -> Result<Self, StartError> {
-        Scene::open_with(disk, 2 * MIN_BYTES)
+        Fixture::open_with(disk, 2 * MIN_BYTES)
     }
 
     fn open_with(disk: SimulatedDisk, bytes: u64) -> Result<Self, StartError> {
         let clock = Arc::<StepClock>::default();
-        let node = TestNode::opening(&disk, 0, clock.clone()).run()?;
+        let node = TestNode::open_options(&disk, 0, clock.clone()).run()?;
         node.use_rings(RingSettings {
             bytes,
             seed: Uuid::new_v4(),
             is_eager: true,
         });
         node.flusher().tend_rings();
-        Ok(Scene { node, disk, clock })
+        Ok(Fixture { node, disk, clock })
     }
 
-    fn settle(&self) {
+    fn run_until_idle(&self) {
         while self.node.go_on() {}
     }
 
-    /// Retries what the disk has refused.
+    /// Runs housekeeping, which retries operations that failed with I/O errors.
     fn housekeep(&self) {
         for _ in 0..3 {
-            self.pass_seconds(10);
+            self.advance_seconds(10);
             self.node.housekeep();
-            self.settle();
+            self.run_until_idle();
         }
     }
 
     fn configure(&self, name: &str, value: &str) {
-        self.change(vec![Record::Config(ConfigRecord {
+        self.commit_metadata(vec![Record::Config(ConfigRecord {
             resource_type: ResourceType::Topic.code(),
             resource_name: "t".to_owned(),
             name: name.to_owned(),
@@ -98,16 +98,16 @@ impl Scene {
         })]);
     }
 
-    fn change(&self, records: Vec<Record>) {
+    fn commit_metadata(&self, records: Vec<Record>) {
         self.node.propose(|_| Decision { records, response: () }).unwrap();
-        self.settle();
+        self.run_until_idle();
     }
 
     fn create_topic(&self) {
         let (name, topic_id) = ("t".to_owned(), Uuid::new_v4());
         let assigned = Assigned::created(&[NODE_ID], &[NODE_ID]);
         let partitions = (0..2).map(|index| Record::Partition(assigned.record(topic_id, index)));
-        self.change(
+        self.commit_metadata(
             [Record::Topic(TopicRecord { name, topic_id })]
                 .into_iter()
                 .chain(partitions)
@@ -127,7 +127,7 @@ impl Scene {
         let bytes = batch.build();
         let batch = ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes);
         let appended = self.node.append(&partition, &batch).unwrap();
-        self.settle();
+        self.run_until_idle();
         assert_eq!(partition.fate(appended.end()), Fate::Committed);
     }
 
@@ -139,12 +139,12 @@ impl Scene {
         self.node.log_dirs()[0].ring_counters().writes.load(Ordering::Relaxed)
     }
 
-    fn pass_seconds(&self, seconds: u64) {
+    fn advance_seconds(&self, seconds: u64) {
         *self.clock.0.lock() += seconds * 1_000;
     }
 
     fn drain(&self) {
-        self.pass_seconds(2);
+        self.advance_seconds(2);
         self.node.flusher().tend_rings();
     }
 
@@ -155,7 +155,7 @@ impl Scene {
     }
 
     fn after_power_cut(self) -> Self {
-        Scene::open(self.cut_power()).unwrap()
+        Fixture::open(self.cut_power()).unwrap()
     }
 }
 
@@ -171,9 +171,9 @@ fn ring_files(disk: &SimulatedDisk) -> Vec<PathBuf> {
 }
 
 #[test]
-fn acknowledged_batches_that_no_segment_has_survive_power_cuts() {
-    catches(Defect::RingReplayUnsynced, || {
-        let scene = Scene::new();
+fn batches_only_in_the_ring_survive_power_cuts() {
+    assert_detects(Defect::RingReplayUnsynced, || {
+        let scene = Fixture::new();
         [0, 1, 0].into_iter().for_each(|index| scene.produce(index, 100));
         assert_eq!(scene.ring_writes(), 3);
         assert!(scene.disk.look_at_device(&SEGMENT).unwrap().is_empty());
@@ -197,14 +197,14 @@ fn acknowledged_batches_that_no_segment_has_survive_power_cuts() {
             recovery.run_with(batches).unwrap().log.end().position
         };
         let is_synced = recover(0) == disk.look_at_device(&SEGMENT).unwrap().len() as u64;
-        let scene = Scene::open(disk).unwrap().after_power_cut();
+        let scene = Fixture::open(disk).unwrap().after_power_cut();
         is_synced && scene.ends() == [2, 1]
     });
 }
 
 #[test]
 fn large_flushes_and_a_full_ring_sync_the_segments() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     scene.produce(0, 5 * BLOCK);
     assert_eq!(scene.ring_writes(), 0);
     (0..20).for_each(|_| scene.produce(0, 100));
@@ -217,9 +217,9 @@ fn large_flushes_and_a_full_ring_sync_the_segments() {
 
 #[test]
 fn a_partition_is_acknowledged_while_its_segment_is_being_drained() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     scene.produce(0, 100);
-    scene.pass_seconds(2);
+    scene.advance_seconds(2);
     let mut drain = scene.node.flusher().begin_drain().unwrap();
     scene.node.flusher().sync(&mut drain);
     scene.produce(0, 100);
@@ -229,8 +229,8 @@ fn a_partition_is_acknowledged_while_its_segment_is_being_drained() {
 
 #[test]
 fn a_failed_sync_of_a_segment_does_not_free_the_ring() {
-    catches(Defect::RingFreedAfterFailedSync, || {
-        let scene = Scene::new();
+    assert_detects(Defect::RingFreedAfterFailedSync, || {
+        let scene = Fixture::new();
         scene.produce(0, 100);
         scene.disk.set_failed_sync_keeps(Keep::Nothing);
         scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
@@ -246,12 +246,12 @@ fn a_failed_sync_of_a_segment_does_not_free_the_ring() {
 
 #[test]
 fn a_partition_that_cannot_be_opened_keeps_the_ring_of_the_last_run() {
-    catches(Defect::RingRemovedBeforeReplay, || {
-        let scene = Scene::new();
+    assert_detects(Defect::RingRemovedBeforeReplay, || {
+        let scene = Fixture::new();
         scene.produce(0, 100);
         let disk = scene.cut_power();
         disk.fail_next(Fault::NoDescriptor, "/data/t-0".as_ref(), u32::MAX);
-        let scene = Scene::open(disk).unwrap();
+        let scene = Fixture::open(disk).unwrap();
         assert!(scene.partition(0).out_of_service().is_some());
         scene.produce(1, 100);
         assert_eq!(scene.ring_writes(), 1);
@@ -264,15 +264,15 @@ fn a_partition_that_cannot_be_opened_keeps_the_ring_of_the_last_run() {
 }
 
 #[test]
-fn a_partition_that_is_reopened_gets_from_the_ring_what_its_sync_has_lost() {
-    catches(Defect::RingSkippedAtReopen, || {
-        let scene = Scene::new();
+fn reopened_partition_restores_batches_from_ring_after_failed_sync() {
+    assert_detects(Defect::RingSkippedAtReopen, || {
+        let scene = Fixture::new();
         scene.produce(0, 100);
         let broken = |replica: &mut consensus::Replica| replica.with_log(|_| -> () { panic!("a broken invariant") });
         assert!(scene.partition(0).with_replica(broken).is_none());
         scene.disk.set_failed_sync_keeps(Keep::Nothing);
         scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
-        scene.pass_seconds(100);
+        scene.advance_seconds(100);
         scene.node.housekeep();
         while scene.node.go_on() {}
         assert_eq!(scene.partition(0).out_of_service(), None);
@@ -281,30 +281,30 @@ fn a_partition_that_is_reopened_gets_from_the_ring_what_its_sync_has_lost() {
 }
 
 #[test]
-fn a_ring_that_is_deleted_after_a_kill_is_not_missed_later() {
-    let scene = Scene::new();
+fn deleting_the_ring_after_a_process_kill_loses_nothing() {
+    let scene = Fixture::new();
     scene.produce(0, 100);
     scene.disk.kill(false);
     scene.disk.remove_file(&ring_files(&scene.disk)[0]).unwrap();
-    assert_eq!(Scene::open(scene.disk).unwrap().after_power_cut().ends(), [1, 0]);
+    assert_eq!(Fixture::open(scene.disk).unwrap().after_power_cut().ends(), [1, 0]);
 }
 
 #[test]
-fn what_a_failed_sync_has_lost_is_restored_although_the_page_cache_has_dropped_it() {
-    let scene = Scene::new();
+fn ring_restores_batches_after_failed_sync_and_cache_eviction() {
+    let scene = Fixture::new();
     (0..3).for_each(|_| scene.produce(0, 100));
     scene.disk.set_failed_sync_keeps(Keep::Nothing);
     scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
     scene.drain();
     scene.disk.drop_cache();
     scene.disk.kill(false);
-    let scene = Scene::open(scene.disk).unwrap();
+    let scene = Fixture::open(scene.disk).unwrap();
     assert_eq!((scene.partition(0).out_of_service(), scene.ends()), (None, [3, 0]));
 }
 
 #[test]
-fn an_early_writeback_frees_nothing() {
-    let scene = Scene::open_with(SimulatedDisk::new(1), 6 << 20).unwrap();
+fn writeback_does_not_free_ring_space() {
+    let scene = Fixture::open_with(SimulatedDisk::new(1), 6 << 20).unwrap();
     scene.create_topic();
     (0..22).for_each(|_| scene.produce(0, 64 << 10));
     let dir = &scene.node.log_dirs()[0];
@@ -320,7 +320,7 @@ fn an_early_writeback_frees_nothing() {
 #[test]
 fn a_shutdown_without_time_for_checkpoints_is_clean() {
     for (seconds, has_checkpoint) in [(0, false), (5, true)] {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         scene.produce(0, 100);
         scene
             .node
@@ -337,9 +337,9 @@ fn a_shutdown_without_time_for_checkpoints_is_clean() {
 }
 
 #[test]
-fn older_releases_are_kept_out_until_an_orderly_stop() {
+fn ring_locks_out_older_releases_until_clean_shutdown() {
     let scenario = || {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         scene.produce(0, 100);
         let while_running = format_of(&scene.disk);
         scene.node.stop();
@@ -350,14 +350,14 @@ fn older_releases_are_kept_out_until_an_orderly_stop() {
         let is_restarted = scene.ends() == [1, 0] && ring_files(&scene.disk).len() == 1;
         while_running == "format=1001" && is_gone && is_complete && is_restarted
     };
-    catches(Defect::RingFormatNotRaised, scenario);
-    catches(Defect::RingNeverRemoved, scenario);
+    assert_detects(Defect::RingFormatNotRaised, scenario);
+    assert_detects(Defect::RingNeverRemoved, scenario);
 }
 
 /// Whether a node has all its batches after a power cut at each disk operation of `interrupted`.
-fn survives_a_cut_at_each_step(prepare: impl Fn(Scene) -> Scene, interrupted: impl Fn(&Scene)) -> bool {
+fn survives_a_cut_at_each_step(prepare: impl Fn(Fixture) -> Fixture, interrupted: impl Fn(&Fixture)) -> bool {
     for step in 1.. {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         [0, 1, 0].into_iter().for_each(|index| scene.produce(index, 100));
         let scene = prepare(scene);
         let halt_at = scene.disk.operations() + step;
@@ -368,7 +368,7 @@ fn survives_a_cut_at_each_step(prepare: impl Fn(Scene) -> Scene, interrupted: im
             data: Keep::Nothing,
             names: Keep::Everything,
         });
-        if !Scene::open(scene.disk).is_ok_and(|scene| scene.ends() == [2, 1]) {
+        if !Fixture::open(scene.disk).is_ok_and(|scene| scene.ends() == [2, 1]) {
             return false;
         }
         if is_finished {
@@ -380,28 +380,28 @@ fn survives_a_cut_at_each_step(prepare: impl Fn(Scene) -> Scene, interrupted: im
 
 #[test]
 fn a_power_cut_during_an_orderly_stop_loses_nothing() {
-    catches(Defect::RingRemovedBeforeUnlisted, || {
+    assert_detects(Defect::RingRemovedBeforeUnlisted, || {
         survives_a_cut_at_each_step(|scene| scene, |scene| scene.node.stop())
     });
 }
 
 #[test]
 fn a_power_cut_during_the_replay_loses_nothing() {
-    let cut_power = |scene: Scene| {
+    let cut_power = |scene: Fixture| {
         scene.disk.crash(LOSE_ALL);
         scene
     };
-    catches(Defect::RingReplayUnsynced, || {
-        survives_a_cut_at_each_step(cut_power, |scene| drop(Scene::open(scene.disk.clone())))
+    assert_detects(Defect::RingReplayUnsynced, || {
+        survives_a_cut_at_each_step(cut_power, |scene| drop(Fixture::open(scene.disk.clone())))
     });
 }
 
-/// A volume snapshot that lacks the ring's file is the same.
+/// This also covers a volume snapshot that lacks the ring's file.
 #[test]
-fn a_corrupt_or_missing_ring_stops_the_start_until_the_loss_is_accepted() {
+fn corrupt_or_missing_ring_fails_startup_until_loss_is_accepted() {
     for is_missing in [false, true] {
         let scenario = || {
-            let scene = Scene::new();
+            let scene = Fixture::new();
             [0, 1].into_iter().for_each(|index| scene.produce(index, 100));
             let disk = scene.cut_power();
             let file = ring_files(&disk).remove(0);
@@ -410,7 +410,7 @@ fn a_corrupt_or_missing_ring_stops_the_start_until_the_loss_is_accepted() {
                 false => disk.flip_bit(&file, BLOCK as u64 + 100, 0).unwrap(),
             }
             let is_refused = || {
-                let refusal = Scene::open(disk.clone()).err();
+                let refusal = Fixture::open(disk.clone()).err();
                 refusal.is_some_and(|it| it.to_string().contains("weir log repair --accept-loss"))
             };
             if !is_refused() {
@@ -419,25 +419,25 @@ fn a_corrupt_or_missing_ring_stops_the_start_until_the_loss_is_accepted() {
             for ring in read_rings(&disk, DATA.as_ref(), |_| None).unwrap() {
                 ring.salvage(&disk, DATA.as_ref()).unwrap();
             }
-            Scene::open(disk).is_ok_and(|scene| scene.ends() == [0, i64::from(!is_missing)])
+            Fixture::open(disk).is_ok_and(|scene| scene.ends() == [0, i64::from(!is_missing)])
         };
-        catches(Defect::RingLossIgnored, scenario);
-        catches(Defect::RingIgnoredByTools, scenario);
+        assert_detects(Defect::RingLossIgnored, scenario);
+        assert_detects(Defect::RingIgnoredByTools, scenario);
     }
 }
 
 #[test]
-fn a_ring_that_the_device_cannot_read_stops_the_start_with_the_remedy() {
-    let disk = Scene::new().cut_power();
+fn unreadable_ring_fails_startup_with_repair_advice() {
+    let disk = Fixture::new().cut_power();
     disk.fail_next(Fault::ReadError, &ring_files(&disk)[0], u32::MAX);
-    let refusal = Scene::open(disk).err().unwrap().to_string();
+    let refusal = Fixture::open(disk).err().unwrap().to_string();
     assert!(refusal.contains("weir log repair --accept-loss"), "{refusal}");
 }
 
 #[test]
-fn a_repair_does_not_reuse_the_offsets_that_only_the_ring_knows() {
-    catches(Defect::RingOffsetsReusedByRepair, || {
-        let scene = Scene::new();
+fn repair_does_not_reuse_offsets_of_batches_in_the_ring() {
+    assert_detects(Defect::RingOffsetsReusedByRepair, || {
+        let scene = Fixture::new();
         scene.produce(0, 100);
         scene.drain();
         scene.node.flusher().write_marks();
@@ -456,8 +456,8 @@ fn a_repair_does_not_reuse_the_offsets_that_only_the_ring_knows() {
 }
 
 #[test]
-fn the_recovery_of_a_cluster_finds_all_metadata_and_leaves_the_ring_to_the_next_start() {
-    catches(Defect::RingTakesMetadata, || {
+fn unclean_metadata_recovery_keeps_all_metadata_and_ring_batches() {
+    assert_detects(Defect::RingTakesMetadata, || {
         let scene = strays::in_a_cluster();
         scene.produce(0, 100);
         scene.configure("retention.ms", "-1");
@@ -470,7 +470,7 @@ fn the_recovery_of_a_cluster_finds_all_metadata_and_leaves_the_ring_to_the_next_
             meta,
         };
         recover.run(true).unwrap();
-        let scene = Scene::open(disk).unwrap();
+        let scene = Fixture::open(disk).unwrap();
         scene.node.image().offset() == offset && scene.ends() == [1, 0]
     });
 }

@@ -7,7 +7,7 @@ use consensus::RingFlush;
 use storage::ring::{ENTRY_HEADER_LEN, Reservation, Ring};
 
 use super::DirRing;
-use super::policy::{DRAIN_AFTER_MS, DRAIN_AFTER_PART};
+use super::policy::{DRAIN_AFTER_DIVISOR, DRAIN_AFTER_MS};
 use crate::base::log;
 use crate::store::dirs::LogDir;
 use crate::store::flush::FlushCounters;
@@ -27,7 +27,7 @@ pub(crate) struct RingWrite {
 }
 
 impl RingWrite {
-    /// Takes those partitions out of `partitions` whose flushes go into the ring.
+    /// Removes the partitions that can use the ring from `partitions`, and reserves a frame for them.
     pub(crate) fn take(dir: &LogDir, partitions: &mut Vec<Arc<Partition>>, now_ms: u64) -> Option<Self> {
         if !dir.ring.is_active() {
             return None;
@@ -39,7 +39,7 @@ impl RingWrite {
             entries.extend(flush.map(|flush| (partition.clone(), flush)));
             is_left
         });
-        // Their segments stay open until they are synced.
+        // The segments of pinned partitions stay open until they are synced.
         let max_pins = dir.disk.max_dirty_files() / 2;
         let Some((ring, reservation)) = dir.ring.reserve(&entries, max_pins, now_ms) else {
             partitions.extend(entries.into_iter().map(|(partition, _)| partition));
@@ -77,13 +77,13 @@ impl RingWrite {
         }
     }
 
-    /// After the write: takes out the chosen partitions, so that they can be told separately. `None` if there are none.
+    /// After the write, splits off the chosen partitions to report to them separately. `None` if there are none.
     pub(crate) fn split_off(&mut self, mut is_chosen: impl FnMut(&Partition) -> bool) -> Option<Self> {
         let (mut entries, mut are_durable) = (Vec::new(), Vec::new());
-        for place in (0..self.entries.len()).rev() {
-            if is_chosen(&self.entries[place].0) {
-                entries.push(self.entries.remove(place));
-                are_durable.push(self.are_durable.remove(place));
+        for index in (0..self.entries.len()).rev() {
+            if is_chosen(&self.entries[index].0) {
+                entries.push(self.entries.remove(index));
+                are_durable.push(self.are_durable.remove(index));
             }
         }
         (!entries.is_empty()).then(|| RingWrite {
@@ -94,13 +94,13 @@ impl RingWrite {
         })
     }
 
-    /// Lets the durable batches count. The others get a sync of their segments. Returns the partitions.
+    /// Reports the durable batches to their replicas, and requests a segment sync for the rest. Returns the partitions.
     pub(crate) fn end(self) -> impl Iterator<Item = Arc<Partition>> {
         let entries = self.entries.into_iter().zip(self.are_durable);
         entries.map(|((partition, flush), is_durable)| {
             match is_durable {
                 true => partition.ring_flushed(&flush),
-                false => partition.ask_for_segment_sync(),
+                false => partition.request_segment_sync(),
             }
             partition
         })
@@ -120,7 +120,7 @@ impl DirRing {
             return None;
         }
         let new_pins = entries.iter().filter(|(it, _)| !state.pins.contains(it.id)).count();
-        let may_pin = state.pins.len() + new_pins <= max_pins && entries.iter().all(|(it, _)| state.pins.admits(it));
+        let may_pin = state.pins.len() + new_pins <= max_pins && entries.iter().all(|(it, _)| state.pins.can_pin(it));
         let reservation = may_pin.then(|| ring.reserve(bytes as usize)).flatten();
         let mut drain_at_ms = now_ms + DRAIN_AFTER_MS;
         if let Some(reservation) = &reservation {
@@ -129,7 +129,7 @@ impl DirRing {
                 state.backlog.add(partition.id, flush.batches.bytes(), now_ms);
             }
             state.sizing.add(bytes, now_ms);
-            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_PART {
+            if reservation.position() + reservation.bytes() - state.drained_at >= ring.size() / DRAIN_AFTER_DIVISOR {
                 drain_at_ms = now_ms;
             }
         } else {
@@ -145,8 +145,8 @@ impl DirRing {
     /// Called after a frame's batches are acknowledged, when the device is free until the clients' next requests.
     pub(crate) fn wake_for_writeback(&self, now_ms: u64) {
         let mut state = self.state.lock();
-        let room = state.room();
-        if state.backlog.is_due(now_ms, room) {
+        let headroom = state.headroom();
+        if state.backlog.is_due(now_ms, headroom) {
             self.changed.notify_one();
         }
     }
@@ -156,7 +156,7 @@ impl DirRing {
         if self.is_active() {
             let mut state = self.state.lock();
             for partition in partitions {
-                state.pins.synced_below(partition.id, Arc::as_ptr(partition), u64::MAX);
+                state.pins.unpin_below(partition.id, Arc::as_ptr(partition), u64::MAX);
                 state.backlog.remove(partition.id);
             }
         }

@@ -12,10 +12,10 @@ use std::collections::hash_map::{Entry, HashMap};
 
 use storage::journal::GroupId;
 
-/// Bytes that are written back at once. A flush that carries them takes about 3 ms longer on a disk that writes 400 MB/s. Half the size
-/// did not lower the 99th percentile, and twice the size raised it by half.
-const PIECE_BYTES: u64 = 1 << 20;
-/// Bytes that always stay, for each further partition and at most, so that a segment is written in few, large pieces.
+/// Bytes written back at once. Larger chunks raise the tail latency of ring writes; smaller ones do not lower it.
+const CHUNK_BYTES: u64 = 1 << 20;
+/// Bytes always held back per additional partition, up to [`MAX_LAG_BYTES`], so that each segment is written in few,
+/// large chunks.
 const LAG_BYTES_PER_PARTITION: u64 = 256 << 10;
 const MAX_LAG_BYTES: u64 = 2 << 20;
 /// How long writeback is deferred. On a device of any speed, a sync of a segment waits about this long for it at most.
@@ -71,7 +71,7 @@ impl Backlog {
         self.total -= self.bytes.get_mut(&group).map_or(0, std::mem::take);
     }
 
-    /// A drain writes all that is left.
+    /// Empties the backlog, because a drain writes everything that is left.
     pub(super) fn clear(&mut self) {
         (self.order, self.bytes, self.total) = Default::default();
         if !std::mem::take(&mut self.has_written) {
@@ -84,28 +84,28 @@ impl Backlog {
         !self.is_behind() && now_ms >= self.written_at_ms + PAUSE_MS
     }
 
-    /// Whether a drain has to wait for deferred writeback. `room`: see [`Self::take_due`].
-    pub(super) fn delays_drain(&mut self, now_ms: u64, room: u64) -> bool {
-        self.is_behind() && self.allowed(now_ms, room) > self.lag()
+    /// Whether a drain must wait for deferred writeback. For `headroom`, see [`Self::take_due`].
+    pub(super) fn delays_drain(&mut self, now_ms: u64, headroom: u64) -> bool {
+        self.is_behind() && self.deferrable_bytes(now_ms, headroom) > self.lag()
     }
 
-    pub(super) fn is_due(&mut self, now_ms: u64, room: u64) -> bool {
-        self.total >= self.allowed(now_ms, room) + PIECE_BYTES
+    pub(super) fn is_due(&mut self, now_ms: u64, headroom: u64) -> bool {
+        self.total >= self.deferrable_bytes(now_ms, headroom) + CHUNK_BYTES
     }
 
-    /// The partitions whose writeback is to begin now, each with the bytes that it leaves for later. `room` is what the ring can take
-    /// before a drain must begin. No more than that is deferred, so the backlog is gone by then.
-    pub(super) fn take_due(&mut self, now_ms: u64, room: u64) -> Vec<(GroupId, u64)> {
+    /// Returns the partitions to write back now, each with the bytes to leave for later. `headroom` is what the ring
+    /// can take before a drain must begin. No more than that is deferred, so the backlog is gone by then.
+    pub(super) fn take_due(&mut self, now_ms: u64, headroom: u64) -> Vec<(GroupId, u64)> {
         let mut due = Vec::new();
-        if !self.is_due(now_ms, room) {
+        if !self.is_due(now_ms, headroom) {
             return due;
         }
-        let allowed = self.allowed(now_ms, room);
+        let allowed = self.deferrable_bytes(now_ms, headroom);
         while self.total > allowed
             && let Some(group) = self.order.pop_front()
             && let Entry::Occupied(mut left) = self.bytes.entry(group)
         {
-            let taken = (self.total - allowed).max(PIECE_BYTES).min(*left.get());
+            let taken = (self.total - allowed).max(CHUNK_BYTES).min(*left.get());
             self.total -= taken;
             *left.get_mut() -= taken;
             due.push((group, *left.get()));
@@ -118,10 +118,10 @@ impl Backlog {
         due
     }
 
-    /// The bytes that may wait now.
-    fn allowed(&mut self, now_ms: u64, room: u64) -> u64 {
+    /// The number of bytes whose writeback may still be deferred.
+    fn deferrable_bytes(&mut self, now_ms: u64, headroom: u64) -> u64 {
         if let Pace::Deferring { since_ms } = self.pace
-            && (self.total >= room || now_ms >= (since_ms + MAX_BURST_MS).min(self.added_at_ms + PAUSE_MS))
+            && (self.total >= headroom || now_ms >= (since_ms + MAX_BURST_MS).min(self.added_at_ms + PAUSE_MS))
         {
             let duration_ms = CATCH_UP_FACTOR * (self.added_at_ms - since_ms).clamp(1, MAX_BURST_MS);
             self.pace = Pace::CatchingUp {
@@ -131,13 +131,13 @@ impl Backlog {
         }
         let deferred = match self.pace {
             Pace::CatchingUp { until_ms, bytes_per_ms } => until_ms.saturating_sub(now_ms) * bytes_per_ms,
-            Pace::Idle | Pace::Deferring { .. } => room,
+            Pace::Idle | Pace::Deferring { .. } => headroom,
         };
-        deferred.min(room).max(self.lag())
+        deferred.min(headroom).max(self.lag())
     }
 
     fn is_behind(&self) -> bool {
-        self.total >= self.lag() + PIECE_BYTES
+        self.total >= self.lag() + CHUNK_BYTES
     }
 
     fn lag(&self) -> u64 {
@@ -151,22 +151,22 @@ mod tests {
 
     /// Adds 64 KiB per millisecond to each of `partitions` in turn, for `load_ms`. Returns the time and bytes of each writeback, and
     /// the last time at which a drain had to wait.
-    fn writebacks(partitions: u64, load_ms: u64, mut room: u64) -> (Vec<(u64, u64)>, u64) {
+    fn writebacks(partitions: u64, load_ms: u64, mut headroom: u64) -> (Vec<(u64, u64)>, u64) {
         let (mut backlog, mut pieces, mut delayed_until_ms) = (Backlog::default(), Vec::new(), 0);
         for now_ms in 0..12_000 {
             if now_ms < load_ms {
                 let group = GroupId::new(uuid::Uuid::nil(), (now_ms % partitions) as i32);
                 backlog.add(group, 64 << 10, now_ms);
-                room = room.saturating_sub(64 << 10);
+                headroom = headroom.saturating_sub(64 << 10);
             }
             let before = backlog.total;
-            if !backlog.take_due(now_ms, room).is_empty() {
+            if !backlog.take_due(now_ms, headroom).is_empty() {
                 pieces.push((now_ms, before - backlog.total));
             }
             assert_eq!(backlog.total, backlog.bytes.values().sum::<u64>());
-            match backlog.delays_drain(now_ms, room) {
+            match backlog.delays_drain(now_ms, headroom) {
                 true => delayed_until_ms = now_ms,
-                false => assert!(backlog.total < MAX_LAG_BYTES + PIECE_BYTES, "a drain finds little"),
+                false => assert!(backlog.total < MAX_LAG_BYTES + CHUNK_BYTES, "a drain finds little"),
             }
         }
         (pieces, delayed_until_ms)
@@ -177,23 +177,23 @@ mod tests {
         let limited_by_time = (12_000, 1 << 30, 3_000, 9_000);
         let limited_by_room = (12_000, 2_000 * (64 << 10), 1_000, 2_000);
         let ended_by_a_pause = (1_000, 1 << 30, 1_250, 3_250);
-        for (load_ms, room, begins_ms, ends_ms) in [limited_by_time, limited_by_room, ended_by_a_pause] {
+        for (load_ms, headroom, begins_ms, ends_ms) in [limited_by_time, limited_by_room, ended_by_a_pause] {
             for partitions in [1, 2, 6, 50, 1_000] {
-                let (pieces, delayed_until_ms) = writebacks(partitions, load_ms, room);
+                let (pieces, delayed_until_ms) = writebacks(partitions, load_ms, headroom);
                 assert!(pieces[0].0.abs_diff(begins_ms) < 150, "{:?}", pieces[0]);
                 assert!(delayed_until_ms.abs_diff(ends_ms) < 150, "{delayed_until_ms}");
-                let is_small = |(_, bytes): &(u64, u64)| (PIECE_BYTES..3 * PIECE_BYTES).contains(bytes);
+                let is_small = |(_, bytes): &(u64, u64)| (CHUNK_BYTES..3 * CHUNK_BYTES).contains(bytes);
                 assert!(pieces.iter().all(is_small), "{partitions}: {pieces:?}");
             }
         }
     }
 
     #[test]
-    fn a_lasting_load_is_deferred_only_once() {
+    fn sustained_load_defers_writeback_only_once() {
         let (mut backlog, group) = (Backlog::default(), GroupId::new(uuid::Uuid::nil(), 0));
-        let mut is_deferred = |now_ms, room| {
-            backlog.add(group, 2 * PIECE_BYTES, now_ms);
-            let is_deferred = backlog.take_due(now_ms, room).is_empty();
+        let mut is_deferred = |now_ms, headroom| {
+            backlog.add(group, 2 * CHUNK_BYTES, now_ms);
+            let is_deferred = backlog.take_due(now_ms, headroom).is_empty();
             backlog.clear();
             is_deferred
         };

@@ -3,10 +3,10 @@
 use super::*;
 
 #[test]
-fn segments_that_an_open_transaction_holds_back_are_lag() {
-    let rig = Rig::with(
+fn segments_blocked_by_open_transaction_count_as_upload_lag() {
+    let rig = Fixture::with(
         STREAM,
-        &[Entry::Record(0), Entry::Of(7), Entry::Record(2), Entry::Record(3)],
+        &[Entry::Record(0), Entry::InTxn(7), Entry::Record(2), Entry::Record(3)],
     );
     let status = || rig.node.remote_status(&rig.partition()).unwrap();
     rig.run_for(5_000);

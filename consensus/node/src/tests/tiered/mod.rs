@@ -34,12 +34,12 @@ const GROUP: GroupId = GroupId::new(Uuid::from_u128(7), 0);
 const NOW_MS: i64 = 1_700_000_000_000;
 const STEP_MS: u64 = 50;
 
-/// What an offset has. A record fills a segment; two markers share one.
+/// The content of one offset. A record fills a segment; two markers share one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Entry {
     Record(u8),
     /// A record in this producer's transaction.
-    Of(i64),
+    InTxn(i64),
     Abort(i64),
     Commit(i64),
 }
@@ -48,18 +48,18 @@ enum Entry {
 const HISTORY: [Entry; 7] = [
     Entry::Record(0),
     Entry::Record(1),
-    Entry::Of(7),
-    Entry::Of(8),
+    Entry::InTxn(7),
+    Entry::InTxn(8),
     Entry::Record(4),
     Entry::Abort(7),
     Entry::Commit(8),
 ];
 
-/// A topic whose uploaded segments leave the disk.
+/// A topic whose local segments are removed after upload.
 const STREAM: &[(&str, &str)] = &[("local.retention.bytes", "1")];
 const TABLE: &[(&str, &str)] = &[("cleanup.policy", "compact"), ("kv.enable", "true")];
 
-struct Rig {
+struct Fixture {
     disk: SimulatedDisk,
     store: SimulatedStore,
     runtime: Arc<SimulatedRuntime>,
@@ -78,11 +78,11 @@ impl Clock for RuntimeClock {
     }
 }
 
-impl Rig {
+impl Fixture {
     /// A node that has written these entries, and uploaded what it can.
     fn with(configs: &[(&str, &str)], entries: &[Entry]) -> Self {
         let (disk, own) = (SimulatedDisk::new(1), member_of(NODE_ID, FOUNDER));
-        let place = ClusterIdentity {
+        let identity = ClusterIdentity {
             directory: Uuid::from_u128(1),
             first: own,
             own,
@@ -90,12 +90,12 @@ impl Rig {
         let meta = Meta {
             cluster_id: "test-cluster".into(),
             node_id: NODE_ID,
-            place: Some(place),
+            place: Some(identity),
         };
         disk.create_dir_all(Path::new("/data")).unwrap();
         write_meta(&disk, Path::new("/data"), &meta).unwrap();
         let rig = Self::start(disk, SimulatedStore::new(SimulatedRuntime::new(0)).direct(), 1);
-        rig.decide(|_| SUPPORTED.iter().map(|it| it.at_max()).collect());
+        rig.commit_metadata(|_| SUPPORTED.iter().map(|it| it.at_max()).collect());
         let topic = Record::Topic(TopicRecord {
             name: "t".to_owned(),
             topic_id: GROUP.topic_id,
@@ -106,7 +106,7 @@ impl Rig {
         let configs =
             configs.map(|(name, value)| Record::config(ResourceType::Topic, "t", name, Some(&(*value).to_owned())));
         let partition = Record::Partition(image::Partition::created(&[NODE_ID], &[NODE_ID]).record(GROUP.topic_id, 0));
-        rig.decide(|_| [topic].into_iter().chain(configs).chain([partition]).collect());
+        rig.commit_metadata(|_| [topic].into_iter().chain(configs).chain([partition]).collect());
         rig.run_for(2_000);
         entries.iter().for_each(|entry| rig.append(*entry));
         rig
@@ -114,7 +114,7 @@ impl Rig {
 
     fn start(disk: SimulatedDisk, store: SimulatedStore, seed: u64) -> Self {
         let runtime = SimulatedRuntime::new(seed);
-        let node = TestNode::opening(&disk, 0, Arc::new(RuntimeClock(runtime.clone())))
+        let node = TestNode::open_options(&disk, 0, Arc::new(RuntimeClock(runtime.clone())))
             .run()
             .unwrap();
         node.start_tiering(RemoteStorage {
@@ -127,7 +127,7 @@ impl Rig {
                 ..RemoteSettings::default()
             },
         });
-        Rig {
+        Fixture {
             disk,
             store,
             runtime,
@@ -152,8 +152,8 @@ impl Rig {
         }
     }
 
-    fn decide(&self, records: impl FnOnce(&Image) -> Vec<Record>) {
-        // It fails if the disk has halted.
+    fn commit_metadata(&self, records: impl FnOnce(&Image) -> Vec<Record>) {
+        // The proposal fails if the disk has halted.
         _ = self.node.propose(|image| Decision {
             records: records(image),
             response: (),
@@ -181,7 +181,7 @@ impl Rig {
         };
         let mut batch = match entry {
             Entry::Record(byte) => record(BatchBuilder::new(Codec::None), byte),
-            Entry::Of(producer) => record(
+            Entry::InTxn(producer) => record(
                 BatchBuilder::new(Codec::None).producer(producer, 0, 0).transactional(),
                 producer as u8,
             ),
@@ -190,7 +190,7 @@ impl Rig {
         };
         batch.admitted = Admitted::Unchecked;
         self.node.append(&self.partition(), &batch).expect("it is appended");
-        self.partition().hurry();
+        self.partition().expedite();
         self.run_for(200);
         self.node.run_retention();
         self.run_for(1_200);
@@ -222,7 +222,7 @@ impl Rig {
                 entries.push(match Marker::read(&header, &batch) {
                     Some(marker) if marker.commits => Entry::Commit(marker.producer_id),
                     Some(marker) => Entry::Abort(marker.producer_id),
-                    None if header.is_of_transaction() => Entry::Of(header.producer_id),
+                    None if header.is_of_transaction() => Entry::InTxn(header.producer_id),
                     None => Entry::Record(
                         Records::new(&batch, 1 << 20)
                             .unwrap()
@@ -244,7 +244,7 @@ impl Rig {
         ready(Inspector::new(&bucket, GROUP, true).verify_newest()).unwrap()
     }
 
-    /// The log has these entries, takes more and uploads them, and the store is intact.
+    /// Asserts that the log has these entries, accepts and uploads more, and that the store is intact.
     #[track_caller]
     fn assert_continues(&self, entries: &[Entry]) {
         assert_eq!(self.read().0, entries);
@@ -262,9 +262,9 @@ impl Rig {
     }
 }
 
-impl Drop for Rig {
+impl Drop for Fixture {
     fn drop(&mut self) {
-        // Its tasks hold the node.
+        // The runtime's tasks keep the node alive.
         self.runtime.stop();
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::fixture::batch;
 use crate::watchdog::Delays;
 
-fn pending(rig: &Rig) -> Vec<&'static str> {
+fn pending(rig: &Fixture) -> Vec<&'static str> {
     let delays = Delays {
         retention_ms: 0,
         cleaner_ms: Some(0),
@@ -17,13 +17,13 @@ fn pending(rig: &Rig) -> Vec<&'static str> {
         .collect()
 }
 
-fn set(rig: &Rig, name: &str, value: &str) {
-    rig.decide(|_| vec![Record::config(ResourceType::Topic, "t", name, Some(&value.to_owned()))]);
+fn set(rig: &Fixture, name: &str, value: &str) {
+    rig.commit_metadata(|_| vec![Record::config(ResourceType::Topic, "t", name, Some(&value.to_owned()))]);
 }
 
 #[test]
 fn commits_and_transactions_are_pending_until_they_end() {
-    let rig = Rig::with(&[], &[Entry::Record(0), Entry::Of(7), Entry::Record(2)]);
+    let rig = Fixture::with(&[], &[Entry::Record(0), Entry::InTxn(7), Entry::Record(2)]);
     assert_eq!(pending(&rig), ["transaction_stalled"]);
     rig.append(Entry::Abort(7));
     assert_eq!(pending(&rig), [""; 0]);
@@ -35,7 +35,7 @@ fn commits_and_transactions_are_pending_until_they_end() {
 
 #[test]
 fn work_is_pending_if_tiering_stops_without_an_error() {
-    let rig = Rig::with(&[], &HISTORY);
+    let rig = Fixture::with(&[], &HISTORY);
     assert_eq!(pending(&rig), [""; 0]);
     rig.node.stop_tiering();
     rig.append(Entry::Record(7));
@@ -54,7 +54,7 @@ fn work_is_pending_if_tiering_stops_without_an_error() {
 #[test]
 fn compaction_is_pending_in_both_tiers_if_nothing_runs_it() {
     let configs = [TABLE, &[("min.cleanable.dirty.ratio", "1")]].concat();
-    let rig = Rig::with(&configs, &HISTORY);
+    let rig = Fixture::with(&configs, &HISTORY);
     assert_eq!(pending(&rig), [""; 0]);
     rig.node.stop_tiering();
     set(&rig, "min.cleanable.dirty.ratio", "0.1");

@@ -7,24 +7,24 @@ use storage::planted::Defect;
 
 use super::*;
 use crate::RecoverMetadata;
-use crate::fixture::catches;
+use crate::fixture::assert_detects;
 use crate::metadata::decide::renew;
 use crate::metadata::record::Renewal;
 use crate::metadata::remote_repair::{Options, Request};
 
 /// A survivor that has only these entries, with the store of the whole history.
-fn survivor(configs: &[(&str, &str)], entries: &[Entry]) -> Rig {
-    let store = Rig::with(configs, &HISTORY).store.clone();
-    Rig::with(configs, entries).restart_with(store)
+fn survivor(configs: &[(&str, &str)], entries: &[Entry]) -> Fixture {
+    let store = Fixture::with(configs, &HISTORY).store.clone();
+    Fixture::with(configs, entries).restart_with(store)
 }
 
-/// Does nothing if it was decided before.
-fn recover(rig: &Rig) {
+/// Runs an unclean recovery, unless the metadata already records one.
+fn recover(rig: &Fixture) {
     let renewal = Renewal::Group {
         node: NODE_ID,
         term: FIRST_RECOVERY_EPOCH as u64,
     };
-    rig.decide(|image| Vec::from_iter(renew(image, GROUP, member_of(NODE_ID, FOUNDER), renewal)));
+    rig.commit_metadata(|image| Vec::from_iter(renew(image, GROUP, member_of(NODE_ID, FOUNDER), renewal)));
     rig.run_for(4_000);
 }
 
@@ -37,15 +37,15 @@ fn is_recovered(configs: &[(&str, &str)], entries: &[Entry]) -> bool {
 }
 
 #[test]
-fn every_survivor_continues_after_the_remote_log_with_its_transactions_ended() {
+fn recovery_resumes_at_remote_end_and_completes_open_transactions() {
     let deposed = [0, 1, 20, 21, 22, 23, 24, 25].map(Entry::Record);
     for configs in [STREAM, TABLE] {
         assert!((0..=HISTORY.len()).all(|len| is_recovered(configs, &HISTORY[..len])));
     }
     // A leader that was cut off has records which were never committed, so never uploaded.
     let (rig, store) = (
-        Rig::with(&[("remote.log.copy.disable", "true")], &deposed),
-        Rig::with(STREAM, &HISTORY).store.clone(),
+        Fixture::with(&[("remote.log.copy.disable", "true")], &deposed),
+        Fixture::with(STREAM, &HISTORY).store.clone(),
     );
     let rig = rig.restart_with(store);
     recover(&rig);
@@ -55,12 +55,12 @@ fn every_survivor_continues_after_the_remote_log_with_its_transactions_ended() {
 }
 
 #[test]
-fn planted_defects_of_recovery_are_caught() {
-    catches(Defect::RemoteRecoveryKeepsPointer, || {
+fn detects_injected_recovery_defects() {
+    assert_detects(Defect::RemoteRecoveryKeepsPointer, || {
         is_recovered(STREAM, &HISTORY[..2])
     });
     for len in [2, 5] {
-        catches(Defect::RemoteRecoveryLeavesTransactions, || {
+        assert_detects(Defect::RemoteRecoveryLeavesTransactions, || {
             is_recovered(STREAM, &HISTORY[..len])
         });
     }
@@ -71,8 +71,8 @@ fn a_power_cut_at_any_step_of_a_recovery_loses_nothing() {
     let is_full_size = std::env::var("WEIR_TEST_SIZE").is_ok_and(|size| size == "full");
     let stride = if is_full_size { 1 } else { 7 };
     for (configs, len) in [(STREAM, 2), (STREAM, 5), (TABLE, 2)] {
-        let whole = Rig::with(configs, &HISTORY).store.clone();
-        let begin = || Rig::with(configs, &HISTORY[..len]).restart_with(copy_of(&whole));
+        let whole = Fixture::with(configs, &HISTORY).store.clone();
+        let begin = || Fixture::with(configs, &HISTORY[..len]).restart_with(copy_of(&whole));
         let rig = begin();
         let before = rig.disk.operations();
         recover(&rig);
@@ -103,7 +103,7 @@ fn copy_of(store: &SimulatedStore) -> SimulatedStore {
 }
 
 #[test]
-fn a_survivor_takes_no_write_until_the_store_has_answered() {
+fn recovering_partition_rejects_writes_until_store_responds() {
     let rig = survivor(STREAM, &HISTORY[..2]);
     let owner = rig.store.object("owner");
     rig.store.set_object("owner", None);
@@ -121,7 +121,7 @@ fn a_survivor_takes_no_write_until_the_store_has_answered() {
 
 #[test]
 fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
-    let rig = Rig::with(STREAM, &HISTORY);
+    let rig = Fixture::with(STREAM, &HISTORY);
     let (disk, store, meta) = (rig.disk.clone(), rig.store.clone(), rig.node.meta().clone());
     drop(rig);
     disk.kill(false);
@@ -132,8 +132,8 @@ fn recovered_metadata_expires_nothing_until_its_settings_are_confirmed() {
     }
     .run(true)
     .unwrap();
-    let rig = Rig::start(disk, store, 2);
-    rig.decide(|_| {
+    let rig = Fixture::start(disk, store, 2);
+    rig.commit_metadata(|_| {
         vec![Record::config(
             ResourceType::Topic,
             "t",

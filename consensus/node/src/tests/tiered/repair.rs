@@ -5,7 +5,7 @@ use remote::Manifest;
 use super::*;
 use crate::metadata::remote_repair::{Options, Reply, Report, Request};
 
-impl Rig {
+impl Fixture {
     pub(super) fn request(&self, request: &Request) -> Report {
         for _ in 0..100 {
             match self.node.repair_remote(request) {
@@ -23,15 +23,15 @@ impl Rig {
         self.request(&Request::Partition("t".to_owned(), 0, options))
     }
 
-    /// Removes the objects whose names have this part.
-    fn lose(&self, part: &str) {
+    /// Removes the objects whose names contain `part`.
+    fn remove_objects(&self, part: &str) {
         let mut names = self.store.names("");
         names.retain(|it| it.contains(part));
         assert!(!names.is_empty());
         names.iter().for_each(|name| self.store.set_object(name, None));
     }
 
-    /// Without a cache.
+    /// Restarts the node, which empties its cache.
     fn restart(self) -> Self {
         let store = self.store.clone();
         let rig = self.restart_with(store);
@@ -47,11 +47,11 @@ fn segment_at(offset: i64) -> String {
 #[test]
 fn lost_manifests_and_pages_are_rebuilt_as_they_were() {
     for parts in [&["/manifest/"][..], &[".page"], &["/manifest/", ".page"]] {
-        let rig = Rig::with(STREAM, &HISTORY[..1]).restart();
+        let rig = Fixture::with(STREAM, &HISTORY[..1]).restart();
         HISTORY[1..].iter().for_each(|entry| rig.append(*entry));
         assert_eq!(rig.repair(false), Report::default());
         let before = rig.inspect();
-        parts.iter().for_each(|part| rig.lose(part));
+        parts.iter().for_each(|part| rig.remove_objects(part));
         assert!(!rig.inspect().faults.is_empty());
         let rig = rig.restart();
         let report = rig.repair(false);
@@ -67,7 +67,7 @@ fn lost_manifests_and_pages_are_rebuilt_as_they_were() {
 #[test]
 fn a_segment_that_the_leader_still_has_is_uploaded_again() {
     for configs in [&[][..], TABLE] {
-        let rig = Rig::with(configs, &HISTORY);
+        let rig = Fixture::with(configs, &HISTORY);
         let name = rig.inspect().segments[2].id.name(GROUP);
         let mut bytes = rig.store.object(&name).unwrap().to_vec();
         bytes[100] ^= 1;
@@ -86,9 +86,9 @@ fn a_segment_that_the_leader_still_has_is_uploaded_again() {
 }
 
 #[test]
-fn a_gap_is_named_and_skipped_only_with_consent() {
-    let rig = Rig::with(STREAM, &HISTORY);
-    rig.lose(&segment_at(1));
+fn repair_reports_gap_and_skips_it_only_if_loss_is_accepted() {
+    let rig = Fixture::with(STREAM, &HISTORY);
+    rig.remove_objects(&segment_at(1));
     let (names, report) = (rig.store.names(""), rig.repair(false));
     assert_eq!(
         report.problems.last().unwrap(),
@@ -101,11 +101,11 @@ fn a_gap_is_named_and_skipped_only_with_consent() {
 }
 
 #[test]
-fn an_old_copy_keeps_its_own_log_only_with_consent() {
+fn stale_node_overwrites_diverged_remote_log_only_if_loss_is_accepted() {
     // The other history has had more elections than the copy.
-    let other = Rig::with(STREAM, &HISTORY[..2]).restart().restart().restart();
+    let other = Fixture::with(STREAM, &HISTORY[..2]).restart().restart().restart();
     HISTORY[2..].iter().for_each(|entry| other.append(*entry));
-    let rig = Rig::with(STREAM, &HISTORY[..2]).restart_with(other.store.clone());
+    let rig = Fixture::with(STREAM, &HISTORY[..2]).restart_with(other.store.clone());
     let verify = || rig.node.repair_remote(&Request::Pointer("t".to_owned(), 0));
     assert!(matches!(verify(), Reply::Running | Reply::NotLeader));
     rig.run_for(500);
@@ -125,21 +125,21 @@ fn an_old_copy_keeps_its_own_log_only_with_consent() {
 }
 
 #[test]
-fn an_old_copy_that_has_every_record_loses_none() {
-    let other = Rig::with(STREAM, &HISTORY).restart().restart().restart();
-    other.lose("/manifest/");
+fn repair_from_stale_node_with_all_records_is_lossless() {
+    let other = Fixture::with(STREAM, &HISTORY).restart().restart().restart();
+    other.remove_objects("/manifest/");
     assert!(other.repair(false).repaired);
-    let rig = Rig::with(STREAM, &HISTORY).restart_with(other.store.clone());
+    let rig = Fixture::with(STREAM, &HISTORY).restart_with(other.store.clone());
     let report = rig.repair(false);
     assert!(report.repaired && report.losses.is_empty(), "{report:?}");
     rig.restart().assert_continues(&HISTORY);
 }
 
 #[test]
-fn an_owner_is_written_to_an_empty_store_only_with_consent() {
-    let (rig, mut options) = (Rig::with(STREAM, &HISTORY), Options::default());
+fn repair_claims_empty_store_only_if_loss_is_accepted() {
+    let (rig, mut options) = (Fixture::with(STREAM, &HISTORY), Options::default());
     let owner = rig.store.object("owner");
-    rig.lose("");
+    rig.remove_objects("");
     assert!(!rig.request(&Request::Store(options)).repaired);
     assert!(rig.store.names("").is_empty());
     options.accepts_loss = true;
@@ -153,10 +153,10 @@ fn an_owner_is_written_to_an_empty_store_only_with_consent() {
 }
 
 #[test]
-fn the_objects_of_a_failed_round_do_not_make_a_mount_point_the_store() {
-    let rig = Rig::with(STREAM, &HISTORY);
+fn repair_does_not_claim_store_with_only_uncommitted_objects() {
+    let rig = Fixture::with(STREAM, &HISTORY);
     let mut id = rig.partition().remote_pointer().unwrap().manifest;
-    rig.lose("");
+    rig.remove_objects("");
     id.round.counter += 1;
     for kind in [remote::Kind::Segment, remote::Kind::Manifest] {
         id.kind = kind;
@@ -168,9 +168,9 @@ fn the_objects_of_a_failed_round_do_not_make_a_mount_point_the_store() {
 
 #[test]
 fn verify_ignores_what_a_newer_manifest_has_dropped() {
-    let rig = Rig::with(STREAM, &HISTORY);
+    let rig = Fixture::with(STREAM, &HISTORY);
     let old = rig.inspect().manifest.unwrap().id;
-    rig.lose(&segment_at(1));
+    rig.remove_objects(&segment_at(1));
     let bucket = Bucket::new(Arc::new(rig.store.direct()));
     let verify = |ids: [remote::ObjectId; 2]| {
         let ids = std::cell::RefCell::new(ids.into_iter());

@@ -15,7 +15,7 @@ const LOG_TARGET: &str = "broker::node::rebalance";
 #[derive(Debug, Default)]
 pub(super) struct Rebalancing {
     liveness: Mutex<Liveness>,
-    /// With the controller epoch that it belongs to.
+    /// The executor and the controller epoch in which it was created.
     executor: Mutex<Option<(i32, Executor)>>,
     /// Held during a preview, so that requests for them use one core at most.
     previewing: Mutex<()>,
@@ -25,7 +25,7 @@ impl Node {
     /// One pass of rebalancing, which may take seconds if it has to plan. Call it every second on every node, and several times a
     /// second while it returns `true`.
     pub fn rebalance(&self, settings: &Settings, source: UsageSource<'_>) -> bool {
-        let (image, state) = (Arc::clone(&self.image()), &self.changes.rebalancing);
+        let (image, state) = (Arc::clone(&self.image()), &self.reassignments.rebalancing);
         state.liveness.lock().observe(&image, self.context.clock.monotonic_ms());
         let mut slot = state.executor.lock();
         let Some(epoch) = self.hosted.metadata().established_epoch() else {
@@ -62,18 +62,18 @@ impl Node {
 
     /// Plans a rebalance without starting it, which may take seconds.
     pub fn preview_rebalance(&self, settings: &Settings, source: UsageSource<'_>, lists_moves: bool) -> Preview {
-        let _one_at_a_time = self.changes.rebalancing.previewing.lock();
+        let _one_at_a_time = self.reassignments.rebalancing.previewing.lock();
         let image = Arc::clone(&self.image());
         self.with_facts(settings, |facts| rebalance::preview(&image, facts, source, lists_moves))
     }
 
     fn with_facts<T>(&self, settings: &Settings, decide: impl FnOnce(&Facts<'_>) -> T) -> T {
-        let liveness = self.changes.rebalancing.liveness.lock().clone();
+        let liveness = self.reassignments.rebalancing.liveness.lock().clone();
         decide(&Facts {
             settings,
             now_ms: self.context.clock.monotonic_ms(),
             liveness: &liveness,
-            leader_of: &|group| self.living_leader(group).map(|it| (it.node_id, it.in_sync)),
+            leader_of: &|group| self.live_leader(group).map(|it| (it.node_id, it.in_sync)),
         })
     }
 

@@ -12,7 +12,7 @@ impl Node {
     /// As the controller: see [`maintain_tie_breakers`].
     pub fn maintain_tie_breakers(&self, internal: &[&str]) {
         if self.is_controller() {
-            self.decide("placing tie-breakers", |image| maintain_tie_breakers(image, internal));
+            self.propose_or_warn("placing tie-breakers", |image| maintain_tie_breakers(image, internal));
         }
     }
 

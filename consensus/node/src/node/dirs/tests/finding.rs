@@ -1,4 +1,4 @@
-//! Directories that are not what they were: missing, swapped, another node's, failed, replaced.
+//! Log directories that are missing, swapped, foreign, failed or replaced.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use storage::disk::simulated::{CrashOptions, Fault};
 use storage::disk::{Disk, SimulatedDisk, read_file};
 
-use super::{PATHS, change, create, disks, move_all, read, setting, start, start_with, wish, write};
+use super::{PATHS, commit_metadata, create, disks, move_all, read, request_move, setting, start, start_with, write};
 use crate::data_dir::roster::Roster;
 use crate::fixture::TestNode;
 use crate::metadata::image::{CORDONED, ResourceType};
@@ -14,55 +14,56 @@ use crate::node::dirs::moves::MoveError;
 use crate::store::dirs::FurtherDirs;
 use crate::{FaultKind, Node, Partition, SystemClock, check_first, read_meta};
 
-/// The disks of a node that has stopped, with one record in `t-0`, `t-1` and `t-2`, which lie in the directories of those places.
-fn used(seed: u64) -> [SimulatedDisk; 3] {
+/// The disks of a stopped node. Directory N holds partition `t-N` with one record.
+fn populated_disks(seed: u64) -> [SimulatedDisk; 3] {
     let disks = disks(seed);
     let node = start(&disks).unwrap();
     create(&node, "t", 3, &[]);
-    for place in 0..3 {
-        wish(&node, &of(&node, place), place).unwrap();
+    for dir_index in 0..3 {
+        request_move(&node, &partition_at(&node, dir_index), dir_index).unwrap();
         move_all(&node);
-        write(&node, &of(&node, place), "key", "value").unwrap();
+        write(&node, &partition_at(&node, dir_index), "key", "value").unwrap();
     }
     node.stop();
     disks
 }
 
-fn of(node: &Node, index: usize) -> Arc<Partition> {
+fn partition_at(node: &Node, index: usize) -> Arc<Partition> {
     node.topics().partition("t", index as i32).unwrap()
 }
 
-/// How many records can be read in each.
+/// The number of readable records in each partition.
 fn records(node: &Node) -> [usize; 3] {
-    [0, 1, 2].map(|index| read(&of(node, index)).len())
+    [0, 1, 2].map(|index| read(&partition_at(node, index)).len())
 }
 
-fn why_offline(node: &Node) -> Vec<&str> {
+fn offline_reasons(node: &Node) -> Vec<&str> {
     node.log_dirs().iter().filter_map(|dir| dir.why_offline()).collect()
 }
 
 #[test]
-fn what_one_directory_had_opens_among_several_and_earlier_releases_are_kept_out() {
+fn adding_directories_keeps_data_and_raises_format() {
     let disks = disks(1);
     let node = start_with(&disks[0], &[]).unwrap();
     create(&node, "t", 3, &[]);
-    (0..3).for_each(|index| _ = write(&node, &of(&node, index), "key", "value"));
-    let format =
-        |place: usize| read_file(&disks[place], &Path::new(PATHS[place]).join("weir.meta")).unwrap()[..9].to_vec();
+    (0..3).for_each(|index| _ = write(&node, &partition_at(&node, index), "key", "value"));
+    let format = |dir_index: usize| {
+        read_file(&disks[dir_index], &Path::new(PATHS[dir_index]).join("weir.meta")).unwrap()[..9].to_vec()
+    };
     assert_eq!(format(0), b"format=1\n");
     assert_eq!(Roster::read(&disks[0], Path::new(PATHS[0])).unwrap(), None);
     drop(node);
     let node = start(&disks).unwrap();
     assert_eq!(records(&node), [1, 1, 1]);
-    assert!((0..3).all(|place| format(place) == b"format=5\n"));
+    assert!((0..3).all(|dir_index| format(dir_index) == b"format=5\n"));
     create(&node, "new", 4, &[]);
-    let places = (0..4).map(|index| node.topics().partition("new", index).unwrap().dir().place);
-    assert_eq!(places.filter(|place| *place == 0).count(), 0);
+    let places = (0..4).map(|index| node.topics().partition("new", index).unwrap().dir().index);
+    assert_eq!(places.filter(|dir_index| *dir_index == 0).count(), 0);
 }
 
 #[test]
-fn a_directory_that_is_not_there_is_left_alone_and_loses_nothing() {
-    let (disks, others, empty) = (used(1), used(2), SimulatedDisk::new(9));
+fn missing_directory_goes_offline_without_data_loss() {
+    let (disks, others, empty) = (populated_disks(1), populated_disks(2), SimulatedDisk::new(9));
     let c = (PATHS[2], &disks[2]);
     for (further, why) in [
         (vec![(PATHS[1], &empty), c], "mount its disk"),
@@ -72,12 +73,12 @@ fn a_directory_that_is_not_there_is_left_alone_and_loses_nothing() {
         let before = others[1].list(Path::new(PATHS[1])).unwrap();
         let node = start_with(&disks[0], &further).unwrap();
         assert!(
-            matches!(why_offline(&node)[..], [reason] if reason.contains(why)),
+            matches!(offline_reasons(&node)[..], [reason] if reason.contains(why)),
             "{why}"
         );
         assert_eq!(records(&node), [1, 0, 1]);
-        assert_eq!(of(&node, 1).trouble().unwrap().kind, FaultKind::Failed);
-        assert_eq!(write(&node, &of(&node, 1), "key", "refused"), None);
+        assert_eq!(partition_at(&node, 1).trouble().unwrap().kind, FaultKind::Failed);
+        assert_eq!(write(&node, &partition_at(&node, 1), "key", "refused"), None);
         node.stop();
         assert!(empty.list(Path::new(PATHS[1])).is_err());
         assert_eq!(others[1].list(Path::new(PATHS[1])).unwrap(), before);
@@ -86,23 +87,23 @@ fn a_directory_that_is_not_there_is_left_alone_and_loses_nothing() {
 }
 
 #[test]
-fn disks_that_have_changed_places_are_known_by_their_ids() {
-    let disks = used(1);
+fn swapped_disks_are_recognized_by_id() {
+    let disks = populated_disks(1);
     disks[1].rename(Path::new(PATHS[1]), Path::new(PATHS[2])).unwrap();
     disks[2].rename(Path::new(PATHS[2]), Path::new(PATHS[1])).unwrap();
-    // While the other one is not mounted, its place is not taken for a new directory.
+    // The mount point of the unmounted disk must not be initialized as a new directory.
     let empty = SimulatedDisk::new(9);
     let node = start_with(&disks[0], &[(PATHS[1], &disks[2]), (PATHS[2], &empty)]).unwrap();
-    assert_eq!((records(&node), why_offline(&node).len()), ([1, 0, 1], 1));
+    assert_eq!((records(&node), offline_reasons(&node).len()), ([1, 0, 1], 1));
     assert!(empty.list(Path::new(PATHS[2])).is_err());
     drop(node);
     let node = start_with(&disks[0], &[(PATHS[1], &disks[2]), (PATHS[2], &disks[1])]).unwrap();
-    assert_eq!((records(&node), why_offline(&node).len()), ([1, 1, 1], 0));
+    assert_eq!((records(&node), offline_reasons(&node).len()), ([1, 1, 1], 0));
 }
 
 #[test]
-fn what_would_begin_a_new_node_or_take_anothers_directory_is_refused() {
-    let disks = used(1);
+fn rejects_empty_first_directory_and_foreign_directories() {
+    let disks = populated_disks(1);
     let refusal = |disk, further: &str| {
         check_first(disk, Path::new("/empty"), &[further.into()])
             .unwrap_err()
@@ -122,18 +123,18 @@ fn what_would_begin_a_new_node_or_take_anothers_directory_is_refused() {
 }
 
 #[test]
-fn a_disk_that_fails_takes_only_its_partitions_out() {
-    let disks = used(1);
+fn disk_failure_affects_only_its_own_partitions() {
+    let disks = populated_disks(1);
     let node = start(&disks).unwrap();
     disks[1].fail_next(Fault::SyncDirError, Path::new(PATHS[1]), u32::MAX);
     node.log_dirs().iter().skip(1).for_each(|dir| dir.probe());
-    // The third does not answer, and somebody is kept in its replica.
-    let third = of(&node, 2);
+    // The third disk hangs while a thread holds its replica's lock.
+    let third = partition_at(&node, 2);
     let kept = third.lock_replica();
-    node.log_dirs()[2].watched(|| {
-        node.context.dirs.watch(30_000, &node.hosted);
-        assert_eq!(why_offline(&node).len(), 1);
-        node.context.dirs.watch(1, &node.hosted);
+    node.log_dirs()[2].track_io(|| {
+        node.context.dirs.check_timeouts(30_000, &node.hosted);
+        assert_eq!(offline_reasons(&node).len(), 1);
+        node.context.dirs.check_timeouts(1, &node.hosted);
     });
     assert!(
         third
@@ -142,9 +143,9 @@ fn a_disk_that_fails_takes_only_its_partitions_out() {
     );
     assert_eq!((third.leader_epoch(), node.out_of_service().len()), (None, 2));
     drop(kept);
-    assert_eq!(wish(&node, &of(&node, 0), 1), Err(MoveError::Storage));
+    assert_eq!(request_move(&node, &partition_at(&node, 0), 1), Err(MoveError::Storage));
     create(&node, "new", 2, &[]);
-    for partition in [of(&node, 0), node.topics().partition("new", 1).unwrap()] {
+    for partition in [partition_at(&node, 0), node.topics().partition("new", 1).unwrap()] {
         assert!(write(&node, &partition, "key", "more").is_some());
     }
     drop((node, third));
@@ -154,28 +155,31 @@ fn a_disk_that_fails_takes_only_its_partitions_out() {
 }
 
 #[test]
-fn what_lay_on_a_disk_that_is_replaced_is_damaged_and_the_old_one_never_counts_again() {
-    let (disks, first, lost) = (used(1), Path::new(PATHS[0]), Path::new(PATHS[1]));
-    // The tool sees one tree, in which the lost one is not.
+fn replacing_a_disk_marks_its_partitions_corrupt_and_rejects_the_old_disk() {
+    let (disks, first, lost) = (populated_disks(1), Path::new(PATHS[0]), Path::new(PATHS[1]));
+    // The tool sees a single filesystem, without the lost directory.
     let mut roster = Roster::read(&disks[0], first).unwrap().unwrap();
     assert!(roster.replace(&disks[1], first, lost, lost).is_err(), "it is there");
     roster.replace(&disks[0], first, lost, lost).unwrap();
     let node = start(&disks).unwrap();
-    assert!(why_offline(&node)[0].contains("was replaced"));
+    assert!(offline_reasons(&node)[0].contains("was replaced"));
     drop(node);
     let node = start_with(&disks[0], &[(PATHS[1], &disks[0]), (PATHS[2], &disks[2])]).unwrap();
-    assert_eq!((records(&node), why_offline(&node).len()), ([1, 0, 1], 0));
-    assert_eq!(of(&node, 1).trouble().unwrap().kind, FaultKind::Damaged);
+    assert_eq!((records(&node), offline_reasons(&node).len()), ([1, 0, 1], 0));
+    assert_eq!(partition_at(&node, 1).trouble().unwrap().kind, FaultKind::Damaged);
 }
 
 #[test]
-fn a_cordoned_directory_gets_nothing_and_may_leave_once_it_is_empty() {
-    let disks = used(1);
+fn cordoned_directory_gets_no_partitions_and_is_removable_when_empty() {
+    let disks = populated_disks(1);
     let node = start(&disks).unwrap();
-    change(&node, vec![setting(ResourceType::Broker, "1", (CORDONED, "/b/"))]);
-    assert_eq!(wish(&node, &of(&node, 0), 1), Err(MoveError::Cordoned));
+    commit_metadata(&node, vec![setting(ResourceType::Broker, "1", (CORDONED, "/b/"))]);
+    assert_eq!(
+        request_move(&node, &partition_at(&node, 0), 1),
+        Err(MoveError::Cordoned)
+    );
     create(&node, "new", 4, &[]);
-    wish(&node, &of(&node, 1), 2).unwrap();
+    request_move(&node, &partition_at(&node, 1), 2).unwrap();
     move_all(&node);
     let left = disks[1].list(Path::new(PATHS[1])).unwrap();
     assert!(
@@ -198,8 +202,8 @@ fn a_directory_with_only_its_reserve_left_gets_no_partitions() {
         dirs: vec![(PATHS[1].into(), Arc::new(disks[1].clone()) as Arc<dyn Disk>)],
         ..FurtherDirs::default()
     };
-    let opening = TestNode::opening(&disks[0], reserve, Arc::new(SystemClock::default()));
+    let opening = TestNode::open_options(&disks[0], reserve, Arc::new(SystemClock::default()));
     let node = opening.run_with(further).unwrap();
     create(&node, "t", 4, &[]);
-    assert_eq!([0, 1, 2, 3].map(|index| of(&node, index).dir().place), [0; 4]);
+    assert_eq!([0, 1, 2, 3].map(|index| partition_at(&node, index).dir().index), [0; 4]);
 }

@@ -7,15 +7,15 @@ use consensus::{AppendError, BatchEnd, Fate};
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, ProducedBatch};
 
-use super::{create, disks, move_all, start, wish, write};
+use super::{create, disks, move_all, request_move, start, write};
 use crate::{FaultKind, Node, NodeThreads, Partition};
 
-fn made_in(node: &Node, topic: &str, place: usize) -> Arc<Partition> {
+fn create_in_dir(node: &Node, topic: &str, dir_index: usize) -> Arc<Partition> {
     create(node, topic, 1, &[]);
-    _ = wish(node, &node.topics().partition(topic, 0).unwrap(), place);
+    _ = request_move(node, &node.topics().partition(topic, 0).unwrap(), dir_index);
     move_all(node);
     let partition = node.topics().partition(topic, 0).unwrap();
-    assert_eq!(partition.dir().place, place);
+    assert_eq!(partition.dir().index, dir_index);
     partition
 }
 
@@ -34,9 +34,9 @@ fn await_commit(partition: &Partition, end: BatchEnd, meanwhile: impl Fn()) {
 }
 
 #[test]
-fn nothing_waits_for_a_stuck_lock_and_its_directory_refuses_appends() {
+fn stuck_lock_blocks_no_caller_and_its_directory_rejects_appends() {
     let node = start(&disks(1)).unwrap();
-    let (hung, healthy) = (made_in(&node, "hung", 1), made_in(&node, "healthy", 2));
+    let (hung, healthy) = (create_in_dir(&node, "hung", 1), create_in_dir(&node, "healthy", 2));
     let watch = |seconds| (0..seconds).for_each(|_| node.context.dirs.watch_locks(1_000, &node.hosted));
     for _ in 0..5 {
         let _held_briefly = hung.lock_replica();
@@ -59,23 +59,23 @@ fn nothing_waits_for_a_stuck_lock_and_its_directory_refuses_appends() {
 }
 
 #[test]
-fn a_pass_begins_without_a_partition_whose_lock_is_stalled() {
+fn flush_pass_skips_partition_with_stalled_lock() {
     let node = start(&disks(1)).unwrap();
-    let (stalled, other) = (made_in(&node, "stalled", 1), made_in(&node, "other", 1));
+    let (stalled, other) = (create_in_dir(&node, "stalled", 1), create_in_dir(&node, "other", 1));
     let ends = [&stalled, &other].map(|it| node.append(it, &batch()).unwrap().end());
 
     let held = stalled.lock_replica();
     let threads = NodeThreads::start(&node).unwrap();
-    await_commit(&other, ends[1], || node.flusher.hurry());
+    await_commit(&other, ends[1], || node.flusher.expedite());
     drop(held);
     await_commit(&stalled, ends[0], || node.housekeep());
     threads.stop();
 }
 
 #[test]
-fn a_pass_reports_to_a_partition_whose_lock_is_stalled_last() {
+fn flush_pass_notifies_partition_with_stalled_lock_last() {
     let node = start(&disks(1)).unwrap();
-    let (stalled, other) = (made_in(&node, "stalled", 0), made_in(&node, "other", 0));
+    let (stalled, other) = (create_in_dir(&node, "stalled", 0), create_in_dir(&node, "other", 0));
     let ends = [&stalled, &other].map(|it| node.append(it, &batch()).unwrap().end());
     let mut pass = node.flusher.begin().unwrap();
     node.flusher.sync(&mut pass);

@@ -1,46 +1,46 @@
-//! What else happens to a partition that moves, or has moved.
+//! Deletion and repair of a partition during or after a move.
 
 use std::sync::Arc;
 
 use storage::log::{LOG, repair};
 
-use super::{change, create, disks, move_all, read, start, wish, write};
+use super::{commit_metadata, create, disks, move_all, read, request_move, start, write};
 use crate::metadata::record::{Record, RemoveTopicRecord};
-use crate::node::dirs::copy::Copy;
+use crate::node::dirs::copy::LogCopy;
 use crate::{Node, Partition, future_of};
 
-/// Makes the topic `t`, and has its partition lie in a directory.
-fn made_in(node: &Node, place: usize) -> Arc<Partition> {
+/// Creates the topic `t` and moves its partition to the given directory.
+fn create_in_dir(node: &Node, dir_index: usize) -> Arc<Partition> {
     create(node, "t", 1, &[]);
-    wish(node, &found(node), place).unwrap();
+    request_move(node, &current_partition(node), dir_index).unwrap();
     move_all(node);
-    found(node)
+    current_partition(node)
 }
 
-fn found(node: &Node) -> Arc<Partition> {
+fn current_partition(node: &Node) -> Arc<Partition> {
     node.topics().partition("t", 0).unwrap()
 }
 
 #[test]
-fn the_move_of_a_deleted_topic_leaves_one_of_its_name_alone() {
+fn move_of_deleted_topic_does_not_affect_recreated_topic() {
     let disks = disks(1);
     let node = start(&disks).unwrap();
-    let (old, to) = (made_in(&node, 0), node.log_dirs()[1].clone());
-    let mut copy = Copy::begin(to.clone(), future_of(&to.of_partition("t", old.id), old.id)).unwrap();
+    let (old, to) = (create_in_dir(&node, 0), node.log_dirs()[1].clone());
+    let mut copy = LogCopy::begin(to.clone(), future_of(&to.partition_path("t", old.id), old.id)).unwrap();
     let topic_id = old.id.topic_id;
-    change(&node, vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
-    write(&node, &made_in(&node, 1), "key", "value").unwrap();
-    assert!(!node.switch(&old, &to, &mut copy).unwrap());
+    commit_metadata(&node, vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+    write(&node, &create_in_dir(&node, 1), "key", "value").unwrap();
+    assert!(!node.switch_dir(&old, &to, &mut copy).unwrap());
     node.stop();
     drop((node, old, copy));
-    assert_eq!(read(&found(&start(&disks).unwrap())).len(), 1);
+    assert_eq!(read(&current_partition(&start(&disks).unwrap())).len(), 1);
 }
 
 #[test]
 fn a_log_that_is_repaired_stays_in_its_directory() {
     let disks = disks(1);
     let node = start(&disks).unwrap();
-    let partition = made_in(&node, 1);
+    let partition = create_in_dir(&node, 1);
     write(&node, &partition, "key", "value").unwrap();
     node.stop();
     let (files, journal) = (partition.reader().files(), &node.context.journal);

@@ -1,4 +1,4 @@
-//! A node on three simulated disks, without threads: all that happens follows from the order of the calls.
+//! A node on three simulated disks. It has no threads, so the tests are deterministic.
 
 mod crashes;
 mod finding;
@@ -24,8 +24,8 @@ use crate::store::dirs::FurtherDirs;
 use crate::{Node, Partition, StartError, SystemClock};
 
 const PATHS: [&str; 3] = ["/data", "/b", "/c"];
-/// More passes than anything here needs; on a disk that fails some things are tried for ever.
-const PASSES: usize = 20;
+/// More flush passes than any test needs. A limit is required because a failing disk causes endless retries.
+const MAX_PASSES: usize = 20;
 
 fn disks(seed: u64) -> [SimulatedDisk; 3] {
     [0, 1, 2].map(|number| SimulatedDisk::new(3 * seed + number))
@@ -37,22 +37,22 @@ fn start(disks: &[SimulatedDisk; 3]) -> Result<Arc<Node>, StartError> {
 
 fn start_with(first: &SimulatedDisk, further: &[(&str, &SimulatedDisk)]) -> Result<Arc<Node>, StartError> {
     let dir = |(path, disk): &(&str, &SimulatedDisk)| (path.into(), Arc::new((*disk).clone()) as Arc<dyn Disk>);
-    let node = TestNode::opening(first, 0, Arc::new(SystemClock::default())).run_with(FurtherDirs {
+    let node = TestNode::open_options(first, 0, Arc::new(SystemClock::default())).run_with(FurtherDirs {
         dirs: further.iter().map(dir).collect(),
         cordoned: Vec::new(),
         timeout_ms: 30_000,
     })?;
-    settle(&node);
+    run_until_idle(&node);
     Ok(node)
 }
 
-fn settle(node: &Node) {
-    (0..PASSES).take_while(|_| node.go_on()).for_each(drop);
+fn run_until_idle(node: &Node) {
+    (0..MAX_PASSES).take_while(|_| node.go_on()).for_each(drop);
 }
 
-fn change(node: &Node, records: Vec<Record>) {
+fn commit_metadata(node: &Node, records: Vec<Record>) {
     node.propose(|_| Decision { records, response: () }).unwrap();
-    settle(node);
+    run_until_idle(node);
 }
 
 fn setting(kind: ResourceType, resource: &str, (name, value): (&str, &str)) -> Record {
@@ -69,14 +69,14 @@ fn create(node: &Node, topic: &str, partitions: i32, settings: &[(&str, &str)]) 
         topic.to_owned(),
         Uuid::from_u128(node.image().offset() as u128 % 1_000 + 1_001),
     );
-    let made = Assignment::created(&[NODE_ID], &[NODE_ID]);
+    let created = Assignment::created(&[NODE_ID], &[NODE_ID]);
     let mut records = vec![Record::Topic(TopicRecord { name, topic_id })];
     records.extend(settings.iter().map(|it| setting(ResourceType::Topic, topic, *it)));
-    records.extend((0..partitions).map(|index| Record::Partition(made.record(topic_id, index))));
-    change(node, records);
+    records.extend((0..partitions).map(|index| Record::Partition(created.record(topic_id, index))));
+    commit_metadata(node, records);
 }
 
-/// Its offset and what its checksum covers, if it is acknowledged.
+/// Appends a batch. If it is acknowledged, returns its offset and its bytes from the CRC on.
 fn write(node: &Node, partition: &Arc<Partition>, key: &str, value: &str) -> Option<(i64, Vec<u8>)> {
     let mut batch = BatchBuilder::new(Codec::None);
     batch.push(0, Some(key.as_bytes()), Some(value.as_bytes()), &[]);
@@ -85,15 +85,15 @@ fn write(node: &Node, partition: &Arc<Partition>, key: &str, value: &str) -> Opt
     let append @ Append::Written(_) = node.append(partition, &batch).ok()? else {
         return None;
     };
-    settle(node);
+    run_until_idle(node);
     let end = append.end();
-    (partition.fate(end) == Fate::Committed).then(|| (end.offset - 1, batch.bytes[CHECKED_FROM..].to_vec()))
+    (partition.fate(end) == Fate::Committed).then(|| (end.offset - 1, batch.bytes[CRC_POSITION..].to_vec()))
 }
 
-/// Where in a batch its checksum stands.
-const CHECKED_FROM: usize = 17;
+/// The position of the CRC in a batch.
+const CRC_POSITION: usize = 17;
 
-/// The same of all batches that can be read.
+/// Returns all readable batches by offset, in the form that `write` returns.
 fn read(partition: &Partition) -> BTreeMap<i64, Vec<u8>> {
     let (log, mut found) = (partition.reader(), BTreeMap::new());
     let mut next = log.start_offset();
@@ -101,22 +101,22 @@ fn read(partition: &Partition) -> BTreeMap<i64, Vec<u8>> {
         let all = slice.read().unwrap();
         let mut rest = &all[..];
         while let Ok(header) = BatchHeader::parse(rest) {
-            found.insert(header.base_offset, rest[CHECKED_FROM..header.size()].to_vec());
+            found.insert(header.base_offset, rest[CRC_POSITION..header.size()].to_vec());
             (next, rest) = (header.next_offset(), &rest[header.size()..]);
         }
     }
     found
 }
 
-fn wish(node: &Node, partition: &Partition, place: usize) -> Result<(), MoveError> {
-    node.move_partitions(&[(partition.id, node.log_dirs()[place].clone())])[0]
+fn request_move(node: &Node, partition: &Partition, dir_index: usize) -> Result<(), MoveError> {
+    node.move_partitions(&[(partition.id, node.log_dirs()[dir_index].clone())])[0]
 }
 
-/// Does all moves to their ends.
+/// Runs all pending moves to completion.
 fn move_all(node: &Node) {
     for dir in node.context.dirs.online() {
         let mut mover = Mover::default();
-        while node.move_on(dir, &mut mover) {}
+        while node.advance_moves(dir, &mut mover) {}
     }
-    settle(node);
+    run_until_idle(node);
 }

@@ -8,11 +8,11 @@ use storage::planted::Defect;
 
 use super::*;
 use crate::RingSettings;
-use crate::fixture::catches;
+use crate::fixture::assert_detects;
 
 #[test]
-fn the_ring_of_a_directory_that_a_partition_has_left_brings_nothing_back() {
-    let after_moves = |places: &[usize]| {
+fn ring_replay_after_moves_does_not_duplicate_batches() {
+    let after_moves = |dirs: &[usize]| {
         let disks = disks(1);
         let node = start(&disks).unwrap();
         create(&node, "t", 1, &[]);
@@ -24,8 +24,8 @@ fn the_ring_of_a_directory_that_a_partition_has_left_brings_nothing_back() {
         node.flusher().tend_rings();
         let partition = |node: &Node| node.topics().partition("t", 0).unwrap();
         let mut written = BTreeMap::new();
-        for &place in places {
-            wish(&node, &partition(&node), place).unwrap();
+        for &dir_index in dirs {
+            request_move(&node, &partition(&node), dir_index).unwrap();
             move_all(&node);
             written.extend([write(&node, &partition(&node), "key", "value").unwrap()]);
         }
@@ -40,9 +40,9 @@ fn the_ring_of_a_directory_that_a_partition_has_left_brings_nothing_back() {
         let has_ring = String::from_utf8(read_file(&disks[0], meta).unwrap())
             .unwrap()
             .contains("ring=");
-        let size = written.values().map(|it| CHECKED_FROM + it.len()).sum::<usize>();
+        let size = written.values().map(|it| CRC_POSITION + it.len()).sum::<usize>();
         read(&partition) == written && partition.reader().size() == size as u64 && !has_ring
     };
     assert!(after_moves(&[1, 2]));
-    catches(Defect::RingReplayIgnoresLogEnd, || after_moves(&[1, 2, 1]));
+    assert_detects(Defect::RingReplayIgnoresLogEnd, || after_moves(&[1, 2, 1]));
 }

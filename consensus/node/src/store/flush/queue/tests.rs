@@ -4,106 +4,106 @@ use std::time::{Duration, Instant};
 
 use proptest::prelude::*;
 
-use super::{FAST, FAST_PASSES, IDLE, LINGER, NextStep, PATIENCE, State, Urgency};
+use super::{FAST_PASS, LINGER, MIN_FAST_PASSES, MIN_IDLE_TIME, NextStep, SLOW_PASS, State, Urgency};
 
 const MICROSECOND: Duration = Duration::from_micros(1);
 /// The longest time between two events of the model.
 const PAUSE: Duration = Duration::from_micros(800);
 
-/// A queue after so many fast passes, and the time at which nothing has happened for long.
+/// A queue after `count` fast passes, and a time at which it counts as idle.
 fn after_fast_passes(count: i64) -> (State<u32>, Instant) {
     let mut state = State::default();
     let mut now = Instant::now();
     for _ in 0..count {
         state.push(0, Urgency::Now, now);
-        assert_eq!(state.turn(now), NextStep::Pass(vec![0]));
+        assert_eq!(state.next_step(now), NextStep::Pass(vec![0]));
         now += MICROSECOND;
-        state.done(state.running[0], true, now);
+        state.end_pass(state.running[0], true, now);
     }
-    (state, now + IDLE)
+    (state, now + MIN_IDLE_TIME)
 }
 
-/// What one who waits gets to flush himself.
-fn of_waiter<T>(state: &mut State<T>, now: Instant) -> Option<Vec<T>> {
-    state.is_for_waiter(now).then(|| state.begin(now)).flatten()
+/// The partitions that a waiting request would flush inline.
+fn take_inline<T>(state: &mut State<T>, now: Instant) -> Option<Vec<T>> {
+    state.can_flush_inline(now).then(|| state.begin(now)).flatten()
 }
 
 #[test]
-fn what_nobody_waits_for_lingers_until_somebody_does() {
+fn unawaited_writes_linger_until_one_is_awaited() {
     let now = Instant::now();
     let mut state = State::default();
     assert!(state.push(1, Urgency::Later, now));
-    assert_eq!(state.turn(now), NextStep::Watch(now + LINGER));
-    // The thread that watches need not be woken for more of the kind, the other one sleeps.
+    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + LINGER));
+    // More unawaited writes wake no thread: one has a timer, and the other sleeps.
     assert!(!state.push(2, Urgency::Later, now));
-    assert_eq!(state.turn(now), NextStep::Sleep);
+    assert_eq!(state.next_step(now), NextStep::Sleep);
     assert!(state.push(3, Urgency::Now, now));
-    assert_eq!(state.turn(now), NextStep::Pass(vec![1, 2, 3]));
+    assert_eq!(state.next_step(now), NextStep::Pass(vec![1, 2, 3]));
 }
 
 #[test]
-fn what_is_sure_to_be_awaited_wakes_nobody_until_it_is() {
+fn when_awaited_urgency_wakes_no_thread_until_awaited() {
     let now = Instant::now();
     let mut state = State::default();
     assert!(!state.push(1, Urgency::WhenAwaited, now));
     assert!(!state.push(2, Urgency::WhenAwaited, now));
-    assert!(state.await_it());
-    assert!(!state.await_it(), "one wake is enough");
-    assert_eq!(state.turn(now), NextStep::Pass(vec![1, 2]));
+    assert!(state.mark_awaited());
+    assert!(!state.mark_awaited(), "one wake is enough");
+    assert_eq!(state.next_step(now), NextStep::Pass(vec![1, 2]));
 }
 
 #[test]
-fn what_is_left_unawaited_hides_nothing() {
+fn pending_when_awaited_write_does_not_suppress_wakeup() {
     let now = Instant::now();
     let mut state = State::default();
     assert!(!state.push(1, Urgency::WhenAwaited, now));
     assert!(state.push(2, Urgency::Later, now), "nobody looks after it yet");
     assert!(!state.push(3, Urgency::Later, now), "one is woken already");
-    assert_eq!(state.turn(now), NextStep::Watch(now + LINGER));
+    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + LINGER));
 }
 
 #[test]
-fn passes_without_work_say_nothing_of_the_disk() {
-    let (mut state, mut now) = after_fast_passes(FAST_PASSES - 1);
-    for _ in 0..FAST_PASSES {
+fn empty_passes_do_not_count_as_fast() {
+    let (mut state, mut now) = after_fast_passes(MIN_FAST_PASSES - 1);
+    for _ in 0..MIN_FAST_PASSES {
         state.push(1, Urgency::Now, now);
-        assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
-        state.done(state.running[0], false, now);
+        assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
+        state.end_pass(state.running[0], false, now);
     }
-    now += IDLE;
+    now += MIN_IDLE_TIME;
     state.push(1, Urgency::WhenAwaited, now);
-    assert_eq!(of_waiter(&mut state, now), None);
+    assert_eq!(take_inline(&mut state, now), None);
 }
 
 #[test]
-fn a_second_pass_begins_beside_a_slow_one_only() {
+fn second_pass_starts_only_if_the_first_is_slow() {
     let begun = Instant::now();
     let mut state = State::default();
     state.push(1, Urgency::Now, begun);
-    assert_eq!(state.turn(begun), NextStep::Pass(vec![1]));
+    assert_eq!(state.next_step(begun), NextStep::Pass(vec![1]));
     assert!(state.push(2, Urgency::Now, begun));
-    assert_eq!(state.turn(begun), NextStep::Watch(begun + PATIENCE));
-    // Nobody is woken for more: one thread is in a pass, one watches it.
+    assert_eq!(state.next_step(begun), NextStep::SleepUntil(begun + SLOW_PASS));
+    // Further writes wake no thread: one is in a pass, and the other has a timer.
     assert!(!state.push(3, Urgency::Now, begun));
-    state.watched = None;
-    assert_eq!(state.turn(begun + PATIENCE), NextStep::Pass(vec![2, 3]));
+    state.next_check = None;
+    assert_eq!(state.next_step(begun + SLOW_PASS), NextStep::Pass(vec![2, 3]));
 }
 
 #[test]
 fn passes_stop_overlapping_after_the_slow_one() {
     let (mut state, slow) = (State::default(), Instant::now());
-    let now = slow + PATIENCE;
+    let now = slow + SLOW_PASS;
     for (partition, at) in [(1, slow), (2, now)] {
         state.push(partition, Urgency::Now, at);
-        assert_eq!(state.turn(at), NextStep::Pass(vec![partition]));
+        assert_eq!(state.next_step(at), NextStep::Pass(vec![partition]));
     }
     state.push(3, Urgency::Now, now);
-    state.done(slow, true, now);
-    assert_eq!(state.turn(now), NextStep::Watch(now + PATIENCE));
+    state.end_pass(slow, true, now);
+    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS));
 }
 
 #[test]
-fn spare_threads_take_passes_that_cost_as_much_cpu_as_a_write_of_the_ring() {
+fn passes_overlap_if_cpu_cost_reaches_ring_write_time() {
     for (threads, ring_write_us, expected) in [
         (2, 50, vec![1]),
         (4, 50, vec![1, 16, 16]),
@@ -113,8 +113,8 @@ fn spare_threads_take_passes_that_cost_as_much_cpu_as_a_write_of_the_ring() {
         let (mut state, now, mut passes) = (State::default(), Instant::now(), Vec::new());
         (state.threads, state.delay.sync_time) = (threads, ring_write_us * MICROSECOND);
         for partition in 0..100 {
-            let wakes = state.push(partition, Urgency::WhenAwaited, now) | state.hurry();
-            if wakes && let NextStep::Pass(partitions) = state.turn(now) {
+            let wakes = state.push(partition, Urgency::WhenAwaited, now) | state.expedite();
+            if wakes && let NextStep::Pass(partitions) = state.next_step(now) {
                 passes.push(partitions.len());
             }
         }
@@ -123,102 +123,102 @@ fn spare_threads_take_passes_that_cost_as_much_cpu_as_a_write_of_the_ring() {
 }
 
 #[test]
-fn who_waits_flushes_himself_where_that_has_been_fast() {
-    let (mut state, now) = after_fast_passes(FAST_PASSES - 1);
+fn waiter_flushes_inline_after_enough_fast_passes() {
+    let (mut state, now) = after_fast_passes(MIN_FAST_PASSES - 1);
     state.push(1, Urgency::WhenAwaited, now);
-    assert_eq!(of_waiter(&mut state, now), None, "not often enough");
-    let (mut state, now) = after_fast_passes(FAST_PASSES);
-    assert_eq!(of_waiter(&mut state, now), None, "there is nothing");
+    assert_eq!(take_inline(&mut state, now), None, "not often enough");
+    let (mut state, now) = after_fast_passes(MIN_FAST_PASSES);
+    assert_eq!(take_inline(&mut state, now), None, "there is nothing");
     state.push(1, Urgency::WhenAwaited, now);
     assert_eq!(
-        of_waiter(&mut state, now - MICROSECOND),
+        take_inline(&mut state, now - MICROSECOND),
         None,
         "the last pass was just now"
     );
-    assert_eq!(of_waiter(&mut state, now), Some(vec![1]));
+    assert_eq!(take_inline(&mut state, now), Some(vec![1]));
     state.push(2, Urgency::WhenAwaited, now);
-    assert_eq!(of_waiter(&mut state, now + IDLE), None, "one is under way");
-    state.done(state.running[0], true, now + Duration::from_millis(5));
+    assert_eq!(take_inline(&mut state, now + MIN_IDLE_TIME), None, "one is under way");
+    state.end_pass(state.running[0], true, now + Duration::from_millis(5));
     assert_eq!(
-        of_waiter(&mut state, now + Duration::from_millis(6)),
+        take_inline(&mut state, now + Duration::from_millis(6)),
         None,
         "that was slow"
     );
 }
 
 #[test]
-fn after_a_long_stall_nobody_flushes_himself_for_long() {
-    let (mut state, mut now) = after_fast_passes(4 * FAST_PASSES);
+fn long_stall_disables_inline_flushes_for_many_passes() {
+    let (mut state, mut now) = after_fast_passes(4 * MIN_FAST_PASSES);
     state.push(1, Urgency::Now, now);
-    assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
-    now += 100 * FAST;
-    state.done(state.running[0], true, now);
+    assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
+    now += 100 * FAST_PASS;
+    state.end_pass(state.running[0], true, now);
     let mut passes = 0;
     loop {
-        now += IDLE;
+        now += MIN_IDLE_TIME;
         state.push(1, Urgency::WhenAwaited, now);
-        if of_waiter(&mut state, now).is_some() {
+        if take_inline(&mut state, now).is_some() {
             break;
         }
-        state.await_it();
-        assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
-        state.done(state.running[0], true, now);
+        state.mark_awaited();
+        assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
+        state.end_pass(state.running[0], true, now);
         passes += 1;
     }
-    // 100 quarters, less what there was before, and what it takes anyway.
-    assert_eq!(passes, 25 * FAST_PASSES - 4 * FAST_PASSES + FAST_PASSES);
+    // The penalty of 100 quarters, minus the earlier credit, plus the threshold.
+    assert_eq!(passes, 25 * MIN_FAST_PASSES - 4 * MIN_FAST_PASSES + MIN_FAST_PASSES);
 }
 
 #[test]
-fn a_queue_that_is_stopped_is_flushed_to_its_end() {
+fn stopped_queue_is_drained_before_threads_exit() {
     let now = Instant::now();
     let mut state = State::default();
     state.push(1, Urgency::Later, now);
     state.stopped = true;
-    assert_eq!(state.turn(now), NextStep::Pass(vec![1]));
+    assert_eq!(state.next_step(now), NextStep::Pass(vec![1]));
     state.push(2, Urgency::Later, now);
-    assert_eq!(state.turn(now), NextStep::Watch(now + PATIENCE));
-    state.done(state.running[0], true, now);
-    assert_eq!(state.turn(now), NextStep::Pass(vec![2]));
-    state.done(state.running[0], true, now);
-    assert_eq!(state.turn(now), NextStep::End);
+    assert_eq!(state.next_step(now), NextStep::SleepUntil(now + SLOW_PASS));
+    state.end_pass(state.running[0], true, now);
+    assert_eq!(state.next_step(now), NextStep::Pass(vec![2]));
+    state.end_pass(state.running[0], true, now);
+    assert_eq!(state.next_step(now), NextStep::Exit);
 }
 
 /// What a thread of the flusher is doing.
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum Thread {
-    Runs,
-    Passes { until: Instant },
-    Watches { until: Instant },
-    Sleeps,
+    Runnable,
+    Flushing { until: Instant },
+    TimedWait { until: Instant },
+    Sleeping,
 }
 
-/// Two threads as [`super::FlushQueue::wait`] has them, and a connection's, on which passes may be done as well. `notify_one`
-/// wakes any that waits.
+/// Models two flusher threads in [`super::FlushQueue::wait`], and a connection thread that may flush inline.
+/// `notify_one` wakes an arbitrary waiter.
 struct Model {
     state: State<Instant>,
     threads: [Thread; 2],
     /// Until when the connection's thread is in a pass.
-    here: Option<Instant>,
+    inline_until: Option<Instant>,
     now: Instant,
-    slow: Duration,
-    /// When somebody began to wait for what is queued, of each that was not taken.
+    pass_time: Duration,
+    /// Since when a client has been waiting for the queued writes.
     awaited: Option<Instant>,
-    /// Whether both threads were in passes since.
-    was_full: bool,
-    /// Whether the next pass to end finds that there is to be another.
-    again: bool,
+    /// Whether both threads were flushing at some point during that wait.
+    were_both_busy: bool,
+    /// Whether the next pass to end requeues a partition.
+    requeues: bool,
     uses_ring: bool,
 }
 
 impl Model {
     fn wake(&mut self, first: usize) {
         for number in [first, 1 - first] {
-            if matches!(self.threads[number], Thread::Watches { .. } | Thread::Sleeps) {
-                if let Thread::Watches { .. } = self.threads[number] {
-                    self.state.watched = None;
+            if matches!(self.threads[number], Thread::TimedWait { .. } | Thread::Sleeping) {
+                if let Thread::TimedWait { .. } = self.threads[number] {
+                    self.state.next_check = None;
                 }
-                self.threads[number] = Thread::Runs;
+                self.threads[number] = Thread::Runnable;
                 return;
             }
         }
@@ -227,95 +227,97 @@ impl Model {
     fn run(&mut self, time: Duration) {
         let end = self.now + time;
         while self.now < end {
-            self.settle();
+            self.step_threads();
             self.now += MICROSECOND;
         }
     }
 
-    /// Takes what a pass gets.
-    fn take(&mut self, queued: Vec<Instant>) {
+    /// Asserts that the writes of a starting pass did not wait too long.
+    fn check_delays(&mut self, queued: Vec<Instant>) {
         for pushed in queued {
             let waited = self.now - pushed;
             assert!(
-                waited <= LINGER + PAUSE + self.slow * (1 + u32::from(self.uses_ring)) + 2 * PATIENCE,
+                waited <= LINGER + PAUSE + self.pass_time * (1 + u32::from(self.uses_ring)) + 2 * SLOW_PASS,
                 "queued for {waited:?}"
             );
         }
         if let Some(since) = self.awaited.take() {
             let waited = self.now - since;
-            let most = match self.uses_ring {
+            let limit = match self.uses_ring {
                 // The pass under way, and the commit delay.
-                true => 2 * self.slow + PATIENCE,
-                false if self.was_full => self.slow + PATIENCE,
-                false => PATIENCE,
+                true => 2 * self.pass_time + SLOW_PASS,
+                false if self.were_both_busy => self.pass_time + SLOW_PASS,
+                false => SLOW_PASS,
             };
-            assert!(waited <= most + MICROSECOND, "awaited for {waited:?}");
+            assert!(waited <= limit + MICROSECOND, "awaited for {waited:?}");
         }
     }
 
-    /// What was written to during a pass, and is awaited, is queued again at its end.
-    fn push_again(&mut self) {
-        if std::mem::take(&mut self.again) {
+    /// Requeues a partition that got an awaited write during the pass.
+    fn requeue(&mut self) {
+        if std::mem::take(&mut self.requeues) {
             self.state.add(self.now, self.now);
             self.state.is_awaited = true;
             self.awaited.get_or_insert(self.now);
         }
     }
 
-    /// Somebody waits for what he queued.
-    fn hurry(&mut self, first: usize) {
+    /// A client starts waiting for its queued write.
+    fn expedite(&mut self, first: usize) {
         if self.state.queued.is_empty() {
             return;
         }
-        if let Some(queued) = of_waiter(&mut self.state, self.now) {
-            self.take(queued);
-            self.here = Some(self.now + self.slow);
+        if let Some(queued) = take_inline(&mut self.state, self.now) {
+            self.check_delays(queued);
+            self.inline_until = Some(self.now + self.pass_time);
             return;
         }
         self.awaited.get_or_insert(self.now);
-        if self.state.hurry() {
+        if self.state.expedite() {
             self.wake(first);
         }
     }
 
-    /// Lets the threads go on until they wait or pass.
-    fn settle(&mut self) {
-        if let Some(until) = self.here.take_if(|until| *until <= self.now) {
-            self.push_again();
-            if self.state.done_here(until - self.slow, true, self.now) {
+    /// Runs each thread until it sleeps or starts a pass.
+    fn step_threads(&mut self) {
+        if let Some(until) = self.inline_until.take_if(|until| *until <= self.now) {
+            self.requeue();
+            if self.state.end_inline_pass(until - self.pass_time, true, self.now) {
                 self.wake(0);
             }
         }
         let is_full = self
             .threads
             .iter()
-            .all(|thread| matches!(thread, Thread::Passes { .. }));
-        self.was_full = self.awaited.is_some() && (self.was_full || is_full);
+            .all(|thread| matches!(thread, Thread::Flushing { .. }));
+        self.were_both_busy = self.awaited.is_some() && (self.were_both_busy || is_full);
         for number in 0..2 {
             match self.threads[number] {
-                Thread::Passes { until } if until <= self.now => {
-                    self.state.delay.synced(self.uses_ring.then_some(self.slow), self.now);
-                    self.push_again();
-                    self.state.done(until - self.slow, true, self.now);
-                    self.threads[number] = Thread::Runs;
+                Thread::Flushing { until } if until <= self.now => {
+                    self.state
+                        .delay
+                        .synced(self.uses_ring.then_some(self.pass_time), self.now);
+                    self.requeue();
+                    self.state.end_pass(until - self.pass_time, true, self.now);
+                    self.threads[number] = Thread::Runnable;
                 }
-                Thread::Watches { until } if until <= self.now => {
-                    self.state.watched = None;
-                    self.threads[number] = Thread::Runs;
+                Thread::TimedWait { until } if until <= self.now => {
+                    self.state.next_check = None;
+                    self.threads[number] = Thread::Runnable;
                 }
                 _ => {}
             }
-            if self.threads[number] == Thread::Runs {
-                self.threads[number] = match self.state.turn(self.now) {
+            if self.threads[number] == Thread::Runnable {
+                self.threads[number] = match self.state.next_step(self.now) {
                     NextStep::Pass(queued) => {
-                        self.take(queued);
-                        Thread::Passes {
-                            until: self.now + self.slow,
+                        self.check_delays(queued);
+                        Thread::Flushing {
+                            until: self.now + self.pass_time,
                         }
                     }
-                    NextStep::Watch(until) => Thread::Watches { until },
-                    NextStep::Sleep => Thread::Sleeps,
-                    NextStep::End => unreachable!("it is not stopped"),
+                    NextStep::SleepUntil(until) => Thread::TimedWait { until },
+                    NextStep::Sleep => Thread::Sleeping,
+                    NextStep::Exit => unreachable!("it is not stopped"),
                 };
             }
         }
@@ -323,7 +325,7 @@ impl Model {
 }
 
 proptest! {
-    /// Whatever comes, in whatever order, is taken in time: no wake is lost.
+    /// Every write is flushed in time, for any order of events: no wake-up is lost.
     #[test]
     fn nothing_is_left_in_the_queue(
         slow in prop_oneof![0u64..100, 100u64..4_000],
@@ -333,20 +335,20 @@ proptest! {
         let now = Instant::now();
         let mut model = Model {
             state: State::default(),
-            threads: [Thread::Sleeps; 2],
-            here: None,
+            threads: [Thread::Sleeping; 2],
+            inline_until: None,
             now,
-            slow: Duration::from_micros(slow),
+            pass_time: Duration::from_micros(slow),
             awaited: None,
-            was_full: false,
-            again: false,
+            were_both_busy: false,
+            requeues: false,
             uses_ring,
         };
         let mut will_hurry = false;
         for (pause, kind, first) in events {
-            // Who is in a pass does nothing else; other connections queue meanwhile.
-            if model.here.is_none() && std::mem::take(&mut will_hurry) {
-                model.hurry(first);
+            // A connection that flushes inline does nothing else; other connections keep queueing.
+            if model.inline_until.is_none() && std::mem::take(&mut will_hurry) {
+                model.expedite(first);
             }
             model.state.delay.arrived += 1;
             let wakes = match kind {
@@ -355,12 +357,12 @@ proptest! {
                     model.awaited.get_or_insert(model.now);
                     model.state.push(model.now, Urgency::Now, model.now)
                 }
-                2 if model.here.is_none() => {
+                2 if model.inline_until.is_none() => {
                     will_hurry = true;
                     model.state.push(model.now, Urgency::WhenAwaited, model.now)
                 }
                 _ => {
-                    model.again = !model.state.running.is_empty();
+                    model.requeues = !model.state.running.is_empty();
                     false
                 }
             };
@@ -369,10 +371,10 @@ proptest! {
             }
             model.run(Duration::from_micros(pause));
         }
-        if will_hurry && model.here.is_none() {
-            model.hurry(0);
+        if will_hurry && model.inline_until.is_none() {
+            model.expedite(0);
         }
-        model.run(LINGER + 2 * model.slow + 3 * PATIENCE);
+        model.run(LINGER + 2 * model.pass_time + 3 * SLOW_PASS);
         prop_assert!(model.state.is_empty());
     }
 }

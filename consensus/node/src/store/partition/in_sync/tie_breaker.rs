@@ -13,7 +13,7 @@ use crate::metadata::image::Image;
 use crate::store::partition::Partition;
 
 /// The replication factor of a partition with a tie-breaker.
-const LISTED: usize = 2;
+const LISTED_REPLICAS: usize = 2;
 const NO_NODE: i32 = -1;
 /// The pause between two attempts to hand the leadership back: writes are blocked while one fails. The previous leader is also passed
 /// over for this long, since it may be shutting down or starting.
@@ -53,8 +53,7 @@ impl Default for TieBreaker {
 }
 
 impl Partition {
-    /// Takes the tie-breaker from the metadata.
-    pub(crate) fn note_tie_breaker(&self, image: &Image) {
+    pub(crate) fn update_tie_breaker(&self, image: &Image) {
         let state = &self.replication.in_sync.tie_breaker;
         state.node.store(image.tie_breaker(self.id).unwrap_or(NO_NODE), Relaxed);
         state.shares_rack.store(image.tie_breaker_shares_rack(self.id), Relaxed);
@@ -74,26 +73,27 @@ impl Partition {
     pub(super) fn min_replicas(&self) -> usize {
         let configured = self.settings().in_sync.min_replicas;
         match self.tie_breaker().is_some() && !Defect::MinIsrRequiresTieBreaker.is_planted() {
-            true => configured.min(LISTED),
+            true => configured.min(LISTED_REPLICAS),
             false => configured,
         }
     }
 
     /// Whether the listed replicas that must have a committed batch have it; `None` if any copy counts.
-    pub(super) fn is_kept_by_listed(&self, end: BatchEnd) -> Option<bool> {
+    pub(super) fn is_on_listed_replicas(&self, end: BatchEnd) -> Option<bool> {
         let uncounted = self.uncounted_node().filter(|_| !Defect::AckedInOneRack.is_planted())?;
         let in_sync = self.replication.in_sync.tie_breaker.listed_in_sync.load(Relaxed);
-        let wanted = self.min_replicas().max(in_sync).min(LISTED);
+        let wanted = self.min_replicas().max(in_sync).min(LISTED_REPLICAS);
         let counts = |member| node_of(member) != Some(uncounted);
-        Some(wanted < LISTED || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
+        Some(wanted < LISTED_REPLICAS || self.lock_replica().is_held_by_some(end.offset, wanted, counts))
     }
 
-    /// As the leader, notes which nodes are in sync. Writes do not wait for one that has disconnected or whose disk is full.
-    pub(super) fn note_listed_in_sync(&self, own_node: i32, in_sync: &[i32], now_ms: u64) {
+    /// On the leader, counts the listed replicas in the ISR. Writes do not wait for one that has disconnected or whose
+    /// disk is full.
+    pub(super) fn update_listed_in_sync(&self, own_node: i32, in_sync: &[i32], now_ms: u64) {
         let Some(tie_breaker) = self.tie_breaker() else { return };
         let peers = &self.replication.peers;
         let connected = peers.connected();
-        let can_write = |node: i32| connected.contains(&node) && !peers.full_disks.has(node, now_ms);
+        let can_write = |node: i32| connected.contains(&node) && !peers.full_disks.contains(node, now_ms);
         let counts = |node: &&i32| **node != tie_breaker && (**node == own_node || can_write(**node));
         let count = in_sync.iter().filter(counts).count();
         self.replication
@@ -103,7 +103,7 @@ impl Partition {
             .store(count, Relaxed);
     }
 
-    pub(crate) fn note_leader(&self, leader: i32) {
+    pub(crate) fn record_leader(&self, leader: i32) {
         if leader != NO_NODE && Some(leader) != node_of(self.member) {
             self.replication
                 .in_sync
@@ -113,7 +113,7 @@ impl Partition {
         }
     }
 
-    /// As a leader that clients are not meant to see, transfers the leadership to one of these nodes if one has caught up.
+    /// On a tie-breaker that is leader, transfers leadership to one of the `listed` nodes that has caught up.
     pub(crate) fn hand_back(&self, mut listed: Vec<i32>, now_ms: u64) {
         let (state, epoch) = (&self.replication.in_sync.tie_breaker, self.leader_epoch());
         let mut hand_back = state.hand_back.lock();
@@ -132,7 +132,7 @@ impl Partition {
         }
         let first = hand_back.attempts % listed.len();
         listed.rotate_left(first);
-        if listed.iter().any(|node| self.hand_over(Some(*node), now_ms)) {
+        if listed.iter().any(|node| self.transfer_leader(Some(*node), now_ms)) {
             hand_back.attempts += 1;
             hand_back.next_ms = now_ms + HAND_BACK_PAUSE_MS;
         }

@@ -1,8 +1,8 @@
-//! A start after a crash, with few free bytes or none.
+//! Startup after a crash on a full or nearly full disk.
 
 use super::*;
 
-/// What the metadata's election writes to the journal, without which no node starts.
+/// The journal bytes of the metadata election, which every startup must write.
 const NEEDED_TO_START: u64 = 300;
 
 pub(super) fn leave_free(disk: &SimulatedDisk, bytes: u64) {
@@ -13,13 +13,13 @@ pub(super) fn leave_free(disk: &SimulatedDisk, bytes: u64) {
 }
 
 #[test]
-fn a_node_starts_whatever_room_the_replay_leaves_and_loses_nothing() {
+fn startup_on_nearly_full_disk_loses_nothing() {
     for free in (NEEDED_TO_START..2_500).step_by(23) {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         [0, 1, 0, 0].into_iter().for_each(|index| scene.produce(index, 400));
         let disk = scene.cut_power();
         leave_free(&disk, free);
-        let scene = Scene::open(disk).unwrap_or_else(|error| panic!("{free} bytes free: {error}"));
+        let scene = Fixture::open(disk).unwrap_or_else(|error| panic!("{free} bytes free: {error}"));
         scene.disk.set_capacity(None);
         scene.housekeep();
         assert_eq!(
@@ -34,25 +34,25 @@ fn a_node_starts_whatever_room_the_replay_leaves_and_loses_nothing() {
 }
 
 #[test]
-fn a_replay_that_does_not_fit_leaves_the_room_for_deleting_a_topic() {
-    let scene = Scene::new();
+fn failed_replay_leaves_space_to_delete_a_topic() {
+    let scene = Fixture::new();
     (0..10).for_each(|_| scene.produce(0, 400));
     let topic_id = scene.partition(0).id.topic_id;
     let disk = scene.cut_power();
     leave_free(&disk, 3_000);
-    let scene = Scene::open(disk).unwrap();
+    let scene = Fixture::open(disk).unwrap();
     assert!(scene.partition(0).out_of_service().is_some());
     assert!(scene.disk.free_bytes(DATA.as_ref()).unwrap() > 1_500);
-    scene.change(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+    scene.commit_metadata(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
     scene.housekeep();
     assert!(ring_files(&scene.disk).is_empty());
 }
 
 /// The power is cut at each step, too.
 #[test]
-fn a_ring_makes_the_room_for_its_own_removal() {
+fn ring_can_be_removed_on_a_full_disk() {
     for step in 1.. {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         scene.produce(0, 100);
         scene.drain();
         leave_free(&scene.disk, 0);
@@ -69,20 +69,20 @@ fn a_ring_makes_the_room_for_its_own_removal() {
         }
         scene.disk.set_capacity(None);
         scene.disk.crash(CrashOptions::default());
-        assert_eq!(Scene::open(scene.disk).unwrap().ends(), [1, 0], "step {step}");
+        assert_eq!(Fixture::open(scene.disk).unwrap().ends(), [1, 0], "step {step}");
     }
 }
 
 #[test]
-fn a_ring_that_is_missing_after_a_kill_is_unlisted_once_there_is_room() {
-    let scene = Scene::new();
+fn missing_ring_is_unlisted_when_disk_space_is_freed() {
+    let scene = Fixture::new();
     scene.produce(0, 100);
     scene.disk.kill(false);
     scene.disk.remove_file(&ring_files(&scene.disk)[0]).unwrap();
     scene
         .disk
         .fail_next(Fault::NoSpace, "/data/weir.meta.tmp".as_ref(), u32::MAX);
-    let scene = Scene::open(scene.disk).unwrap();
+    let scene = Fixture::open(scene.disk).unwrap();
     scene.disk.clear_faults();
     scene.housekeep();
     assert_eq!(format_of(&scene.disk), "format=1");

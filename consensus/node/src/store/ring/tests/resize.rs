@@ -5,17 +5,17 @@ use super::*;
 const SMALL: u64 = 2 * MIN_BYTES;
 const LARGE: u64 = 2 * SMALL;
 
-fn size_of(scene: &Scene) -> u64 {
+fn size_of(scene: &Fixture) -> u64 {
     scene.node.log_dirs()[0].ring_usage().unwrap().1
 }
 
-/// Five batches that are durable only in the ring, and that ask for a larger one. No drain has run.
-fn after_a_burst() -> Scene {
-    let scene = Scene::new();
+/// Writes five batches that are durable only in the ring, enough to make it grow. No drain has run.
+fn after_a_burst() -> Fixture {
+    let scene = Fixture::new();
     scene.node.let_rings_grow(LARGE);
     (0..5).for_each(|_| scene.produce(0, 7_000));
     assert_eq!(scene.ring_writes(), 5);
-    scene.pass_seconds(1);
+    scene.advance_seconds(1);
     scene
 }
 
@@ -23,7 +23,7 @@ fn after_a_burst() -> Scene {
 fn a_ring_grows_after_a_burst_and_shrinks_when_it_is_not_needed() {
     let scene = after_a_burst();
     for (seconds, size) in [(0, LARGE), (500, LARGE), (100, SMALL), (1_000, SMALL)] {
-        scene.pass_seconds(seconds);
+        scene.advance_seconds(seconds);
         (0..2).for_each(|_| scene.drain());
         assert_eq!((size_of(&scene), ring_files(&scene.disk).len()), (size, 1));
         scene.produce(1, 100);
@@ -33,7 +33,7 @@ fn a_ring_grows_after_a_burst_and_shrinks_when_it_is_not_needed() {
 }
 
 #[test]
-fn a_ring_keeps_its_size_on_a_disk_with_little_room() {
+fn ring_does_not_grow_if_disk_space_is_low() {
     let scene = after_a_burst();
     scene.disk.set_capacity(Some(8 * LARGE));
     scene.drain();
@@ -67,7 +67,7 @@ fn batches_are_acknowledged_while_the_ring_is_being_replaced() {
 
 #[test]
 fn a_ring_with_the_only_copy_of_a_batch_is_not_replaced() {
-    catches(Defect::RingReplacedWhilePinned, || {
+    assert_detects(Defect::RingReplacedWhilePinned, || {
         let scene = after_a_burst();
         scene.disk.set_failed_sync_keeps(Keep::Nothing);
         scene.disk.fail_next(Fault::SyncDataError, &SEGMENT, 1);
@@ -85,7 +85,7 @@ fn a_power_cut_at_any_step_of_a_resize_loses_nothing() {
             let scene = after_a_burst();
             if wanted == SMALL {
                 scene.drain();
-                scene.pass_seconds(1_000);
+                scene.advance_seconds(1_000);
             }
             scene.produce(1, 100);
             let halt_at = scene.disk.operations() + step;
@@ -93,7 +93,7 @@ fn a_power_cut_at_any_step_of_a_resize_loses_nothing() {
             (0..2).for_each(|_| scene.drain());
             let (is_finished, size) = (scene.disk.operations() < halt_at, scene.node.log_dirs()[0].ring_usage());
             scene.disk.crash(CrashOptions { names, ..LOSE_ALL });
-            let scene = Scene::open(scene.disk).unwrap();
+            let scene = Fixture::open(scene.disk).unwrap();
             assert_eq!((scene.ends(), ring_files(&scene.disk).len()), ([5, 1], 1), "{step}");
             if is_finished {
                 assert_eq!(size.unwrap().1, wanted);

@@ -1,4 +1,4 @@
-//! The ring keeps batches that their log has dropped since, and a start does not bring them back.
+//! Replay must not restore batches that are still in the ring but were removed from their log.
 
 use storage::log::install_dir;
 
@@ -7,7 +7,7 @@ use crate::CleanerSettings;
 use crate::store::partition::finish_install;
 use crate::transport::Manifest;
 
-impl Scene {
+impl Fixture {
     /// Starts a new segment with one batch, and syncs both. The ring is not drained.
     fn roll(&self) {
         let partition = self.partition(0);
@@ -15,7 +15,7 @@ impl Scene {
         rolled.unwrap().unwrap();
         self.produce(0, 100);
         self.node.flusher().sync_segments(&partition);
-        self.settle();
+        self.run_until_idle();
     }
 
     /// The base offsets of the batches in the segments of `t-0`.
@@ -32,12 +32,12 @@ impl Scene {
 }
 
 #[test]
-fn the_batches_of_a_deleted_topic_do_not_go_to_its_successor() {
-    catches(Defect::RingReplayIgnoresTopicId, || {
-        let scene = Scene::new();
+fn replay_skips_batches_of_deleted_and_recreated_topic() {
+    assert_detects(Defect::RingReplayIgnoresTopicId, || {
+        let scene = Fixture::new();
         scene.produce(0, 100);
         let topic_id = scene.partition(0).id.topic_id;
-        scene.change(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
+        scene.commit_metadata(vec![Record::RemoveTopic(RemoveTopicRecord { topic_id })]);
         scene.create_topic();
         let scene = scene.after_power_cut();
         (scene.ends(), ring_files(&scene.disk).len()) == ([0, 0], 1)
@@ -46,14 +46,14 @@ fn the_batches_of_a_deleted_topic_do_not_go_to_its_successor() {
 
 #[test]
 fn deleted_records_stay_deleted() {
-    catches(Defect::RingReplayIgnoresLogEnd, || {
-        let scene = Scene::new();
+    assert_detects(Defect::RingReplayIgnoresLogEnd, || {
+        let scene = Fixture::new();
         (0..2).for_each(|_| scene.produce(0, 100));
         scene.roll();
         let deleted = scene.node.delete_records(&[(scene.partition(0), 2)]);
         assert_eq!(deleted[0].as_ref().unwrap(), &2);
         scene.node.run_retention();
-        scene.settle();
+        scene.run_until_idle();
         scene.housekeep();
         scene.produce(0, 100);
         assert_eq!(scene.stored_offsets(), [2, 3]);
@@ -70,8 +70,8 @@ fn compacted_records_stay_removed() {
         max_decompressed: 1 << 20,
         secret: (1, 2),
     };
-    catches(Defect::RingReplayIgnoresLogEnd, || {
-        let scene = Scene::new();
+    assert_detects(Defect::RingReplayIgnoresLogEnd, || {
+        let scene = Fixture::new();
         scene.configure("cleanup.policy", "compact");
         (0..3).for_each(|_| scene.produce(0, 100));
         scene.roll();
@@ -80,7 +80,7 @@ fn compacted_records_stay_removed() {
         for _ in 0..20 {
             round = round.or_else(|| cleaner.begin(&CLEANER));
             round = round.and_then(|round| cleaner.step(round, 10_000).0);
-            scene.settle();
+            scene.run_until_idle();
         }
         scene.produce(0, 100);
         assert_eq!(scene.stored_offsets(), [2, 3, 4]);
@@ -89,9 +89,9 @@ fn compacted_records_stay_removed() {
 }
 
 #[test]
-fn the_batches_of_a_log_that_an_install_has_replaced_do_not_go_to_the_new_one() {
-    catches(Defect::RingReplayIgnoresLogEnd, || {
-        let scene = Scene::new();
+fn replay_skips_batches_from_before_a_snapshot_install() {
+    assert_detects(Defect::RingReplayIgnoresLogEnd, || {
+        let scene = Fixture::new();
         (0..3).for_each(|_| scene.produce(0, 100));
         let (group, journal) = (scene.partition(0).id, scene.node.journal());
         let files = install_dir("/data/t-0".as_ref());

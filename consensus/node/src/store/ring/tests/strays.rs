@@ -1,4 +1,4 @@
-//! A log that is set aside for the operator has all that was acknowledged, also what only the ring had.
+//! A log kept as a stray directory contains all acknowledged batches, including those that were only in the ring.
 
 use consensus::{FOUNDER, member_of};
 use storage::journal::Journal;
@@ -11,8 +11,8 @@ use crate::{ClusterIdentity, METADATA_TOPIC_ID, Meta, write_meta};
 
 const OTHER: i32 = 2;
 
-/// The founder of a cluster, which knows of one other node.
-pub(super) fn in_a_cluster() -> Scene {
+/// The bootstrap node of a cluster with one other node.
+pub(super) fn in_a_cluster() -> Fixture {
     let (disk, own) = (SimulatedDisk::new(1), member_of(NODE_ID, FOUNDER));
     let directory = Uuid::from_u128(1);
     let meta = Meta {
@@ -26,20 +26,20 @@ pub(super) fn in_a_cluster() -> Scene {
     };
     disk.create_dir_all(DATA.as_ref()).unwrap();
     write_meta(&disk, DATA.as_ref(), &meta).unwrap();
-    let scene = Scene::open(disk).unwrap();
+    let scene = Fixture::open(disk).unwrap();
     for id in [NODE_ID, OTHER] {
         let admitted = scene
             .node
             .propose(|image| admit(image, id, Uuid::from_u128(id as u128)));
         admitted.unwrap().response.unwrap();
-        scene.settle();
+        scene.run_until_idle();
     }
     scene.create_topic();
     scene
 }
 
-/// `t-0` begins anew at the other node, and then has these replicas.
-fn refounding(topic_id: Uuid, replicas: &[i32]) -> Vec<Record> {
+/// The records of an unclean recovery of `t-0` from the other node, followed by a change to `replicas`.
+fn unclean_recovery(topic_id: Uuid, replicas: &[i32]) -> Vec<Record> {
     let change = |replicas: Option<&[i32]>, renewal| {
         Record::PartitionChange(PartitionChangeRecord {
             partition_id: 0,
@@ -60,7 +60,7 @@ fn refounding(topic_id: Uuid, replicas: &[i32]) -> Vec<Record> {
     ]
 }
 
-/// What a power cut would leave of the log that was set aside.
+/// The durable contents of the stray log's segment.
 fn stray_segment(disk: &SimulatedDisk) -> Vec<u8> {
     let entries = disk.list(DATA.as_ref()).unwrap();
     let stray = entries
@@ -70,22 +70,22 @@ fn stray_segment(disk: &SimulatedDisk) -> Vec<u8> {
     disk.look_at_device(&path.join(SEGMENT.file_name().unwrap())).unwrap()
 }
 
-/// Batches that only the ring makes durable.
-fn acknowledged(scene: &Scene) -> Vec<u8> {
+/// Produces batches that are durable only in the ring, and returns their bytes.
+fn produce_to_ring(scene: &Fixture) -> Vec<u8> {
     (0..3).for_each(|_| scene.produce(0, 100));
     assert_eq!(scene.disk.look_at_device(&SEGMENT).unwrap(), [0; 0]);
     scene.disk.look_at_cached(&SEGMENT).unwrap()
 }
 
-fn a_left_out_replica_keeps_its_records(replicas: &[i32], is_applied_before_the_cut: bool) {
-    catches(Defect::RingSkippedForStray, || {
+fn assert_stray_keeps_records(replicas: &[i32], is_applied_before_the_cut: bool) {
+    assert_detects(Defect::RingSkippedForStray, || {
         let scene = in_a_cluster();
-        let batches = acknowledged(&scene);
-        let records = refounding(scene.partition(0).id.topic_id, replicas);
+        let batches = produce_to_ring(&scene);
+        let records = unclean_recovery(scene.partition(0).id.topic_id, replicas);
         scene.node.propose(|_| Decision { records, response: () }).unwrap();
         while scene.node.flusher().pass() {}
         if is_applied_before_the_cut {
-            scene.settle();
+            scene.run_until_idle();
             stray_segment(&scene.disk);
         }
         let scene = scene.after_power_cut();
@@ -94,37 +94,37 @@ fn a_left_out_replica_keeps_its_records(replicas: &[i32], is_applied_before_the_
 }
 
 #[test]
-fn a_replica_that_a_start_finds_left_out_keeps_its_records() {
-    a_left_out_replica_keeps_its_records(&[NODE_ID, OTHER], false);
-    a_left_out_replica_keeps_its_records(&[OTHER], false);
+fn replica_excluded_at_startup_keeps_its_records() {
+    assert_stray_keeps_records(&[NODE_ID, OTHER], false);
+    assert_stray_keeps_records(&[OTHER], false);
 }
 
 #[test]
-fn a_replica_that_is_left_out_just_before_a_power_cut_keeps_its_records() {
-    a_left_out_replica_keeps_its_records(&[NODE_ID, OTHER], true);
-    a_left_out_replica_keeps_its_records(&[OTHER], true);
+fn replica_excluded_just_before_power_cut_keeps_its_records() {
+    assert_stray_keeps_records(&[NODE_ID, OTHER], true);
+    assert_stray_keeps_records(&[OTHER], true);
 }
 
 #[test]
-fn a_replica_is_not_set_aside_while_the_disk_refuses_its_records() {
+fn log_becomes_stray_only_after_ring_replay_succeeds() {
     let scene = in_a_cluster();
-    let batches = acknowledged(&scene);
-    let records = refounding(scene.partition(0).id.topic_id, &[OTHER]);
+    let batches = produce_to_ring(&scene);
+    let records = unclean_recovery(scene.partition(0).id.topic_id, &[OTHER]);
     scene.node.propose(|_| Decision { records, response: () }).unwrap();
     while scene.node.flusher().pass() {}
     let disk = scene.cut_power();
     disk.fail_next(Fault::NoSpace, &SEGMENT, u32::MAX);
-    let scene = Scene::open(disk).unwrap();
+    let scene = Fixture::open(disk).unwrap();
     scene.node.stop();
     scene.disk.clear_faults();
     assert_eq!(stray_segment(&scene.after_power_cut().disk), batches);
 }
 
 #[test]
-fn the_log_of_a_topic_that_the_metadata_has_lost_keeps_its_records_and_not_the_ring() {
-    catches(Defect::RingSkippedForStray, || {
-        let scene = Scene::new();
-        let batches = acknowledged(&scene);
+fn log_of_topic_lost_from_metadata_keeps_records_and_releases_ring() {
+    assert_detects(Defect::RingSkippedForStray, || {
+        let scene = Fixture::new();
+        let batches = produce_to_ring(&scene);
         let metadata = scene.node.metadata_partition();
         let (files, last_byte) = (metadata.reader().files().dir.clone(), metadata.reader().size() - 1);
         let disk = scene.cut_power();
@@ -140,7 +140,7 @@ fn the_log_of_a_topic_that_the_metadata_has_lost_keeps_its_records_and_not_the_r
         let records = plan.records.iter().map(|record| (*group, record.clone()));
         journal.append(&Vec::from_iter(records)).unwrap();
         journal.sync().unwrap();
-        let scene = Scene::open(disk).unwrap();
+        let scene = Fixture::open(disk).unwrap();
         stray_segment(&scene.disk) == batches && ring_files(&scene.disk).len() == 1
     });
 }
