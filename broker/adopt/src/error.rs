@@ -1,53 +1,45 @@
-//! Why nothing is adopted.
+//! Adoption errors.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use node::{NewDirError, SeedError};
 
-/// What is done here, or why not.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Why nothing is adopted.
+/// Why an adoption failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A file or directory of Kafka's.
+    /// A Kafka file or directory cannot be read.
     #[error("cannot read {path}: {source}")]
-    Read {
-        /// Which.
-        path: PathBuf,
-        /// The system's answer.
-        source: io::Error,
-    },
-    /// What is named cannot be taken as it is. The text says what to do.
+    Read { path: PathBuf, source: io::Error },
+    /// The path cannot be adopted in its current state. The message says how to fix that.
     #[error("{0} {1}")]
     Unfit(PathBuf, String),
-    /// Bytes that Kafka had synced are not what it wrote.
+    /// Data that Kafka had synced is corrupt.
     #[error("{path} is corrupt at byte {position}: {reason}. Let Kafka repair it, or omit that replica's directory")]
     Damaged {
-        /// The file.
         path: PathBuf,
-        /// Where the batch begins.
+        /// The byte position of the corrupt batch.
         position: u64,
-        /// What is wrong.
         reason: String,
     },
-    /// The new directory.
+    /// The new data directory cannot be created.
     #[error(transparent)]
     Directory(#[from] NewDirError),
-    /// What is written in it.
+    /// Writing the logs or the metadata failed.
     #[error(transparent)]
     Seed(#[from] SeedError),
 }
 
-/// For `map_err`.
-pub(crate) fn reading(path: &Path) -> impl FnOnce(io::Error) -> Error {
+/// Returns a `map_err` closure that adds the path to an I/O error.
+pub(crate) fn read_error(path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |source| Error::Read {
         path: path.to_owned(),
         source,
     }
 }
 
-pub(crate) fn unfit(path: &Path, what: impl Into<String>) -> Error {
-    Error::Unfit(path.to_owned(), what.into())
+pub(crate) fn unusable(path: &Path, reason: impl Into<String>) -> Error {
+    Error::Unfit(path.to_owned(), reason.into())
 }

@@ -1,7 +1,7 @@
 //! Executes an adoption plan: writes the new data directory.
 //!
-//! Order: the directory is one that nothing starts on; the logs are written, and synced with the files that are shared; the metadata
-//! gets the topics; Kafka's directories are seen to be as they were; only then the directory becomes one that starts.
+//! Order: mark the directory as incomplete; write the logs and sync them together with the shared files; write the
+//! topic metadata; check that Kafka's directories are unchanged; and only then mark the directory as complete.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,45 +11,48 @@ use node::{Clock, NewDir, NewDirError, Seed, SystemClock};
 use serde::Serialize;
 use storage::disk::Disk;
 
-use crate::error::unfit;
-use crate::kafka::unread::Unread;
-use crate::link_or_clone::Sharing;
+use crate::error::unusable;
+use crate::kafka::unread::UnreadPrefix;
+use crate::link_or_clone::SegmentLinker;
 use crate::plan::Partition;
 use crate::{Error, Plan, Result, workers};
 
-/// Where a plan is carried out, and how.
+/// The destination and options of an adoption.
 pub struct Target<'a> {
-    /// A directory that is empty, or not there.
+    /// Must be empty or absent.
     pub data_dir: &'a Path,
-    /// No file is shared with Kafka.
+    /// Copy all segments instead of sharing them with Kafka.
     pub copies: bool,
     /// Every batch is verified now. Otherwise the broker verifies the closed segments that are shared.
     pub verifies: bool,
-    /// The disk for a new data directory at a path.
+    /// Opens the `Disk` for the new data directory.
     pub disk: &'a dyn Fn(&Path) -> io::Result<Arc<dyn Disk>>,
-    /// Is told of so many more records and bytes.
+    /// Called with the number of records and bytes completed since its last call.
     pub progress: &'a (dyn Fn(u64, u64) + Sync),
 }
 
-/// What became of the segments.
+/// How many segment bytes were shared, copied and left unverified.
 #[derive(Debug, Clone, Copy, Default, Serialize)]
 pub struct Written {
-    /// Bytes that are stored once for both sides.
+    /// Bytes shared with Kafka through hard links or reflinks.
     pub shared_bytes: u64,
-    /// The others.
     pub copied_bytes: u64,
     /// Bytes that were not read. The broker verifies them in the background, and before it serves them.
     pub unverified_bytes: u64,
 }
 
 impl Plan {
-    /// An error if this cannot become the data directory.
+    /// Fails if `data_dir` is not empty or lies inside one of Kafka's directories.
     pub fn check_target(&self, data_dir: &Path) -> Result<()> {
-        let absolute = std::path::absolute(data_dir).map_err(writing(data_dir))?;
-        let there = absolute.ancestors().find_map(|path| path.canonicalize().ok());
-        let is_above = |kafkas: PathBuf| there.as_ref().is_some_and(|there| there.starts_with(kafkas));
+        let absolute = std::path::absolute(data_dir).map_err(write_error(data_dir))?;
+        let existing = absolute.ancestors().find_map(|path| path.canonicalize().ok());
+        let is_above = |kafka_dir: PathBuf| {
+            existing
+                .as_ref()
+                .is_some_and(|existing| existing.starts_with(kafka_dir))
+        };
         match self.dirs.iter().any(|dir| dir.path.canonicalize().is_ok_and(is_above)) {
-            true => Err(unfit(
+            true => Err(unusable(
                 data_dir,
                 "is inside Kafka's directory: choose a directory outside it",
             )),
@@ -57,23 +60,23 @@ impl Plan {
         }
     }
 
-    /// Makes the data directory. After an error it is as it was.
+    /// Executes the plan. On error, the data directory is left unchanged.
     pub fn carry_out(self, target: &Target<'_>) -> Result<Written> {
         self.check_target(target.data_dir)?;
         let directory = NewDir::begin(target.data_dir)?;
         let inner = directory.inner();
-        let disk = (target.disk)(&inner).map_err(writing(&inner))?;
+        let disk = (target.disk)(&inner).map_err(write_error(&inner))?;
         let seed = Seed::begin(disk.clone(), inner.clone(), self.found.node_id, &self.found.cluster_id)?;
         let syncs_whole = match disk.sync_filesystem(&inner) {
             Err(error) if error.kind() == io::ErrorKind::Unsupported => false,
-            synced => synced.map(|()| true).map_err(writing(&inner))?,
+            synced => synced.map(|()| true).map_err(write_error(&inner))?,
         };
         let shares = !target.copies && !disk.is_encrypted();
-        let sharing = shares.then(|| Sharing::into_dir(target.data_dir, syncs_whole));
-        let sharing = sharing.transpose().map_err(writing(&inner))?;
+        let sharing = shares.then(|| SegmentLinker::new(target.data_dir, syncs_whole));
+        let sharing = sharing.transpose().map_err(write_error(&inner))?;
         let (sharing, progress) = (sharing.as_ref(), target.progress);
         let defers = sharing.filter(|_| !target.verifies);
-        let unread = workers::each(&self.partitions, |it| match defers {
+        let unread = workers::parallel_map(&self.partitions, |it| match defers {
             Some(sharing) => it.unread(sharing, &inner),
             None => Ok(None),
         })?;
@@ -81,15 +84,15 @@ impl Plan {
             seed.upgrade()?;
         }
         let partitions: Vec<_> = self.partitions.iter().zip(unread).collect();
-        let written = workers::each(&partitions, |(it, unread)| {
+        let written = workers::parallel_map(&partitions, |(it, unread)| {
             it.write(&seed, sharing, unread.as_ref(), progress)
         })?;
         if syncs_whole {
-            disk.sync_filesystem(&inner).map_err(writing(&inner))?;
+            disk.sync_filesystem(&inner).map_err(write_error(&inner))?;
         }
         match &self.layout {
-            Some(layout) => seed.finish_share(&self.topics, self.others, layout)?,
-            None => seed.finish(&self.topics, self.others)?,
+            Some(layout) => seed.finish_share(&self.topics, self.records, layout)?,
+            None => seed.finish(&self.topics, self.records)?,
         }
         self.dirs.iter().try_for_each(|dir| dir.check_unchanged())?;
         directory.finish()?;
@@ -104,24 +107,24 @@ impl Plan {
 
 impl Partition {
     /// The segments that need not be read. There are none unless they can be shared into `dir`: a copy reads them anyway.
-    fn unread(&self, sharing: &Sharing, dir: &Path) -> Result<Option<Unread>> {
+    fn unread(&self, sharing: &SegmentLinker, dir: &Path) -> Result<Option<UnreadPrefix>> {
         let Some(replica) = &self.replica else { return Ok(None) };
-        let Some(unread) = Unread::of(replica)? else {
+        let Some(unread) = UnreadPrefix::find(replica)? else {
             return Ok(None);
         };
         let probe = dir.join(format!("{}-{}.probe", self.group.topic_id, self.group.partition));
         let can_share = sharing
             .can_share(&replica.segments[0], &probe)
-            .map_err(writing(&probe))?;
+            .map_err(write_error(&probe))?;
         Ok(can_share.then_some(unread))
     }
 
-    /// Writes its log. The result does not count the copied bytes.
+    /// Writes the partition's log. Does not set `copied_bytes` in the result.
     fn write(
         &self,
         seed: &Seed,
-        sharing: Option<&Sharing>,
-        unread: Option<&Unread>,
+        sharing: Option<&SegmentLinker>,
+        unread: Option<&UnreadPrefix>,
         progress: &(dyn Fn(u64, u64) + Sync),
     ) -> Result<Written> {
         let mut written = Written::default();
@@ -150,13 +153,13 @@ impl Partition {
         for segment in rest {
             let mut shared = Ok(false);
             log.roll(segment.base, |to| {
-                shared = sharing.map_or(Ok(false), |it| it.share(segment, to).map_err(writing(to)));
+                shared = sharing.map_or(Ok(false), |it| it.share(segment, to).map_err(write_error(to)));
                 matches!(shared, Ok(true))
             })?;
             let (is_shared, mut batches, mut records) = (shared?, segment.batches()?, 0);
             while let Some((header, batch)) = batches.next()? {
                 if is_shared && header.leader_epoch < epoch {
-                    return Err(unfit(
+                    return Err(unusable(
                         &segment.path,
                         "has a decreasing leader epoch: add --copy to repair it",
                     ));
@@ -174,7 +177,7 @@ impl Partition {
     }
 }
 
-fn writing(path: &Path) -> impl FnOnce(io::Error) -> Error {
+fn write_error(path: &Path) -> impl FnOnce(io::Error) -> Error {
     move |source| {
         let path = path.to_owned();
         NewDirError::Io { path, source }.into()

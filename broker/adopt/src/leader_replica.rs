@@ -1,7 +1,7 @@
 //! Selects the replica of a partition that Kafka would elect as leader. Pure.
 //!
-//! Those in sync, and those that Kafka has noted as eligible, have all that was committed. After a crash one of them may have lost its
-//! end, so the one that is furthest is taken.
+//! In-sync and eligible leader replicas (ELR) have all committed records. A crash may have truncated any of them, so
+//! the most up-to-date one is chosen.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -24,16 +24,16 @@ pub(crate) struct PartitionState {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ReplicaEnd {
     pub(crate) node: i32,
-    /// That of its last batch.
+    /// The leader epoch of the last batch.
     pub(crate) epoch: i32,
     pub(crate) end: i64,
 }
 
-/// The replica that is taken.
+/// The selected replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Choice {
-    /// Its place among those that were offered.
-    pub(crate) place: usize,
+    /// The index into the candidates.
+    pub(crate) index: usize,
     /// Kafka would elect it without `unclean.leader.election.enable`.
     pub(crate) is_clean: bool,
 }
@@ -50,7 +50,7 @@ impl PartitionState {
         }
     }
 
-    pub(crate) fn change(&mut self, record: &PartitionChangeRecord, eligible: Option<Vec<i32>>) {
+    pub(crate) fn apply_change(&mut self, record: &PartitionChangeRecord, eligible: Option<Vec<i32>>) {
         let lists = [
             (&mut self.replicas, record.replicas.clone()),
             (&mut self.in_sync, record.isr.clone()),
@@ -66,9 +66,9 @@ impl PartitionState {
         }
     }
 
-    /// The broker whose replica is taken if the replicas cannot be compared. Among those with all committed records the last
-    /// leader comes first, because it also has those that were acknowledged with `acks=1`.
-    pub(crate) fn source(&self, brokers: &BTreeSet<i32>) -> Option<i32> {
+    /// Selects the broker to adopt from if the replicas cannot be compared. Among replicas with all committed records
+    /// it prefers the last leader, which also has the records acknowledged with `acks=1`.
+    pub(crate) fn source_broker(&self, brokers: &BTreeSet<i32>) -> Option<i32> {
         let is_clean = |node: &i32| self.in_sync.contains(node) || self.eligible.contains(node);
         let rank = |node: &&i32| (!is_clean(node), **node != self.leader, !self.in_sync.contains(node));
         self.replicas
@@ -78,21 +78,22 @@ impl PartitionState {
             .copied()
     }
 
-    /// The replicas that it has after a reassignment in progress, as far as they are on these brokers.
-    pub(crate) fn target(&self, brokers: &BTreeSet<i32>) -> Vec<i32> {
+    /// The replicas after any ongoing reassignment, restricted to `brokers`.
+    pub(crate) fn target_replicas(&self, brokers: &BTreeSet<i32>) -> Vec<i32> {
         let stays = |node: &i32| brokers.contains(node) && !self.removing.contains(node);
         self.replicas.iter().copied().filter(stays).collect()
     }
 
-    /// Among the replicas that are at hand. Of those that are equally far it is the leader, else the one that Kafka prefers.
+    /// Selects the best of the available replicas. Ties go to the leader, then to the preferred replica order.
     pub(crate) fn choose(&self, found: &[ReplicaEnd]) -> Option<Choice> {
-        // All have crashed: Kafka waits for them all, and compares.
-        let knows_none = self.in_sync.is_empty() && self.eligible.is_empty();
-        let is_clean = |node| match knows_none {
+        // With an empty ISR and ELR, Kafka waits for all replicas and compares their logs.
+        let none_eligible = self.in_sync.is_empty() && self.eligible.is_empty();
+        let is_clean = |node| match none_eligible {
             true => found.len() >= self.replicas.len(),
             false => self.in_sync.contains(&node) || self.eligible.contains(&node),
         };
-        // One without batches has no epoch. It has deleted all below its end, so that was committed.
+        // An empty replica has no epoch. It has deleted everything below its end offset, so those records were
+        // committed.
         let deleted = found
             .iter()
             .filter(|it| it.epoch < 0)
@@ -110,8 +111,8 @@ impl PartitionState {
                 Reverse(preference),
             )
         };
-        let (place, best) = found.iter().enumerate().max_by_key(|(_, it)| rank(it))?;
+        let (index, best) = found.iter().enumerate().max_by_key(|(_, it)| rank(it))?;
         let is_clean = is_clean(best.node);
-        Some(Choice { place, is_clean })
+        Some(Choice { index, is_clean })
     }
 }

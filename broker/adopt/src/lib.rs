@@ -1,11 +1,11 @@
-//! Makes a node's data directory of those of a stopped Apache Kafka.
+//! Converts the log directories of a stopped Apache Kafka cluster into a Weir data directory.
 //!
-//! `kafka` reads them. A [`Plan`] has, of each partition, the replica that `choose` names, and the `settings` that hold here. It is
-//! carried out by `execute`, which lets `link_or_clone` spare the copy of a segment where that is safe. It checks every batch,
-//! except in closed segments that it shares: the broker checks those later.
+//! `kafka` reads the directories. A [`Plan`] holds each partition's replica, chosen by `leader_replica`, and the
+//! `settings` that are valid in Weir. `execute` writes the result, using `link_or_clone` instead of copying where that
+//! is safe. It verifies every batch, except in shared closed segments, which the broker verifies later.
 //!
-//! Invariants: no byte of Kafka's directories is changed. A file has a name on both sides only if neither writes it again. Each
-//! record keeps its offset, or the plan names its loss.
+//! Invariants: Kafka's directories are never modified. A file is hard-linked only if neither broker will write it
+//! again. Every record keeps its offset, or the plan reports its loss.
 
 #![forbid(unsafe_code)]
 

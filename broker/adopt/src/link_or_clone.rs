@@ -8,38 +8,37 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::kafka::replica::Segment;
 
-/// The bits by which its owner may read and write a file.
-const OWNER_MAY_WRITE: u32 = 0o600;
+const OWNER_READ_WRITE: u32 = 0o600;
 
-/// How segments come into one directory.
-pub(crate) struct Sharing {
-    /// Whose the directory is.
+/// Hard-links or reflinks segments into the target directory.
+pub(crate) struct SegmentLinker {
+    /// The uid of the target directory's owner.
     owner: u32,
-    /// A sync of the whole filesystem follows; else each file gets its own.
+    /// Whether a filesystem-wide sync follows. Otherwise each file is fsynced.
     is_synced_later: bool,
-    /// The filesystem has not refused a clone yet.
+    /// Cleared once the filesystem reports that reflinks are unsupported.
     may_clone: AtomicBool,
 }
 
-impl Sharing {
-    pub(crate) fn into_dir(dir: &Path, is_synced_later: bool) -> io::Result<Self> {
-        Ok(Sharing {
+impl SegmentLinker {
+    pub(crate) fn new(dir: &Path, is_synced_later: bool) -> io::Result<Self> {
+        Ok(SegmentLinker {
             owner: fs::metadata(dir)?.uid(),
             is_synced_later,
             may_clone: AtomicBool::new(true),
         })
     }
 
-    /// Whether the segment is at this path now. If not, nothing is there.
+    /// Reflinks or hard-links a segment to `to`. Returns false, and creates no file, if neither is possible.
     pub(crate) fn share(&self, segment: &Segment, to: &Path) -> io::Result<bool> {
-        let is_there = !segment.is_torn && (self.clone_file(&segment.path, to)? || self.link(segment, to));
-        if is_there && !self.is_synced_later {
+        let is_shared = !segment.is_torn && (self.clone_file(&segment.path, to)? || self.link(segment, to));
+        if is_shared && !self.is_synced_later {
             File::open(to)?.sync_all()?;
         }
-        Ok(is_there)
+        Ok(is_shared)
     }
 
-    /// Whether the segment could be shared, as a try at the path `probe` shows.
+    /// Tests whether the segment can be shared, using the temporary path `probe`.
     pub(crate) fn can_share(&self, segment: &Segment, probe: &Path) -> io::Result<bool> {
         match self.clone_file(&segment.path, probe)? || self.link(segment, probe) {
             true => fs::remove_file(probe).map(|()| true),
@@ -57,7 +56,7 @@ impl Sharing {
         copy.sync_all().map(|()| false)
     }
 
-    /// A clone shares its blocks only until one side writes.
+    /// Creates a reflink, which is copy-on-write and so safe even if either broker writes.
     fn clone_file(&self, from: &Path, to: &Path) -> io::Result<bool> {
         if !self.may_clone.load(Ordering::Relaxed) {
             return Ok(false);
@@ -71,12 +70,12 @@ impl Sharing {
         fs::remove_file(to).map(|()| false)
     }
 
-    /// A link has one owner on both sides, and both brokers open their segments for writing.
+    /// A hard link shares the file's owner and mode, and both brokers open their segments for writing.
     fn link(&self, segment: &Segment, to: &Path) -> bool {
-        let fits = |about: fs::Metadata| {
-            about.is_file() && about.uid() == self.owner && about.mode() & OWNER_MAY_WRITE == OWNER_MAY_WRITE
+        let fits = |meta: fs::Metadata| {
+            meta.is_file() && meta.uid() == self.owner && meta.mode() & OWNER_READ_WRITE == OWNER_READ_WRITE
         };
-        segment.is_settled
+        segment.is_immutable
             && fs::symlink_metadata(&segment.path).is_ok_and(fits)
             && fs::hard_link(&segment.path, to).is_ok()
     }

@@ -1,48 +1,48 @@
-//! Which of Kafka's stored settings come along. Pure.
+//! Selects which of Kafka's dynamic configs are adopted. No I/O.
 
 use node::metadata::decide::seeding::SeedNodes;
 use node::metadata::image::{ConfigResource, Overrides, ResourceType};
 
-/// Says why a resource cannot have these settings in Weir.
+/// Validates a resource's settings for Weir. The error is the reason for rejecting them.
 pub type Judge<'a> = &'a dyn Fn(&ConfigResource, &Overrides) -> Result<(), String>;
 
-/// A broker's settings with one of these in their names are of its machine.
-const OF_MACHINE: [&str; 4] = ["listener", "ssl.", "sasl.", "log.dirs"];
+/// Broker settings whose names contain one of these are specific to the host.
+const HOST_SPECIFIC: [&str; 4] = ["listener", "ssl.", "sasl.", "log.dirs"];
 
-/// The settings that a resource keeps on this node, or in the cluster of `nodes`, and for each other one its name and why not.
-pub(crate) fn sift(
+/// Returns the settings that a resource keeps, and the name and reason for each dropped setting.
+pub(crate) fn filter_settings(
     resource: &ConfigResource,
     all: &Overrides,
     (node_id, nodes): (i32, Option<&SeedNodes>),
-    judge: Judge<'_>,
+    validate: Judge<'_>,
 ) -> (Overrides, Vec<(String, String)>) {
-    let (mut kept, mut left) = (Overrides::new(), Vec::new());
+    let (mut kept, mut dropped) = (Overrides::new(), Vec::new());
     for (name, value) in all {
-        match unwanted(resource, name, value, node_id, nodes) {
-            Some(reason) => left.push((name.clone(), reason.to_owned())),
+        match drop_reason(resource, name, value, node_id, nodes) {
+            Some(reason) => dropped.push((name.clone(), reason.to_owned())),
             None => _ = kept.insert(name.clone(), value.clone()),
         }
     }
-    if judge(resource, &kept).is_ok() {
-        return (kept, left);
+    if validate(resource, &kept).is_ok() {
+        return (kept, dropped);
     }
-    let mut waiting = std::mem::take(&mut kept);
-    // One may hold only together with a later one.
-    for is_last_turn in [false, true] {
-        waiting.retain(|name, value| {
+    let mut remaining = std::mem::take(&mut kept);
+    // Two passes, because a setting may only be valid together with a later one.
+    for is_last_pass in [false, true] {
+        remaining.retain(|name, value| {
             kept.insert(name.clone(), value.clone());
-            let Err(reason) = judge(resource, &kept) else {
+            let Err(reason) = validate(resource, &kept) else {
                 return false;
             };
             kept.remove(name);
-            left.extend(is_last_turn.then(|| (name.clone(), reason)));
+            dropped.extend(is_last_pass.then(|| (name.clone(), reason)));
             true
         });
     }
-    (kept, left)
+    (kept, dropped)
 }
 
-fn unwanted(
+fn drop_reason(
     resource: &ConfigResource,
     name: &str,
     value: &str,
@@ -50,10 +50,10 @@ fn unwanted(
     nodes: Option<&SeedNodes>,
 ) -> Option<&'static str> {
     let is_adopted = |id| nodes.map_or(id == node_id, |nodes| nodes.contains(id));
-    let of_broker = resource.kind == ResourceType::Broker;
-    if of_broker && !resource.name.is_empty() && !resource.name.parse().is_ok_and(is_adopted) {
+    let is_broker = resource.kind == ResourceType::Broker;
+    if is_broker && !resource.name.is_empty() && !resource.name.parse().is_ok_and(is_adopted) {
         Some("it belongs to another node")
-    } else if of_broker && OF_MACHINE.iter().any(|part| name.contains(part)) {
+    } else if is_broker && HOST_SPECIFIC.iter().any(|part| name.contains(part)) {
         Some("it is specific to Kafka's host; set it in the configuration file")
     } else if name.contains("replication.throttled") {
         Some("it belongs to a finished reassignment")

@@ -1,9 +1,9 @@
-//! Bytes as the batches that they are.
+//! Splits bytes into validated record batches.
 
 use bytes::Bytes;
 use storage::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 
-/// A whole batch, whose checksum is right.
+/// A complete batch with a verified checksum.
 #[derive(Debug, Clone)]
 pub(crate) struct Batch {
     pub(crate) header: BatchHeader,
@@ -11,19 +11,20 @@ pub(crate) struct Batch {
 }
 
 impl Batch {
-    /// The one that some bytes begin with.
-    pub(crate) fn of(bytes: Bytes) -> Result<Self, String> {
+    /// Parses the first batch in `bytes`.
+    pub(crate) fn parse(bytes: Bytes) -> Result<Self, String> {
         split(bytes).next().ok_or("a batch is truncated")?
     }
 
-    /// Whether a record is missing between `position` and its end.
+    /// Whether any offset from `position` to the end of this batch has no record.
     pub(crate) fn has_hole_from(&self, position: i64) -> bool {
         let header = &self.header;
         header.base_offset > position || header.record_count <= header.last_offset_delta && !header.is_skipping()
     }
 }
 
-/// The batches in some bytes. One that is cut short ends them, as in the answer to a fetch; so does an error.
+/// Iterates over the batches in `bytes`. Stops after an error, or silently at a truncated batch, as Fetch responses may
+/// end with one.
 pub(crate) fn split(mut bytes: Bytes) -> impl Iterator<Item = Result<Batch, String>> {
     std::iter::from_fn(move || {
         let mut rest = Some(std::mem::take(&mut bytes)).filter(|rest| rest.len() >= HEADER_LEN)?;

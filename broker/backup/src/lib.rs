@@ -1,16 +1,17 @@
-//! Backups of a running cluster, and data directories made of them.
+//! Online backups of a cluster, and restores into new data directories.
 //!
-//! A backup is taken as any client reads ([`take()`]): batches as they lie in the logs go into files of Kafka's segment format, and a
-//! [`Manifest`] names all that the backup consists of, files of earlier ones included. [`restore()`] makes a node's directory of one,
-//! or of two and a moment between them.
+//! [`take()`] reads the cluster as an ordinary client and stores the batches unchanged, in Kafka's segment format. A
+//! [`Manifest`] lists all files of a backup, including those shared with earlier backups. [`restore()`] builds a node's
+//! data directory from one backup, or from two for a point in time between them.
 //!
 //! With tiered storage, a [`StateSaver`] keeps a backup without records in the remote store, for [`restore_from_remote`].
 //!
-//! Invariants of a backup:
-//! - a backup exists once its manifest does, which is written when all that it names is durable; no file that one names changes;
-//! - what is restored of a compacted partition says of each key what the source said at that offset;
-//! - a transaction, Kafka's or of tables, is restored in all its partitions or in none;
-//! - a directory starts only when all of it is restored, and every byte has been checked.
+//! Invariants:
+//! - A backup exists once its manifest does. The manifest is written after all its files are durable, and these are
+//!   immutable.
+//! - A restored compacted partition has the same value for each key as the source had at that offset.
+//! - A Kafka or table transaction is restored in all its partitions or in none.
+//! - A node can only start from a directory that is completely restored and verified.
 
 #![forbid(unsafe_code)]
 
@@ -44,22 +45,19 @@ pub use {
     tiered::probe::answer_probes,
 };
 
-/// Partitions that are copied side by side. Each has up to two files in memory.
-const SIDE_BY_SIDE: usize = 8;
-/// `retention.ms` if nothing sets it.
+/// Number of partitions copied concurrently. Each holds up to two files in memory.
+const CONCURRENCY: usize = 8;
 const DEFAULT_RETENTION_MS: i64 = 7 * 86_400_000;
-/// The topic of the schema registry.
-const REGISTRY: &str = "_schemas";
-/// The setting of a tiered topic.
-const TIERED: &str = "remote.storage.enable";
+const REGISTRY_TOPIC: &str = "_schemas";
+const TIERING_SETTING: &str = "remote.storage.enable";
 
-/// Is told of so many more records, of so many bytes, that are done.
+/// A progress callback, called with the number of records and bytes completed since its last call.
 pub type Progress<'a> = &'a dyn Fn(u64, u64);
 
-/// Some names, and how many more there are.
-fn some_of(names: &[String]) -> String {
-    const NAMED: usize = 8;
-    match names.split_at_checked(NAMED).filter(|(_, more)| !more.is_empty()) {
+/// Formats a list as its first few names, followed by "and N more".
+fn abbreviate(names: &[String]) -> String {
+    const MAX_NAMES: usize = 8;
+    match names.split_at_checked(MAX_NAMES).filter(|(_, more)| !more.is_empty()) {
         Some((named, more)) => format!("{} and {} more", named.join(", "), more.len()),
         None => names.join(", "),
     }

@@ -1,4 +1,4 @@
-//! What a backup consists of.
+//! The manifest, which lists a backup's files and cluster state.
 //!
 //! The file has two lines of JSON: `{"format":1,"crc32c":N}`, and the [`Manifest`], whose bytes have that checksum.
 
@@ -11,43 +11,40 @@ use uuid::Uuid;
 
 use crate::Error;
 
-/// The layout of a place, and of its manifests.
+/// Format version of the manifests and the directory layout.
 const FORMAT: u32 = 1;
-/// How ids tell the time, so that their order is that of their texts.
-const STAMP: &str = "%Y%m%dT%H%M%S%.3fZ";
-/// The characters of that, and of a whole id.
-const STAMP_LEN: usize = 20;
-const ID_LEN: usize = STAMP_LEN + 7;
+/// The time format in backup ids. It sorts chronologically.
+const TIMESTAMP_FORMAT: &str = "%Y%m%dT%H%M%S%.3fZ";
+const TIMESTAMP_LEN: usize = 20;
+const ID_LEN: usize = TIMESTAMP_LEN + 7;
 
-/// How the note about encrypted users begins.
-pub(crate) const SEALED_USERS: &str = "users are encrypted in this backup";
+/// Prefix of the note about encrypted users.
+pub(crate) const SEALED_USERS_NOTE: &str = "users are encrypted in this backup";
 
-/// Settings by their names.
 pub(crate) type Settings = BTreeMap<String, String>;
 
 #[derive(Serialize, Deserialize)]
-struct Head {
+struct Header {
     format: u32,
     crc32c: u32,
 }
 
-/// One backup.
+/// The contents of one backup.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Manifest {
-    /// When it began, and something random.
+    /// The start time and a random suffix.
     pub(crate) id: String,
     pub(crate) cluster_id: String,
-    /// The moment that it shows: no record of it was written later.
+    /// The backup's point in time: none of its records was written later.
     pub(crate) taken_ms: i64,
     pub(crate) topics: Vec<Topic>,
-    /// The decisions in `__table_commits` below this offset count.
+    /// Only decisions in `__table_commits` below this offset are restored.
     pub(crate) decided: i64,
-    /// The highest id of a producer that was met.
+    /// The highest producer id in the copied batches.
     pub(crate) producer_id: i64,
     pub(crate) others: ClusterState,
 }
 
-/// A topic.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Topic {
     pub(crate) name: String,
@@ -55,54 +52,57 @@ pub(crate) struct Topic {
     pub(crate) replicas: usize,
     pub(crate) is_compacted: bool,
     pub(crate) settings: Settings,
-    /// Defaults that it took from its broker's own configuration. A restore sets them on the topic. Earlier releases recorded none.
+    /// Defaults inherited from the broker's configuration, which a restore turns into topic settings. Empty in backups
+    /// of earlier releases.
     #[serde(default, skip_serializing_if = "Settings::is_empty")]
     pub(crate) inherited: Settings,
-    pub(crate) partitions: Vec<Chain>,
+    pub(crate) partitions: Vec<PartitionBackup>,
 }
 
-/// A partition: the files that have its batches.
+/// The backup of one partition: its offset range and segment files.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(crate) struct Chain {
-    /// The backup since which the source's log was only added to. Where two have the same, an offset means the same record in both.
+pub(crate) struct PartitionBackup {
+    /// The id of the backup since which the source log was never truncated. In backups with equal `history`, equal
+    /// offsets are the same record.
     pub(crate) history: String,
     pub(crate) start: i64,
     pub(crate) end: i64,
     pub(crate) leader_epoch: i32,
-    pub(crate) pieces: Vec<Piece>,
-    /// Their bytes when they were all copied at once.
+    pub(crate) pieces: Vec<SegmentFile>,
+    /// The size of the last full copy.
     pub(crate) whole_bytes: u64,
-    /// The last batch, by which the next backup knows the log again.
+    /// The next backup compares this batch with the source to detect truncation.
     pub(crate) last: Option<LastBatch>,
-    /// The offsets of commit markers that do not count: other partitions may lack theirs.
+    /// Offsets of commit markers that are restored as aborts, because other partitions may lack the transaction's
+    /// marker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) undone: Vec<i64>,
     /// The records from this offset on were committed while the backup ran, so a restore may leave them out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) optional_from: Option<i64>,
-    /// The brokers that had it, the preferred leader first. Earlier releases recorded none.
+    /// The replica assignment, the preferred leader first. Empty in backups of earlier releases.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) replicas: Vec<i32>,
 }
 
-/// A file of batches.
+/// A segment file in the backup store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Piece {
-    /// The backup that has written it.
+pub(crate) struct SegmentFile {
+    /// The id of the backup that wrote the file.
     pub(crate) by: String,
     pub(crate) base: i64,
     pub(crate) end: i64,
     pub(crate) bytes: u64,
     pub(crate) crc32c: u32,
     pub(crate) records: u64,
-    /// The latest timestamp in it.
+    /// The largest timestamp in the file.
     pub(crate) newest_ms: i64,
-    /// The earliest timestamp of a marker in it.
+    /// The earliest timestamp of a transaction marker in the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) marker_ms: Option<i64>,
 }
 
-/// What tells one batch from another.
+/// The fingerprint of a partition's last copied batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LastBatch {
     pub(crate) base: i64,
@@ -113,17 +113,18 @@ pub(crate) struct LastBatch {
 /// A cluster's state other than its topics.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct ClusterState {
-    /// Of all brokers, of groups and of subscriptions to clients' metrics: Kafka's code for the kind, the name, and what is set.
+    /// Configs of broker defaults, groups and client metrics subscriptions, as (resource type, name, settings).
     pub(crate) settings: Vec<(i8, String, Settings)>,
-    pub(crate) rules: Vec<Rule>,
+    pub(crate) rules: Vec<Acl>,
     pub(crate) quotas: Vec<Quota>,
-    /// Earlier releases recorded none.
+    /// Empty in backups of earlier releases.
     #[serde(default)]
     pub(crate) shares: Shares,
-    /// The users' credentials as a broker has encrypted them, in hex. Earlier releases ignore this, and show its note in `left_out`.
+    /// The users' credentials, encrypted by a broker and hex-encoded. Earlier releases ignore this field and show its
+    /// note in `left_out`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) users: Option<String>,
-    /// What no client can read, in sentences.
+    /// Notes for the user about state that could not be backed up.
     pub(crate) left_out: Vec<String>,
 }
 
@@ -144,9 +145,9 @@ pub(crate) struct ShareStart {
     pub(crate) offset: i64,
 }
 
-/// An access rule, in Kafka's codes.
+/// An ACL, with Kafka's numeric codes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(crate) struct Rule {
+pub(crate) struct Acl {
     pub(crate) resource_type: i8,
     pub(crate) resource_name: String,
     pub(crate) pattern_type: i8,
@@ -163,54 +164,52 @@ pub(crate) struct Quota {
     pub(crate) values: BTreeMap<String, f64>,
 }
 
-/// A backup in a list.
+/// An entry in the list of backups.
 #[derive(Debug, Clone, Serialize)]
 pub struct Summary {
-    /// Its id.
     pub id: String,
-    /// The moment that it shows, ms since the epoch.
+    /// The backup's point in time, in Unix ms.
     pub taken_ms: i64,
-    /// The id of its source.
+    /// The source cluster's id.
     pub cluster_id: String,
-    /// Topics, without the brokers' own.
+    /// Number of non-internal topics.
     pub topics: usize,
-    /// Their partitions.
+    /// Number of partitions in non-internal topics.
     pub partitions: usize,
     /// Bytes that a restore reads.
     pub bytes: u64,
-    /// Those of them that no earlier backup has.
+    /// Bytes that are not shared with earlier backups.
     pub new_bytes: u64,
 }
 
 impl Manifest {
-    /// What a list says of it.
     pub fn summary(&self) -> Summary {
-        let of_users = || self.topics.iter().filter(|topic| !is_internal_topic(&topic.name));
-        let pieces = || self.files().map(|(_, piece)| piece);
+        let user_topics = || self.topics.iter().filter(|topic| !is_internal_topic(&topic.name));
+        let segments = || self.files().map(|(_, segment)| segment);
         Summary {
             id: self.id.clone(),
             taken_ms: self.taken_ms,
             cluster_id: self.cluster_id.clone(),
-            topics: of_users().count(),
-            partitions: of_users().map(|topic| topic.partitions.len()).sum(),
-            bytes: pieces().map(|piece| piece.bytes).sum(),
-            new_bytes: pieces().filter(|it| it.by == self.id).map(|it| it.bytes).sum(),
+            topics: user_topics().count(),
+            partitions: user_topics().map(|topic| topic.partitions.len()).sum(),
+            bytes: segments().map(|segment| segment.bytes).sum(),
+            new_bytes: segments().filter(|it| it.by == self.id).map(|it| it.bytes).sum(),
         }
     }
 
-    /// All that it names, each with its path below the place.
-    pub(crate) fn files(&self) -> impl Iterator<Item = (String, &Piece)> {
+    /// All segment files, with their paths relative to the store's root.
+    pub(crate) fn files(&self) -> impl Iterator<Item = (String, &SegmentFile)> {
         self.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().zip(0..).flat_map(move |(chain, index)| {
-                let pieces = chain.pieces.iter();
-                pieces.map(move |piece| (piece.path(&topic.name, index), piece))
+            topic.partitions.iter().zip(0..).flat_map(move |(backup, index)| {
+                let pieces = backup.pieces.iter();
+                pieces.map(move |segment| (segment.path(&topic.name, index), segment))
             })
         })
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let body = serde_json::to_vec(self).expect("its keys are texts");
-        let head = Head {
+        let head = Header {
             format: FORMAT,
             crc32c: crc32c::crc32c(&body),
         };
@@ -218,83 +217,83 @@ impl Manifest {
         [&head[..], &body].join(&b'\n')
     }
 
-    /// Reads the file of this name.
+    /// Parses and validates a manifest. `file` is used in error messages.
     pub(crate) fn decode(bytes: &[u8], file: &str) -> Result<Self, Error> {
-        let damaged = |reason: &dyn ToString| Error::Damaged {
+        let corrupt = |reason: &dyn ToString| Error::Damaged {
             file: file.to_owned(),
             reason: reason.to_string(),
         };
         let mut lines = bytes.splitn(2, |byte| *byte == b'\n');
         let (head, body) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
-        let head: Head = serde_json::from_slice(head).map_err(|error| damaged(&error))?;
+        let head: Header = serde_json::from_slice(head).map_err(|error| corrupt(&error))?;
         if head.format > FORMAT {
             return Err(Error::Future(file.to_owned()));
         }
         if head.crc32c != crc32c::crc32c(body) {
-            return Err(damaged(&"checksum mismatch"));
+            return Err(corrupt(&"checksum mismatch"));
         }
-        let manifest: Manifest = serde_json::from_slice(body).map_err(|error| damaged(&error))?;
-        match manifest.topics.iter().find(|topic| !topic.is_sound()) {
-            Some(topic) => Err(damaged(&format!("its entry for {:?} is invalid", topic.name))),
+        let manifest: Manifest = serde_json::from_slice(body).map_err(|error| corrupt(&error))?;
+        match manifest.topics.iter().find(|topic| !topic.is_valid()) {
+            Some(topic) => Err(corrupt(&format!("its entry for {:?} is invalid", topic.name))),
             None => Ok(manifest),
         }
     }
 }
 
 impl Topic {
-    /// Names become paths, and offsets are counted with.
-    pub(crate) fn is_sound(&self) -> bool {
-        let is_sound = |chain: &Chain| {
-            (0..=chain.end).contains(&chain.start)
-                && chain.leader_epoch < i32::MAX / 2
-                && (chain.pieces.iter()).all(|piece| is_id(&piece.by) && (0..piece.end).contains(&piece.base))
+    /// Validates names and offsets, which are later used in paths and arithmetic.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_valid = |backup: &PartitionBackup| {
+            (0..=backup.end).contains(&backup.start)
+                && backup.leader_epoch < i32::MAX / 2
+                && (backup.pieces.iter())
+                    .all(|segment| is_backup_id(&segment.by) && (0..segment.end).contains(&segment.base))
         };
-        validate_topic_name(&self.name).is_ok() && !self.partitions.is_empty() && self.partitions.iter().all(is_sound)
+        validate_topic_name(&self.name).is_ok() && !self.partitions.is_empty() && self.partitions.iter().all(is_valid)
     }
 }
 
-impl Chain {
+impl PartitionBackup {
     pub(crate) fn bytes(&self) -> u64 {
-        self.pieces.iter().map(|piece| piece.bytes).sum()
+        self.pieces.iter().map(|segment| segment.bytes).sum()
     }
 
-    /// Forgets its files: all from `start` on is to be copied.
-    pub(crate) fn begin_anew(&mut self, start: i64) {
+    /// Drops all segments, so that the partition is copied again from `start`.
+    pub(crate) fn reset(&mut self, start: i64) {
         (self.start, self.end, self.last) = (start, start, None);
         self.pieces.clear();
     }
 }
 
-impl Piece {
-    /// Below the place.
+impl SegmentFile {
+    /// The path relative to the store's root.
     pub(crate) fn path(&self, topic: &str, partition: i32) -> String {
         format!("segments/{}/{topic}-{partition}/{:020}.log", self.by, self.base)
     }
 
-    /// Whether each of its offsets has a record.
+    /// Whether every offset in the segment has a record.
     pub(crate) fn is_dense(&self) -> bool {
         self.records == self.end.abs_diff(self.base)
     }
 }
 
-/// What the ids of backups begin with that begin at this time.
-pub(crate) fn stamp(ms: i64) -> String {
+/// The timestamp prefix of the id of a backup started at `ms`.
+pub(crate) fn id_prefix(ms: i64) -> String {
     let time = Timestamp::from_millisecond(ms.max(0)).unwrap_or(Timestamp::MAX);
-    time.strftime(STAMP).to_string()
+    time.strftime(TIMESTAMP_FORMAT).to_string()
 }
 
-/// The id of a backup that begins now.
-pub(crate) fn new_id(now_ms: i64) -> String {
-    format!("{}-{:06x}", stamp(now_ms), Uuid::new_v4().as_u128() & 0xff_ffff)
+pub(crate) fn new_backup_id(now_ms: i64) -> String {
+    format!("{}-{:06x}", id_prefix(now_ms), Uuid::new_v4().as_u128() & 0xff_ffff)
 }
 
-/// Whether the backup of this id began after that time.
+/// Whether backup `id` started after `ms`.
 pub(crate) fn began_after(id: &str, ms: i64) -> bool {
-    id.get(..STAMP_LEN).is_some_and(|began| *began > *stamp(ms))
+    id.get(..TIMESTAMP_LEN).is_some_and(|began| *began > *id_prefix(ms))
 }
 
-/// Whether a text can be an id. Files with other names are not ours.
-pub(crate) fn is_id(text: &str) -> bool {
+/// Files with any other name were not written by Weir.
+pub(crate) fn is_backup_id(text: &str) -> bool {
     let pattern = b"00000000T000000.000Z-xxxxxx";
     let fits = |(byte, kind): (u8, &u8)| match kind {
         b'0' => byte.is_ascii_digit(),

@@ -1,7 +1,8 @@
-//! Removes old backups, and the files that no other one names.
+//! Deletes old backups and unreferenced segment files.
 //!
-//! Order: files are listed, then backups, then who is at work, then backups again. So a backup that begins meanwhile builds on one that
-//! stays, and none of its own files is in the list; one that ends meanwhile is in the second list. Manifests go before their files.
+//! The listing order is: segment files, backups, running backups, backups again. So a backup that starts concurrently
+//! builds on a retained backup and has no files in the listing, and one that finishes concurrently is in the second
+//! backup listing. Manifests are deleted before their files.
 
 use std::collections::{BTreeSet, HashMap};
 use std::fs;
@@ -12,35 +13,35 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use serde::Serialize;
 
-use crate::manifest::new_id;
-use crate::store::{is_of_batches, manifest_path, running_path, writer_of};
-use crate::{Error, SIDE_BY_SIDE, Store};
+use crate::manifest::new_backup_id;
+use crate::store::{backup_id_of, is_segment_name, manifest_path, running_path};
+use crate::{CONCURRENCY, Error, Store};
 
-/// A backup that has not said for so long that it is being taken was killed.
-const SILENT_MS: i64 = 10 * 60_000;
+/// A running backup counts as killed if its heartbeat file is older than this.
+const HEARTBEAT_TIMEOUT_MS: i64 = 10 * 60_000;
 
-/// What was removed.
+/// The result of a prune.
 #[derive(Debug, Default, Serialize)]
 pub struct Pruned {
-    /// The ids of the backups.
+    /// The ids of the deleted backups.
     pub backups: Vec<String>,
-    /// Files of batches.
+    /// Number of deleted segment files.
     pub files: usize,
-    /// Their bytes.
+    /// Total size of the deleted segment files.
     pub bytes: u64,
-    /// A backup that is being taken, and may need any file: so nothing was removed.
+    /// The id of a running backup. It may need any file, so nothing was deleted.
     pub waits_for: Option<String>,
 }
 
-/// Keeps so many of the newest backups; and all, where the newest lacks a file.
+/// Deletes all but the newest `keep` backups. Fails without deleting any if the newest is missing a file.
 pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
-    let mut unnamed = store.sizes().await?.0;
+    let mut orphans = store.sizes().await?.0;
     let mut old = store.ids().await?;
     if old.is_empty() {
         return Err(Error::NoBackup(store.to_string()));
     }
     old.truncate(old.len().saturating_sub(keep.get()));
-    if let Some(id) = at_work(store).await? {
+    if let Some(id) = running_backup(store).await? {
         return Ok(Pruned {
             waits_for: Some(id),
             ..Pruned::default()
@@ -48,7 +49,7 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     }
     let mut kept = store.ids().await?;
     kept.retain(|id| old.binary_search(id).is_err());
-    match exclude_kept(store, &kept, !old.is_empty(), &mut unnamed).await {
+    match exclude_kept(store, &kept, !old.is_empty(), &mut orphans).await {
         // Another prune has removed one of them in favour of a newer backup, whose files are not known here: start again.
         Err(Error::Missing(_)) if store.remaining(&kept).await?.len() < kept.len() => {
             return Box::pin(prune(store, keep)).await;
@@ -58,54 +59,55 @@ pub async fn prune(store: &Store, keep: NonZeroUsize) -> Result<Pruned, Error> {
     for id in &old {
         store.delete(&manifest_path(id)).await?;
     }
-    let deleting = stream::iter(unnamed.keys()).map(|path| store.delete(path));
-    deleting.buffer_unordered(SIDE_BY_SIDE).try_collect::<()>().await?;
-    if let Some(folder) = &store.place.local {
-        tidy(folder, unnamed.keys());
+    let deleting = stream::iter(orphans.keys()).map(|path| store.delete(path));
+    deleting.buffer_unordered(CONCURRENCY).try_collect::<()>().await?;
+    if let Some(folder) = &store.location.local {
+        remove_leftovers(folder, orphans.keys());
     }
     Ok(Pruned {
         backups: old,
-        files: unnamed.len(),
-        bytes: unnamed.values().sum(),
+        files: orphans.len(),
+        bytes: orphans.values().sum(),
         waits_for: None,
     })
 }
 
-/// Takes the files of the `kept` backups out of `unnamed`. With `check_newest`, fails if the newest lacks a file.
+/// Removes the files of the `kept` backups from `orphans`. With `check_newest`, fails if the newest is missing a file.
 async fn exclude_kept(
     store: &Store,
     kept: &[String],
     check_newest: bool,
-    unnamed: &mut HashMap<String, u64>,
+    orphans: &mut HashMap<String, u64>,
 ) -> Result<(), Error> {
-    for (place, id) in kept.iter().rev().enumerate() {
-        let (manifest, mut seems_whole) = (store.manifest(id).await?, true);
-        for (path, piece) in manifest.files() {
-            seems_whole &= unnamed.remove(&path) == Some(piece.bytes);
+    for (index, id) in kept.iter().rev().enumerate() {
+        let (manifest, mut is_complete) = (store.manifest(id).await?, true);
+        for (path, segment) in manifest.files() {
+            is_complete &= orphans.remove(&path) == Some(segment.bytes);
         }
-        // The newest may have ended after the files were listed.
-        if place == 0 && !seems_whole && check_newest {
+        // The newest backup may have finished after the files were listed.
+        if index == 0 && !is_complete && check_newest {
             let sizes = store.sizes().await?;
-            (manifest.files()).try_for_each(|(path, piece)| store.check_size(&path, piece, sizes.of(&path)))?;
+            (manifest.files()).try_for_each(|(path, segment)| store.check_size(&path, segment, sizes.of(&path)))?;
         }
     }
     Ok(())
 }
 
-/// A backup that is being taken. Those that were killed lose their sign: one that was only held up learns by that to give up.
-async fn at_work(store: &Store) -> Result<Option<String>, Error> {
+/// Returns the id of a running backup, if any. Deletes expired heartbeat files, which makes a merely stalled backup
+/// abort.
+async fn running_backup(store: &Store) -> Result<Option<String>, Error> {
     if store.running().await?.is_empty() {
         return Ok(None);
     }
-    // The store's clock is the one that the signs have, and only a write tells it.
-    let own = new_id(Timestamp::now().as_millisecond());
+    // Heartbeat times come from the store's clock, which can only be read by writing a file.
+    let own = new_backup_id(Timestamp::now().as_millisecond());
     store.put(&running_path(&own), "").await?;
-    let signs = store.running().await;
+    let heartbeats = store.running().await;
     store.delete(&running_path(&own)).await?;
-    let signs = signs?;
-    let now_ms = signs.iter().find(|(id, _)| *id == own).map_or(0, |(_, ms)| *ms);
-    for (id, said_ms) in signs.into_iter().filter(|(id, _)| *id != own) {
-        match now_ms - said_ms < SILENT_MS {
+    let heartbeats = heartbeats?;
+    let now_ms = heartbeats.iter().find(|(id, _)| *id == own).map_or(0, |(_, ms)| *ms);
+    for (id, modified_ms) in heartbeats.into_iter().filter(|(id, _)| *id != own) {
+        match now_ms - modified_ms < HEARTBEAT_TIMEOUT_MS {
             true => return Ok(Some(id)),
             false => store.delete(&running_path(&id)).await?,
         }
@@ -113,17 +115,17 @@ async fn at_work(store: &Store) -> Result<Option<String>, Error> {
     Ok(None)
 }
 
-/// Of the backups that have written these files, removes what writes have left that were cut off, and the folders that are empty then.
-/// What stays does no harm, and may be somebody else's.
-fn tidy<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>) {
-    let is_cut_off = |file: &PathBuf| {
+/// Deletes partial uploads and empty directories of the backups that wrote the `removed` files. Anything else is
+/// harmless and may not be Weir's.
+fn remove_leftovers<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>) {
+    let is_partial = |file: &PathBuf| {
         let parts = file.file_name().and_then(|name| name.to_str()?.split_once('#'));
-        parts.is_some_and(|(name, attempt)| is_of_batches(name) && attempt.parse::<u64>().is_ok())
+        parts.is_some_and(|(name, attempt)| is_segment_name(name) && attempt.parse::<u64>().is_ok())
     };
-    for id in removed.filter_map(|path| writer_of(path)).collect::<BTreeSet<_>>() {
+    for id in removed.filter_map(|path| backup_id_of(path)).collect::<BTreeSet<_>>() {
         let own = folder.join("segments").join(id);
         for partition in entries(&own) {
-            for file in entries(&partition).filter(is_cut_off) {
+            for file in entries(&partition).filter(is_partial) {
                 _ = fs::remove_file(file);
             }
             _ = fs::remove_dir(partition);
@@ -132,7 +134,7 @@ fn tidy<'a>(folder: &Path, removed: impl Iterator<Item = &'a String>) {
     }
 }
 
-/// What a folder has, as far as it can be read.
+/// Lists a directory, ignoring errors.
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(folder).into_iter().flatten();
     entries.map_while(|entry| Some(entry.ok()?.path()))

@@ -1,4 +1,4 @@
-//! The place of a cluster's backups.
+//! The directory or object store prefix that holds a cluster's backups.
 //!
 //! ```text
 //! backups/<id>.json                                  a manifest
@@ -15,43 +15,43 @@ use object_store::{ObjectMeta, ObjectStoreExt, PutPayload};
 use objects::Location;
 
 use crate::batches::{Batch, split};
-use crate::manifest::{Piece, is_id};
+use crate::manifest::{SegmentFile, is_backup_id};
 use crate::{Error, Manifest};
 
-/// The place of a cluster's backups.
+/// A location that holds the backups of one cluster.
 #[derive(Debug, Clone)]
 pub struct Store {
-    pub(crate) place: Location,
+    pub(crate) location: Location,
 }
 
-/// The sizes of the files of batches, by their paths.
+/// Segment file sizes, by path.
 pub(crate) struct Sizes(pub(crate) HashMap<String, u64>);
 
 impl Store {
-    /// Nothing is asked or made yet.
-    pub fn at(place: Location) -> Self {
-        Store { place }
+    /// Does not access or create the location.
+    pub fn at(location: Location) -> Self {
+        Store { location }
     }
 
-    /// The ids of its backups, the oldest first.
+    /// Lists the backup ids, oldest first.
     pub async fn ids(&self) -> Result<Vec<String>, Error> {
         let id = |path: &str, _: &ObjectMeta| {
             let id = path.strip_prefix("backups/")?.strip_suffix(".json");
-            id.filter(|id| is_id(id)).map(str::to_owned)
+            id.filter(|id| is_backup_id(id)).map(str::to_owned)
         };
         let mut ids: Vec<String> = self.list("backups", id).await?;
         ids.sort_unstable();
         Ok(ids)
     }
 
-    /// Those of `ids` that have not been pruned.
+    /// Returns the subset of `ids` that has not been pruned.
     pub(crate) async fn remaining(&self, ids: &[String]) -> Result<Vec<String>, Error> {
         let mut listed = self.ids().await?;
         listed.retain(|id| ids.contains(id));
         Ok(listed)
     }
 
-    /// The backup of this id; without one, the newest.
+    /// Returns `id` if that backup exists, or the newest backup's id if `None`.
     pub async fn choose(&self, id: Option<&str>) -> Result<String, Error> {
         let mut ids = self.ids().await?;
         match id {
@@ -63,94 +63,102 @@ impl Store {
         }
     }
 
-    /// What a backup consists of.
+    /// Reads a backup's manifest.
     pub async fn manifest(&self, id: &str) -> Result<Manifest, Error> {
         let path = manifest_path(id);
-        Manifest::decode(&self.get(&path).await?, &self.name_of(&path))
+        Manifest::decode(&self.get(&path).await?, &self.display_path(&path))
     }
 
-    /// The batches of a file, all of them checked.
-    pub(crate) async fn batches(&self, path: &str, piece: &Piece) -> Result<Vec<Batch>, Error> {
+    /// Reads a segment file and verifies its size and checksums.
+    pub(crate) async fn batches(&self, path: &str, segment: &SegmentFile) -> Result<Vec<Batch>, Error> {
         let bytes = self.get(path).await?;
-        self.check_size(path, piece, Some(bytes.len() as u64))?;
-        if crc32c::crc32c(&bytes) != piece.crc32c {
-            return Err(self.damaged(path, "checksum mismatch"));
+        self.check_size(path, segment, Some(bytes.len() as u64))?;
+        if crc32c::crc32c(&bytes) != segment.crc32c {
+            return Err(self.corrupt(path, "checksum mismatch"));
         }
         let batches: Result<_, _> = split(bytes).collect();
-        batches.map_err(|reason| self.damaged(path, reason))
+        batches.map_err(|reason| self.corrupt(path, reason))
     }
 
     pub(crate) async fn sizes(&self) -> Result<Sizes, Error> {
-        let size = |path: &str, about: &ObjectMeta| writer_of(path).map(|_| (path.to_owned(), about.size));
+        let size = |path: &str, meta: &ObjectMeta| backup_id_of(path).map(|_| (path.to_owned(), meta.size));
         Ok(Sizes(self.list("segments", size).await?))
     }
 
-    /// An error unless a file is there, and as long as it was.
-    pub(crate) fn check_size(&self, path: &str, piece: &Piece, size: Option<u64>) -> Result<(), Error> {
+    /// Fails if a file is missing or its size differs from the manifest.
+    pub(crate) fn check_size(&self, path: &str, segment: &SegmentFile, size: Option<u64>) -> Result<(), Error> {
         match size {
-            None => Err(Error::Missing(self.name_of(path))),
-            Some(size) if size == piece.bytes => Ok(()),
-            Some(size) => Err(self.damaged(path, format!("it has {size} bytes, expected {}", piece.bytes))),
+            None => Err(Error::Missing(self.display_path(path))),
+            Some(size) if size == segment.bytes => Ok(()),
+            Some(size) => Err(self.corrupt(path, format!("it has {size} bytes, expected {}", segment.bytes))),
         }
     }
 
-    /// The backups that say that they are being taken, each with the store's time at which it did so last.
+    /// Lists the running backups, each with the time of its last heartbeat on the store's clock.
     pub(crate) async fn running(&self) -> Result<Vec<(String, i64)>, Error> {
-        let sign = |path: &str, about: &ObjectMeta| {
-            let id = path.strip_prefix("running/").filter(|id| is_id(id))?;
-            Some((id.to_owned(), about.last_modified.timestamp_millis()))
+        let heartbeat = |path: &str, meta: &ObjectMeta| {
+            let id = path.strip_prefix("running/").filter(|id| is_backup_id(id))?;
+            Some((id.to_owned(), meta.last_modified.timestamp_millis()))
         };
-        self.list("running", sign).await
+        self.list("running", heartbeat).await
     }
 
-    /// On return it is durable.
+    /// Writes a file durably.
     pub(crate) async fn put(&self, path: &str, content: impl Into<PutPayload>) -> Result<(), Error> {
-        let put = self.place.store.put(&self.place.below(path), content.into()).await;
-        put.map(drop).map_err(|error| self.failed(error))
+        let put = self
+            .location
+            .store
+            .put(&self.location.below(path), content.into())
+            .await;
+        put.map(drop).map_err(|error| self.access_error(error))
     }
 
-    /// Somebody else may have been faster.
+    /// Succeeds if the file is already deleted.
     pub(crate) async fn delete(&self, path: &str) -> Result<(), Error> {
-        match self.place.store.delete(&self.place.below(path)).await {
+        match self.location.store.delete(&self.location.below(path)).await {
             Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed(error)),
+            Err(error) => Err(self.access_error(error)),
         }
     }
 
-    pub(crate) fn damaged(&self, path: &str, reason: impl ToString) -> Error {
+    pub(crate) fn corrupt(&self, path: &str, reason: impl ToString) -> Error {
         Error::Damaged {
-            file: self.name_of(path),
+            file: self.display_path(path),
             reason: reason.to_string(),
         }
     }
 
     async fn get(&self, path: &str) -> Result<Bytes, Error> {
-        let got = async { self.place.store.get(&self.place.below(path)).await?.bytes().await };
+        let got = async { self.location.store.get(&self.location.below(path)).await?.bytes().await };
         got.await.map_err(|error| match error {
-            object_store::Error::NotFound { .. } => Error::Missing(self.name_of(path)),
-            error => self.failed(error),
+            object_store::Error::NotFound { .. } => Error::Missing(self.display_path(path)),
+            error => self.access_error(error),
         })
     }
 
-    /// What `take` makes of the files below a folder, which it gets by their paths below the place.
+    /// Lists the files under `folder` and collects the results of `select`, which gets paths relative to the store's
+    /// root.
     async fn list<T, All: Default + Extend<T>>(
         &self,
         folder: &str,
-        take: impl Fn(&str, &ObjectMeta) -> Option<T>,
+        select: impl Fn(&str, &ObjectMeta) -> Option<T>,
     ) -> Result<All, Error> {
-        let (mut all, mut listed) = (All::default(), self.place.store.list(Some(&self.place.below(folder))));
-        while let Some(about) = listed.try_next().await.map_err(|error| self.failed(error))? {
-            let below = about.location.as_ref().strip_prefix(self.place.path.as_ref());
-            all.extend(below.and_then(|path| take(path.trim_start_matches('/'), &about)));
+        let (mut all, mut listed) = (
+            All::default(),
+            self.location.store.list(Some(&self.location.below(folder))),
+        );
+        while let Some(meta) = listed.try_next().await.map_err(|error| self.access_error(error))? {
+            let below = meta.location.as_ref().strip_prefix(self.location.path.as_ref());
+            all.extend(below.and_then(|path| select(path.trim_start_matches('/'), &meta)));
         }
         Ok(all)
     }
 
-    fn name_of(&self, path: &str) -> String {
+    fn display_path(&self, path: &str) -> String {
         format!("{}/{path}", self.to_string().trim_end_matches('/'))
     }
 
-    fn failed(&self, source: object_store::Error) -> Error {
+    fn access_error(&self, source: object_store::Error) -> Error {
         Error::Store {
             place: self.to_string(),
             source: Box::new(source),
@@ -160,7 +168,7 @@ impl Store {
 
 impl fmt::Display for Store {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.place.fmt(f)
+        self.location.fmt(f)
     }
 }
 
@@ -178,15 +186,14 @@ pub(crate) fn running_path(id: &str) -> String {
     format!("running/{id}")
 }
 
-/// The backup that has written a file of batches; `None` for any other file.
-pub(crate) fn writer_of(path: &str) -> Option<&str> {
+/// The id of the backup that wrote a segment file; `None` for any other path.
+pub(crate) fn backup_id_of(path: &str) -> Option<&str> {
     let (id, rest) = path.strip_prefix("segments/")?.split_once('/')?;
     let (_, name) = rest.split_once('/')?;
-    (is_id(id) && is_of_batches(name)).then_some(id)
+    (is_backup_id(id) && is_segment_name(name)).then_some(id)
 }
 
-/// Whether a file of batches can have this name.
-pub(crate) fn is_of_batches(name: &str) -> bool {
+pub(crate) fn is_segment_name(name: &str) -> bool {
     let offset = name.strip_suffix(".log").unwrap_or_default();
     offset.len() == 20 && offset.bytes().all(|byte| byte.is_ascii_digit())
 }

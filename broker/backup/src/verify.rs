@@ -1,41 +1,41 @@
-//! Reads backups through.
+//! Verifies backups by reading all their files.
 
 use std::collections::HashSet;
 
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 
-use crate::{Error, Progress, SIDE_BY_SIDE, Store};
+use crate::{CONCURRENCY, Error, Progress, Store};
 
-/// What was read.
+/// The result of a verification.
 #[derive(Debug, Default, Serialize)]
 pub struct Verified {
     /// The ids of the backups.
     pub backups: Vec<String>,
-    /// Files of batches.
+    /// Number of segment files checked.
     pub files: u64,
-    /// Their bytes.
+    /// Total size of the checked files.
     pub bytes: u64,
-    /// Each file that is missing or damaged, in a sentence.
+    /// One message per missing or corrupt file.
     pub problems: Vec<String>,
 }
 
-/// Reads every file that these backups name, once. Backups that are pruned meanwhile are left out, unless none remains.
+/// Reads each file of these backups once. Ignores backups that are pruned concurrently, unless all of them are.
 pub async fn verify(store: &Store, ids: Vec<String>, progress: Progress<'_>) -> Result<Verified, Error> {
     let (mut verified, mut seen) = (Verified::default(), HashSet::new());
     for id in &ids {
-        let Some(manifest) = verified.note(store.manifest(id).await)? else {
+        let Some(manifest) = verified.record_problem(store.manifest(id).await)? else {
             continue;
         };
         let unseen = manifest.files().filter(|(path, _)| seen.insert(path.clone()));
         let mut reading = stream::iter(unseen)
-            .map(|(path, piece)| async move { (piece, store.batches(&path, piece).await.map(drop)) })
-            .buffered(SIDE_BY_SIDE);
-        while let Some((piece, read)) = reading.next().await {
-            verified.note(read)?;
+            .map(|(path, segment)| async move { (segment, store.batches(&path, segment).await.map(drop)) })
+            .buffered(CONCURRENCY);
+        while let Some((segment, read)) = reading.next().await {
+            verified.record_problem(read)?;
             verified.files += 1;
-            verified.bytes += piece.bytes;
-            progress(piece.records, piece.bytes);
+            verified.bytes += segment.bytes;
+            progress(segment.records, segment.bytes);
         }
     }
     if !verified.problems.is_empty() {
@@ -49,8 +49,8 @@ pub async fn verify(store: &Store, ids: Vec<String>, progress: Progress<'_>) -> 
 }
 
 impl Verified {
-    /// A store that does not answer says nothing of its files: that stays an error.
-    fn note<T>(&mut self, read: Result<T, Error>) -> Result<Option<T>, Error> {
+    /// Records a missing or corrupt file. Other errors, such as an unreachable store, are returned.
+    fn record_problem<T>(&mut self, read: Result<T, Error>) -> Result<Option<T>, Error> {
         match read {
             Err(problem @ (Error::Missing(_) | Error::Damaged { .. })) => {
                 self.problems.push(problem.to_string());

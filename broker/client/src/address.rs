@@ -1,4 +1,4 @@
-//! From an address to a socket, and what is said where there is none.
+//! Resolves and connects to an address, with readable error messages.
 
 use std::io::{Error, ErrorKind};
 use std::time::Duration;
@@ -8,25 +8,24 @@ use tokio::time::timeout;
 
 use node::config::HostPort;
 
-/// Why an address gives no connection.
+/// Why a connection attempt failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Unreachable {
-    /// In words.
     pub(super) reason: String,
-    /// Whether the name is not known here.
+    /// Whether DNS resolution failed.
     pub(super) is_unknown_name: bool,
 }
 
-/// Connects to the first address that answers of those that the name stands for.
+/// Resolves the host name and connects to the first reachable address.
 pub(super) async fn dial(address: &HostPort, limit: Duration) -> Result<TcpStream, Unreachable> {
     let connecting = async {
         let found = lookup_host((address.host.as_str(), address.port)).await;
-        let addresses: Vec<_> = found.map_err(|it| unknown_name(&address.host, Some(&it)))?.collect();
+        let addresses: Vec<_> = found.map_err(|it| unresolved_host(&address.host, Some(&it)))?.collect();
         if addresses.is_empty() {
-            return Err(unknown_name(&address.host, None));
+            return Err(unresolved_host(&address.host, None));
         }
-        TcpStream::connect(&addresses[..]).await.map_err(|problem| Unreachable {
-            reason: in_words(&problem),
+        TcpStream::connect(&addresses[..]).await.map_err(|error| Unreachable {
+            reason: in_words(&error),
             is_unknown_name: false,
         })
     };
@@ -38,32 +37,30 @@ pub(super) async fn dial(address: &HostPort, limit: Duration) -> Result<TcpStrea
     })
 }
 
-fn unknown_name(host: &str, problem: Option<&Error>) -> Unreachable {
-    let detail = problem
-        .map(|problem| format!(" ({})", in_words(problem)))
-        .unwrap_or_default();
+fn unresolved_host(host: &str, error: Option<&Error>) -> Unreachable {
+    let detail = error.map(|error| format!(" ({})", in_words(error))).unwrap_or_default();
     Unreachable {
         reason: format!("cannot resolve host {host}{detail}"),
         is_unknown_name: true,
     }
 }
 
-/// What the system says, as people say it.
-pub fn in_words(problem: &Error) -> String {
-    if let Some(refusal) = security::tls::refusal(problem) {
+/// Formats an I/O error for users.
+pub fn in_words(error: &Error) -> String {
+    if let Some(refusal) = security::tls::refusal(error) {
         return refusal;
     }
-    match problem.kind() {
+    match error.kind() {
         ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         ErrorKind::ConnectionReset => "connection reset by peer".to_owned(),
         ErrorKind::TimedOut => "connection timed out".to_owned(),
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable => "no route to host".to_owned(),
         _ => {
-            let text = problem.to_string();
+            let text = error.to_string();
             let text = text
                 .strip_prefix("failed to lookup address information: ")
                 .unwrap_or(&text);
-            // The number says nothing that the words do not.
+            // The errno adds nothing to the message.
             text.split(" (os error").next().unwrap_or(text).to_owned()
         }
     }
@@ -74,7 +71,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_is_said_what_is_wrong_with_an_address() {
+    async fn reports_refused_connection_and_unresolvable_host() {
         let to = async |host: &str, port| {
             let host = host.to_owned();
             dial(&HostPort { host, port }, Duration::from_secs(10))
@@ -86,7 +83,7 @@ mod tests {
             refused.reason.contains("refused") && !refused.is_unknown_name,
             "{refused:?}"
         );
-        // No name server is asked for a part of a name that is too long.
+        // An overlong DNS label fails without a query to a name server.
         let name = "x".repeat(64);
         let unknown = to(&name, 1).await;
         assert!(unknown.is_unknown_name, "{unknown:?}");

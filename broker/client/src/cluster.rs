@@ -1,7 +1,7 @@
-//! A cluster as a client sees it: its brokers, connections to them, and who leads what.
+//! The client's view of a cluster: broker metadata, connections and retries.
 //!
-//! Invariant: whatever is asked ends by the deadline of [`Options::timeout`], and is asked again only where nothing can have
-//! been done by the first time, or where doing it twice is doing it once ([`Effect`]).
+//! Invariant: every operation ends within [`Options::timeout`], and is retried only if the failed attempt had no effect
+//! or the operation is idempotent ([`Effect`]).
 
 pub(crate) mod hung;
 
@@ -20,152 +20,146 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::address::{Unreachable, dial, in_words};
 use super::connection::Connection;
-use super::error::{ClientError, ErrorCode, check, lacks};
-use super::{text, topic_name};
+use super::error::{ClientError, ErrorCode, check, missing_entry};
+use super::{str_bytes, topic_name};
 use node::config::HostPort;
 
-/// How long connecting to one address may take.
+/// Applies to each address separately.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How errors name the coordinator of a group.
-pub(crate) const COORDINATOR_OF: &str = "the coordinator of group ";
-/// For how long a partition is asked for again that its broker cannot read: another replica may take over.
-const STORAGE_PATIENCE: Duration = Duration::from_secs(3);
-/// What takes longer than this is told ([`Options::on_delay`]).
-const SILENCE: Duration = Duration::from_secs(1);
-/// Before the same is told again.
-const TOLD_AGAIN: Duration = Duration::from_secs(60);
-/// So many first questions in a row without an answer say that there will be none.
-const LOGIN_WANTED: u32 = 4;
-/// Before something is asked again for the first time; twice that the next time.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The longest pause.
-const LONGEST_PAUSE: Duration = Duration::from_secs(1);
+/// Prefix of the error subject for a group coordinator lookup.
+pub(crate) const COORDINATOR_SUBJECT: &str = "the coordinator of group ";
+/// How long KAFKA_STORAGE_ERROR is retried, in case another replica takes over.
+const STORAGE_RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+/// Longer delays are reported to [`Options::on_delay`].
+const DELAY_REPORT_THRESHOLD: Duration = Duration::from_secs(1);
+/// Minimum interval between reports of the same delay.
+const DELAY_REPORT_INTERVAL: Duration = Duration::from_secs(60);
+/// After this many disconnects before the first Metadata response, assume that the listener requires SASL.
+const MAX_INITIAL_DISCONNECTS: u32 = 4;
+/// Doubles after each retry.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
 
-/// Where the cluster is and how patient to be with it.
+/// Connection settings for a cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
-    /// Brokers to begin with; one is enough.
+    /// The bootstrap servers.
     pub bootstrap: Vec<HostPort>,
-    /// How long anything may take in all.
+    /// The time limit of an operation, including retries.
     pub timeout: Duration,
-    /// The name under which brokers see this client.
     pub client_id: String,
-    /// TLS and the login.
+    /// TLS and SASL settings.
     pub security: Settings,
-    /// Is told what keeps a question waiting, once that takes longer than people expect.
+    /// Called with the cause if an operation takes unusually long.
     pub on_delay: Option<fn(&Delay)>,
 }
 
-/// What keeps a question waiting, or an answer from being all that was asked for.
+/// Why an operation is delayed or its result is incomplete.
 #[derive(Debug, Clone)]
 pub enum Delay {
-    /// An address that does not answer yet.
+    /// A connection attempt is slow.
     Connecting {
-        /// The broker's id, if it has one, and the address.
+        /// The broker's id, if known, and its address.
         broker: String,
     },
-    /// Records that were to be read and are gone: the reading goes on behind them.
+    /// Records were deleted before the consumer read them. It resumes at the log start offset.
     Overtaken {
-        /// The partition.
         partition: String,
-        /// The first offset that is gone.
+        /// The first skipped offset.
         from: i64,
-        /// The last one.
+        /// The last skipped offset.
         to: i64,
     },
-    /// Something that is tried again.
+    /// An operation has failed and is being retried.
     Failing {
-        /// What the last try ended in.
+        /// The error of the last attempt.
         problem: ClientError,
-        /// How long it goes on.
+        /// The remaining time for retries.
         left: Duration,
     },
 }
 
-/// What asking twice would do.
+/// Whether an operation is safe to retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// The same as asking once: a lost answer is asked for again.
+    /// Idempotent: retried even if the response was lost.
     None,
-    /// Something: asked again only where it surely was not done.
+    /// Not idempotent: retried only if the attempt definitely had no effect.
     Change,
 }
 
 /// A broker's address.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
-    /// Its id.
     pub id: i32,
-    /// Where it listens.
     pub address: HostPort,
-    /// Where it stands, if it says so.
     pub rack: Option<String>,
 }
 
-/// A way to brokers that needs neither their addresses nor a login, as a broker has it to itself and the others.
+/// A custom transport that needs neither addresses nor authentication. A broker uses it to reach itself and its peers.
 pub trait Way: std::fmt::Debug + Send + Sync {
-    /// A connection to the broker with this id; without one, to any.
+    /// Connects to the broker with this id, or to any broker if `None`.
     fn reach(&self, id: Option<i32>) -> Pin<Box<dyn Future<Output = io::Result<Stream>> + Send + '_>>;
 }
 
-/// A cluster.
+/// A client for one cluster.
 #[derive(Debug)]
 pub struct Cluster {
-    this: Weak<Cluster>,
+    weak_self: Weak<Cluster>,
     options: Options,
-    way: Option<Arc<dyn Way>>,
+    transport: Option<Arc<dyn Way>>,
     state: tokio::sync::Mutex<State>,
-    /// The delay that was told last, and when.
-    told: Mutex<Option<(String, Instant)>>,
+    /// The last reported delay and its time, for rate limiting.
+    last_report: Mutex<Option<(String, Instant)>>,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// The connection to whichever address answered first.
+    /// The connection to the first bootstrap address that responded.
     bootstrap: Option<Arc<Connection>>,
     connections: BTreeMap<i32, Arc<Connection>>,
-    /// Held while a broker is dialled, so that it gets one connection and delays no other broker.
-    dialling: BTreeMap<i32, Arc<tokio::sync::Mutex<()>>>,
+    /// Per-broker locks held while connecting, so that each broker gets one connection without delaying the others.
+    connect_locks: BTreeMap<i32, Arc<tokio::sync::Mutex<()>>>,
     nodes: BTreeMap<i32, Node>,
-    /// Who told the nodes.
-    told_by: String,
-    /// The cluster's own name, which its brokers share.
+    /// The address of the broker that supplied `nodes`; empty before the first Metadata response.
+    metadata_source: String,
     cluster_id: Option<StrBytes>,
-    /// The brokers that answered at the address that they advertise.
+    /// Brokers that have been reached at their advertised address.
     reached: BTreeSet<i32>,
     controller: Option<i32>,
 }
 
 impl Cluster {
-    /// Connects to the first address that answers.
+    /// Connects to the first reachable bootstrap address.
     pub async fn connect(options: Options) -> Result<Arc<Self>, ClientError> {
         Self::connect_by(options, None).await
     }
 
-    /// The same by another way than addresses, if there is one: then these only name brokers in messages.
-    pub async fn connect_by(options: Options, way: Option<Arc<dyn Way>>) -> Result<Arc<Self>, ClientError> {
+    /// Like [`Cluster::connect`], with an optional custom transport. If one is given, addresses only appear in
+    /// messages.
+    pub async fn connect_by(options: Options, transport: Option<Arc<dyn Way>>) -> Result<Arc<Self>, ClientError> {
         let cluster = Arc::new_cyclic(|this| Cluster {
-            this: this.clone(),
+            weak_self: this.clone(),
             options,
-            way,
+            transport,
             state: tokio::sync::Mutex::default(),
-            told: Mutex::default(),
+            last_report: Mutex::default(),
         });
         cluster.any().await?;
         Ok(cluster)
     }
 
-    /// How long anything may take.
+    /// The time limit of an operation, including retries.
     pub fn timeout(&self) -> Duration {
         self.options.timeout
     }
 
-    /// The same in milliseconds, as requests carry it.
+    /// The timeout as a request field.
     pub(super) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.options.timeout.as_millis()).unwrap_or(i32::MAX)
     }
 
-    /// A connection to some broker.
+    /// Returns a connection to any broker, preferring an open one.
     pub async fn any(&self) -> Result<Arc<Connection>, ClientError> {
         let mut state = self.state.lock().await;
         if let Some(connection) = state.bootstrap.as_ref().filter(|it| !it.is_closed()) {
@@ -196,9 +190,9 @@ impl Cluster {
         })
     }
 
-    /// A connection to the broker with an id.
+    /// Returns the connection to a broker, connecting if necessary.
     pub async fn broker(&self, id: i32) -> Result<Arc<Connection>, ClientError> {
-        let dialling = self.state.lock().await.dialling.entry(id).or_default().clone();
+        let dialling = self.state.lock().await.connect_locks.entry(id).or_default().clone();
         let _dialling = dialling.lock().await;
         let state = self.state.lock().await;
         if let Some(connection) = state.connections.get(&id).filter(|it| !it.is_closed()) {
@@ -210,7 +204,7 @@ impl Cluster {
             });
         };
         let name = format!("{id} at {}", node.address);
-        let (told_by, cluster_id) = (state.told_by.clone(), state.cluster_id.clone());
+        let (told_by, cluster_id) = (state.metadata_source.clone(), state.cluster_id.clone());
         drop(state);
         let unreachable = |reason, is_wrong| ClientError::Connect {
             broker: name.clone(),
@@ -220,16 +214,16 @@ impl Cluster {
         };
         let opened = tokio::select! {
             opened = self.open(Some(id), &node.address, name.clone()) => opened?,
-            () = self.unlisted(Some(id), &node.address) => return Err(unreachable(hung::HUNG.to_owned(), false)),
+            () = self.wait_until_unlisted(Some(id), &node.address) => return Err(unreachable(hung::HUNG_REASON.to_owned(), false)),
         };
         let connection = match opened {
-            Ok(connection) => connection.watched_by(self.watchdog(Some(id), &node.address)),
+            Ok(connection) => connection.with_watchdog(self.watchdog(Some(id), &node.address)),
             Err(found) => {
-                let is_wrong = self.state.lock().await.is_wrong(&node, found.is_unknown_name);
+                let is_wrong = self.state.lock().await.has_wrong_address(&node, found.is_unknown_name);
                 return Err(unreachable(found.reason, is_wrong));
             }
         };
-        if is_foreign(&connection, cluster_id).await? {
+        if is_other_cluster(&connection, cluster_id).await? {
             return Err(unreachable(
                 "the broker at that address belongs to another cluster".to_owned(),
                 true,
@@ -242,7 +236,7 @@ impl Cluster {
         Ok(connection)
     }
 
-    /// A connection to the controller, or whoever stands for it.
+    /// Returns a connection to the controller, or to any broker if the controller is unknown.
     pub async fn controller(&self) -> Result<Arc<Connection>, ClientError> {
         let known = self.state.lock().await.controller;
         let id = match known {
@@ -258,13 +252,13 @@ impl Cluster {
         }
     }
 
-    /// The brokers that are known.
+    /// The brokers in the cached metadata.
     pub async fn nodes(&self) -> Vec<Node> {
         self.state.lock().await.nodes.values().cloned().collect()
     }
 
-    /// What a broker knows of these topics, or of all; brokers and controller are noted. Errors of single topics are left
-    /// in the answer.
+    /// Fetches metadata for these topics, or for all if `None`, and caches the brokers and the controller. Does not
+    /// check per-topic errors.
     pub async fn metadata(&self, topics: Option<&[&str]>, create: bool) -> Result<MetadataResponse, ClientError> {
         let connection = self.any().await?;
         let version = connection.version::<MetadataRequest>()?;
@@ -273,10 +267,10 @@ impl Cluster {
         let request = MetadataRequest::default()
             .with_topics(topics)
             .with_allow_auto_topic_creation(create || version < 4);
-        let answer = connection.call(&request).await?;
+        let response = connection.call(&request).await?;
         let mut state = self.state.lock().await;
         let mut nodes = BTreeMap::new();
-        for broker in &answer.brokers {
+        for broker in &response.brokers {
             let port = u16::try_from(broker.port).map_err(|_| ClientError::Protocol {
                 broker: connection.peer().to_owned(),
                 reason: format!(
@@ -294,52 +288,56 @@ impl Cluster {
             };
             nodes.insert(node.id, node);
         }
-        // A broker that moved is dialled anew.
+        // Drop the connections to brokers whose address has changed.
         let before = std::mem::take(&mut state.nodes);
         state.connections.retain(|id, _| nodes.get(id) == before.get(id));
         state.nodes = nodes;
-        // What it is called may have its id before the address.
+        // The peer name may be "<id> at <address>".
         let told_by = connection.peer().rsplit(' ').next();
-        state.told_by = told_by.unwrap_or_default().to_owned();
-        state.cluster_id = answer.cluster_id.clone();
-        state.controller = Some(answer.controller_id.0).filter(|id| *id >= 0);
-        Ok(answer)
+        state.metadata_source = told_by.unwrap_or_default().to_owned();
+        state.cluster_id = response.cluster_id.clone();
+        state.controller = Some(response.controller_id.0).filter(|id| *id >= 0);
+        Ok(response)
     }
 
     /// A connection to the broker that coordinates a group.
     pub async fn coordinator(&self, group: &str) -> Result<Arc<Connection>, ClientError> {
-        self.coordinator_of((0, group), COORDINATOR_OF).await
+        self.find_coordinator((0, group), COORDINATOR_SUBJECT).await
     }
 
-    /// The same for a transactional id.
+    /// A connection to the coordinator of a transactional id.
     pub async fn transaction_coordinator(&self, id: &str) -> Result<Arc<Connection>, ClientError> {
-        self.coordinator_of((1, id), "the coordinator of transactional id ")
+        self.find_coordinator((1, id), "the coordinator of transactional id ")
             .await
     }
 
-    async fn coordinator_of(&self, (key_type, key): (i8, &str), called: &str) -> Result<Arc<Connection>, ClientError> {
-        // Which cluster this is has to be known before any broker is taken for one of its own.
-        if self.state.lock().await.told_by.is_empty() {
+    async fn find_coordinator(
+        &self,
+        (key_type, key): (i8, &str),
+        prefix: &str,
+    ) -> Result<Arc<Connection>, ClientError> {
+        // Learn the cluster id first, so that a broker of another cluster can be rejected.
+        if self.state.lock().await.metadata_source.is_empty() {
             self.metadata(Some(&[]), false).await?;
         }
         let connection = self.any().await?;
         let request = match connection.version::<FindCoordinatorRequest>()? {
-            4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![text(key)]),
-            _ => FindCoordinatorRequest::default().with_key(text(key)),
+            4.. => FindCoordinatorRequest::default().with_coordinator_keys(vec![str_bytes(key)]),
+            _ => FindCoordinatorRequest::default().with_key(str_bytes(key)),
         };
-        let answer = connection.call(&request.with_key_type(key_type)).await?;
-        let subject = || format!("{called}{key}");
+        let response = connection.call(&request.with_key_type(key_type)).await?;
+        let subject = || format!("{prefix}{key}");
 
-        check(answer.error_code, &answer.error_message, subject)?;
-        let (id, host, port) = match answer.coordinators.first() {
+        check(response.error_code, &response.error_message, subject)?;
+        let (id, host, port) = match response.coordinators.first() {
             Some(found) => {
                 check(found.error_code, &found.error_message, subject)?;
                 (found.node_id.0, &found.host, found.port)
             }
-            None if !answer.host.is_empty() => (answer.node_id.0, &answer.host, answer.port),
-            None => return Err(lacks(connection.peer(), key)),
+            None if !response.host.is_empty() => (response.node_id.0, &response.host, response.port),
+            None => return Err(missing_entry(connection.peer(), key)),
         };
-        let port = u16::try_from(port).map_err(|_| lacks(connection.peer(), "a valid coordinator port"))?;
+        let port = u16::try_from(port).map_err(|_| missing_entry(connection.peer(), "a valid coordinator port"))?;
         let address = HostPort {
             host: host.to_string(),
             port,
@@ -351,105 +349,105 @@ impl Cluster {
         self.broker(id).await
     }
 
-    /// Asks until there is an answer that time will not change, or the time is over; brokers are looked up anew between.
+    /// Retries `attempt` until it succeeds, fails permanently or times out. Refreshes the broker list between attempts.
     pub async fn retry<T>(
         &self,
         effect: Effect,
         attempt: impl AsyncFnMut() -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        // Who answers nothing at all is found out before anything is to be changed.
-        if effect == Effect::Change && self.state.lock().await.told_by.is_empty() {
-            let ask = async || self.metadata(Some(&[]), false).await;
-            self.repeat(Effect::None, ask).await?;
+        // Detect an unresponsive broker with a safe request before sending a non-idempotent one.
+        if effect == Effect::Change && self.state.lock().await.metadata_source.is_empty() {
+            let refresh = async || self.metadata(Some(&[]), false).await;
+            self.retry_loop(Effect::None, refresh).await?;
         }
-        self.repeat(effect, attempt).await
+        self.retry_loop(effect, attempt).await
     }
 
-    async fn repeat<T>(
+    async fn retry_loop<T>(
         &self,
         effect: Effect,
         mut attempt: impl AsyncFnMut() -> Result<T, ClientError>,
     ) -> Result<T, ClientError> {
-        let began = Instant::now();
-        let mut pause = FIRST_PAUSE;
-        let mut lost = 0;
+        let start = Instant::now();
+        let mut backoff = INITIAL_BACKOFF;
+        let mut disconnects = 0;
         loop {
-            let problem = match attempt().await {
-                Ok(answer) => return Ok(answer),
-                Err(problem) => self.diagnosed(problem).await,
+            let error = match attempt().await {
+                Ok(response) => return Ok(response),
+                Err(error) => self.diagnose(error).await,
             };
-            if let ClientError::Lost { broker, .. } = &problem {
-                lost += 1;
-                if lost == LOGIN_WANTED
+            if let ClientError::Lost { broker, .. } = &error {
+                disconnects += 1;
+                if disconnects == MAX_INITIAL_DISCONNECTS
                     && self.options.security.sasl().is_none()
-                    && self.state.lock().await.told_by.is_empty()
+                    && self.state.lock().await.metadata_source.is_empty()
                 {
                     let broker = broker.clone();
                     return Err(ClientError::WantsLogin { broker });
                 }
             }
-            let limit = match problem.code() {
-                Some(ErrorCode::KAFKA_STORAGE_ERROR) => self.options.timeout.min(STORAGE_PATIENCE),
+            let limit = match error.code() {
+                Some(ErrorCode::KAFKA_STORAGE_ERROR) => self.options.timeout.min(STORAGE_RETRY_TIMEOUT),
                 _ => self.options.timeout,
             };
-            if !may_repeat(&problem, effect) || began.elapsed() + pause >= limit {
-                return Err(problem);
+            if !may_retry(&error, effect) || start.elapsed() + backoff >= limit {
+                return Err(error);
             }
-            self.still_failing(began, limit, &problem);
-            sleep(pause).await;
-            pause = (pause * 2).min(LONGEST_PAUSE);
-            // Its own trouble is told by the next attempt.
+            self.report_retry(start, limit, &error);
+            sleep(backoff).await;
+            backoff = (backoff * 2).min(MAX_BACKOFF);
+            // If the refresh fails, the next attempt reports the error.
             let _ = self.metadata(Some(&[]), false).await;
         }
     }
 
-    /// Something goes wrong since `since` and is tried again until `limit` is over: whoever waits for it is told why.
-    pub(super) fn still_failing(&self, since: Instant, limit: Duration, problem: &ClientError) {
-        if since.elapsed() >= SILENCE {
-            self.tell(&Delay::Failing {
-                problem: problem.clone(),
+    /// Reports an operation that has been failing since `since` and is retried for at most `limit`.
+    pub(super) fn report_retry(&self, since: Instant, limit: Duration, error: &ClientError) {
+        if since.elapsed() >= DELAY_REPORT_THRESHOLD {
+            self.report_delay(&Delay::Failing {
+                problem: error.clone(),
                 left: limit.saturating_sub(since.elapsed()),
             });
         }
     }
 
-    pub(crate) fn tell(&self, delay: &Delay) {
+    pub(crate) fn report_delay(&self, delay: &Delay) {
         let Some(on_delay) = self.options.on_delay else { return };
         let text = match delay {
             Delay::Connecting { broker } => broker.clone(),
             Delay::Overtaken { partition, from, .. } => format!("{partition} {from}"),
-            Delay::Failing { problem, .. } => problem.to_string(),
+            Delay::Failing { problem: error, .. } => error.to_string(),
         };
-        let mut told = self.told.lock();
-        if told
+        let mut last_report = self.last_report.lock();
+        if last_report
             .as_ref()
-            .is_none_or(|(last, at)| *last != text || at.elapsed() >= TOLD_AGAIN)
+            .is_none_or(|(last, at)| *last != text || at.elapsed() >= DELAY_REPORT_INTERVAL)
         {
-            *told = Some((text, Instant::now()));
+            *last_report = Some((text, Instant::now()));
             on_delay(delay);
         }
     }
 
-    /// A connection to an address, or why there is none; an error where the login fails, which it would at other addresses, too. What
-    /// takes long is told.
+    /// Connects to an address, and reports a slow attempt. The inner error means that the address is unreachable. The
+    /// outer error is an authentication failure, which would recur at other addresses.
     async fn open(
         &self,
         id: Option<i32>,
         address: &HostPort,
         name: String,
     ) -> Result<Result<Connection, Unreachable>, ClientError> {
-        let (security, client_id, patience) = (&self.options.security, &self.options.client_id, &self.options.timeout);
-        let silent = |seconds| format!("connected, but no response within {seconds} s");
+        let (security, client_id, limit) = (&self.options.security, &self.options.client_id, &self.options.timeout);
+        let no_response = |seconds| format!("connected, but no response within {seconds} s");
         let mut opening = pin!(async {
-            let secured = match &self.way {
+            let secured = match &self.transport {
                 Some(way) => {
-                    let reached = timeout(CONNECT_TIMEOUT.min(*patience), way.reach(id)).await;
-                    reached.map(|stream| stream.map_err(|problem| in_words(&problem)))
+                    let reached = timeout(CONNECT_TIMEOUT.min(*limit), way.reach(id)).await;
+                    reached.map(|stream| stream.map_err(|error| in_words(&error)))
                 }
-                None => match dial(address, CONNECT_TIMEOUT.min(*patience)).await {
+                None => match dial(address, CONNECT_TIMEOUT.min(*limit)).await {
                     Ok(socket) => {
-                        let secured = timeout(*patience, security.secure(socket, &address.host)).await;
-                        secured.map(|stream| stream.map_err(|problem| problem.to_string()))
+                        let secured = timeout(*limit, security.secure(socket, &address.host)).await;
+                        secured.map(|stream| stream.map_err(|error| error.to_string()))
                     }
                     Err(found) => return Ok(Err(found)),
                 },
@@ -457,19 +455,19 @@ impl Cluster {
             let reason = match secured {
                 Ok(Ok(stream)) => {
                     let sasl = security.sasl().cloned();
-                    match Connection::open(stream, sasl, name.clone(), client_id, *patience).await {
+                    match Connection::open(stream, sasl, name.clone(), client_id, *limit).await {
                         Ok(connection) => return Ok(Ok(connection)),
-                        Err(problem @ ClientError::Login { .. }) => return Err(problem),
+                        Err(error @ ClientError::Login { .. }) => return Err(error),
                         Err(ClientError::Lost { reason, .. }) if security.has_tls() || reason.contains("TLS") => reason,
                         Err(ClientError::Lost { reason, .. }) => {
                             format!("connected, but the peer does not speak the Kafka protocol: {reason}")
                         }
-                        Err(ClientError::TimedOut { seconds, .. }) => silent(seconds),
+                        Err(ClientError::TimedOut { seconds, .. }) => no_response(seconds),
                         Err(other) => other.to_string(),
                     }
                 }
-                Ok(Err(problem)) => problem,
-                Err(_) => silent(patience.as_secs()),
+                Ok(Err(error)) => error,
+                Err(_) => no_response(limit.as_secs()),
             };
             Ok(Err(Unreachable {
                 reason,
@@ -478,40 +476,40 @@ impl Cluster {
         });
         tokio::select! {
             opened = &mut opening => return opened,
-            () = sleep(SILENCE) => self.tell(&Delay::Connecting { broker: name.clone() }),
+            () = sleep(DELAY_REPORT_THRESHOLD) => self.report_delay(&Delay::Connecting { broker: name.clone() }),
         }
         opening.await
     }
 }
 
 impl State {
-    /// Whether the address of a broker that cannot be reached is wrong, as far as can be told: nobody here knows the name, or
-    /// the cluster's only broker answers at another address. One that was reached before may come back.
-    fn is_wrong(&self, node: &Node, is_unknown_name: bool) -> bool {
+    /// Guesses whether an unreachable broker advertises a wrong address: the name does not resolve, or the cluster's
+    /// only broker responds at another address. A broker that was reached before may just be down.
+    fn has_wrong_address(&self, node: &Node, is_unknown_name: bool) -> bool {
         let answers_elsewhere = || self.nodes.len() == 1 && self.bootstrap.as_ref().is_some_and(|it| !it.is_closed());
         !self.reached.contains(&node.id) && (is_unknown_name || answers_elsewhere())
     }
 }
 
-/// Whether a broker is one of another cluster: an advertised address may lead to what had it before.
-async fn is_foreign(connection: &Connection, cluster_id: Option<StrBytes>) -> Result<bool, ClientError> {
+/// Compares cluster ids, because an advertised address may lead to a broker of another cluster.
+async fn is_other_cluster(connection: &Connection, cluster_id: Option<StrBytes>) -> Result<bool, ClientError> {
     let Some(ours) = cluster_id else { return Ok(false) };
-    let theirs = connection.call(&brokers_only()).await?.cluster_id;
+    let theirs = connection.call(&broker_list_request()).await?.cluster_id;
     Ok(theirs.is_some_and(|theirs| theirs != ours))
 }
 
-fn brokers_only() -> MetadataRequest {
+fn broker_list_request() -> MetadataRequest {
     MetadataRequest::default()
         .with_topics(Some(Vec::new()))
         .with_allow_auto_topic_creation(false)
 }
 
-fn may_repeat(problem: &ClientError, effect: Effect) -> bool {
-    match (problem, effect) {
+fn may_retry(error: &ClientError, effect: Effect) -> bool {
+    match (error, effect) {
         (ClientError::Refused { code, .. }, Effect::Change) => code.is_refused_for_now(),
         (ClientError::Lost { .. }, Effect::Change) => false,
-        // Time is over, or was spent on each address.
+        // The timeout has expired, or every address has been tried.
         (ClientError::NoBroker { .. } | ClientError::TimedOut { .. }, _) => false,
-        _ => problem.may_pass(),
+        _ => error.may_pass(),
     }
 }

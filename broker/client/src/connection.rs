@@ -1,7 +1,7 @@
-//! One connection to a broker: requests are written as they come, answers are matched by their number.
+//! One connection to a broker. Requests are pipelined, and responses are matched by correlation id.
 //!
-//! Invariant: at most [`MAX_IN_FLIGHT`] requests are under way; an answer longer than [`MAX_ANSWER_BYTES`], or to nothing
-//! that was asked, ends the connection, and all that wait on it are told why.
+//! Invariant: at most [`MAX_IN_FLIGHT`] requests are in flight. A response that exceeds [`MAX_ANSWER_BYTES`] or has an
+//! unknown correlation id closes the connection and fails all pending requests.
 
 mod authentication;
 
@@ -23,24 +23,24 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::address::in_words;
-use super::cluster::hung::{HUNG, Watchdog};
+use super::cluster::hung::{HUNG_REASON, Watchdog};
 use super::error::{ClientError, check_code};
 use super::reader::DecodeError;
-use super::text;
-use super::versions::{Versions, ours};
+use super::str_bytes;
+use super::versions::{Versions, client_range};
 use crate::schema;
 
-/// The longest answer that is read, in bytes.
+/// Maximum size of a response.
 pub const MAX_ANSWER_BYTES: usize = 256 << 20;
-/// Requests without an answer on one connection, at most; others wait.
+/// Maximum in-flight requests per connection. Further requests wait.
 const MAX_IN_FLIGHT: usize = 32;
-/// What is reserved for an answer before its bytes are there.
-const FIRST_READ_BYTES: usize = 256 << 10;
-/// So long the reader is waited for when nothing can be written any more.
-const LAST_WORDS_WITHIN: Duration = Duration::from_millis(100);
+/// Maximum allocation for a response before its bytes arrive.
+const MAX_PREALLOCATED_BYTES: usize = 256 << 10;
+/// After a write error, how long to wait for the reader task to find a more specific error.
+const READER_ERROR_WAIT: Duration = Duration::from_millis(100);
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// A connection on which versions were agreed.
+/// A connection with negotiated API versions.
 #[derive(Debug)]
 pub struct Connection {
     peer: String,
@@ -49,7 +49,7 @@ pub struct Connection {
     versions: Versions,
     sasl: Option<sasl::Client>,
     writer: tokio::sync::Mutex<Writer>,
-    waiting: Arc<Mutex<Waiting>>,
+    pending: Arc<Mutex<PendingRequests>>,
     next_correlation: AtomicI32,
     in_flight: Semaphore,
     reader: JoinHandle<()>,
@@ -59,16 +59,16 @@ pub struct Connection {
 #[derive(Debug)]
 struct Writer {
     stream: WriteHalf<Stream>,
-    /// From when on it logs in again before it asks anything.
-    login_due: Option<Instant>,
+    /// After this time, the connection re-authenticates before its next request.
+    reauth_at: Option<Instant>,
 }
 
-/// Who waits for which answer.
+/// Requests that await a response, by correlation id.
 #[derive(Debug, Default)]
-struct Waiting {
-    /// Why there will be no more answers.
-    closed: Option<String>,
-    answers: BTreeMap<i32, oneshot::Sender<Bytes>>,
+struct PendingRequests {
+    /// Why the connection was closed.
+    close_reason: Option<String>,
+    senders: BTreeMap<i32, oneshot::Sender<Bytes>>,
 }
 
 impl Drop for Connection {
@@ -78,7 +78,7 @@ impl Drop for Connection {
 }
 
 impl Connection {
-    /// Agrees on versions over a stream that is connected, and logs in if there is something to do that with.
+    /// Negotiates API versions over a connected stream, and authenticates if `sasl` is set.
     pub async fn open(
         stream: Stream,
         sasl: Option<sasl::Client>,
@@ -89,31 +89,31 @@ impl Connection {
         let (reader, stream) = tokio::io::split(stream);
         let writer = Writer {
             stream,
-            login_due: None,
+            reauth_at: None,
         };
-        let waiting = Arc::new(Mutex::new(Waiting::default()));
+        let pending = Arc::new(Mutex::new(PendingRequests::default()));
         let mut connection = Connection {
             peer,
-            client_id: text(client_id),
+            client_id: str_bytes(client_id),
             timeout,
             versions: Versions::default(),
             sasl,
             writer: tokio::sync::Mutex::new(writer),
-            waiting: waiting.clone(),
+            pending: pending.clone(),
             next_correlation: AtomicI32::new(0),
             in_flight: Semaphore::new(MAX_IN_FLIGHT),
-            reader: tokio::spawn(read_answers(reader, waiting)),
+            reader: tokio::spawn(read_responses(reader, pending)),
             watchdog: None,
         };
-        connection.versions = connection.ask_versions().await?;
-        let logging_in = async { connection.log_in(&mut *connection.writer.lock().await).await };
+        connection.versions = connection.negotiate_versions().await?;
+        let logging_in = async { connection.authenticate(&mut *connection.writer.lock().await).await };
         match tokio::time::timeout(timeout, logging_in).await {
             Ok(logged_in) => logged_in.map(|()| connection),
-            Err(_) => Err(connection.too_late(ApiKey::SaslAuthenticate as i16, timeout)),
+            Err(_) => Err(connection.close_on_timeout(ApiKey::SaslAuthenticate as i16, timeout)),
         }
     }
 
-    pub(crate) fn watched_by(mut self, watchdog: Option<Watchdog>) -> Self {
+    pub(crate) fn with_watchdog(mut self, watchdog: Option<Watchdog>) -> Self {
         self.watchdog = watchdog;
         self
     }
@@ -123,117 +123,117 @@ impl Connection {
         &self.peer
     }
 
-    /// Whether no more answers will come.
     pub fn is_closed(&self) -> bool {
-        self.waiting.lock().closed.is_some()
+        self.pending.lock().close_reason.is_some()
     }
 
-    /// The versions that the broker serves of an API.
+    /// The versions of an API that the broker supports.
     pub fn serves(&self, key: ApiKey) -> Option<VersionRange> {
-        self.versions.theirs(key as i16)
+        self.versions.broker_range(key as i16)
     }
 
-    /// The version that [`Connection::call`] will speak.
+    /// The version that [`Connection::call`] uses.
     pub fn version<R: Request>(&self) -> Result<i16, ClientError> {
-        self.versions.common::<R>().ok_or_else(|| ClientError::Unsupported {
+        self.versions.negotiate::<R>().ok_or_else(|| ClientError::Unsupported {
             broker: self.peer.clone(),
             api: api_name(R::KEY),
-            theirs: match self.versions.theirs(R::KEY) {
+            theirs: match self.versions.broker_range(R::KEY) {
                 Some(range) => format!("{} to {}", range.min, range.max),
                 None => "none".to_owned(),
             },
-            ours: format!("{} to {}", ours::<R>().min, ours::<R>().max),
+            ours: format!("{} to {}", client_range::<R>().min, client_range::<R>().max),
         })
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     pub async fn call<R: Request>(&self, request: &R) -> Result<R::Response, ClientError> {
         self.call_within(request, Duration::ZERO).await
     }
 
-    /// As [`Connection::call`], for a request that the broker may hold back for so long.
-    pub async fn call_within<R: Request>(&self, request: &R, held: Duration) -> Result<R::Response, ClientError> {
+    /// Like [`Connection::call`], for a long poll: extends the timeout by `max_wait`.
+    pub async fn call_within<R: Request>(&self, request: &R, max_wait: Duration) -> Result<R::Response, ClientError> {
         let version = self.version::<R>()?;
-        let mut answer = self.exchange(request, version, held).await?;
-        self.decode::<R::Response>(&mut answer, R::KEY, version)
+        let mut response = self.exchange(request, version, max_wait).await?;
+        self.decode::<R::Response>(&mut response, R::KEY, version)
     }
 
-    /// As [`Connection::call`], at a version that the codec may lack and whose request is that of its newest. `read` gets the answer's body.
-    pub(crate) async fn call_and_read<R: Request, T>(
+    /// Like [`Connection::call`], but `read` decodes the response body. `version` may be newer than the codec's if the
+    /// request format is unchanged.
+    pub(crate) async fn call_with_decoder<R: Request, T>(
         &self,
         request: &R,
         version: i16,
         read: impl FnOnce(&mut Bytes) -> Result<T, DecodeError>,
     ) -> Result<T, ClientError> {
-        let mut answer = self.exchange(request, version, Duration::ZERO).await?;
-        self.check_answer::<R::Response>(&mut answer, R::KEY, version)?;
-        read(&mut answer).map_err(|problem| self.malformed(R::KEY, version, &problem))
+        let mut response = self.exchange(request, version, Duration::ZERO).await?;
+        self.validate_response::<R::Response>(&mut response, R::KEY, version)?;
+        read(&mut response).map_err(|error| self.malformed(R::KEY, version, &error))
     }
 
-    /// Sends a request that has no answer: Produce with acks 0.
+    /// Sends a request that has no response: Produce with `acks=0`.
     pub async fn send<R: Request>(&self, request: &R) -> Result<(), ClientError> {
-        let (frame, _) = self.frame(request, self.version::<R>()?)?;
+        let (frame, _) = self.encode_frame(request, self.version::<R>()?)?;
         let written = tokio::time::timeout(self.timeout, self.write(&frame)).await;
-        written.map_err(|_| self.too_late(R::KEY, self.timeout))?
+        written.map_err(|_| self.close_on_timeout(R::KEY, self.timeout))?
     }
 
-    async fn ask_versions(&self) -> Result<Versions, ClientError> {
+    async fn negotiate_versions(&self) -> Result<Versions, ClientError> {
         let request = ApiVersionsRequest::default()
             .with_client_software_name(StrBytes::from_static_str("weir"))
             .with_client_software_version(StrBytes::from_static_str(env!("CARGO_PKG_VERSION")));
-        let mut answer = self.exchange(&request, 3, Duration::ZERO).await?;
-        // An older broker answers at version 0 whatever it was asked, and says so first (KIP-511).
-        let is_old = answer.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes());
+        let mut response = self.exchange(&request, 3, Duration::ZERO).await?;
+        // An older broker responds with UNSUPPORTED_VERSION in the version 0 format (KIP-511).
+        let is_old = response.get(4..6) == Some(&UNSUPPORTED_VERSION.to_be_bytes());
         if is_old {
-            answer = self.exchange(&ApiVersionsRequest::default(), 0, Duration::ZERO).await?;
+            response = self.exchange(&ApiVersionsRequest::default(), 0, Duration::ZERO).await?;
         }
         let version = if is_old { 0 } else { 3 };
-        let answer = self.decode::<ApiVersionsResponse>(&mut answer, ApiKey::ApiVersions as i16, version)?;
-        check_code(answer.error_code, || format!("versions of {}", self.peer))?;
-        Ok(Versions::new(&answer.api_keys))
+        let response = self.decode::<ApiVersionsResponse>(&mut response, ApiKey::ApiVersions as i16, version)?;
+        check_code(response.error_code, || format!("versions of {}", self.peer))?;
+        Ok(Versions::new(&response.api_keys))
     }
 
-    async fn exchange<R: Request>(&self, request: &R, version: i16, held: Duration) -> Result<Bytes, ClientError> {
+    async fn exchange<R: Request>(&self, request: &R, version: i16, max_wait: Duration) -> Result<Bytes, ClientError> {
         let permit = self.in_flight.acquire().await;
-        let _permit = permit.map_err(|_| self.lost("closed by the client".to_owned()))?;
-        let (frame, correlation) = self.frame(request, version)?;
-        let receiver = self.expect(correlation)?;
-        let limit = self.timeout + held;
-        let answered = tokio::time::timeout(limit, async {
+        let _permit = permit.map_err(|_| self.connection_lost("closed by the client".to_owned()))?;
+        let (frame, correlation) = self.encode_frame(request, version)?;
+        let receiver = self.register_request(correlation)?;
+        let limit = self.timeout + max_wait;
+        let result = tokio::time::timeout(limit, async {
             self.write(&frame).await?;
-            receiver.await.map_err(|_| self.why_closed())
+            receiver.await.map_err(|_| self.closed_error())
         });
         let hung = async {
-            self.watchdog.as_ref()?.hung(held).await;
-            self.waiting.lock().close(HUNG.to_owned());
-            Some(self.why_closed())
+            self.watchdog.as_ref()?.wait_until_hung(max_wait).await;
+            self.pending.lock().close(HUNG_REASON.to_owned());
+            Some(self.closed_error())
         };
         tokio::select! {
             biased;
-            answered = answered => answered.map_err(|_| self.too_late(R::KEY, limit))?,
+            result = result => result.map_err(|_| self.close_on_timeout(R::KEY, limit))?,
             Some(lost) = hung => Err(lost),
         }
     }
 
-    /// Where the answer of this number will come.
-    fn expect(&self, correlation: i32) -> Result<oneshot::Receiver<Bytes>, ClientError> {
-        let mut waiting = self.waiting.lock();
-        if let Some(reason) = &waiting.closed {
-            return Err(self.lost(reason.clone()));
+    /// Registers a correlation id and returns the receiver for its response.
+    fn register_request(&self, correlation: i32) -> Result<oneshot::Receiver<Bytes>, ClientError> {
+        let mut pending = self.pending.lock();
+        if let Some(reason) = &pending.close_reason {
+            return Err(self.connection_lost(reason.clone()));
         }
         let (sender, receiver) = oneshot::channel();
-        waiting.answers.insert(correlation, sender);
+        pending.senders.insert(correlation, sender);
         Ok(receiver)
     }
 
-    fn why_closed(&self) -> ClientError {
-        let reason = self.waiting.lock().closed.clone();
-        self.lost(reason.unwrap_or_else(|| "closed by the client".to_owned()))
+    fn closed_error(&self) -> ClientError {
+        let reason = self.pending.lock().close_reason.clone();
+        self.connection_lost(reason.unwrap_or_else(|| "closed by the client".to_owned()))
     }
 
-    /// Ends the connection: part of a request may be written, and nothing more can be said behind it.
-    fn too_late(&self, key: i16, limit: Duration) -> ClientError {
-        self.waiting.lock().close("a response timed out".to_owned());
+    /// Closes the connection, because a partly written request would corrupt the stream.
+    fn close_on_timeout(&self, key: i16, limit: Duration) -> ClientError {
+        self.pending.lock().close("a response timed out".to_owned());
         ClientError::TimedOut {
             broker: self.peer.clone(),
             api: api_name(key),
@@ -241,7 +241,7 @@ impl Connection {
         }
     }
 
-    fn frame<R: Request>(&self, request: &R, version: i16) -> Result<(BytesMut, i32), ClientError> {
+    fn encode_frame<R: Request>(&self, request: &R, version: i16) -> Result<(BytesMut, i32), ClientError> {
         let correlation = self.next_correlation.fetch_add(1, Ordering::Relaxed);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -253,68 +253,73 @@ impl Connection {
         header
             .encode(&mut frame, R::header_version(version))
             .and_then(|()| request.encode(&mut frame, version.min(R::VERSIONS.max)))
-            .map_err(|problem| self.protocol(format!("cannot encode {} v{version}: {problem}", api_name(R::KEY))))?;
+            .map_err(|error| self.protocol_error(format!("cannot encode {} v{version}: {error}", api_name(R::KEY))))?;
         let length = i32::try_from(frame.len() - 4)
-            .map_err(|_| self.protocol("cannot send a request larger than 2 GiB".to_owned()))?;
+            .map_err(|_| self.protocol_error("cannot send a request larger than 2 GiB".to_owned()))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         Ok((frame, correlation))
     }
 
     async fn write(&self, frame: &[u8]) -> Result<(), ClientError> {
         let mut writer = self.writer.lock().await;
-        if writer.login_due.is_some_and(|due| due <= Instant::now()) {
-            Box::pin(self.log_in(&mut writer)).await?;
+        if writer.reauth_at.is_some_and(|due| due <= Instant::now()) {
+            Box::pin(self.authenticate(&mut writer)).await?;
         }
-        self.put(&mut writer, frame).await
+        self.write_frame(&mut writer, frame).await
     }
 
-    async fn put(&self, Writer { stream, .. }: &mut Writer, frame: &[u8]) -> Result<(), ClientError> {
+    async fn write_frame(&self, Writer { stream, .. }: &mut Writer, frame: &[u8]) -> Result<(), ClientError> {
         let writing = async {
             stream.write_all(frame).await?;
             stream.flush().await
         };
-        let Err(problem) = writing.await else { return Ok(()) };
-        // What the reader finds says more than a broken pipe: why a certificate is refused, for one.
-        let _ = tokio::time::timeout(LAST_WORDS_WITHIN, async {
+        let Err(error) = writing.await else { return Ok(()) };
+        // The reader's error, such as a rejected certificate, is more useful than "broken pipe".
+        let _ = tokio::time::timeout(READER_ERROR_WAIT, async {
             while !self.is_closed() {
                 tokio::time::sleep(Duration::from_millis(1)).await;
             }
         })
         .await;
-        self.waiting.lock().close(in_words(&problem));
-        Err(self.why_closed())
+        self.pending.lock().close(in_words(&error));
+        Err(self.closed_error())
     }
 
     fn decode<T: Decodable + HeaderVersion>(
         &self,
-        answer: &mut Bytes,
+        response: &mut Bytes,
         key: i16,
         version: i16,
     ) -> Result<T, ClientError> {
-        self.check_answer::<T>(answer, key, version)?;
-        T::decode(answer, version).map_err(|problem| self.malformed(key, version, &problem))
+        self.validate_response::<T>(response, key, version)?;
+        T::decode(response, version).map_err(|error| self.malformed(key, version, &error))
     }
 
-    /// Takes the header off an answer, and looks whether the rest is what it claims.
-    fn check_answer<T: HeaderVersion>(&self, answer: &mut Bytes, key: i16, version: i16) -> Result<(), ClientError> {
-        let header = ResponseHeader::decode(answer, T::header_version(version));
-        header.map_err(|problem| self.malformed(key, version, &problem))?;
-        schema::check_response(key, version, answer).map_err(|problem| self.malformed(key, version, &problem))
+    /// Strips the response header and validates the body against its schema.
+    fn validate_response<T: HeaderVersion>(
+        &self,
+        response: &mut Bytes,
+        key: i16,
+        version: i16,
+    ) -> Result<(), ClientError> {
+        let header = ResponseHeader::decode(response, T::header_version(version));
+        header.map_err(|error| self.malformed(key, version, &error))?;
+        schema::check_response(key, version, response).map_err(|error| self.malformed(key, version, &error))
     }
 
-    fn malformed(&self, key: i16, version: i16, problem: &dyn std::fmt::Display) -> ClientError {
+    fn malformed(&self, key: i16, version: i16, error: &dyn std::fmt::Display) -> ClientError {
         let api = api_name(key);
-        self.protocol(format!("malformed response to {api} v{version}: {problem}"))
+        self.protocol_error(format!("malformed response to {api} v{version}: {error}"))
     }
 
-    fn lost(&self, reason: String) -> ClientError {
+    fn connection_lost(&self, reason: String) -> ClientError {
         ClientError::Lost {
             broker: self.peer.clone(),
             reason,
         }
     }
 
-    fn protocol(&self, reason: String) -> ClientError {
+    fn protocol_error(&self, reason: String) -> ClientError {
         ClientError::Protocol {
             broker: self.peer.clone(),
             reason,
@@ -322,59 +327,61 @@ impl Connection {
     }
 }
 
-impl Waiting {
-    /// Tells all that wait, by dropping their senders. The first reason stays.
+impl PendingRequests {
+    /// Fails all pending requests by dropping their senders. Keeps the first reason.
     fn close(&mut self, reason: String) {
-        self.closed.get_or_insert(reason);
-        self.answers.clear();
+        self.close_reason.get_or_insert(reason);
+        self.senders.clear();
     }
 }
 
-async fn read_answers(mut reader: ReadHalf<Stream>, waiting: Arc<Mutex<Waiting>>) {
+async fn read_responses(mut reader: ReadHalf<Stream>, pending: Arc<Mutex<PendingRequests>>) {
     let reason = loop {
-        match read_answer(&mut reader).await {
-            Ok(answer) => {
-                let correlation = answer.as_ref().get_i32();
-                let Some(sender) = waiting.lock().answers.remove(&correlation) else {
+        match read_response(&mut reader).await {
+            Ok(response) => {
+                let correlation = response.as_ref().get_i32();
+                let Some(sender) = pending.lock().senders.remove(&correlation) else {
                     break format!("response with unexpected correlation id {correlation}");
                 };
-                // Who asked may have given up.
-                let _ = sender.send(answer);
+                // The caller may have been cancelled.
+                let _ = sender.send(response);
             }
             Err(reason) => break reason,
         }
     };
-    waiting.lock().close(reason);
+    pending.lock().close(reason);
 }
 
-/// One answer, from its correlation id on.
-async fn read_answer(reader: &mut ReadHalf<Stream>) -> Result<Bytes, String> {
-    let length = reader.read_i32().await.map_err(|problem| match problem.kind() {
+/// Reads one response frame and strips its length prefix.
+async fn read_response(reader: &mut ReadHalf<Stream>) -> Result<Bytes, String> {
+    let length = reader.read_i32().await.map_err(|error| match error.kind() {
         std::io::ErrorKind::UnexpectedEof => "closed by the broker".to_owned(),
-        _ => in_words(&problem),
+        _ => in_words(&error),
     })?;
     let length = usize::try_from(length)
         .ok()
         .filter(|length| (4..=MAX_ANSWER_BYTES).contains(length))
-        .ok_or_else(|| not_kafka(length))?;
-    let mut answer = BytesMut::with_capacity(length.min(FIRST_READ_BYTES));
-    while answer.len() < length {
-        let left = (length - answer.len()) as u64;
-        let read = (&mut *reader).take(left).read_buf(&mut answer).await;
-        if read.map_err(|problem| in_words(&problem))? == 0 {
+        .ok_or_else(|| describe_bad_length(length))?;
+    let mut response = BytesMut::with_capacity(length.min(MAX_PREALLOCATED_BYTES));
+    while response.len() < length {
+        let left = (length - response.len()) as u64;
+        let read = (&mut *reader).take(left).read_buf(&mut response).await;
+        if read.map_err(|error| in_words(&error))? == 0 {
             return Err("closed by the broker in the middle of a response".to_owned());
         }
     }
-    Ok(answer.freeze())
+    Ok(response.freeze())
 }
 
-/// What speaks there, by its first four bytes, which are no length of an answer.
-fn not_kafka(begin: i32) -> String {
-    match begin.to_be_bytes() {
-        // An alert or a handshake, and the version.
+/// Guesses the peer's protocol from four bytes that are not a valid response length.
+fn describe_bad_length(prefix: i32) -> String {
+    match prefix.to_be_bytes() {
+        // A TLS alert or handshake record, followed by the major version.
         [0x15 | 0x16, 3, ..] => "the listener uses TLS: set security.protocol to SSL or SASL_SSL".to_owned(),
         [b'H', b'T', b'T', b'P'] => "it is an HTTP server".to_owned(),
-        _ => format!("invalid response size {begin} (expected 4 to {MAX_ANSWER_BYTES} bytes): is this a Kafka broker?"),
+        _ => {
+            format!("invalid response size {prefix} (expected 4 to {MAX_ANSWER_BYTES} bytes): is this a Kafka broker?")
+        }
     }
 }
 
@@ -389,13 +396,13 @@ pub(super) fn api_name(key: i16) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::not_kafka;
+    use super::describe_bad_length;
 
     #[test]
-    fn what_is_no_broker_is_named() {
-        let said = |begin: [u8; 4]| not_kafka(i32::from_be_bytes(begin));
-        assert!(said([0x15, 3, 3, 0]).contains("TLS"));
-        assert!(said(*b"HTTP").contains("HTTP"));
-        assert!(said(*b"SSH-").contains("is this a Kafka broker?"));
+    fn identifies_tls_and_http_peers() {
+        let describe = |begin: [u8; 4]| describe_bad_length(i32::from_be_bytes(begin));
+        assert!(describe([0x15, 3, 3, 0]).contains("TLS"));
+        assert!(describe(*b"HTTP").contains("HTTP"));
+        assert!(describe(*b"SSH-").contains("is this a Kafka broker?"));
     }
 }

@@ -1,4 +1,4 @@
-//! What a question to a cluster can end in, besides an answer.
+//! Client errors and Kafka error codes.
 
 use std::fmt;
 use std::ops::Deref;
@@ -13,68 +13,51 @@ use node::fault::{FaultKind, PartitionFault};
 pub struct ErrorCode(pub i16);
 
 impl ErrorCode {
-    /// A group whose coordinator is still reading.
     pub const COORDINATOR_LOAD_IN_PROGRESS: Self = Self(14);
-    /// Nobody coordinates the group yet.
     pub const COORDINATOR_NOT_AVAILABLE: Self = Self(15);
-    /// A name that there is not.
     pub const UNKNOWN_TOPIC_OR_PARTITION: Self = Self(3);
-    /// A partition without a leader.
     pub const LEADER_NOT_AVAILABLE: Self = Self(5);
-    /// Another broker leads.
     pub const NOT_LEADER_OR_FOLLOWER: Self = Self(6);
-    /// The broker ran out of time; it may have been done.
+    /// The request may still have taken effect.
     pub const REQUEST_TIMED_OUT: Self = Self(7);
-    /// An offset that the log does not have.
     pub const OFFSET_OUT_OF_RANGE: Self = Self(1);
-    /// Another broker coordinates.
     pub const NOT_COORDINATOR: Self = Self(16);
-    /// A member that the group does not have.
     pub const UNKNOWN_MEMBER_ID: Self = Self(25);
-    /// What was asked for is not served, or is switched off.
+    /// The API or feature is unsupported or disabled.
     pub const UNSUPPORTED_VERSION: Self = Self(35);
-    /// A name that is taken.
     pub const TOPIC_ALREADY_EXISTS: Self = Self(36);
     /// The broker cannot read or write the partition's log.
     pub const KAFKA_STORAGE_ERROR: Self = Self(56);
-    /// A member that joins for the first time is to join again, with the id that came with this.
+    /// A new member must rejoin with the member id from the response.
     pub const MEMBER_ID_REQUIRED: Self = Self(79);
-    /// A member of a generation that has passed.
     pub const ILLEGAL_GENERATION: Self = Self(22);
-    /// The group gives out its partitions anew.
     pub const REBALANCE_IN_PROGRESS: Self = Self(27);
-    /// A setting or value that the broker refuses.
     pub const INVALID_CONFIG: Self = Self(40);
-    /// A request that cannot be meant so, as the change of a setting that a broker does not have.
+    /// For example, an attempt to change a setting that the broker does not have.
     pub const INVALID_REQUEST: Self = Self(42);
-    /// Another broker is the controller.
     pub const NOT_CONTROLLER: Self = Self(41);
-    /// A batch that was written before.
     pub const DUPLICATE_SEQUENCE_NUMBER: Self = Self(46);
-    /// A group that still has members.
     pub const NON_EMPTY_GROUP: Self = Self(68);
-    /// A group that there is not.
     pub const GROUP_ID_NOT_FOUND: Self = Self(69);
     /// The client's leader epoch is behind.
     pub const FENCED_LEADER_EPOCH: Self = Self(74);
     /// The broker's leader epoch is behind.
     pub const UNKNOWN_LEADER_EPOCH: Self = Self(75);
-    /// The last transaction of that id is still being ended.
+    /// The previous transaction with this id is still completing.
     pub const CONCURRENT_TRANSACTIONS: Self = Self(51);
-    /// A transactional id that there is not.
     pub const TRANSACTIONAL_ID_NOT_FOUND: Self = Self(105);
     /// The brokers have no authorizer.
     pub const SECURITY_DISABLED: Self = Self(54);
-    /// The request broke a quota; nothing was done.
+    /// The request exceeded a quota and had no effect.
     pub const THROTTLING_QUOTA_EXCEEDED: Self = Self(89);
 
-    /// Whether Kafka says that the same may be asked again.
+    /// Whether Kafka defines the error as retriable.
     pub fn is_retriable(self) -> bool {
         self == Self::CONCURRENT_TRANSACTIONS
             || ResponseError::try_from_code(self.0).is_some_and(|error| error.is_retriable())
     }
 
-    /// Whether nothing was done because another broker has to be asked, or this one a little later.
+    /// Whether the request had no effect and can be retried later or at another broker.
     pub fn is_refused_for_now(self) -> bool {
         [
             Self::LEADER_NOT_AVAILABLE,
@@ -92,14 +75,14 @@ impl ErrorCode {
     }
 }
 
-/// Kafka's name for it, as `UNKNOWN_TOPIC_OR_PARTITION`.
+/// Kafka's name for the code, such as `UNKNOWN_TOPIC_OR_PARTITION`.
 impl fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match ResponseError::try_from_code(self.0) {
             None | Some(ResponseError::Unknown(_)) => write!(f, "error {}", self.0),
             Some(error) => {
-                for (place, letter) in format!("{error:?}").char_indices() {
-                    if place > 0 && letter.is_ascii_uppercase() {
+                for (index, letter) in format!("{error:?}").char_indices() {
+                    if index > 0 && letter.is_ascii_uppercase() {
                         f.write_str("_")?;
                     }
                     write!(f, "{}", letter.to_ascii_uppercase())?;
@@ -110,115 +93,82 @@ impl fmt::Display for ErrorCode {
     }
 }
 
-/// Why a question to a cluster has no good answer.
+/// Why a request to a cluster failed.
 #[derive(Debug, Clone, Error)]
 pub enum ClientError {
-    /// None of the addresses answers.
+    /// No bootstrap address is reachable.
     #[error("cannot connect to a broker at {addresses}: {reason}")]
     NoBroker {
-        /// Where was tried.
         addresses: String,
-        /// What the last try ended in.
+        /// The connection error of each address.
         reason: String,
     },
-    /// A broker of the cluster could not be reached at the address that clients are told; nothing was sent.
+    /// A broker is unreachable at its advertised address. Nothing was sent.
     #[error("cannot connect to broker {broker}: {reason}")]
     Connect {
-        /// Its id and address.
+        /// The broker's id and address.
         broker: String,
-        /// What came of it.
         reason: String,
-        /// The address of the broker that says so, which did answer.
+        /// The address of the broker that supplied the metadata.
         told_by: String,
-        /// Whether that cannot become better by itself: the address is wrong, as seen from here.
+        /// Whether the advertised address appears to be wrong for this client, so that retries cannot help.
         is_wrong: bool,
     },
-    /// The connection went while an answer was awaited. What was asked may have been done.
+    /// The connection closed before the response arrived. The request may have taken effect.
     #[error("lost the connection to {broker}: {reason}")]
-    Lost {
-        /// Its address.
-        broker: String,
-        /// Why.
-        reason: String,
-    },
-    /// A broker ends each connection at the first question: its listener wants a login before.
+    Lost { broker: String, reason: String },
+    /// The broker closes every connection at the first request, which suggests that the listener requires SASL.
     #[error("{broker} speaks the Kafka protocol, but closes every connection at the first request")]
-    WantsLogin {
-        /// Its address.
-        broker: String,
-    },
-    /// A login has failed.
+    WantsLogin { broker: String },
+    /// Authentication failed.
     #[error("authentication failed at {broker}: {reason}")]
-    Login {
-        /// Its address.
-        broker: String,
-        /// Why.
-        reason: String,
-    },
-    /// No answer came in time. What was asked may have been done.
+    Login { broker: String, reason: String },
+    /// The request timed out, but may have taken effect.
     #[error("{broker} did not respond to {api} within {seconds} s")]
-    TimedOut {
-        /// Its address.
-        broker: String,
-        /// What was asked.
-        api: String,
-        /// How long was waited.
-        seconds: u64,
-    },
-    /// The bytes that came are no answer, or what should be sent is no request.
+    TimedOut { broker: String, api: String, seconds: u64 },
+    /// A response is malformed, or a request cannot be encoded.
     #[error("{broker}: {reason}")]
-    Protocol {
-        /// Its address.
-        broker: String,
-        /// What is wrong.
-        reason: String,
-    },
-    /// What came of a partition is no log: records would be missing, or wrong.
+    Protocol { broker: String, reason: String },
+    /// Fetched batches are corrupt or have invalid offsets.
     #[error("{subject}: cannot read the records from offset {offset}: {reason}")]
     Unreadable {
         /// Topic and partition.
         subject: String,
         /// The first offset that cannot be read.
         offset: i64,
-        /// What is wrong.
         reason: String,
     },
-    /// The broker does not serve an API, or not at a version that is known here.
+    /// The broker and this client have no common version of an API.
     #[error("{broker} does not support {api} (broker versions: {theirs}, client versions: {ours})")]
     Unsupported {
-        /// Its address.
         broker: String,
-        /// The API.
         api: String,
-        /// Versions that the broker serves.
+        /// The broker's version range.
         theirs: String,
-        /// Versions that are known here.
+        /// The client's version range.
         ours: String,
     },
-    /// The broker answered with an error.
+    /// The broker returned an error code.
     #[error("{subject}: {code}{}", .message.as_ref().map(|message| format!(": {message}")).unwrap_or_default())]
     Refused {
-        /// What it was about.
+        /// The affected resource, such as "topic orders".
         subject: String,
-        /// Kafka's error.
         code: ErrorCode,
-        /// What the broker said.
         message: Option<String>,
     },
-    /// The broker has the partition and does not serve it, or not all of it.
+    /// The partition is fully or partly offline on the broker.
     #[error("{subject} is out of service ({}): {}", .trouble.kind, .trouble.reason)]
     OutOfService {
         /// Topic and partition.
         subject: String,
-        /// What the broker says of it.
+        /// The broker's description of the fault.
         trouble: PartitionFault,
     },
     /// The cluster has no broker of that id.
     #[error("broker {id} does not exist; the cluster has brokers {known}")]
     UnknownBroker {
-        /// The id.
         id: i32,
-        /// Those that there are.
+        /// The existing broker ids.
         known: String,
     },
     /// The partition has no leader now.
@@ -230,10 +180,10 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// Whether it may go better a little later, or with another broker, without anybody's help.
+    /// Whether the error is transient, so that a retry may succeed.
     pub fn may_pass(&self) -> bool {
         match self {
-            // A name that is not there will not be there the next time either, as far as a tool is concerned.
+            // Unlike Kafka clients, tools do not wait for a missing topic to appear.
             ClientError::Refused { code, .. } => code.is_retriable() && *code != ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
             ClientError::OutOfService { trouble, .. } => trouble.kind == FaultKind::Unavailable,
             ClientError::Connect { is_wrong, .. } => !is_wrong,
@@ -250,7 +200,7 @@ impl ClientError {
         }
     }
 
-    /// Kafka's error, where the broker answered with one.
+    /// The Kafka error code, if the broker returned one.
     pub fn code(&self) -> Option<ErrorCode> {
         match self {
             ClientError::Refused { code, .. } => Some(*code),
@@ -260,7 +210,7 @@ impl ClientError {
     }
 }
 
-/// An error unless the code is 0.
+/// Converts a non-zero error code into an error.
 pub(super) fn check(
     code: i16,
     message: &Option<impl Deref<Target = str>>,
@@ -276,8 +226,8 @@ pub(super) fn check(
     })
 }
 
-/// An answer without the part that was asked for.
-pub(super) fn lacks(broker: &str, subject: &str) -> ClientError {
+/// The error for a response that omits a requested item.
+pub(super) fn missing_entry(broker: &str, subject: &str) -> ClientError {
     ClientError::Protocol {
         broker: broker.to_owned(),
         reason: format!("the response does not include {subject}"),

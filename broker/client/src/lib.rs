@@ -1,12 +1,13 @@
-//! A Kafka client for the command line's tools: a cluster of any number of brokers, Weir or Apache Kafka.
+//! A Kafka client for Weir's tools and the broker itself. It works with Weir and Apache Kafka clusters of any size.
 //!
-//! Invariant: no bytes from a broker panic here, or are held beyond a named limit: an answer is at most
-//! [`MAX_ANSWER_BYTES`] long, and read as it comes; a batch decompresses to at most [`MAX_DECOMPRESSED_BYTES`]. (The codec
-//! crate reserves whatever count an answer claims; the binary's allocator makes of that address space, not memory.)
+//! Invariant: bytes from a broker never cause a panic or unbounded buffering. A response is at most
+//! [`MAX_ANSWER_BYTES`] long and is read incrementally; a batch decompresses to at most [`MAX_DECOMPRESSED_BYTES`].
+//! (The codec crate preallocates for any array length in a response, but the binary's allocator only reserves address
+//! space for that.)
 //!
-//! [`connection`] sends requests over one socket and matches the answers; [`cluster`] knows the brokers and asks again what
-//! may be asked again; [`admin`], [`produce`] and [`consume`] say what is asked. [`schema`] looks at each message before it is
-//! decoded: the broker does so with requests. [`streams`] has the messages that the codec lacks.
+//! [`connection`] sends requests over one socket and correlates the responses; [`cluster`] tracks the brokers and
+//! retries requests; [`admin`], [`produce`] and [`consume`] build the requests. [`schema`] validates each message
+//! before decoding, and the broker uses it for requests too. [`streams`] has the messages that the codec lacks.
 
 mod address;
 pub mod admin;
@@ -34,19 +35,20 @@ use kafka_protocol::messages::TopicName;
 use kafka_protocol::protocol::StrBytes;
 use tokio::task::JoinError;
 
-/// The most that the records of one batch may take when they are decompressed.
+/// Maximum decompressed size of one batch's records.
 pub const MAX_DECOMPRESSED_BYTES: usize = 256 << 20;
 
-fn text(text: &str) -> StrBytes {
+fn str_bytes(text: &str) -> StrBytes {
     StrBytes::from_string(text.to_owned())
 }
 
 fn topic_name(name: &str) -> TopicName {
-    TopicName(text(name))
+    TopicName(str_bytes(name))
 }
 
-/// What a task came to; `None` where the runtime ended it. Its panic goes on here: what it had in hand is not lost unseen.
-fn joined<T>(result: Result<T, JoinError>) -> Option<T> {
+/// Returns a task's result, or `None` if it was cancelled. Propagates a panic, so that the task's work is not lost
+/// silently.
+fn task_result<T>(result: Result<T, JoinError>) -> Option<T> {
     match result.map_err(JoinError::try_into_panic) {
         Ok(outcome) => Some(outcome),
         Err(Ok(panic)) => std::panic::resume_unwind(panic),

@@ -7,34 +7,30 @@ use bytes::{Buf, Bytes};
 use kafka_protocol::protocol::StrBytes;
 use uuid::Uuid;
 
-/// Why bytes are not a message.
+/// Why a message is malformed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     /// The message ends before its last field.
     #[error("{needed} bytes expected where {left} are left")]
     Truncated {
-        /// What the next field needs.
+        /// Size of the next field in bytes.
         needed: usize,
-        /// What there is.
+        /// Bytes remaining in the message.
         left: usize,
     },
     /// A length or count below zero where null is not allowed.
     #[error("negative length {0}")]
     NegativeLength(i32),
-    /// More elements than their smallest encoding leaves room for, or than a limit allows.
+    /// An array length exceeds a limit, or cannot fit in the remaining bytes.
     #[error("{count} elements claimed, at most {limit} are possible")]
     TooManyElements {
-        /// Claimed by the message.
+        /// The declared length.
         count: usize,
-        /// The most that can be.
         limit: usize,
     },
-    /// More fields than a request may have, however small they are.
+    /// The request exceeds the limit on the total number of fields.
     #[error("more than {limit} fields (fixed.request.fields)")]
-    TooManyFields {
-        /// The most that are read.
-        limit: usize,
-    },
+    TooManyFields { limit: usize },
     /// A string that is not UTF-8.
     #[error("string is not UTF-8")]
     NotUtf8,
@@ -44,17 +40,16 @@ pub enum DecodeError {
     /// A tagged field that does not end where its length says.
     #[error("the tagged field {tag} does not have the {length} bytes that it claims")]
     TagLength {
-        /// The tag.
         tag: u32,
-        /// As sent.
+        /// The declared length.
         length: usize,
     },
-    /// What the codec crate reports.
+    /// An error from the codec crate.
     #[error("{0}")]
     Codec(String),
 }
 
-/// Takes fields off the front of a message.
+/// Reads a message's fields sequentially.
 #[derive(Debug)]
 pub struct Reader<'a> {
     bytes: &'a mut Bytes,
@@ -73,7 +68,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline]
-    fn need(&self, needed: usize) -> Result<(), DecodeError> {
+    fn ensure_remaining(&self, needed: usize) -> Result<(), DecodeError> {
         let left = self.bytes.len();
         if left < needed {
             Err(DecodeError::Truncated { needed, left })
@@ -84,42 +79,42 @@ impl<'a> Reader<'a> {
 
     /// A boolean: any byte but 0 is true.
     pub fn bool(&mut self) -> Result<bool, DecodeError> {
-        self.need(1)?;
+        self.ensure_remaining(1)?;
         Ok(self.bytes.get_u8() != 0)
     }
 
     /// An 8-bit integer.
     #[inline]
     pub fn i8(&mut self) -> Result<i8, DecodeError> {
-        self.need(1)?;
+        self.ensure_remaining(1)?;
         Ok(self.bytes.get_i8())
     }
 
     /// A big-endian 16-bit integer.
     #[inline]
     pub fn i16(&mut self) -> Result<i16, DecodeError> {
-        self.need(2)?;
+        self.ensure_remaining(2)?;
         Ok(self.bytes.get_i16())
     }
 
     /// A big-endian 32-bit integer.
     #[inline]
     pub fn i32(&mut self) -> Result<i32, DecodeError> {
-        self.need(4)?;
+        self.ensure_remaining(4)?;
         Ok(self.bytes.get_i32())
     }
 
     /// A big-endian 64-bit integer.
     #[inline]
     pub fn i64(&mut self) -> Result<i64, DecodeError> {
-        self.need(8)?;
+        self.ensure_remaining(8)?;
         Ok(self.bytes.get_i64())
     }
 
     /// A UUID: 16 bytes.
     #[inline]
     pub fn uuid(&mut self) -> Result<Uuid, DecodeError> {
-        self.need(16)?;
+        self.ensure_remaining(16)?;
         let mut uuid = [0; 16];
         self.bytes.copy_to_slice(&mut uuid);
         Ok(Uuid::from_bytes(uuid))
@@ -130,7 +125,7 @@ impl<'a> Reader<'a> {
     pub fn unsigned_varint(&mut self) -> Result<u32, DecodeError> {
         let mut value = 0u32;
         for shift in [0, 7, 14, 21, 28] {
-            self.need(1)?;
+            self.ensure_remaining(1)?;
             let byte = self.bytes.get_u8();
             value |= u32::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
@@ -140,7 +135,7 @@ impl<'a> Reader<'a> {
         Err(DecodeError::VarintTooLong)
     }
 
-    /// The length of a field or array, `None` for null, of which `i16_length` says that it has two bytes when not compact.
+    /// Reads a length prefix; `None` means null. In non-flexible versions it is an i16 if `i16_length`, else an i32.
     #[inline]
     fn length(&mut self, i16_length: bool) -> Result<Option<usize>, DecodeError> {
         let length = if self.flexible {
@@ -163,13 +158,12 @@ impl<'a> Reader<'a> {
         let Some(length) = self.length(true)? else {
             return Ok(None);
         };
-        self.need(length)?;
+        self.ensure_remaining(length)?;
         StrBytes::from_utf8(self.bytes.split_to(length))
             .map(Some)
             .map_err(|_| DecodeError::NotUtf8)
     }
 
-    /// A string.
     pub fn string(&mut self) -> Result<StrBytes, DecodeError> {
         self.nullable_string()?.ok_or(DecodeError::NegativeLength(-1))
     }
@@ -180,51 +174,51 @@ impl<'a> Reader<'a> {
         let Some(length) = self.length(false)? else {
             return Ok(None);
         };
-        self.need(length)?;
+        self.ensure_remaining(length)?;
         Ok(Some(self.bytes.split_to(length)))
     }
 
-    /// The count of an array or null, each element of which takes `least` bytes or more.
+    /// Reads a nullable array's length, and checks that as many elements of `min_size` bytes fit in the frame.
     #[inline]
-    pub fn nullable_count(&mut self, least: usize) -> Result<Option<usize>, DecodeError> {
+    pub fn nullable_count(&mut self, min_size: usize) -> Result<Option<usize>, DecodeError> {
         let Some(count) = self.length(false)? else {
             return Ok(None);
         };
-        let limit = self.remaining() / least.max(1);
+        let limit = self.remaining() / min_size.max(1);
         if count > limit {
             return Err(DecodeError::TooManyElements { count, limit });
         }
         Ok(Some(count))
     }
 
-    /// The count of an array, each element of which takes `least` bytes or more.
+    /// Like [`Reader::nullable_count`], but rejects null.
     #[inline]
-    pub fn count(&mut self, least: usize) -> Result<usize, DecodeError> {
-        self.nullable_count(least)?.ok_or(DecodeError::NegativeLength(-1))
+    pub fn count(&mut self, min_size: usize) -> Result<usize, DecodeError> {
+        self.nullable_count(min_size)?.ok_or(DecodeError::NegativeLength(-1))
     }
 
-    /// Skips the tagged fields at the end of a structure; nothing where the version is not flexible.
+    /// Skips the tagged fields at the end of a structure. Does nothing in non-flexible versions.
     #[inline]
     pub fn skip_tagged_fields(&mut self) -> Result<(), DecodeError> {
         if !self.flexible {
             return Ok(());
         }
-        // Each field takes two bytes or more, so this loop ends with the frame.
+        // Each field consumes at least two bytes, so the frame size bounds this loop.
         for _ in 0..self.unsigned_varint()? {
             self.unsigned_varint()?;
             let length = self.unsigned_varint()? as usize;
-            self.need(length)?;
+            self.ensure_remaining(length)?;
             self.bytes.advance(length);
         }
         Ok(())
     }
 
-    /// The same, and answers the field with this tag, if it is among them.
+    /// Consumes all tagged fields and returns the one with tag `wanted`, if present.
     pub fn tagged_field(&mut self, wanted: u32) -> Result<Option<Bytes>, DecodeError> {
         let mut found = None;
         for _ in 0..if self.flexible { self.unsigned_varint()? } else { 0 } {
             let (tag, length) = (self.unsigned_varint()?, self.unsigned_varint()? as usize);
-            self.need(length)?;
+            self.ensure_remaining(length)?;
             let field = self.bytes.split_to(length);
             if tag == wanted {
                 found = Some(field);

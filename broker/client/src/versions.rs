@@ -1,4 +1,4 @@
-//! Which version of an API is spoken with a broker: the newest that both know and that this client can fill.
+//! API version negotiation: uses the highest version that both the broker and this client support.
 
 use std::collections::BTreeMap;
 
@@ -6,17 +6,17 @@ use kafka_protocol::messages::ApiKey;
 use kafka_protocol::messages::api_versions_response::ApiVersion;
 use kafka_protocol::protocol::{Message, Request, VersionRange};
 
-/// From the next version on topics go by id alone; this client names them.
-const NEWEST_WITH_NAMES: [(ApiKey, i16); 4] = [
+/// Later versions identify topics only by id, but this client uses names.
+const MAX_VERSIONS_WITH_NAMES: [(ApiKey, i16); 4] = [
     (ApiKey::Produce, 12),
     (ApiKey::Fetch, 12),
     (ApiKey::OffsetCommit, 9),
     (ApiKey::OffsetFetch, 9),
 ];
 /// Version 6 of InitProducerId is not stable in Kafka 4.4.
-const NEWEST_STABLE: [(ApiKey, i16); 1] = [(ApiKey::InitProducerId, 5)];
+const MAX_STABLE_VERSIONS: [(ApiKey, i16); 1] = [(ApiKey::InitProducerId, 5)];
 
-/// What a broker serves.
+/// A broker's supported version ranges, by API key.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Versions(BTreeMap<i16, VersionRange>);
 
@@ -29,23 +29,22 @@ impl Versions {
         Versions(apis.iter().map(|api| (api.api_key, range(api))).collect())
     }
 
-    /// What the broker serves of an API.
-    pub(super) fn theirs(&self, key: i16) -> Option<VersionRange> {
+    pub(super) fn broker_range(&self, key: i16) -> Option<VersionRange> {
         self.0.get(&key).copied()
     }
 
-    /// The version to speak, if there is one.
-    pub(super) fn common<R: Request>(&self) -> Option<i16> {
-        let (theirs, ours) = (self.theirs(R::KEY)?, ours::<R>());
+    /// The highest version that both sides support, if any.
+    pub(super) fn negotiate<R: Request>(&self) -> Option<i16> {
+        let (theirs, ours) = (self.broker_range(R::KEY)?, client_range::<R>());
         let version = theirs.max.min(ours.max);
         (version >= theirs.min.max(ours.min)).then_some(version)
     }
 }
 
-/// What this client knows of an API.
-pub(super) fn ours<R: Request>() -> VersionRange {
+/// The versions of an API that this client supports.
+pub(super) fn client_range<R: Request>() -> VersionRange {
     let (request, response) = (R::VERSIONS, <R::Response as Message>::VERSIONS);
-    let mut caps = NEWEST_WITH_NAMES.iter().chain(&NEWEST_STABLE);
+    let mut caps = MAX_VERSIONS_WITH_NAMES.iter().chain(&MAX_STABLE_VERSIONS);
     let cap = caps
         .find(|(key, _)| *key as i16 == R::KEY)
         .map_or(i16::MAX, |(_, cap)| *cap);

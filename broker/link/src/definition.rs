@@ -1,4 +1,4 @@
-//! What a link is, as the settings of its resource in the metadata. Pure.
+//! Parses and validates a link's definition, which is stored as a config resource in the metadata. No I/O.
 
 use std::time::Duration;
 
@@ -12,46 +12,44 @@ use security::client::Settings;
 use crate::patterns::Patterns;
 use crate::topic_settings;
 
-/// Prefixes of the topics that other brokers keep for themselves. Applications such as Debezium also use `__`.
-const SOURCE_TOPICS: [&str; 5] = [
+/// Prefixes of other vendors' internal topics. `__` alone is too broad, because applications such as Debezium use it.
+const INTERNAL_PREFIXES: [&str; 5] = [
     "__cluster_metadata",
     "__remote_log_metadata",
     "__amazon_msk_",
     "__confluent",
     "__redpanda",
 ];
-/// Brokers of the source.
+/// The source cluster's bootstrap servers.
 pub const BOOTSTRAP: &str = "bootstrap.servers";
-/// Patterns of topics.
+/// Name patterns of the topics to mirror.
 pub const TOPICS: &str = "topics";
-/// Patterns of groups.
+/// Name patterns of the groups whose offsets are mirrored.
 pub const GROUPS: &str = "groups";
-/// Whether access rules are followed.
+/// Whether ACLs are mirrored.
 pub const ACLS: &str = "acls";
-/// Bytes a second that each broker fetches at most.
+/// The maximum fetch rate per broker, in bytes per second.
 pub const MAX_RATE: &str = "max.rate";
-/// Whether topics that are here already become copies.
+/// Whether existing local topics are converted into mirrors.
 pub const TAKE_OVER: &str = "take.over";
-/// Whether it has ended, and its topics take writes.
+/// Whether the link is promoted: mirroring stops and its topics become writable.
 pub const PROMOTED: &str = "promoted";
-/// Before each access rule that the link has made.
+/// Prefix of the settings that track the ACLs created by the link.
 pub const COPIED_RULE: &str = "copied.acl.";
 
-/// Where a login gets its token.
 const TOKEN_ENDPOINT: &str = "sasl.oauthbearer.token.endpoint.url";
-/// Links of one cluster, at most: each has two threads on each node.
+/// Limited because each link has two threads on every node.
 const MAX_LINKS: usize = 64;
-/// How long a question to the source may take.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// A link.
+/// A link's validated settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     pub(crate) name: String,
     pub(crate) bootstrap: Vec<HostPort>,
     pub(crate) topics: Patterns,
     pub(crate) groups: Patterns,
-    pub(crate) has_rules: bool,
+    pub(crate) mirrors_acls: bool,
     pub(crate) max_rate: Option<u64>,
     pub(crate) takes_over: bool,
     pub(crate) is_promoted: bool,
@@ -59,7 +57,7 @@ pub struct Definition {
 }
 
 impl Definition {
-    /// The link with these settings, or what is wrong with them.
+    /// Parses and validates a link's settings.
     pub fn new(name: &str, settings: &Overrides) -> Result<Self, String> {
         let is_known = |name: &str| {
             [BOOTSTRAP, TOPICS, GROUPS, ACLS, MAX_RATE, TAKE_OVER, PROMOTED].contains(&name)
@@ -89,7 +87,7 @@ impl Definition {
             bootstrap: text(BOOTSTRAP).split(',').map(address).collect::<Result<_, _>>()?,
             topics: Patterns::new(text(TOPICS)),
             groups: Patterns::new(text(GROUPS)),
-            has_rules: flag(ACLS, true)?,
+            mirrors_acls: flag(ACLS, true)?,
             max_rate: match text(MAX_RATE) {
                 "" => None,
                 text => Some(rate(text).ok_or(format!("{MAX_RATE} must be a positive number of bytes"))?),
@@ -106,17 +104,17 @@ impl Definition {
         }
     }
 
-    /// Whether it is about a topic of this name. A cluster's own topics are never copied.
-    pub(crate) fn has_topic(&self, name: &str) -> bool {
-        let is_of_source = is_internal_topic(name) || SOURCE_TOPICS.iter().any(|prefix| name.starts_with(prefix));
-        !is_of_source && self.topics.has(name)
+    /// Whether the link's patterns select this topic. Internal topics are never mirrored.
+    pub(crate) fn selects_topic(&self, name: &str) -> bool {
+        let is_internal = is_internal_topic(name) || INTERNAL_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+        !is_internal && self.topics.matches(name)
     }
 
-    /// How the source is reached. It reads the files of keys and certificates, as they are now.
+    /// Client options for the source. Rereads key and certificate files on each call.
     pub(crate) fn options(&self) -> Result<Options, String> {
         Ok(Options {
             bootstrap: self.bootstrap.clone(),
-            timeout: TIMEOUT,
+            timeout: SOURCE_TIMEOUT,
             client_id: format!("weir-link-{}", self.name),
             security: Settings::new(&self.security).map_err(|problem| problem.to_string())?,
             on_delay: None,
@@ -124,18 +122,19 @@ impl Definition {
     }
 }
 
-/// Whether a client's property says how to get in.
+/// Whether a client property configures TLS or authentication.
 pub fn is_of_security(name: &str) -> bool {
     name == "security.protocol" || ["ssl.", "sasl.", "https.ca."].iter().any(|it| name.starts_with(it))
 }
 
-/// Whether a setting's value is never shown. One that is not known may be a slip for a password.
+/// Whether a setting's value must be hidden. Unknown names are hidden too, as they may be a misspelled password
+/// setting.
 pub fn is_secret(name: &str) -> bool {
     let shown = [BOOTSTRAP, TOPICS, GROUPS, ACLS, MAX_RATE, TAKE_OVER, PROMOTED];
     !shown.contains(&name) && !["security.protocol", "sasl.mechanism"].contains(&name)
 }
 
-/// Whether a topic may have these settings in the place of those that it has: it is given to no link that there is not.
+/// Validates a change of topic settings: `weir.link` may only be set to an existing link.
 pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> Result<(), String> {
     match settings
         .get(topic_settings::LINK)
@@ -149,12 +148,12 @@ pub fn check_marks(image: &Image, settings: &Overrides, current: &Overrides) -> 
     }
 }
 
-/// Whether a setting of a topic is one that its link makes.
+/// Whether a topic setting is managed by a link (`weir.link*`).
 pub fn is_mark(name: &str) -> bool {
     name.starts_with(topic_settings::LINK)
 }
 
-/// Whether a link may have these settings in the place of those that it has. Without any it is gone.
+/// Validates a change of a link's settings. Empty settings delete the link.
 pub fn check_change(image: &Image, name: &str, settings: &Overrides) -> Result<(), String> {
     let current = image.overrides(ResourceType::Link, name);
     if settings.is_empty() {

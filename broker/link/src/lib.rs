@@ -1,12 +1,12 @@
-//! Links: topics of another cluster, the *source*, are followed here, batch for batch and with the same offsets.
+//! Cluster linking: mirrors topics of another cluster, the *source*, with identical batches and offsets.
 //!
-//! A link is a [`Definition`] in the metadata, and a mark on each of its topics. All else is found anew by looking at both clusters, so
-//! either may stop at any moment. On each node the *copier* fetches for the partitions that are led there. On the controller the
-//! *reconciler* makes topics, follows settings, groups and access rules, and ends a promotion. What they [report](Report) is put together as
-//! a [`Status`].
+//! A link consists of a [`Definition`] in the metadata and a config on each of its topics. All other state is derived
+//! from the two clusters, so either may stop at any time. On each node, the *copier* fetches for the partitions that
+//! the node leads. On the controller, the *reconciler* creates topics, syncs configs, group offsets and ACLs, and
+//! completes promotions. Their [reports](Report) are combined into a [`Status`].
 //!
-//! Invariant: a batch is appended at the offset that it has at the source, and only behind one that the source still has the same of, or
-//! has no more.
+//! Invariant: a batch is appended at its source offset, and only if the preceding batch is still identical at the
+//! source or has been deleted there.
 
 #![forbid(unsafe_code)]
 

@@ -1,4 +1,4 @@
-//! The links of a node: their threads begin, and end, as the metadata says. Without a link there is none.
+//! Starts and stops each link's threads to match the metadata. Without links, no threads run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -18,48 +18,47 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinSet, LocalSet};
 
-use crate::report::{Report, Survey};
+use crate::report::{Comparison, Report};
 use crate::{Definition, copy, reconciler};
 
-/// Between two looks whether a link's threads still run.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
-/// So long the end of a thread waits for what it has given to others, such as the look-up of a name.
-const END_WITHIN: Duration = Duration::from_secs(1);
+/// How often exited link threads are detected and restarted.
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(5);
+/// How long a stopping thread waits for blocking tasks, such as DNS lookups.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The broker that links run in.
 pub trait Home: Send + Sync {
-    /// A client of its own cluster, with a node's rights.
+    /// A client for the local cluster, with inter-broker permissions.
     fn client(&self) -> LocalBoxFuture<'_, Result<Arc<Cluster>, ClientError>>;
 
-    /// Its settings in force.
+    /// The broker's effective settings.
     fn settings(&self) -> Settings;
 }
 
-/// One link on this node, as its threads share it.
+/// The state that one link's threads share on this node.
 pub(crate) struct Link {
     pub(crate) definition: Definition,
     pub(crate) node: Arc<Node>,
     pub(crate) home: Arc<dyn Home>,
-    /// The copier's part.
+    /// The copier's latest report.
     pub(crate) report: Mutex<Report>,
-    /// The reconciler's, and when that round began.
-    pub(crate) survey: Mutex<Option<(Survey, Instant)>>,
-    /// The survey of a dedicated controller, on the broker that reports its stalls.
-    pub(crate) relayed: Mutex<Option<Survey>>,
-    /// Somebody wants to know how it stands now.
-    pub(crate) asked: Notify,
+    /// The result and start time of the reconciler's latest round.
+    pub(crate) comparison: Mutex<Option<(Comparison, Instant)>>,
+    /// A dedicated controller's latest result. Only set on the broker that reports its stalls.
+    pub(crate) relayed: Mutex<Option<Comparison>>,
+    /// Notified by a status request, to start the next reconciler round early.
+    pub(crate) status_requested: Notify,
     pub(crate) copied_bytes: AtomicU64,
 }
 
 impl Link {
-    /// A client of the source.
-    pub(crate) async fn source(&self) -> Result<Arc<Cluster>, String> {
+    pub(crate) async fn connect_source(&self) -> Result<Arc<Cluster>, String> {
         let connected = Cluster::connect(self.definition.options()?).await;
         connected.map_err(|problem| problem.to_string())
     }
 
     pub(crate) fn report(&self) -> Report {
-        let survey = self.survey.lock().clone().map(|(survey, began)| Survey {
+        let survey = self.comparison.lock().clone().map(|(survey, began)| Comparison {
             age_ms: began.elapsed().as_millis() as u64,
             ..survey
         });
@@ -104,14 +103,14 @@ impl Threads {
                     _ = alive.changed() => {}
                 }
             });
-            runtime.shutdown_timeout(END_WITHIN);
+            runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
         };
         (self.handles).push(std::thread::Builder::new().name(name.to_owned()).spawn(run)?);
         has_started.recv().map_or(Ok(()), Err)
     }
 
-    /// After this the link appends nothing more.
-    async fn end(self) {
+    /// Stops and joins the threads. Afterwards the link appends nothing.
+    async fn stop(self) {
         let Threads { alive, handles, .. } = self;
         drop(alive);
         let join = move || handles.into_iter().for_each(|handle| drop(handle.join()));
@@ -119,11 +118,11 @@ impl Threads {
     }
 }
 
-/// Links whose threads were told to end. One that waits for a disk holds up only its own successor.
+/// Links whose threads are shutting down. A link that is blocked on disk I/O delays only its own restart.
 #[derive(Default)]
-struct Leaving {
+struct StoppingLinks {
     names: BTreeSet<String>,
-    ends: JoinSet<String>,
+    joins: JoinSet<String>,
 }
 
 /// The links of a node.
@@ -134,7 +133,6 @@ pub struct Links {
 }
 
 impl Links {
-    /// None runs yet.
     pub fn new(node: Arc<Node>, home: Arc<dyn Home>) -> Self {
         Links {
             node,
@@ -143,33 +141,33 @@ impl Links {
         }
     }
 
-    /// Keeps those running that the metadata has, until `ending`. Then all have ended.
-    pub async fn run(&self, ending: impl Future<Output = ()>) {
-        let mut ending = std::pin::pin!(ending);
-        let (mut applied, mut leaving) = (self.node.applied(), Leaving::default());
+    /// Keeps the links in the metadata running until `shutdown` completes, then waits for their threads.
+    pub async fn run(&self, shutdown: impl Future<Output = ()>) {
+        let mut shutdown = std::pin::pin!(shutdown);
+        let (mut applied, mut stopping) = (self.node.applied(), StoppingLinks::default());
         loop {
-            let wanted = self.defined();
+            let wanted = self.definitions();
             let has_any = !wanted.is_empty();
-            self.keep(wanted, &mut leaving);
+            self.reconcile(wanted, &mut stopping);
             tokio::select! {
-                () = &mut ending => break,
-                Some(Ok(name)) = leaving.ends.join_next() => drop(leaving.names.remove(&name)),
+                () = &mut shutdown => break,
+                Some(Ok(name)) = stopping.joins.join_next() => drop(stopping.names.remove(&name)),
                 _ = applied.changed() => {}
-                () = tokio::time::sleep(LOOK_INTERVAL), if has_any => {}
+                () = tokio::time::sleep(LIVENESS_INTERVAL), if has_any => {}
             }
         }
-        self.keep(Vec::new(), &mut leaving);
-        while leaving.ends.join_next().await.is_some() {}
+        self.reconcile(Vec::new(), &mut stopping);
+        while stopping.joins.join_next().await.is_some() {}
     }
 
-    /// What this node knows of a link. Its reconciler looks again soon.
+    /// Returns this node's report for a link, and triggers a reconciler round.
     pub fn ask(&self, name: &str) -> Option<Report> {
         let link = self.running.lock().get(name)?.link.clone();
-        link.asked.notify_one();
+        link.status_requested.notify_one();
         Some(link.report())
     }
 
-    /// Of each: its name, what is known, and the bytes that this node has copied.
+    /// Returns each link's name, report, and bytes copied by this node.
     pub fn all(&self) -> Vec<(String, Report, u64)> {
         let one = |(name, Threads { link, .. }): (&String, &Threads)| {
             (name.clone(), link.report(), link.copied_bytes.load(Ordering::Relaxed))
@@ -187,7 +185,7 @@ impl Links {
             .collect()
     }
 
-    fn defined(&self) -> Vec<Definition> {
+    fn definitions(&self) -> Vec<Definition> {
         let image = self.node.image();
         let links = image.resources(ResourceType::Link);
         links
@@ -195,19 +193,19 @@ impl Links {
             .collect()
     }
 
-    /// One that has changed ends before it begins anew.
-    fn keep(&self, wanted: Vec<Definition>, leaving: &mut Leaving) {
-        let is_over = |_: &String, threads: &mut Threads| {
+    /// Starts and stops threads to match `wanted`. A changed link is fully stopped before it restarts.
+    fn reconcile(&self, wanted: Vec<Definition>, stopping: &mut StoppingLinks) {
+        let is_stale = |_: &String, threads: &mut Threads| {
             !wanted.contains(&threads.link.definition) || threads.handles.iter().any(JoinHandle::is_finished)
         };
-        let over: Vec<_> = self.running.lock().extract_if(.., is_over).collect();
-        for (name, threads) in over {
-            leaving.names.insert(name.clone());
-            leaving.ends.spawn(threads.end().map(|()| name));
+        let stale: Vec<_> = self.running.lock().extract_if(.., is_stale).collect();
+        for (name, threads) in stale {
+            stopping.names.insert(name.clone());
+            stopping.joins.spawn(threads.stop().map(|()| name));
         }
         for definition in wanted {
             let name = definition.name.clone();
-            if leaving.names.contains(&name) || self.running.lock().contains_key(&name) {
+            if stopping.names.contains(&name) || self.running.lock().contains_key(&name) {
                 continue;
             }
             let link = Link {
@@ -215,9 +213,9 @@ impl Links {
                 node: self.node.clone(),
                 home: self.home.clone(),
                 report: Mutex::default(),
-                survey: Mutex::default(),
+                comparison: Mutex::default(),
                 relayed: Mutex::default(),
-                asked: Notify::new(),
+                status_requested: Notify::new(),
                 copied_bytes: AtomicU64::new(0),
             };
             match Threads::start(link) {

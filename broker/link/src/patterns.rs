@@ -1,52 +1,52 @@
-//! Which names a link is about: patterns with `*`, and with `!` before those that are left out.
+//! Name patterns for topics and groups: `*` is a wildcard, and a leading `!` excludes.
 
 use security::acl::{ALL, Pattern, Rule};
 
-/// Patterns, of which a name has to fit one without `!` and none with it.
+/// A name matches if it matches an include pattern and no exclude pattern.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Patterns {
-    taken: Vec<String>,
-    left_out: Vec<String>,
+    include: Vec<String>,
+    exclude: Vec<String>,
 }
 
 impl Patterns {
-    /// Of a list with commas.
+    /// Parses a comma-separated list.
     pub(crate) fn new(list: &str) -> Self {
         let mut patterns = Patterns::default();
         for pattern in list.split(',').map(str::trim).filter(|pattern| !pattern.is_empty()) {
             match pattern.strip_prefix('!') {
-                Some(pattern) => patterns.left_out.push(pattern.to_owned()),
-                None => patterns.taken.push(pattern.to_owned()),
+                Some(pattern) => patterns.exclude.push(pattern.to_owned()),
+                None => patterns.include.push(pattern.to_owned()),
             }
         }
         patterns
     }
 
-    /// Whether no name fits.
+    /// Whether there is no include pattern.
     pub(crate) fn is_empty(&self) -> bool {
-        self.taken.is_empty()
+        self.include.is_empty()
     }
 
-    pub(crate) fn has(&self, name: &str) -> bool {
-        let is_of = |pattern: &String| fits(pattern, name);
-        self.taken.iter().any(is_of) && !self.left_out.iter().any(is_of)
+    pub(crate) fn matches(&self, name: &str) -> bool {
+        let is_match = |pattern: &String| glob_matches(pattern, name);
+        self.include.iter().any(is_match) && !self.exclude.iter().any(is_match)
     }
 
-    /// Whether an access rule may be about one of the names.
-    pub(crate) fn meets(&self, rule: &Rule) -> bool {
-        let may_begin_so = |pattern: &String| match pattern.split_once('*') {
+    /// Whether an ACL may apply to a matching name.
+    pub(crate) fn overlaps_acl(&self, rule: &Rule) -> bool {
+        let overlaps_prefix = |pattern: &String| match pattern.split_once('*') {
             Some((head, _)) => head.starts_with(&rule.name) || rule.name.starts_with(head),
             None => pattern.starts_with(&rule.name),
         };
         match rule.pattern {
             Pattern::Literal if rule.name == ALL => !self.is_empty(),
-            Pattern::Literal => self.has(&rule.name),
-            Pattern::Prefixed => self.taken.iter().any(may_begin_so),
+            Pattern::Literal => self.matches(&rule.name),
+            Pattern::Prefixed => self.include.iter().any(overlaps_prefix),
         }
     }
 }
 
-fn fits(pattern: &str, name: &str) -> bool {
+fn glob_matches(pattern: &str, name: &str) -> bool {
     let mut parts = pattern.split('*');
     let Some(rest) = parts.next().and_then(|head| name.strip_prefix(head)) else {
         return false;

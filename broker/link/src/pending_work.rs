@@ -12,7 +12,7 @@ const TOPIC: Work = work("link LINK cannot keep the topic the same as at the sou
 const GROUPS: Work = work("link LINK cannot copy group offsets");
 
 /// A round over many topics and groups, with the pause after it, may take this long.
-const ROUND_MS: u64 = 120_000;
+const MAX_ROUND_MS: u64 = 120_000;
 /// A step that fails once, for example during an election, succeeds in the next round.
 const RETRY_MS: u64 = crate::reconciler::INTERVAL.as_millis() as u64;
 /// With `max.rate`, the copier pauses after a batch, which may be about this large.
@@ -50,7 +50,7 @@ impl Link {
             .survey
             .or_else(|| self.relayed.lock().clone())
             .unwrap_or_default();
-        if survey.failure.is_some() || survey.age_ms > ROUND_MS {
+        if survey.failure.is_some() || survey.age_ms > MAX_ROUND_MS {
             add(ROUND.at(0).failing(), None);
         }
         if survey.has_failed_groups {

@@ -1,4 +1,4 @@
-//! What each node knows of a link, and how it is asked for: as settings that can only be read, in DescribeConfigs.
+//! Per-node link reports, which are served as read-only settings in DescribeConfigs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,85 +8,86 @@ use futures_util::future::join_all;
 use kafka_protocol::messages::ListConfigResourcesRequest;
 use serde::{Deserialize, Serialize};
 
-/// Before the number of each piece of a report.
-const PIECE: &str = "report.";
-/// Characters of one piece: a value has less than 32 KiB.
-const PIECE_LENGTH: usize = 8_000;
+/// A report is split into settings named with this prefix and a sequence number.
+const CHUNK_PREFIX: &str = "report.";
+/// Keeps each config value below 32 KiB, at up to four bytes per character.
+const CHUNK_CHARS: usize = 8_000;
 
-/// What one node knows.
+/// One node's view of a link.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// Whether its copier has ended for the promotion.
+    /// Whether this node has stopped mirroring because the link is promoted.
     pub(crate) is_promoted: bool,
-    /// Of the partitions that it leads, by topic.
+    /// The progress of the partitions that this node leads, by topic.
     pub(crate) topics: BTreeMap<String, MirrorProgress>,
-    /// Of the controller. Brokers relay that of a controller-only node.
-    pub(crate) survey: Option<Survey>,
+    /// The controller's comparison of the clusters. Brokers relay it for a controller-only node.
+    pub(crate) survey: Option<Comparison>,
 }
 
-/// The partitions of a topic that one node leads. Those that allow something go by their numbers: two nodes may both think that they lead one.
+/// The progress of a topic's partitions on one node. Safety checks use sets of indexes instead of counts, because two
+/// nodes may both believe that they lead a partition.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MirrorProgress {
-    /// Those that are known to be the source's, and have no open transaction. After a promotion: that may take writes.
+    /// Partitions that are verified and have no open transaction. After a promotion: partitions that may accept writes.
     pub(crate) settled: BTreeSet<i32>,
-    /// Those that are known to be the source's.
+    /// Partitions that are verified to match the source.
     pub(crate) compared: BTreeSet<i32>,
     pub(crate) in_transaction: usize,
     pub(crate) failing: usize,
-    /// What one of these has.
+    /// The error of one failing partition.
     pub(crate) problem: Option<String>,
-    /// Offsets that are known to be missing.
+    /// The number of source offsets known not to be mirrored yet.
     pub(crate) lag: i64,
     /// The partitions that lag or fail: index, end offset, and whether it fails.
     #[serde(skip)]
     pub(crate) unfinished: Vec<(i32, i64, bool)>,
 }
 
-/// What the reconciler has found in one round.
+/// The result of one reconciler round, which compares the two clusters.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Survey {
-    /// Since the round began.
+pub(crate) struct Comparison {
+    /// The time since the round started.
     pub(crate) age_ms: u64,
-    /// Why it was not finished.
+    /// The error that aborted the round.
     pub(crate) failure: Option<String>,
-    pub(crate) topics: BTreeMap<String, TopicSurvey>,
-    /// For how long the source's topics have had no new record.
+    pub(crate) topics: BTreeMap<String, TopicComparison>,
+    /// How long the source's topics have received no new records.
     pub(crate) quiet_ms: u64,
     pub(crate) groups: usize,
     pub(crate) has_failed_groups: bool,
     pub(crate) rules: usize,
-    /// What speaks against a promotion, beside the topics.
+    /// Reasons against a promotion, other than the state of the topics.
     pub(crate) obstacles: Vec<String>,
-    /// What differs, and stays so.
+    /// Differences between the clusters that the link will not resolve.
     pub(crate) differences: Vec<String>,
 }
 
-/// One topic of a [`Survey`].
+/// One topic of a [`Comparison`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct TopicSurvey {
+pub(crate) struct TopicComparison {
     pub(crate) partitions: usize,
-    /// `None` where an end is not known.
+    /// `None` if an end offset is unknown.
     pub(crate) lag: Option<i64>,
     pub(crate) problem: Option<String>,
-    /// That problem is that it may have missed deletions. It is copied all the same.
+    /// Whether `problem` is that deletions may have been missed. Mirroring continues regardless.
     pub(crate) is_in_doubt: bool,
 }
 
 impl Report {
-    /// As names and values.
+    /// Serializes the report as config names and values.
     pub fn pieces(&self) -> Vec<(String, String)> {
         let text: Vec<char> = serde_json::to_string(self).unwrap_or_default().chars().collect();
-        let pieces = text.chunks(PIECE_LENGTH).enumerate();
-        let piece = |(number, piece): (usize, &[char])| (format!("{PIECE}{number:06}"), piece.iter().collect());
+        let pieces = text.chunks(CHUNK_CHARS).enumerate();
+        let piece = |(number, piece): (usize, &[char])| (format!("{CHUNK_PREFIX}{number:06}"), piece.iter().collect());
         pieces.map(piece).collect()
     }
 
-    /// Of settings in the order of their names.
-    pub(crate) fn of(entries: &[ConfigEntry]) -> Option<Self> {
+    /// Parses a report from config entries that are sorted by name.
+    pub(crate) fn from_configs(entries: &[ConfigEntry]) -> Option<Self> {
         Self::parse(
             entries
                 .iter()
@@ -95,24 +96,24 @@ impl Report {
     }
 
     fn parse<'a>(settings: impl Iterator<Item = (&'a str, &'a str)>) -> Option<Self> {
-        let pieces = settings.filter(|(name, _)| name.starts_with(PIECE));
+        let pieces = settings.filter(|(name, _)| name.starts_with(CHUNK_PREFIX));
         let text: String = pieces.map(|(_, piece)| piece).collect();
         serde_json::from_str(&text).ok()
     }
 
-    /// Adds the controller's comparison of the clusters, from the names and values with which the controller describes the link.
+    /// Takes the comparison of the clusters from the controller's DescribeConfigs entries for the link.
     pub fn add_survey<'a>(&mut self, settings: impl Iterator<Item = (&'a str, &'a str)>) {
         if let Some(report) = Self::parse(settings) {
             self.survey = report.survey;
         }
     }
 
-    /// Offsets that are known to be missing, and partitions that are not copied now, by topic.
+    /// Returns each topic's name, lag, and number of failing partitions.
     pub fn by_topic(&self) -> impl Iterator<Item = (&str, i64, usize)> {
         (self.topics.iter()).map(|(name, topic)| (name.as_str(), topic.lag, topic.failing))
     }
 
-    /// At the controller: what keeps topics from being copied, or the reconciler from looking.
+    /// The number of topics with errors, plus one if the reconciler's round failed. `None` except on the controller.
     pub fn problems(&self) -> Option<usize> {
         let survey = self.survey.as_ref()?;
         let of_topics = survey.topics.values().filter(|topic| topic.problem.is_some());
@@ -120,7 +121,7 @@ impl Report {
     }
 }
 
-/// A link, as something that has settings.
+/// The config resource of a link.
 pub fn resource(link: &str) -> Resource {
     Resource {
         kind: ResourceKind::Link,
@@ -128,24 +129,27 @@ pub fn resource(link: &str) -> Resource {
     }
 }
 
-/// The reports of the brokers that answer.
+/// Collects the reports of all reachable brokers.
 pub async fn reports(cluster: &Cluster, link: &str) -> Result<Vec<Report>, ClientError> {
     let brokers = async || cluster.metadata(Some(&[]), false).await;
     cluster.retry(Effect::None, brokers).await?;
     let resource = resource(link);
-    let ask = async |id| cluster.broker(id).await?.configs(&resource, false).await;
-    let answers = join_all(cluster.nodes().await.iter().map(|node| ask(node.id))).await;
-    let reports = answers.iter().flatten().filter_map(|entries| Report::of(entries));
+    let query = async |id| cluster.broker(id).await?.configs(&resource, false).await;
+    let responses = join_all(cluster.nodes().await.iter().map(|node| query(node.id))).await;
+    let reports = responses
+        .iter()
+        .flatten()
+        .filter_map(|entries| Report::from_configs(entries));
     Ok(reports.collect())
 }
 
-/// The links of a cluster.
+/// Lists the names of a cluster's links.
 pub async fn names(cluster: &Cluster) -> Result<Vec<String>, ClientError> {
     let request = ListConfigResourcesRequest::default().with_resource_types(vec![ResourceKind::Link as i8]);
-    let ask = async || cluster.controller().await?.call(&request).await;
-    let answer = cluster.retry(Effect::None, ask).await?;
-    match answer.error_code {
-        0 => Ok((answer.config_resources.iter())
+    let query = async || cluster.controller().await?.call(&request).await;
+    let response = cluster.retry(Effect::None, query).await?;
+    match response.error_code {
+        0 => Ok((response.config_resources.iter())
             .map(|link| link.resource_name.to_string())
             .collect()),
         code => Err(ClientError::Refused {

@@ -5,12 +5,12 @@ use uuid::Uuid;
 
 /// The link's name.
 pub(crate) const LINK: &str = "weir.link";
-/// What the topic is a copy of: see [`origin`].
+/// Identifies the source topic: see [`origin`].
 pub(crate) const SOURCE: &str = "weir.link.source";
-/// Why it is not followed any more.
+/// The reason why mirroring was stopped.
 pub(crate) const STOPPED: &str = "weir.link.stopped";
-/// When a compacted topic last had all of the source's records: ms since 1970, the sum of its ends and its `delete.retention.ms`, with slashes.
-pub(crate) const WHOLE: &str = "weir.link.whole";
+/// When a compacted mirror was last caught up, as `<Unix ms>/<sum of end offsets>/<delete.retention.ms>`.
+pub(crate) const CAUGHT_UP: &str = "weir.link.whole";
 
 /// The topics of a link, with their settings.
 pub(crate) fn topics_of<'a>(image: &'a Image, link: &'a str) -> impl Iterator<Item = (&'a str, &'a Overrides)> {
@@ -18,7 +18,7 @@ pub(crate) fn topics_of<'a>(image: &'a Image, link: &'a str) -> impl Iterator<It
     image.resources(ResourceType::Topic).filter(is_marked)
 }
 
-/// What tells a topic from any other of its name: the cluster's id and its own, where it has one.
+/// Identifies a source topic by its cluster id and, if it has one, its topic id.
 pub(crate) fn origin(cluster_id: &str, topic_id: Uuid) -> String {
     match topic_id.is_nil() {
         true => format!("{cluster_id}/"),
@@ -26,13 +26,15 @@ pub(crate) fn origin(cluster_id: &str, topic_id: Uuid) -> String {
     }
 }
 
-/// An error unless a topic with these settings is a copy of that one. A source may have got ids for its topics since.
+/// Fails unless these settings belong to a mirror of `origin`. Tolerates a source that has gained topic ids since.
 pub(crate) fn check_origin(settings: &Overrides, origin: &str) -> Result<(), String> {
-    let noted = settings.get(SOURCE).map_or("", |it| it.trim_end_matches(UNPROVEN));
-    match noted == origin || (noted.ends_with('/') && origin.starts_with(noted)) {
+    let stored = settings
+        .get(SOURCE)
+        .map_or("", |it| it.trim_end_matches(UNVERIFIED_SUFFIX));
+    match stored == origin || (stored.ends_with('/') && origin.starts_with(stored)) {
         true => Ok(()),
         false => Err(format!(
-            "the source topic was recreated, or the source is a different cluster (found {origin}, expected {noted}): {ANEW}"
+            "the source topic was recreated, or the source is a different cluster (found {origin}, expected {stored}): {RECREATE_ADVICE}"
         )),
     }
 }
@@ -42,16 +44,20 @@ pub(crate) fn is_mirror(settings: &Overrides, link: &str, origin: &str) -> bool 
     settings.get(LINK).is_some_and(|name| name == link)
         && check_origin(settings, origin).is_ok()
         && !settings.contains_key(STOPPED)
-        && !is_unproven(settings)
+        && !is_unverified(settings)
 }
 
-/// Whether a topic was taken over, and is not known yet to have the source's records. Nothing of it is deleted before.
-pub(crate) fn is_unproven(settings: &Overrides) -> bool {
-    settings.get(SOURCE).is_some_and(|origin| origin.ends_with(UNPROVEN))
+/// Whether a topic was taken over and is not yet verified against the source. None of its records are deleted until
+/// then.
+pub(crate) fn is_unverified(settings: &Overrides) -> bool {
+    settings
+        .get(SOURCE)
+        .is_some_and(|origin| origin.ends_with(UNVERIFIED_SUFFIX))
 }
 
-/// Behind the origin of such a topic.
-pub(crate) const UNPROVEN: char = '?';
+/// Appended to the origin of a taken-over topic until it is verified.
+pub(crate) const UNVERIFIED_SUFFIX: char = '?';
 
-/// What helps where a copy cannot go on.
-pub(crate) const ANEW: &str = "save what you need from the mirror topic and delete it, so that it is mirrored again";
+/// The advice in errors that stop mirroring permanently.
+pub(crate) const RECREATE_ADVICE: &str =
+    "save what you need from the mirror topic and delete it, so that it is mirrored again";

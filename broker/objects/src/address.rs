@@ -1,4 +1,4 @@
-//! Parses the name of a location. A name with credentials in it is refused without being repeated.
+//! Parses a location's path or URL. URLs with credentials are rejected without echoing them.
 
 use crate::LocationError;
 
@@ -41,7 +41,7 @@ impl<'a> Address<'a> {
                 let hadoop = bucket
                     .strip_suffix(".dfs.core.windows.net")
                     .and_then(|it| it.split_once('@'));
-                let hadoop = hadoop.filter(|(_, account)| is_plain(account));
+                let hadoop = hadoop.filter(|(_, account)| is_url_safe(account));
                 bucket = hadoop.map_or(bucket, |(container, _)| container);
                 let account = hadoop.map(|(_, account)| account);
                 let keys = "AZURE_STORAGE_ACCOUNT_KEY or AZURE_STORAGE_SAS_TOKEN";
@@ -49,14 +49,14 @@ impl<'a> Address<'a> {
             }
             _ => return Err(LocationError::Scheme(scheme.to_owned())),
         };
-        // No bucket has a colon or an @, and a key can have a slash.
+        // Detect `KEY:SECRET@BUCKET`, where the secret may contain a slash.
         let has_keys = bucket.contains([':', '@']) && rest.contains('@');
         let query = rest.split_once('?').map_or("", |(_, query)| query).to_ascii_lowercase();
         if has_keys || query.contains("sig=") || query.contains("signature=") {
             let reason = format!("use {form}, and set {keys} instead");
             return Err(LocationError::unusable("a URL with credentials", reason));
         }
-        if !is_plain(bucket) {
+        if !is_url_safe(bucket) {
             let problem = if bucket.is_empty() {
                 "is missing"
             } else {
@@ -81,7 +81,7 @@ fn is_mistyped_url(name: &str) -> bool {
 }
 
 /// Whether a bucket, account or region name can go into a URL as it is. Ceph writes `TENANT:BUCKET`.
-pub(crate) fn is_plain(name: &str) -> bool {
+pub(crate) fn is_url_safe(name: &str) -> bool {
     name.starts_with(|it: char| it.is_ascii_alphanumeric())
         && name.chars().all(|it| it.is_ascii_alphanumeric() || "-._:".contains(it))
 }

@@ -1,4 +1,4 @@
-//! From the `AZURE_*` variables to a client of Azure Blob Storage.
+//! Builds an Azure Blob Storage client from the `AZURE_*` variables.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,11 +14,11 @@ use object_store::path::Path;
 use object_store::{ClientConfigKey, ClientOptions};
 use reqwest::Url;
 
-use crate::address::is_plain;
+use crate::address::is_url_safe;
 use crate::bucket::Backend;
 use crate::failure::{describe, generic};
 use crate::http::{Connector, chunks};
-use crate::variables::{Variables, endpoint, header_safe};
+use crate::variables::{Variables, check_header_value, endpoint};
 use crate::{LocationError, retry};
 
 const NAME: &str = "Azure Blob Storage";
@@ -42,7 +42,7 @@ pub(crate) fn backend(
 ) -> Result<Backend, LocationError> {
     let unusable = |error: object_store::Error| LocationError::unusable(NAME, describe(&error));
     let variables = with_aliases(variables);
-    let account = account.or(variables.get(ACCOUNT)).filter(|it| is_plain(it));
+    let account = account.or(variables.get(ACCOUNT)).filter(|it| is_url_safe(it));
     let no_account = format!("no valid storage account: set {ACCOUNT} or AZURE_STORAGE_CONNECTION_STRING");
     let account = account
         .ok_or_else(|| LocationError::unusable(NAME, no_account))?
@@ -53,14 +53,14 @@ pub(crate) fn backend(
         variables.first(&[ENDPOINT, "AZURE_ENDPOINT"]).unwrap_or(&default),
     )?;
     url.path_segments_mut().expect("HTTP URLs have paths").pop_if_empty();
-    header_safe("AZURE_STORAGE_TOKEN", variables.get("AZURE_STORAGE_TOKEN"))?;
+    check_header_value("AZURE_STORAGE_TOKEN", variables.get("AZURE_STORAGE_TOKEN"))?;
 
     let mut options = ClientOptions::new();
     let mut builder = MicrosoftAzureBuilder::new();
     for (key, value) in variables.keys("AZURE_") {
         match key {
             Key::Client(key) => options = options.with_config(key, value),
-            // It would override the endpoint.
+            // Ignored, because it would override the endpoint.
             Key::UseEmulator => {}
             key => builder = builder.with_config(key, value),
         }
@@ -132,7 +132,7 @@ fn with_aliases(given: &Variables) -> Variables {
     variables
 }
 
-/// Always names the type: left to itself, `object_store` falls back to the metadata service.
+/// Always sets the credential type, because `object_store` would otherwise fall back to the metadata service.
 fn with_credential_type(
     builder: MicrosoftAzureBuilder,
     variables: &Variables,
@@ -158,7 +158,8 @@ fn with_credential_type(
     }
 }
 
-/// Azure's CRC64 is CRC-64/NVME, in little-endian order. A shared-key signature covers the header, so it is made again.
+/// Azure's CRC64 is CRC-64/NVME, little-endian. A shared-key signature covers the header, so the request is signed
+/// again.
 fn add_checksum(request: &mut HttpRequest, account: &str, key: Option<&AzureCredential>) -> object_store::Result<()> {
     let mut crc = crc_fast::Digest::new(crc_fast::CrcAlgorithm::Crc64Nvme);
     chunks(request).for_each(|chunk| crc.update(&chunk));
@@ -185,7 +186,7 @@ impl Deleter {
         let mut request = request.map_err(generic)?;
         let credential = self.credentials.get_credential().await?;
         AzureAuthorizer::new(&credential, &self.account).try_authorize(&mut request)?;
-        // An immutability policy or a lease can refuse with 412, which the client passes on.
+        // An immutability policy or a lease can cause a 412, which the HTTP client does not treat as an error.
         match self.http.execute(request).await.map_err(generic)?.status() {
             status if status.is_success() => Ok(()),
             status => Err(generic(format!("cannot delete {path}: {status}"))),

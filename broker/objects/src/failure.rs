@@ -1,7 +1,7 @@
-//! Why a request failed, and whether to repeat it. No I/O.
+//! Classifies failed requests as retriable or permanent, and builds their error messages. No I/O.
 //!
-//! Invariant: a message has no query string, no header, and of a response body only the error's code and message.
-//! Stores quote signatures and tokens in the rest.
+//! Invariant: error messages contain no query string, no headers, and only the error code and message from a response
+//! body. The rest may echo signatures and tokens.
 
 use std::error::Error;
 use std::time::Duration;
@@ -9,8 +9,8 @@ use std::time::Duration;
 use hyper::{HeaderMap, Method, StatusCode, header};
 
 const MAX_MESSAGE_CHARS: usize = 300;
-/// A word of a message is masked if this many of its letters in a row also occur in the request's credentials.
-const SECRET_RUN: usize = 14;
+/// A word is masked if it has an alphanumeric run of this length that also occurs in the request's credentials.
+const MIN_SECRET_CHARS: usize = 14;
 /// Error codes that call for a retry, whatever their status. The last four report an upload damaged in transit.
 const TRANSIENT_CODES: [&str; 9] = [
     "SlowDown",
@@ -37,40 +37,40 @@ pub(crate) enum Kind {
     Unreachable,
     /// No byte moved for the stall timeout.
     Stalled,
-    /// A broken connection, an overloaded store or its internal error, with the pause that the store asks for.
+    /// A broken connection, throttling or an internal error. Holds the `Retry-After` delay.
     Transient(Duration),
     /// The bucket has no such object.
     NotFound,
     /// The object ends before the requested range.
     PastEnd,
-    /// The store refuses the request, and would refuse it again.
+    /// A permanent error: retrying would not help.
     Refused,
 }
 
-/// What is kept of a request, to explain its failure.
-pub(crate) struct Sent {
+/// The parts of a request that error messages need.
+pub(crate) struct RequestInfo {
     pub(crate) method: Method,
-    /// Without the query.
+    /// The URL without its query string.
     pub(crate) url: String,
     /// Everything in the request that may be a credential.
     pub(crate) secrets: String,
 }
 
-impl Sent {
+impl RequestInfo {
     pub(crate) fn failure(&self, kind: Kind, reason: impl std::fmt::Display) -> Failure {
         let message = format!("{reason} ({} {})", self.method, self.url);
         Failure { kind, message }
     }
 
     /// Classifies an error response.
-    pub(crate) fn rejected(&self, status: StatusCode, headers: &HeaderMap, body: &str) -> Failure {
+    pub(crate) fn classify_response(&self, status: StatusCode, headers: &HeaderMap, body: &str) -> Failure {
         let header = |name: &str| headers.get(name).and_then(|it| it.to_str().ok());
         // Token services answer in JSON.
         let json: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
-        let code = element(body, "Code")
+        let code = xml_element(body, "Code")
             .or(header("x-ms-error-code"))
             .or(json["error"].as_str());
-        let text = element(body, "Message").or(json["error_description"].as_str());
+        let text = xml_element(body, "Message").or(json["error_description"].as_str());
         let is_busy = status.is_server_error() && !matches!(status.as_u16(), 501 | 505)
             || matches!(status.as_u16(), 408 | 429)
             || code.is_some_and(|it| TRANSIENT_CODES.contains(&it));
@@ -107,9 +107,9 @@ impl Sent {
         self.failure(kind, reason)
     }
 
-    /// The first line of a text from the store, without what it quotes of the credentials.
+    /// Returns the first line of a store's message, with any echoed credentials masked.
     fn masked(&self, text: &str) -> String {
-        let is_secret = |run: &str| run.len() >= SECRET_RUN && self.secrets.contains(run);
+        let is_secret = |run: &str| run.len() >= MIN_SECRET_CHARS && self.secrets.contains(run);
         let words = text.lines().next().unwrap_or_default().split_whitespace();
         let words = words.map(
             |word| match word.split(|it: char| !it.is_ascii_alphanumeric()).any(is_secret) {
@@ -130,7 +130,7 @@ pub(crate) fn is_late_error(body: &str) -> bool {
     body.contains("<Error>") && !body.contains("<DeleteResult")
 }
 
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+fn xml_element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     Some(rest.split_once('<')?.0.trim())
 }
@@ -147,12 +147,11 @@ impl Failure {
     }
 }
 
-/// Whether a request failed in this way.
 pub(crate) fn is_kind(error: &object_store::Error, kind: Kind) -> bool {
     Failure::of(error).is_some_and(|it| it.kind == kind)
 }
 
-/// An error without a variant of its own.
+/// Wraps an error in `object_store::Error::Generic`.
 pub(crate) fn generic(source: impl Into<Box<dyn Error + Send + Sync>>) -> object_store::Error {
     let (store, source) = ("store", source.into());
     object_store::Error::Generic { store, source }

@@ -21,7 +21,7 @@ use crate::failure::{causes, generic};
 
 /// A staging file that has not been written to for this long was left by a crash.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
-/// A delete can remove a directory that a put has just created.
+/// Puts are retried because a concurrent delete can remove the directory that a put has just created.
 const PUT_ATTEMPTS: usize = 5;
 
 #[derive(Debug, Clone)]
@@ -102,7 +102,7 @@ impl ObjectStore for Folder {
             Ok(object) => return Ok(object),
             Err(error) => error,
         };
-        // That is all that shows of a mount point without its filesystem.
+        // An empty root is the only symptom of an unmounted filesystem.
         let is_empty = self.with_root(|root| fs::read_dir(root).is_ok_and(|mut it| it.next().is_none()));
         Err(match (is_empty.await?, error) {
             (true, Error::NotFound { path, .. }) => {
@@ -125,7 +125,7 @@ impl ObjectStore for Folder {
             let directory = PathBuf::from(format!("/{prefix}"));
             folder.with_root(move |root| remove_abandoned(&directory, root)).await?;
             let objects = folder.files.list(Some(&prefix));
-            // A listing takes a directory that vanishes for an empty one.
+            // Check the root again, because a directory that vanishes during a listing looks empty.
             let end = stream::once(async move { folder.check_root().await.err().map(Err) });
             Ok::<_, Error>(objects.chain(end.filter_map(std::future::ready)))
         };

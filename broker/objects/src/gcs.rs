@@ -1,4 +1,4 @@
-//! From the `GOOGLE_*` variables and gcloud's credentials to a client of Google Cloud Storage.
+//! Builds a Google Cloud Storage client from the `GOOGLE_*` variables and gcloud's credentials.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use object_store::gcp::{GoogleCloudStorageBuilder, GoogleConfigKey};
 use crate::bucket::Backend;
 use crate::failure::{describe, generic};
 use crate::http::{Connector, chunks};
-use crate::variables::{Variables, endpoint, header_safe};
+use crate::variables::{Variables, check_header_value, endpoint};
 use crate::{LocationError, retry};
 
 const NAME: &str = "Google Cloud Storage";
@@ -50,7 +50,7 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
     })
 }
 
-/// A builder without credentials asks the metadata server, so it is returned only on request.
+/// Without credentials the builder queries the metadata server, so that requires an explicit opt-in.
 fn with_credentials(
     builder: GoogleCloudStorageBuilder,
     variables: &Variables,
@@ -58,7 +58,7 @@ fn with_credentials(
     let token = variables.get("GOOGLE_BEARER_TOKEN");
     // Uploads fetch a token even with GOOGLE_SKIP_SIGNATURE.
     if token.is_some() || variables.is_true("GOOGLE_SKIP_SIGNATURE") {
-        header_safe("GOOGLE_BEARER_TOKEN", token)?;
+        check_header_value("GOOGLE_BEARER_TOKEN", token)?;
         return Ok(builder.with_bearer_token(token.unwrap_or_default()));
     }
     if let Some(key) = variables.get(KEY) {

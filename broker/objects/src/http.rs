@@ -22,14 +22,15 @@ use rustls::ClientConfig;
 use security::Properties;
 use tokio::time::{Instant, Sleep};
 
-use crate::failure::{Failure, Kind, Sent, causes, generic, is_late_error};
+use crate::failure::{Failure, Kind, RequestInfo, causes, generic, is_late_error};
 use crate::variables::Variables;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// An upload's progress is seen in pieces of this size.
-const PIECE_BYTES: usize = 64 << 10;
-/// Socket buffers take this much of an upload at once and drain unseen. Each half earns one more stall timeout.
-const BUFFERED_BYTES: usize = 4 << 20;
+/// The granularity at which upload progress is tracked.
+const UPLOAD_CHUNK_BYTES: usize = 64 << 10;
+/// Socket buffers may absorb this much of an upload and drain without visible progress. Each half of it extends the
+/// deadline by one stall timeout.
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// The limit for bodies that are read here: errors, and responses to POST.
 const MAX_BUFFERED_BODY: usize = 4 << 20;
 const NO_ROOTS: &str = "HTTPS needs CA certificates, and this system has none: install the ca-certificates package, \
@@ -38,7 +39,7 @@ const NO_ROOTS: &str = "HTTPS needs CA certificates, and this system has none: i
 /// Adds a checksum header to an upload.
 pub(crate) type AddChecksum = Arc<dyn Fn(&mut HttpRequest) -> object_store::Result<()> + Send + Sync>;
 
-/// Makes the clients of one store: for its objects, and for its token service.
+/// Creates the HTTP clients for one store and its token service.
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) stall_timeout: Duration,
@@ -81,7 +82,7 @@ impl Connector {
             .https_only(!is_set(ClientConfigKey::AllowHttp))
             .danger_accept_invalid_certs(is_set(ClientConfigKey::AllowInvalidCertificates))
             .connect_timeout(CONNECT_TIMEOUT.min(self.stall_timeout / 2));
-        // The kernel sees exactly whether the peer takes bytes.
+        // TCP_USER_TIMEOUT detects stalls precisely, because the kernel sees which bytes the peer acknowledges.
         #[cfg(all(target_os = "linux", not(weir_portable)))]
         {
             builder = builder.tcp_user_timeout(self.stall_timeout);
@@ -99,7 +100,7 @@ impl Connector {
         }
         if let Some(roots) = &self.roots
             && !is_set(ClientConfigKey::AllowInvalidCertificates)
-            && let Some(tls) = trusting(&format!("{roots}\n{}", proxy_ca.unwrap_or_default()))
+            && let Some(tls) = tls_config(&format!("{roots}\n{}", proxy_ca.unwrap_or_default()))
         {
             builder = builder.tls_backend_preconfigured(tls);
         }
@@ -111,12 +112,13 @@ impl Connector {
 pub(crate) fn read_roots(path: &str) -> io::Result<String> {
     let pem = String::from_utf8_lossy(&std::fs::read(path)?).into_owned();
     let invalid = || io::Error::other("the file must contain CA certificates in PEM format");
-    trusting(&pem).map(|_| pem).ok_or_else(invalid)
+    tls_config(&pem).map(|_| pem).ok_or_else(invalid)
 }
 
-/// Verifies servers as the Kafka client does. reqwest rejects one with `CA:TRUE`, which `openssl req -x509` sets by default.
-fn trusting(pem: &str) -> Option<ClientConfig> {
-    // A blank trust store would stand for the system's roots.
+/// Verifies servers as the Kafka client does. reqwest would reject a server certificate with `CA:TRUE`, which
+/// `openssl req -x509` sets by default.
+fn tls_config(pem: &str) -> Option<ClientConfig> {
+    // An empty trust store would fall back to the system's roots.
     if !pem.contains("-----BEGIN ") {
         return None;
     }
@@ -127,7 +129,8 @@ fn trusting(pem: &str) -> Option<ClientConfig> {
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        // reqwest builds no client on a system without roots, even for plain HTTP. That was the cause if it builds one without them.
+        // reqwest fails to build a client on a system without root certificates, even for plain HTTP. Detect that by
+        // retrying without them.
         let http = self.client(options).or_else(|error| {
             let without_roots = options
                 .clone()
@@ -162,10 +165,10 @@ impl HttpService for Client {
             return self.exchange(request).await;
         };
         let mut checksummed = request.clone();
-        add_checksum(&mut checksummed).map_err(|error| summary(&request).failure(Kind::Refused, error))?;
+        add_checksum(&mut checksummed).map_err(|error| request_info(&request).failure(Kind::Refused, error))?;
         let is_refusal = |failure: &Failure| failure.kind == Kind::Refused;
         match self.exchange(checksummed).await {
-            // Emulators refuse the header.
+            // Emulators reject the checksum header, so retry without it.
             Err(error) if causes(&error).any(|it| it.downcast_ref().is_some_and(is_refusal)) => self
                 .exchange(request)
                 .await
@@ -177,37 +180,38 @@ impl HttpService for Client {
 
 impl Client {
     async fn exchange(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
-        let sent = Arc::new(summary(&request));
-        let (head, body) = hyper::Response::from(self.send(request, &sent).await?).into_parts();
+        let info = Arc::new(request_info(&request));
+        let (head, body) = hyper::Response::from(self.send(request, &info).await?).into_parts();
         let body = HttpResponseBody::new(Download {
             body,
-            sent: sent.clone(),
+            info: info.clone(),
             stall_timeout: self.connector.stall_timeout,
-            waiting: None,
+            stall_timer: None,
         });
-        if head.status.is_success() && sent.method != Method::POST {
+        if head.status.is_success() && info.method != Method::POST {
             return Ok(HttpResponse::from_parts(head, body));
         }
-        let body = buffered(body).await?;
+        let body = read_body(body).await?;
         let text = String::from_utf8_lossy(&body);
         if head.status.is_success() && !is_late_error(&text) {
             return Ok(HttpResponse::from_parts(head, body.into()));
         }
-        // `object_store` acts on these: failed conditions, and an EC2 metadata service without tokens.
+        // `object_store` handles these statuses itself: failed preconditions, and an EC2 metadata service without token
+        // support.
         let is_expected = match head.status {
             StatusCode::NOT_MODIFIED | StatusCode::PRECONDITION_FAILED => true,
             StatusCode::CONFLICT => text.contains("BlobAlreadyExists"),
-            StatusCode::FORBIDDEN => sent.url.ends_with("/latest/api/token"),
+            StatusCode::FORBIDDEN => info.url.ends_with("/latest/api/token"),
             _ => false,
         };
         match is_expected {
             true => Ok(HttpResponse::from_parts(head, Bytes::new().into())),
-            false => Err(sent.rejected(head.status, &head.headers, &text).into()),
+            false => Err(info.classify_response(head.status, &head.headers, &text).into()),
         }
     }
 
     /// Sends a request and waits for the head of the response.
-    async fn send(&self, request: HttpRequest, sent: &Sent) -> Result<reqwest::Response, Failure> {
+    async fn send(&self, request: HttpRequest, info: &RequestInfo) -> Result<reqwest::Response, Failure> {
         let stall_timeout = self.connector.stall_timeout;
         let deadline = Arc::new(Mutex::new(Instant::now() + stall_timeout));
         let request = request.map(|body| match body.content_length() {
@@ -221,20 +225,20 @@ impl Client {
                 deadline: deadline.clone(),
             }),
         });
-        let request = request.try_into().map_err(|error| broken(sent, error))?;
+        let request = request.try_into().map_err(|error| transport_failure(info, error))?;
         let mut response = std::pin::pin!(self.http.execute(request));
         loop {
             let until = *deadline.lock();
             match tokio::time::timeout_at(until, &mut response).await {
-                Ok(response) => return response.map_err(|error| broken(sent, error)),
-                Err(_) if *deadline.lock() == until => return Err(stalled(sent, stall_timeout)),
+                Ok(response) => return response.map_err(|error| transport_failure(info, error)),
+                Err(_) if *deadline.lock() == until => return Err(stall_failure(info, stall_timeout)),
                 Err(_) => {}
             }
         }
     }
 }
 
-/// A request body that moves the deadline whenever the connection takes a piece.
+/// A request body that extends the stall deadline whenever the connection consumes a chunk.
 struct Upload {
     body: HttpRequestBody,
     chunk: Bytes,
@@ -255,9 +259,9 @@ impl Body for Upload {
                 None => return Poll::Ready(None),
             }
         }
-        let size = self.chunk.len().min(PIECE_BYTES);
+        let size = self.chunk.len().min(UPLOAD_CHUNK_BYTES);
         self.taken += size;
-        let buffered = self.taken.min(BUFFERED_BYTES) as f64 / BUFFERED_BYTES as f64;
+        let buffered = self.taken.min(SOCKET_BUFFER_BYTES) as f64 / SOCKET_BUFFER_BYTES as f64;
         *self.deadline.lock() = Instant::now() + self.stall_timeout.mul_f64(1.0 + 2.0 * buffered);
         Poll::Ready(Some(Ok(Frame::data(self.chunk.split_to(size)))))
     }
@@ -270,9 +274,9 @@ impl Body for Upload {
 /// A response body that fails if its reader waits too long. Time that the reader spends elsewhere does not count.
 struct Download {
     body: reqwest::Body,
-    sent: Arc<Sent>,
+    info: Arc<RequestInfo>,
     stall_timeout: Duration,
-    waiting: Option<Pin<Box<Sleep>>>,
+    stall_timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl Body for Download {
@@ -282,16 +286,16 @@ impl Body for Download {
     fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, HttpError>>> {
         let this = self.get_mut();
         if let Poll::Ready(frame) = Pin::new(&mut this.body).poll_frame(cx) {
-            this.waiting = None;
-            return Poll::Ready(frame.map(|it| it.map_err(|error| broken(&this.sent, error).into())));
+            this.stall_timer = None;
+            return Poll::Ready(frame.map(|it| it.map_err(|error| transport_failure(&this.info, error).into())));
         }
         let timer = || Box::pin(tokio::time::sleep(this.stall_timeout));
-        ready!(this.waiting.get_or_insert_with(timer).as_mut().poll(cx));
-        Poll::Ready(Some(Err(stalled(&this.sent, this.stall_timeout).into())))
+        ready!(this.stall_timer.get_or_insert_with(timer).as_mut().poll(cx));
+        Poll::Ready(Some(Err(stall_failure(&this.info, this.stall_timeout).into())))
     }
 }
 
-async fn buffered(body: HttpResponseBody) -> Result<Vec<u8>, HttpError> {
+async fn read_body(body: HttpResponseBody) -> Result<Vec<u8>, HttpError> {
     let (mut chunks, mut bytes) = (body.bytes_stream(), Vec::new());
     while bytes.len() < MAX_BUFFERED_BODY
         && let Some(chunk) = chunks.try_next().await?
@@ -312,7 +316,7 @@ pub(crate) fn chunks(request: &HttpRequest) -> impl Iterator<Item = Bytes> {
     })
 }
 
-fn summary(request: &HttpRequest) -> Sent {
+fn request_info(request: &HttpRequest) -> RequestInfo {
     let uri = request.uri();
     let host = uri.authority().and_then(|it| it.as_str().rsplit('@').next());
     let mut secrets = uri.query().unwrap_or_default().to_owned();
@@ -327,7 +331,7 @@ fn summary(request: &HttpRequest) -> Sent {
         secrets += " ";
         secrets += &String::from_utf8_lossy(value);
     }
-    Sent {
+    RequestInfo {
         method: request.method().clone(),
         url: format!(
             "{}://{}{}",
@@ -339,11 +343,11 @@ fn summary(request: &HttpRequest) -> Sent {
     }
 }
 
-fn stalled(sent: &Sent, timeout: Duration) -> Failure {
-    sent.failure(Kind::Stalled, format!("timed out: no data moved for {timeout:?}"))
+fn stall_failure(info: &RequestInfo, timeout: Duration) -> Failure {
+    info.failure(Kind::Stalled, format!("timed out: no data moved for {timeout:?}"))
 }
 
-fn broken(sent: &Sent, error: reqwest::Error) -> Failure {
+fn transport_failure(info: &RequestInfo, error: reqwest::Error) -> Failure {
     let error = error.without_url();
     let is_not_http = causes(&error).any(|it| it.downcast_ref().is_some_and(hyper::Error::is_parse));
     let is_timeout = causes(&error).any(|it| {
@@ -359,7 +363,7 @@ fn broken(sent: &Sent, error: reqwest::Error) -> Failure {
     } else {
         (Kind::Transient(Duration::ZERO), "the connection broke")
     };
-    sent.failure(kind, format!("{what}: {}", root_cause(&error)))
+    info.failure(kind, format!("{what}: {}", root_cause(&error)))
 }
 
 fn root_cause(error: &reqwest::Error) -> String {

@@ -1,7 +1,7 @@
-//! Folders and object stores, as users name them: a path, `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or
+//! Access to directories and object stores by path or URL: `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or
 //! `az://CONTAINER/PATH`.
 //!
-//! Invariant: what was put is durable when the call returns, in a folder too, and is there whole or not at all.
+//! Invariant: a put is atomic, and durable when it returns, even in a local directory.
 //!
 //! The `object_store` crate speaks each cloud's protocol. `bucket` wraps it with retries, and `http` carries its requests.
 
@@ -41,17 +41,16 @@ pub use crate::remote_store::RemoteStore;
 use crate::retry::Retry;
 use crate::variables::{Variables, environment};
 
-// Released names.
+// Aliases kept for API compatibility.
 pub use self::{Location as Place, LocationError as PlaceError};
 
 /// A file or directory, local or in an object store. It need not exist.
 #[derive(Debug, Clone)]
 pub struct Location {
-    /// What keeps it.
     pub store: Arc<dyn ObjectStore>,
-    /// Where in that.
+    /// The path within `store`.
     pub path: Path,
-    /// Its path on this machine, if it lies here.
+    /// The filesystem path, if the location is local.
     pub local: Option<PathBuf>,
     name: String,
 }
@@ -59,7 +58,7 @@ pub struct Location {
 /// When to give up on an object store. Nothing limits the duration of a transfer that makes progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Options {
-    /// How long a request is retried after it first fails or stalls. A download that makes progress starts anew.
+    /// How long a request is retried after it first fails or stalls. Download progress resets this timer.
     pub retry_for: Duration,
     /// An attempt fails if no byte moves for this long. Uploads get up to three times as long, for socket buffers.
     pub stall_timeout: Duration,
@@ -83,36 +82,35 @@ enum Root {
 /// Why a path or URL cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LocationError {
-    /// An address of a kind that is not served.
+    /// The URL scheme is not supported.
     #[error(
         "{0}:// is not supported: use a path, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH (for \
          S3-compatible stores, set AWS_ENDPOINT_URL)"
     )]
     Scheme(String),
-    /// Nothing says who asks.
+    /// No S3 credentials are configured.
     #[error(
         "no S3 credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE; to use an EC2 \
          instance role, set AWS_EC2_METADATA_DISABLED=false"
     )]
     NoKeys,
-    /// Anything else.
+    /// Any other invalid name or configuration.
     #[error("cannot use {name}: {reason}")]
     Unusable {
-        /// As it was given.
+        /// The path, URL or setting at fault.
         name: String,
-        /// What is wrong with it.
         reason: String,
     },
 }
 
 impl Location {
-    /// The location of this name, for a command: default [`Options`], and a folder is created by the first write.
-    /// Credentials come from the environment. No request is made yet.
+    /// Parses a path or URL for a CLI command: uses default [`Options`], and the first write creates a missing folder.
+    /// Credentials come from the environment. Sends no request.
     pub fn named(name: &str) -> Result<Self, LocationError> {
         Self::named_with(name, environment())
     }
 
-    /// The same with other variables.
+    /// Like [`Self::named`], with explicit environment variables.
     pub fn named_with(
         name: &str,
         variables: impl IntoIterator<Item = (String, String)>,
@@ -127,7 +125,7 @@ impl Location {
         Self::new(name, &Variables::new(environment()), retry, Root::Optional)
     }
 
-    /// The location of this name, for a server that has it to itself. No request is made yet.
+    /// Parses a path or URL for a server that uses the location exclusively. Sends no request.
     ///
     /// [`object_store::Error::NotFound`] from a GET means that the store is there and the object is not. Deleting a
     /// missing object succeeds. A folder must exist, like a bucket; emptied directories and abandoned staging files
@@ -136,7 +134,7 @@ impl Location {
         Self::open_with(name, options, environment())
     }
 
-    /// The same with other variables.
+    /// Like [`Self::open`], with explicit environment variables.
     pub fn open_with(
         name: &str,
         options: Options,
@@ -163,7 +161,7 @@ impl Location {
                 (Arc::new(Bucket::new(backend?, retry)), Path::parse(path), None)
             }
             Address::Folder(path) => {
-                let local = resolved(path).map_err(|error| unusable(&error))?;
+                let local = resolve_path(path).map_err(|error| unusable(&error))?;
                 let files = LocalFileSystem::new().with_fsync(true);
                 let store: Arc<dyn ObjectStore> = match root {
                     Root::Optional => Arc::new(files),
@@ -180,7 +178,7 @@ impl Location {
         })
     }
 
-    /// What lies below this folder, by parts with `/` between them.
+    /// Joins a `/`-separated relative path to this location's path.
     pub fn below(&self, relative: &str) -> Path {
         let parts = relative.split('/').map(object_store::path::PathPart::from);
         self.path.parts().chain(parts).collect()
@@ -193,12 +191,12 @@ impl fmt::Display for Location {
     }
 }
 
-/// An absolute path without `..`, which stores do not take.
-fn resolved(path: &str) -> std::io::Result<PathBuf> {
+/// Makes a path absolute and resolves `..`, which `object_store` rejects.
+fn resolve_path(path: &str) -> std::io::Result<PathBuf> {
     let mut resolved = PathBuf::new();
     for part in std::path::absolute(path)?.components() {
         match part {
-            // It leads out of what a link points to.
+            // Canonicalize, because `..` after a symlink refers to the parent of its target.
             Component::ParentDir => resolved = resolved.join(part).canonicalize()?,
             _ => resolved.push(part),
         }

@@ -16,11 +16,11 @@ pub(crate) async fn replace(location: Arc<Location>, expected: Option<Owner>, ne
         return replace_in_folder(&location, folder, expected.as_ref(), &new).await;
     }
     let (store, path) = (&location.store, location.below(OWNER));
-    let condition = check(&location, expected.as_ref(), &new).await?;
+    let condition = check_owner(&location, expected.as_ref(), &new).await?;
     match store.put_opts(&path, new.encode().into(), condition.into()).await {
         Err(error) if Failure::of(&error).is_none_or(|it| matches!(it.kind, Kind::Refused | Kind::NotFound)) => {
             // If the owner is still the expected one, the store does not implement conditional writes.
-            check(&location, expected.as_ref(), &new).await?;
+            check_owner(&location, expected.as_ref(), &new).await?;
             store.put(&path, new.encode().into()).await.map(drop)
         }
         result => result.map(drop),
@@ -35,7 +35,7 @@ async fn replace_in_folder(location: &Location, folder: PathBuf, expected: Optio
     location.store.put(&staged, new.encode().into()).await?;
     let rename =
         move || fs::rename(folder.join(name), folder.join(OWNER)).and_then(|()| fs::File::open(folder)?.sync_all());
-    let result = match check(location, expected, new).await {
+    let result = match check_owner(location, expected, new).await {
         Ok(_) => tokio::task::spawn_blocking(rename).await?.map_err(generic),
         Err(error) => Err(error),
     };
@@ -45,8 +45,8 @@ async fn replace_in_folder(location: &Location, folder: PathBuf, expected: Optio
     result
 }
 
-/// Checks the current object, and returns the condition that it is unchanged.
-async fn check(location: &Location, expected: Option<&Owner>, new: &Owner) -> Result<PutMode> {
+/// Checks the stored owner, and returns a put precondition that fails if the object changes afterwards.
+async fn check_owner(location: &Location, expected: Option<&Owner>, new: &Owner) -> Result<PutMode> {
     let (condition, stored) = match location.store.get(&location.below(OWNER)).await {
         Ok(object) => {
             let (e_tag, version) = (object.meta.e_tag.clone(), object.meta.version.clone());

@@ -1,4 +1,4 @@
-//! A location as the store of tiered storage.
+//! Adapts a [`Location`] to the store interface of tiered storage.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::ops::Range;
@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use crate::failure::{Kind, generic, is_kind};
 use crate::{Location, describe, owner};
 
-/// Downloaded between two yields of the CPU.
+/// A download yields the CPU after this many bytes.
 const YIELD_BYTES: usize = 1 << 20;
 
 /// Implements [`remote::Store`]. Each request runs as a task, so it continues if its reply is dropped.
@@ -26,7 +26,8 @@ pub struct RemoteStore {
 }
 
 impl RemoteStore {
-    /// For a location from [`Location::open`]. `runtime` is called for each request, so it may start its threads at the first.
+    /// `location` must come from [`Location::open`]. `runtime` is called for each request, so it can start its threads
+    /// lazily.
     pub fn new(location: Location, runtime: impl Fn() -> Handle + Send + Sync + 'static) -> Self {
         RemoteStore {
             location: Arc::new(location),
@@ -35,7 +36,7 @@ impl RemoteStore {
     }
 
     fn read(&self, name: &str, range: Option<Range<u64>>, buffer: Vec<u8>) -> Reply<Vec<u8>> {
-        let (path, needs_mount) = (self.location.below(name), self.needs_mount(name));
+        let (path, needs_mount) = (self.location.below(name), self.needs_mount_check(name));
         self.request(|location| async move {
             let get = || {
                 location
@@ -54,8 +55,9 @@ impl RemoteStore {
         })
     }
 
-    /// A folder without the owner is taken for a mount point without its filesystem. Its objects are unavailable, not lost.
-    fn needs_mount(&self, name: &str) -> bool {
+    /// A folder without the `owner` object is assumed to be unmounted, so its objects are reported as unavailable
+    /// instead of missing.
+    fn needs_mount_check(&self, name: &str) -> bool {
         self.location.local.is_some() && name != OWNER
     }
 
@@ -78,7 +80,7 @@ impl RemoteStore {
 impl Store for RemoteStore {
     fn put(&self, name: &str, bytes: Bytes) -> Reply<()> {
         let path = self.location.below(name);
-        if self.needs_mount(name) {
+        if self.needs_mount_check(name) {
             return self.request(|location| put_in_mounted_folder(location, path, bytes));
         }
         self.request(|location| async move { location.store.put(&path, bytes.into()).await.map(drop) })
@@ -169,8 +171,9 @@ async fn read_into(object: GetResult, mut buffer: Vec<u8>) -> Result<Vec<u8>, Er
     }
 }
 
-/// While a folder is unmounted, a write goes to the mount point, and the next mount hides it. That can happen between a round's two
-/// checks of the owner. So an object counts only if it is visible after the owner was seen again.
+/// While a folder is unmounted, a write goes to the mount point, and the next mount hides it. That can happen between
+/// an upload round's two owner checks. So a put succeeds only if the object is still visible after the owner was
+/// checked again.
 async fn put_in_mounted_folder(location: Arc<Location>, path: Path, bytes: Bytes) -> Result<(), Error> {
     let owner = location.below(OWNER);
     check_visible(&location, &owner).await?;

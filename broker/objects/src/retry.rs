@@ -1,7 +1,7 @@
-//! Repeats failed operations.
+//! Retries failed operations with exponential backoff.
 //!
-//! The retries of `object_store` are off. They count time from the start of a request, so a long transfer has none left,
-//! and they repeat its signature, which expires. Here each attempt is a new request.
+//! The retries of `object_store` are disabled. They measure time from the start of a request, so a long transfer has no
+//! budget left, and they reuse its signature, which expires. Here each attempt is a new request.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use crate::Options;
 use crate::failure::{Failure, Kind, generic};
 
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const MAX_PAUSE: Duration = Duration::from_secs(20);
+const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(20);
 /// The retry budget for connecting to a store that has never answered: the endpoint is probably wrong.
-const FIRST_CONTACT: Duration = Duration::from_millis(500);
+const FIRST_CONNECT_BUDGET: Duration = Duration::from_millis(500);
 /// The retry budget between giving up and the next success, so that a command's cleanup does not wait all over again.
-const AFTER_GIVING_UP: Duration = Duration::from_secs(3);
+const BUDGET_AFTER_FAILURE: Duration = Duration::from_secs(3);
 /// Retries are reported once they have lasted this long, and then at most once per interval.
 const REPORT_AFTER: Duration = Duration::from_secs(2);
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,8 +27,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 pub(crate) struct Retry {
     pub(crate) options: Options,
     report: Option<fn(&str)>,
-    reported: Mutex<Option<Instant>>,
-    has_answered: AtomicBool,
+    last_report: Mutex<Option<Instant>>,
+    has_responded: AtomicBool,
     has_given_up: AtomicBool,
 }
 
@@ -39,7 +39,7 @@ pub(crate) struct Failures {
     since: Option<Instant>,
 }
 
-/// For the builders of `object_store`.
+/// A config that disables the built-in retries of `object_store`.
 pub(crate) fn disabled() -> RetryConfig {
     RetryConfig {
         max_retries: 0,
@@ -52,13 +52,13 @@ impl Retry {
         Retry {
             options,
             report,
-            reported: Mutex::new(None),
-            has_answered: AtomicBool::new(false),
+            last_report: Mutex::new(None),
+            has_responded: AtomicBool::new(false),
             has_given_up: AtomicBool::new(false),
         }
     }
 
-    /// Runs an operation until it succeeds, fails for good, or has used up the budget.
+    /// Runs an operation until it succeeds, fails permanently, or exhausts the retry budget.
     pub(crate) async fn run<T, F: Future<Output = Result<T>>>(
         &self,
         path: &Path,
@@ -68,29 +68,29 @@ impl Retry {
         loop {
             match attempt().await {
                 Ok(value) => {
-                    self.has_answered.store(true, Ordering::Relaxed);
+                    self.has_responded.store(true, Ordering::Relaxed);
                     self.has_given_up.store(false, Ordering::Relaxed);
                     return Ok(value);
                 }
-                Err(error) => self.pause(path, error, &mut failures).await?,
+                Err(error) => self.back_off(path, error, &mut failures).await?,
             }
         }
     }
 
-    /// Waits for the next attempt, or returns the error to give up with.
-    pub(crate) async fn pause(&self, path: &Path, error: Error, failures: &mut Failures) -> Result<()> {
+    /// Sleeps until the next attempt. Returns the error if it is permanent or the retry budget is exhausted.
+    pub(crate) async fn back_off(&self, path: &Path, error: Error, failures: &mut Failures) -> Result<()> {
         let Some(mut failure) = Failure::of(&error).cloned() else {
             return Err(error);
         };
         if failure.kind != Kind::Unreachable {
-            self.has_answered.store(true, Ordering::Relaxed);
+            self.has_responded.store(true, Ordering::Relaxed);
         }
         let Options {
             retry_for,
             stall_timeout,
         } = self.options;
         let retry_for = match self.has_given_up.load(Ordering::Relaxed) {
-            true => retry_for.min(AFTER_GIVING_UP),
+            true => retry_for.min(BUDGET_AFTER_FAILURE),
             false => retry_for,
         };
         let (budget, requested) = match failure.kind {
@@ -99,7 +99,9 @@ impl Retry {
                 let (path, source) = (path.to_string(), failure.into());
                 return Err(Error::NotFound { path, source });
             }
-            Kind::Unreachable if !self.has_answered.load(Ordering::Relaxed) => (retry_for.min(FIRST_CONTACT), None),
+            Kind::Unreachable if !self.has_responded.load(Ordering::Relaxed) => {
+                (retry_for.min(FIRST_CONNECT_BUDGET), None)
+            }
             Kind::Unreachable | Kind::Stalled => (retry_for, None),
             Kind::Transient(pause) => (retry_for, Some(pause)),
         };
@@ -124,7 +126,7 @@ impl Retry {
 
     fn report(&self, failure: &Failure, left: Duration) {
         let Some(report) = self.report else { return };
-        let mut reported = self.reported.lock();
+        let mut reported = self.last_report.lock();
         if reported.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL) {
             *reported = Some(Instant::now());
             report(&format!("{failure}; retrying for up to {} s", left.as_secs()));
@@ -134,6 +136,6 @@ impl Retry {
 
 /// Doubles with each failure. `jitter`, from 0 to 1, takes off up to half.
 fn backoff(failures: u32, jitter: f64) -> Duration {
-    let full = FIRST_PAUSE.saturating_mul(2_u32.saturating_pow(failures - 1));
-    full.min(MAX_PAUSE).mul_f64(1.0 - jitter / 2.0)
+    let full = INITIAL_BACKOFF.saturating_mul(2_u32.saturating_pow(failures - 1));
+    full.min(MAX_BACKOFF).mul_f64(1.0 - jitter / 2.0)
 }

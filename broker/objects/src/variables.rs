@@ -1,4 +1,4 @@
-//! Environment variables, and the checks of their values that `object_store` answers with a panic.
+//! Environment variables, and validation of values that would make `object_store` panic.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -41,7 +41,7 @@ impl Variables {
         ["1", "true", "on", "yes", "y"].contains(&value.as_str())
     }
 
-    /// Sets a variable unless it is set.
+    /// Sets a variable if it is unset.
     pub(crate) fn default_to(&mut self, name: &str, value: Option<&str>) {
         if let Some(value) = value {
             self.0.entry(name.to_owned()).or_insert_with(|| value.to_owned());
@@ -63,7 +63,7 @@ impl Variables {
     }
 }
 
-/// Parses the URL of a service. The error does not repeat it.
+/// Parses a service URL. The error does not echo the URL.
 pub(crate) fn endpoint(setting: &str, url: &str) -> Result<Url, LocationError> {
     let is_usable = |url: &Url| {
         let has_extras = url.authority().contains('@') || url.query().is_some() || url.fragment().is_some();
@@ -74,8 +74,8 @@ pub(crate) fn endpoint(setting: &str, url: &str) -> Result<Url, LocationError> {
     url.ok_or_else(|| LocationError::unusable(setting, reason))
 }
 
-/// Checks a credential that goes into a header. The error does not repeat it.
-pub(crate) fn header_safe(setting: &str, value: Option<&str>) -> Result<(), LocationError> {
+/// Validates a credential for use in an HTTP header. The error does not echo the value.
+pub(crate) fn check_header_value(setting: &str, value: Option<&str>) -> Result<(), LocationError> {
     match value.is_some_and(|it| it.contains(char::is_control)) {
         true => Err(LocationError::unusable(
             setting,

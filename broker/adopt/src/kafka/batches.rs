@@ -1,4 +1,4 @@
-//! The batches of one file, one after the other.
+//! Reads the record batches of a file sequentially.
 
 use std::fs::File;
 use std::io::{BufReader, Read};
@@ -7,29 +7,28 @@ use std::path::Path;
 
 use storage::record_batch::{BatchHeader, HEADER_LEN, verify_crc};
 
-use crate::error::{reading, unfit};
+use crate::error::{read_error, unusable};
 use crate::{Error, Result};
 
 const BUFFER_BYTES: u64 = 256 << 10;
-/// The least that a message of format 0 says of its length.
-const SHORTEST_OLD: i32 = 14;
+/// The minimum value of the length field in message format v0.
+const MIN_LEGACY_LENGTH: i32 = 14;
 
-/// A file that is being read.
-pub(crate) struct Batches<'a> {
+pub(crate) struct BatchReader<'a> {
     path: &'a Path,
     file: BufReader<File>,
     size: u64,
-    /// Where the next batch begins, and the offsets that are left for it.
+    /// The byte position of the next batch, which must lie within `offsets`.
     pub(crate) position: u64,
     offsets: Range<i64>,
     batch: Vec<u8>,
 }
 
-impl<'a> Batches<'a> {
-    /// Of the first `size` bytes, in which these offsets may lie.
+impl<'a> BatchReader<'a> {
+    /// Reads only the first `size` bytes. A batch outside `offsets` counts as corrupt.
     pub(crate) fn open(path: &'a Path, size: u64, offsets: Range<i64>) -> Result<Self> {
-        let file = File::open(path).map_err(reading(path))?;
-        Ok(Batches {
+        let file = File::open(path).map_err(read_error(path))?;
+        Ok(BatchReader {
             path,
             file: BufReader::with_capacity(size.min(BUFFER_BYTES) as usize, file),
             size,
@@ -39,27 +38,27 @@ impl<'a> Batches<'a> {
         })
     }
 
-    /// The next one, verified.
+    /// Reads the next batch and verifies its CRC.
     pub(crate) fn next(&mut self) -> Result<Option<(BatchHeader, &[u8])>> {
         let Some(header) = self.header()? else { return Ok(None) };
         self.batch.resize(header.size(), 0);
         let read = self.file.read_exact(&mut self.batch[HEADER_LEN..]);
-        read.map_err(reading(self.path))?;
-        verify_crc(&self.batch, &header).map_err(|problem| self.damaged(problem))?;
-        self.pass(&header);
+        read.map_err(read_error(self.path))?;
+        verify_crc(&self.batch, &header).map_err(|error| self.corrupt(error))?;
+        self.advance(&header);
         Ok(Some((header, &self.batch)))
     }
 
-    /// The next one's header; its records are not looked at.
+    /// Reads the next batch's header and skips its records.
     pub(crate) fn skip(&mut self) -> Result<Option<BatchHeader>> {
         let Some(header) = self.header()? else { return Ok(None) };
         let skipped = self.file.seek_relative((header.size() - HEADER_LEN) as i64);
-        skipped.map_err(reading(self.path))?;
-        self.pass(&header);
+        skipped.map_err(read_error(self.path))?;
+        self.advance(&header);
         Ok(Some(header))
     }
 
-    /// Reads the first header, and no more than that.
+    /// Reads only the first header, without read-ahead.
     pub(crate) fn first_header(mut self) -> Result<Option<BatchHeader>> {
         self.file = BufReader::with_capacity(0, self.file.into_inner());
         self.header()
@@ -71,29 +70,29 @@ impl<'a> Batches<'a> {
             return Ok(None);
         }
         self.batch.resize(left.min(HEADER_LEN as u64) as usize, 0);
-        self.file.read_exact(&mut self.batch).map_err(reading(self.path))?;
-        if is_old(&self.batch) {
+        self.file.read_exact(&mut self.batch).map_err(read_error(self.path))?;
+        if is_legacy_format(&self.batch) {
             let advice = "contains messages in a format older than Kafka 0.11, which Weir does not support: let them expire, or copy \
                 the topic to a new one";
-            return Err(unfit(self.path, advice));
+            return Err(unusable(self.path, advice));
         }
-        let header = BatchHeader::parse(&self.batch).map_err(|problem| self.damaged(problem))?;
+        let header = BatchHeader::parse(&self.batch).map_err(|error| self.corrupt(error))?;
         if header.size() as u64 > left {
-            return Err(self.damaged("the file ends in the middle of a batch"));
+            return Err(self.corrupt("the file ends in the middle of a batch"));
         }
         let (first, last) = (header.base_offset, header.last_offset());
         match first <= last && self.offsets.contains(&first) && self.offsets.contains(&last) {
             true => Ok(Some(header)),
-            false => Err(self.damaged(format!("offsets {first} to {last} are outside the segment's range"))),
+            false => Err(self.corrupt(format!("offsets {first} to {last} are outside the segment's range"))),
         }
     }
 
-    fn pass(&mut self, header: &BatchHeader) {
+    fn advance(&mut self, header: &BatchHeader) {
         self.position += header.size() as u64;
         self.offsets.start = header.next_offset();
     }
 
-    pub(crate) fn damaged(&self, reason: impl ToString) -> Error {
+    pub(crate) fn corrupt(&self, reason: impl ToString) -> Error {
         Error::Damaged {
             path: self.path.to_owned(),
             position: self.position,
@@ -102,8 +101,10 @@ impl<'a> Batches<'a> {
     }
 }
 
-/// In all formats the length stands behind the offset, and the format's number at byte 16.
-fn is_old(bytes: &[u8]) -> bool {
+/// Detects message formats v0 and v1. In all formats the length follows the offset, and the magic byte is at position
+/// 16.
+fn is_legacy_format(bytes: &[u8]) -> bool {
     let length = bytes.get(8..).and_then(<[u8]>::first_chunk);
-    matches!(bytes.get(16), Some(0 | 1)) && length.is_some_and(|length| i32::from_be_bytes(*length) >= SHORTEST_OLD)
+    matches!(bytes.get(16), Some(0 | 1))
+        && length.is_some_and(|length| i32::from_be_bytes(*length) >= MIN_LEGACY_LENGTH)
 }

@@ -10,52 +10,52 @@ use node::is_partition_name;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::io::Errno;
 
-use super::{names, text};
+use super::{list_dir, read_text};
 use crate::Result;
-use crate::error::{reading, unfit};
+use crate::error::{read_error, unusable};
 
 const META: &str = "meta.properties";
 const LOCK: &str = ".lock";
 const CLEAN_SHUTDOWN: &str = ".kafka_cleanshutdown";
 const METADATA: &str = "__cluster_metadata-0";
-const RUNS: &str = "is in use by Kafka: stop Kafka first";
+const IN_USE_MESSAGE: &str = "is in use by Kafka: stop Kafka first";
 /// Why a directory that was formatted for ZooKeeper is refused if its node has no metadata log.
 pub(crate) const USES_ZOOKEEPER: &str = "belongs to a ZooKeeper-based Kafka: migrate it to KRaft first, or copy the topics with \
     MirrorMaker. If it was migrated, also pass the directory that has this broker's __cluster_metadata-0";
 
-/// A directory on which Kafka does not run.
+/// A log directory of a stopped Kafka node.
 pub(crate) struct LogDir {
     pub(crate) path: PathBuf,
     pub(crate) cluster_id: String,
     pub(crate) node: i32,
-    /// It was formatted for ZooKeeper, and may have been migrated since.
+    /// The directory was formatted for ZooKeeper, and may have been migrated since.
     pub(crate) has_used_zookeeper: bool,
-    /// Its broker has stopped in order.
+    /// Whether the broker shut down cleanly.
     pub(crate) is_clean: bool,
-    /// By the names of their directories.
+    /// Keyed by partition directory name.
     pub(crate) partitions: BTreeMap<String, Checkpoints>,
     pub(crate) metadata: Option<PathBuf>,
-    changed: SystemTime,
-    /// Keeps Kafka from starting, where it has left such a file.
+    mtime: SystemTime,
+    /// A lock on Kafka's `.lock` file, if present, which prevents Kafka from starting.
     _lock: Option<File>,
 }
 
 /// Kafka's checkpointed offsets of a partition; 0 if there is none.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Checkpoints {
-    /// Records below this are deleted.
+    /// The log start offset.
     pub(crate) start: i64,
-    /// Those below this are on the disk.
+    /// The recovery point: lower offsets are synced to disk.
     pub(crate) synced: i64,
-    /// Those below this are committed.
+    /// The high watermark.
     pub(crate) committed: i64,
 }
 
 impl LogDir {
     pub(crate) fn open(path: &Path) -> Result<Self> {
-        let (changed, names) = (changed(path)?, names(path)?);
-        let Some(meta) = text(&path.join(META))? else {
-            return Err(unfit(
+        let (mtime, names) = (modified_time(path)?, list_dir(path)?);
+        let Some(meta) = read_text(&path.join(META))? else {
+            return Err(unusable(
                 path,
                 format!("has no {META}: pass the directories listed in Kafka's log.dirs"),
             ));
@@ -67,18 +67,21 @@ impl LogDir {
         // A migration to KRaft leaves this file as it was.
         let has_used_zookeeper = value("broker.id").is_some();
         if has_used_zookeeper && value("cluster.id").is_none() {
-            return Err(unfit(path, USES_ZOOKEEPER));
+            return Err(unusable(path, USES_ZOOKEEPER));
         }
         let node = value("node.id").or(value("broker.id"));
         let node = node.and_then(|id| id.parse().ok()).filter(|id| *id >= 0);
         let Some((cluster_id, node)) = value("cluster.id").zip(node) else {
-            return Err(unfit(&path.join(META), "does not contain a cluster.id and a node.id"));
+            return Err(unusable(
+                &path.join(META),
+                "does not contain a cluster.id and a node.id",
+            ));
         };
         let lock = lock(path)?;
-        let starts = checkpoint(&path.join("log-start-offset-checkpoint"))?;
-        let synced = checkpoint(&path.join("recovery-point-offset-checkpoint"))?;
-        let committed = checkpoint(&path.join("replication-offset-checkpoint"))?;
-        let marks = |name: &String| {
+        let starts = read_checkpoint(&path.join("log-start-offset-checkpoint"))?;
+        let synced = read_checkpoint(&path.join("recovery-point-offset-checkpoint"))?;
+        let committed = read_checkpoint(&path.join("replication-offset-checkpoint"))?;
+        let checkpoints = |name: &String| {
             let of = |offsets: &HashMap<String, i64>| offsets.get(name).copied().unwrap_or(0);
             let (start, synced, committed) = (of(&starts), of(&synced), of(&committed));
             (
@@ -98,18 +101,18 @@ impl LogDir {
             node,
             has_used_zookeeper,
             is_clean: has(CLEAN_SHUTDOWN),
-            partitions: partitions.map(marks).collect(),
+            partitions: partitions.map(checkpoints).collect(),
             metadata: has(METADATA).then(|| path.join(METADATA)),
-            changed,
+            mtime,
             _lock: lock,
         })
     }
 
-    /// An error if Kafka was started since it was opened: that makes and removes names in it.
+    /// Fails if Kafka was started after `open`. Startup creates and deletes files, which changes the directory's mtime.
     pub(crate) fn check_unchanged(&self) -> Result<()> {
-        match changed(&self.path)? == self.changed {
+        match modified_time(&self.path)? == self.mtime {
             true => Ok(()),
-            false => Err(unfit(
+            false => Err(unusable(
                 &self.path,
                 "changed while it was being read: keep Kafka stopped and retry",
             )),
@@ -117,26 +120,29 @@ impl LogDir {
     }
 }
 
-fn changed(path: &Path) -> Result<SystemTime> {
-    fs::metadata(path).and_then(|it| it.modified()).map_err(reading(path))
+fn modified_time(path: &Path) -> Result<SystemTime> {
+    fs::metadata(path)
+        .and_then(|it| it.modified())
+        .map_err(read_error(path))
 }
 
 fn lock(dir: &Path) -> Result<Option<File>> {
     let path = dir.join(LOCK);
     let file = match File::open(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        opened => opened.map_err(reading(&path))?,
+        opened => opened.map_err(read_error(&path))?,
     };
     match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
         Ok(()) => Ok(Some(file)),
-        Err(Errno::AGAIN | Errno::ACCESS) => Err(unfit(dir, RUNS)),
-        Err(error) => Err(reading(&path)(error.into())),
+        Err(Errno::AGAIN | Errno::ACCESS) => Err(unusable(dir, IN_USE_MESSAGE)),
+        Err(error) => Err(read_error(&path)(error.into())),
     }
 }
 
-/// A version, a count, and as many lines of `TOPIC PARTITION OFFSET`; by the names of the partitions' directories.
-fn checkpoint(path: &Path) -> Result<HashMap<String, i64>> {
-    let text = text(path)?.unwrap_or_default();
+/// Parses an offset checkpoint file (a version, a count, then `TOPIC PARTITION OFFSET` lines) into offsets by partition
+/// directory name.
+fn read_checkpoint(path: &Path) -> Result<HashMap<String, i64>> {
+    let text = read_text(path)?.unwrap_or_default();
     let mut lines = text.lines();
     let read = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [topic, partition, offset] => Some((format!("{topic}-{partition}"), offset.parse::<i64>().ok()?.max(0))),
@@ -151,7 +157,7 @@ fn checkpoint(path: &Path) -> Result<HashMap<String, i64>> {
         _ => None,
     };
     offsets.ok_or_else(|| {
-        unfit(
+        unusable(
             path,
             "is corrupt: start Kafka on this directory and shut it down cleanly",
         )

@@ -1,4 +1,4 @@
-//! What is adopted, and what its owner has to know before.
+//! Plans an adoption, and collects the warnings and data losses to show beforehand.
 
 mod notes;
 mod share;
@@ -15,87 +15,88 @@ use serde::Serialize;
 use storage::journal::GroupId;
 use uuid::Uuid;
 
-use crate::error::{reading, unfit};
+use crate::error::{read_error, unusable};
 use crate::kafka::log_dir::{LogDir, USES_ZOOKEEPER};
 use crate::kafka::metadata::{Cluster, MetadataLog};
-use crate::kafka::replica::{Replica, topic_of};
+use crate::kafka::replica::{Replica, read_topic_id};
 use crate::leader_replica::{PartitionState, ReplicaEnd};
-use crate::settings::{Judge, sift};
+use crate::settings::{Judge, filter_settings};
 use crate::{Result, workers};
 use notes::Notes;
 
-/// What the nodes' greeting has room for.
+/// The limit imposed by the handshake between nodes.
 const MAX_CLUSTER_ID_LEN: usize = 255;
 
-/// A data directory that can be made.
+/// A validated plan for the new data directory.
 pub struct Plan {
-    /// What it will have.
+    /// The summary for the operator.
     pub found: Found,
     pub(crate) dirs: Vec<LogDir>,
     pub(crate) topics: Vec<SeedTopic>,
     pub(crate) partitions: Vec<Partition>,
-    /// What the metadata gets beside the topics.
-    pub(crate) others: Vec<Record>,
-    /// If the cluster is adopted broker by broker. Then `partitions` are only this broker's.
+    /// Metadata records other than topics.
+    pub(crate) records: Vec<Record>,
+    /// Set if the cluster is adopted broker by broker. `partitions` then has only this broker's partitions.
     pub(crate) layout: Option<SeedLayout>,
 }
 
-/// What Kafka's directories have.
+/// A summary of the contents of Kafka's directories.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Found {
-    /// The cluster's id, which it keeps.
+    /// Kafka's cluster id, or a new one if Weir cannot use it.
     pub cluster_id: String,
     /// The id of the node that will start on the new directory.
     pub node_id: i32,
-    /// Topics, without the brokers' own.
+    /// Number of non-internal topics.
     pub topics: usize,
-    /// Their partitions.
+    /// Number of partitions in non-internal topics.
     pub partitions: usize,
     /// Segments of all topics.
     pub segments: usize,
-    /// Their bytes.
+    /// Total size of the segments.
     pub bytes: u64,
     /// Users with a password.
     pub users: usize,
-    /// Access rules.
+    /// Number of ACLs.
     pub rules: usize,
     /// The leader epoch at the end of the metadata log that was read. The newest copy has the highest epoch, then the highest offset.
     pub metadata_epoch: i32,
-    /// The end offset of that log.
+    /// The end offset of the metadata log.
     pub metadata_offset: i64,
     /// If the cluster is adopted broker by broker: a checksum of the plan, which must be the same on all nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fingerprint: Option<String>,
-    /// What does not come along, and where the directories disagree.
+    /// Warnings about state that is not adopted, and about differences between replicas.
     pub notes: Vec<String>,
-    /// Where records may be missing that Kafka has acknowledged.
+    /// Possible losses of records that Kafka has acknowledged.
     pub losses: Vec<String>,
 }
 
-/// One that there will be.
+/// A partition to create.
 pub(crate) struct Partition {
     pub(crate) topic: String,
     pub(crate) group: GroupId,
     pub(crate) leader_epoch: i32,
-    /// Without one it is empty.
+    /// `None` creates an empty partition.
     pub(crate) replica: Option<Replica>,
 }
 
 impl Plan {
-    /// Looks at the directories of one cluster's nodes, of which there is one at least. The new node has this id, or the lowest of
-    /// those that have partitions.
-    pub fn of(paths: &[PathBuf], node_id: Option<i32>, judge: Judge<'_>) -> Result<Self> {
-        Plan::with(open(paths)?, node_id, None, judge)
+    /// Plans to merge one cluster's directories into a single node. `paths` must not be empty. `node_id` defaults to
+    /// the lowest id of a node with partitions.
+    pub fn of(paths: &[PathBuf], node_id: Option<i32>, validate: Judge<'_>) -> Result<Self> {
+        Plan::build(open_dirs(paths)?, node_id, None, validate)
     }
 
-    /// With `nodes`, the plan has only the share of one node, and no directory of another node lists partitions.
-    fn with(dirs: Vec<LogDir>, node_id: Option<i32>, nodes: Option<SeedNodes>, judge: Judge<'_>) -> Result<Self> {
+    /// With `nodes`, plans only this node's partitions. The other nodes' entries in `dirs` must then list no
+    /// partitions.
+    fn build(dirs: Vec<LogDir>, node_id: Option<i32>, nodes: Option<SeedNodes>, validate: Judge<'_>) -> Result<Self> {
         let mut notes = Notes::default();
         let cluster = newest_metadata(&dirs, &mut notes)?;
         let Cluster {
             image,
             partitions,
-            reach,
+            log_end,
         } = &cluster;
         let lowest = dirs.iter().min_by_key(|dir| (dir.partitions.is_empty(), dir.node));
         let node_id = node_id.or(lowest.map(|dir| dir.node)).unwrap_or_default();
@@ -104,27 +105,32 @@ impl Plan {
                 kind,
                 name: name.to_owned(),
             };
-            let (kept, left) = sift(&resource, image.overrides(kind, name), (node_id, nodes.as_ref()), judge);
-            for (setting, reason) in left {
+            let (kept, dropped) = filter_settings(
+                &resource,
+                image.overrides(kind, name),
+                (node_id, nodes.as_ref()),
+                validate,
+            );
+            for (setting, reason) in dropped {
                 match setting.as_str() {
-                    "remote.storage.enable" => notes.lose("records in tiered storage are not adopted (`weir link` copies them from the running Kafka cluster)", name),
-                    _ => notes.note(format!("{setting} is not adopted ({reason})"), &resource),
+                    "remote.storage.enable" => notes.add_loss("records in tiered storage are not adopted (`weir link` copies them from the running Kafka cluster)", name),
+                    _ => notes.warn(format!("{setting} is not adopted ({reason})"), &resource),
                 }
             }
             kept
         };
         let (mut topics, mut wanted) = (Vec::new(), Vec::new());
         for topic in image.topics() {
-            let standings = (0..).map_while(|index| Some((index, partitions.get(&(topic.id, index))?)));
+            let states = (0..).map_while(|index| Some((index, partitions.get(&(topic.id, index))?)));
             let before = wanted.len();
-            wanted.extend(standings.map(|(partition, standing)| {
+            wanted.extend(states.map(|(partition, state)| {
                 (
                     &*topic.name,
                     GroupId {
                         topic_id: topic.id,
                         partition,
                     },
-                    standing,
+                    state,
                 )
             }));
             topics.push(SeedTopic {
@@ -134,10 +140,10 @@ impl Plan {
                 partitions: (wanted.len() - before) as i32,
             });
         }
-        let mut others = as_they_are(image);
+        let mut records = unchanged_records(image);
         for kind in [ResourceType::Broker, ResourceType::ClientMetrics, ResourceType::Group] {
             for (resource, _) in image.resources(kind) {
-                others.extend(kept(kind, resource).into_iter().map(|(name, value)| {
+                records.extend(kept(kind, resource).into_iter().map(|(name, value)| {
                     Record::Config(ConfigRecord {
                         resource_type: kind.code(),
                         resource_name: resource.to_owned(),
@@ -150,43 +156,43 @@ impl Plan {
         let layout = nodes.map(|nodes| share::layout(nodes, &cluster, &mut notes));
         match &layout {
             Some(layout) => wanted.retain(|(_, group, _)| layout.source(*group) == node_id),
-            None => note_absent(|node| dirs.iter().any(|dir| dir.node == node), &cluster, &mut notes),
+            None => warn_missing_nodes(|node| dirs.iter().any(|dir| dir.node == node), &cluster, &mut notes),
         }
-        let replicas = workers::each(&wanted, |(topic, group, standing)| {
-            replicas(&dirs, topic, *group, standing)
+        let replicas = workers::parallel_map(&wanted, |(topic, group, state)| {
+            open_replicas(&dirs, topic, *group, state)
         })?;
-        note_share_states(image, &mut notes);
-        note_unclean(&dirs, &mut notes);
+        warn_share_states(image, &mut notes);
+        warn_unclean_shutdown(&dirs, &mut notes);
         match layout {
-            Some(_) => share::note_crashed(wanted.iter().zip(&replicas), &mut notes),
-            None => note_strays(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes),
+            Some(_) => share::warn_crashed(wanted.iter().zip(&replicas), &mut notes),
+            None => warn_stray_replicas(&dirs, replicas.iter().flatten().map(|(_, replica)| replica), &mut notes),
         }
         let partitions = wanted
             .iter()
             .zip(replicas)
-            .map(|((topic, group, standing), replicas)| Partition {
-                replica: chosen(&format!("{topic}-{}", group.partition), standing, replicas, &mut notes),
+            .map(|((topic, group, state), replicas)| Partition {
+                replica: choose_replica(&format!("{topic}-{}", group.partition), state, replicas, &mut notes),
                 topic: (*topic).to_owned(),
                 group: *group,
-                leader_epoch: standing.leader_epoch,
+                leader_epoch: state.leader_epoch,
             });
         let partitions: Vec<_> = partitions.collect();
-        let taken = || partitions.iter().filter_map(|it| it.replica.as_ref());
-        workers::each(&taken().collect::<Vec<_>>(), |replica| check_formats(replica))?;
-        let cluster_id = cluster_id(&dirs[0].cluster_id, &mut notes);
+        let adopted = || partitions.iter().filter_map(|it| it.replica.as_ref());
+        workers::parallel_map(&adopted().collect::<Vec<_>>(), |replica| check_formats(replica))?;
+        let cluster_id = usable_cluster_id(&dirs[0].cluster_id, &mut notes);
         let users = image.credentials().iter().map(|credential| &credential.name);
-        let (notes, losses) = notes.told();
+        let (notes, losses) = notes.into_lines();
         let found = Found {
             cluster_id,
             node_id,
             topics: topics.iter().filter(|it| !is_internal_topic(&it.name)).count(),
             partitions: partitions.iter().filter(|it| !is_internal_topic(&it.topic)).count(),
-            segments: taken().map(|replica| replica.segments.len()).sum(),
-            bytes: taken().map(Replica::bytes).sum(),
+            segments: adopted().map(|replica| replica.segments.len()).sum(),
+            bytes: adopted().map(Replica::bytes).sum(),
             users: users.collect::<HashSet<_>>().len(),
             rules: image.acls().iter().count(),
-            metadata_epoch: reach.0,
-            metadata_offset: reach.1,
+            metadata_epoch: log_end.0,
+            metadata_offset: log_end.1,
             fingerprint: layout.as_ref().map(|it| format!("{:08x}", it.fingerprint())),
             notes,
             losses,
@@ -196,22 +202,22 @@ impl Plan {
             dirs,
             topics,
             partitions,
-            others,
+            records,
             layout,
         })
     }
 }
 
-/// Each once, and all of one cluster.
-fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
+/// Opens each distinct directory, and checks that all belong to one cluster.
+fn open_dirs(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
     let (mut dirs, mut seen) = (Vec::<LogDir>::new(), HashSet::new());
     for path in paths {
-        if !seen.insert(path.canonicalize().map_err(reading(path))?) {
+        if !seen.insert(path.canonicalize().map_err(read_error(path))?) {
             continue;
         }
         let dir = LogDir::open(path)?;
         if let Some(first) = dirs.first().filter(|first| first.cluster_id != dir.cluster_id) {
-            return Err(unfit(
+            return Err(unusable(
                 path,
                 format!(
                     "belongs to a different cluster than {}: pass the directories of one cluster only",
@@ -221,13 +227,13 @@ fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
         }
         dirs.push(dir);
     }
-    // A broker has a metadata log from the start of its migration on.
+    // A broker gets a metadata log as soon as its migration to KRaft starts.
     let has_metadata = |node| dirs.iter().any(|dir| dir.node == node && dir.metadata.is_some());
     match dirs
         .iter()
         .find(|dir| dir.has_used_zookeeper && !has_metadata(dir.node))
     {
-        Some(dir) => Err(unfit(&dir.path, USES_ZOOKEEPER)),
+        Some(dir) => Err(unusable(&dir.path, USES_ZOOKEEPER)),
         None => Ok(dirs),
     }
 }
@@ -235,15 +241,15 @@ fn open(paths: &[PathBuf]) -> Result<Vec<LogDir>> {
 fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
     let copies = dirs.iter().filter_map(|dir| dir.metadata.as_deref());
     let copies = copies.map(MetadataLog::open).collect::<Result<Vec<_>>>()?;
-    let Some(copy) = copies.iter().max_by_key(|it| (it.reach(), it.broken_off().is_none())) else {
-        return Err(unfit(
+    let Some(copy) = copies.iter().max_by_key(|it| (it.log_end(), it.torn_tail().is_none())) else {
+        return Err(unusable(
             &dirs[0].path,
             "has no __cluster_metadata-0: also pass the node's other log.dirs and its metadata.log.dir",
         ));
     };
-    // Kafka does not note how much of it is synced, so damage looks like a crash.
-    if let Some((dir, offset)) = copy.broken_off() {
-        notes.lose(
+    // Kafka keeps no recovery point for the metadata log, so corruption looks like a torn write.
+    if let Some((dir, offset)) = copy.torn_tail() {
+        notes.add_loss(
             "the metadata log cannot be read to its end, so later topics, settings and ACLs are unknown",
             format!("{} from offset {offset}", dir.display()),
         );
@@ -251,38 +257,39 @@ fn newest_metadata(dirs: &[LogDir], notes: &mut Notes) -> Result<Cluster> {
     copy.read()
 }
 
-/// Kafka takes any text for one. A backslash is an escape of its file.
-fn cluster_id(said: &str, notes: &mut Notes) -> String {
+/// Kafka accepts any string as a cluster id, so replace an unsupported one. A backslash is an escape character in
+/// `meta.properties`.
+fn usable_cluster_id(id: &str, notes: &mut Notes) -> String {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b'\\';
-    if (1..=MAX_CLUSTER_ID_LEN).contains(&said.len()) && said.bytes().all(is_plain) {
-        return said.to_owned();
+    if (1..=MAX_CLUSTER_ID_LEN).contains(&id.len()) && id.bytes().all(is_plain) {
+        return id.to_owned();
     }
-    notes.note(
+    notes.warn(
         "the cluster gets a new id, because Kafka's id has an unsupported length or characters",
-        said,
+        id,
     );
     topic_id::encode(Uuid::new_v4())
 }
 
-/// Producer ids, users, tokens, access rules and quotas.
-fn as_they_are(image: &Image) -> Vec<Record> {
+/// The records that are adopted unchanged: producer ids, users, delegation tokens, ACLs and quotas.
+fn unchanged_records(image: &Image) -> Vec<Record> {
     let is_kept = |record: &Record| record.is_of_security() || matches!(record, Record::ProducerIds(_));
     image.snapshot().filter(is_kept).collect()
 }
 
-/// Those of a partition that are at hand, each with its node.
-fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &PartitionState) -> Result<Vec<(i32, Replica)>> {
+/// Opens a partition's replicas in `dirs`, each with its node id.
+fn open_replicas(dirs: &[LogDir], topic: &str, group: GroupId, state: &PartitionState) -> Result<Vec<(i32, Replica)>> {
     let (name, mut found) = (format!("{topic}-{}", group.partition), Vec::<(i32, Replica)>::new());
-    for dir in dirs.iter().filter(|dir| standing.replicas.contains(&dir.node)) {
-        let Some(marks) = dir.partitions.get(&name) else {
+    for dir in dirs.iter().filter(|dir| state.replicas.contains(&dir.node)) {
+        let Some(checkpoints) = dir.partitions.get(&name) else {
             continue;
         };
         let path = dir.path.join(&name);
-        if topic_of(&path)?.is_some_and(|id| id != group.topic_id) {
+        if read_topic_id(&path)?.is_some_and(|id| id != group.topic_id) {
             continue;
         }
         if let Some((_, twin)) = found.iter().find(|(node, _)| *node == dir.node) {
-            return Err(unfit(
+            return Err(unusable(
                 &path,
                 format!(
                     "belongs to the same node as {}: pass only one copy of each directory",
@@ -290,105 +297,105 @@ fn replicas(dirs: &[LogDir], topic: &str, group: GroupId, standing: &PartitionSt
                 ),
             ));
         }
-        found.push((dir.node, Replica::open(&path, *marks, dir.is_clean)?));
+        found.push((dir.node, Replica::open(&path, *checkpoints, dir.is_clean)?));
     }
     Ok(found)
 }
 
-fn chosen(
+fn choose_replica(
     name: &str,
-    standing: &PartitionState,
+    state: &PartitionState,
     mut replicas: Vec<(i32, Replica)>,
     notes: &mut Notes,
 ) -> Option<Replica> {
-    let reach = |(node, replica): &(i32, Replica)| ReplicaEnd {
+    let log_end = |(node, replica): &(i32, Replica)| ReplicaEnd {
         node: *node,
         epoch: replica.epoch,
         end: replica.end,
     };
-    let Some(choice) = standing.choose(&replicas.iter().map(reach).collect::<Vec<_>>()) else {
-        notes.lose("not found in any directory, so it would be empty", name);
+    let Some(choice) = state.choose(&replicas.iter().map(log_end).collect::<Vec<_>>()) else {
+        notes.add_loss("not found in any directory, so it would be empty", name);
         return None;
     };
-    let (node, taken) = replicas.swap_remove(choice.place);
+    let (node, chosen) = replicas.swap_remove(choice.index);
     if !choice.is_clean {
-        notes.lose("the directories contain no in-sync replica", name);
+        notes.add_loss("the directories contain no in-sync replica", name);
     }
     let committed = replicas
         .iter()
-        .map(|(_, other)| other.marks.committed)
-        .fold(taken.marks.committed, i64::max);
-    if taken.end < committed {
-        notes.lose(
+        .map(|(_, other)| other.checkpoints.committed)
+        .fold(chosen.checkpoints.committed, i64::max);
+    if chosen.end < committed {
+        notes.add_loss(
             "committed records are missing",
-            format!("{name} from offset {} to {committed}", taken.end),
+            format!("{name} from offset {} to {committed}", chosen.end),
         );
-    } else if taken.torn_bytes > 0 {
-        notes.note(
+    } else if chosen.torn_bytes > 0 {
+        notes.warn(
             "Kafka did not shut down cleanly, and incompletely written batches are skipped",
             name,
         );
     }
     for (other, replica) in &replicas {
-        let which = format!("{name} ends at {}, not {}", replica.end, taken.end);
-        if replica.end > taken.end || (0..replica.epoch).contains(&taken.epoch) {
-            notes.note(
+        let which = format!("{name} ends at {}, not {}", replica.end, chosen.end);
+        if replica.end > chosen.end || (0..replica.epoch).contains(&chosen.epoch) {
+            notes.warn(
                 format!("node {other} has records that node {node} does not have, and Kafka would discard them"),
                 which,
             );
-        } else if replica.end < taken.end {
-            notes.note(format!("node {other} is behind"), which);
+        } else if replica.end < chosen.end {
+            notes.warn(format!("node {other} is behind"), which);
         }
     }
-    Some(taken)
+    Some(chosen)
 }
 
-/// Kafka prunes their topic by itself, and Weir compacts it. That would drop Kafka's updates, of which a state needs all, until Weir has
-/// written that state anew.
-fn note_share_states(image: &Image, notes: &mut Notes) {
+/// Kafka prunes `__share_group_state` itself, whereas Weir compacts it. Compaction would drop Kafka's incremental
+/// updates, which are all needed until Weir has rewritten each state.
+fn warn_share_states(image: &Image, notes: &mut Notes) {
     if image.topic(SHARE_GROUP_STATE_TOPIC).is_some() {
-        notes.note(
+        notes.warn(
             "this topic grows without bound; set cleanup.policy=compact on it after every share group has consumed from Weir",
             SHARE_GROUP_STATE_TOPIC,
         );
     }
 }
 
-/// A copy of a Kafka that runs looks like one that has crashed, and its lock does not show.
-fn note_unclean(dirs: &[LogDir], notes: &mut Notes) {
+/// A copy of a running Kafka's directory is not locked, and looks like a crashed broker's.
+fn warn_unclean_shutdown(dirs: &[LogDir], notes: &mut Notes) {
     for dir in dirs.iter().filter(|dir| !dir.is_clean && !dir.partitions.is_empty()) {
-        notes.note(
+        notes.warn(
             "Kafka crashed, or was still running when this was copied and then has newer records",
             dir.path.display(),
         );
     }
 }
 
-/// The others may have gone on without the nodes that are at hand, whatever their metadata says.
-fn note_absent(is_present: impl Fn(i32) -> bool, cluster: &Cluster, notes: &mut Notes) {
+/// Missing nodes may have kept running and have newer records, regardless of the available metadata.
+fn warn_missing_nodes(is_present: impl Fn(i32) -> bool, cluster: &Cluster, notes: &mut Notes) {
     let nodes: BTreeSet<_> = cluster.partitions.values().flat_map(|it| &it.replicas).collect();
     for node in nodes.into_iter().filter(|node| !is_present(**node)) {
-        notes.lose(
+        notes.add_loss(
             "the directories of a node with replicas were not passed, and may contain newer records",
             format!("node {node}"),
         );
     }
 }
 
-fn note_strays<'a>(dirs: &[LogDir], replicas: impl Iterator<Item = &'a Replica>, notes: &mut Notes) {
+fn warn_stray_replicas<'a>(dirs: &[LogDir], replicas: impl Iterator<Item = &'a Replica>, notes: &mut Notes) {
     let known: HashSet<_> = replicas.map(|replica| &replica.dir).collect();
     let all = dirs
         .iter()
         .flat_map(|dir| dir.partitions.keys().map(|name| dir.path.join(name)));
     for path in all.filter(|path| !known.contains(path)) {
-        notes.note("skipped, because the metadata lists no such replica", path.display());
+        notes.warn("skipped, because the metadata lists no such replica", path.display());
     }
 }
 
-/// Messages of old formats stand at the beginning of their segments.
+/// Checking each segment's first header is enough, because legacy messages come first.
 fn check_formats(replica: &Replica) -> Result<()> {
     replica
         .segments
         .iter()
-        .try_for_each(|segment| segment.check_beginning())
+        .try_for_each(|segment| segment.check_first_header())
 }

@@ -1,42 +1,44 @@
-//! What is to be told: each sentence once, with the first few of all that it is true of.
+//! Collects warnings, grouped by message, with the topics, partitions or paths they apply to.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-const NAMED: usize = 5;
+const MAX_LISTED: usize = 5;
 
-/// What each sentence is true of.
-type Cases = BTreeMap<String, Vec<String>>;
+type SubjectsByMessage = BTreeMap<String, Vec<String>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Notes {
-    notes: Cases,
-    losses: Cases,
+    notes: SubjectsByMessage,
+    losses: SubjectsByMessage,
 }
 
 impl Notes {
-    pub(super) fn note(&mut self, what: impl Into<String>, of: impl Display) {
-        self.notes.entry(what.into()).or_default().push(of.to_string());
+    pub(super) fn warn(&mut self, message: impl Into<String>, subject: impl Display) {
+        self.notes.entry(message.into()).or_default().push(subject.to_string());
     }
 
-    /// Records may be missing.
-    pub(super) fn lose(&mut self, what: &str, of: impl Display) {
-        self.losses.entry(what.to_owned()).or_default().push(of.to_string());
+    /// Records a possible data loss.
+    pub(super) fn add_loss(&mut self, message: &str, subject: impl Display) {
+        self.losses
+            .entry(message.to_owned())
+            .or_default()
+            .push(subject.to_string());
     }
 
-    /// The notes, and the losses. These name all that they are true of.
-    pub(super) fn told(self) -> (Vec<String>, Vec<String>) {
-        (lines(self.notes, NAMED), lines(self.losses, usize::MAX))
+    /// Formats the warnings and the losses. Only the warnings' subject lists are abbreviated.
+    pub(super) fn into_lines(self) -> (Vec<String>, Vec<String>) {
+        (lines(self.notes, MAX_LISTED), lines(self.losses, usize::MAX))
     }
 }
 
-fn lines(cases: Cases, most: usize) -> Vec<String> {
-    let line = |(what, mut all): (String, Vec<String>)| {
-        if all.len() > most {
-            let more = all.split_off(most).len();
+fn lines(cases: SubjectsByMessage, limit: usize) -> Vec<String> {
+    let line = |(message, mut all): (String, Vec<String>)| {
+        if all.len() > limit {
+            let more = all.split_off(limit).len();
             all.push(format!("and {more} more"));
         }
-        format!("{what}: {}", all.join("; "))
+        format!("{message}: {}", all.join("; "))
     };
     cases.into_iter().map(line).collect()
 }

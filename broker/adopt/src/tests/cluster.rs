@@ -1,23 +1,23 @@
-//! The metadata, and the choice among replicas.
+//! Tests of metadata replay and replica selection.
 
 use bytes::Bytes;
 use node::metadata::record::{Record, TopicRecord};
 
-use super::kafka::{Kafka, TOPIC, batch, of_values, setting, topic};
-use super::{adopt, plan, refusal};
+use super::kafka::{Kafka, TOPIC, batch, encode_batches, setting, topic};
+use super::{adopt, plan, plan_error};
 use crate::leader_replica::PartitionState;
 
-/// Nodes from 1 on, each with one batch of this epoch and end.
-fn nodes(metadata: &[Bytes], reaches: &[(i32, i64)]) -> Vec<Kafka> {
+/// Creates nodes with ids from 1, each with one batch of the given leader epoch and end offset.
+fn nodes(metadata: &[Bytes], log_ends: &[(i32, i64)]) -> Vec<Kafka> {
     let node = |(&(epoch, end), id)| {
         let kafka = Kafka::new(id, metadata);
         kafka.segment("t-0", 0, &batch(0, end, epoch));
         kafka
     };
-    reaches.iter().zip(1..).map(node).collect()
+    log_ends.iter().zip(1..).map(node).collect()
 }
 
-/// Where the partition will end, the notes, and the losses.
+/// Returns the planned end offset, the warnings and the losses.
 fn outcome(nodes: &[Kafka]) -> (i64, Vec<String>, Vec<String>) {
     let plan = plan(&nodes.iter().map(Kafka::path).collect::<Vec<_>>()).unwrap();
     let end = plan.partitions[0].replica.as_ref().map_or(0, |it| it.end);
@@ -25,12 +25,12 @@ fn outcome(nodes: &[Kafka]) -> (i64, Vec<String>, Vec<String>) {
 }
 
 /// A record of this type without fields.
-fn bare(kind: u8) -> Bytes {
+fn empty_record(kind: u8) -> Bytes {
     vec![1, kind, 0, 0].into()
 }
 
 #[test]
-fn the_furthest_replica_in_sync_is_taken() {
+fn chooses_most_up_to_date_in_sync_replica() {
     let all = nodes(&topic(&[1, 2, 3], &[1, 2]), &[(2, 5), (2, 6), (1, 9)]);
     let notes = [
         "node 1 is behind: t-0 ends at 5, not 6",
@@ -45,10 +45,10 @@ fn the_furthest_replica_in_sync_is_taken() {
 }
 
 #[test]
-fn without_any_in_sync_an_eligible_one_is() {
+fn chooses_eligible_replica_if_isr_is_empty() {
     let mut metadata = topic(&[1, 2], &[]);
     assert_eq!(outcome(&nodes(&metadata, &[(1, 9), (1, 4)])).0, 9);
-    // A change of version 2 whose tag 6 names node 2.
+    // A PartitionChangeRecord v2 that sets the eligible leader replicas (tag 6) to node 2.
     metadata.push(
         [&[1, 5, 2, 0, 0, 0, 0][..], TOPIC.as_bytes(), &[1, 6, 5, 2, 0, 0, 0, 2]]
             .concat()
@@ -59,7 +59,7 @@ fn without_any_in_sync_an_eligible_one_is() {
 }
 
 #[test]
-fn broker_by_broker_the_last_leader_is_taken_if_it_has_all_committed_records() {
+fn source_broker_is_last_leader_if_in_sync_or_eligible() {
     let source = |in_sync: &[i32], eligible: &[i32], leader, brokers: &[i32]| {
         let state = PartitionState {
             replicas: vec![1, 2, 3],
@@ -68,7 +68,7 @@ fn broker_by_broker_the_last_leader_is_taken_if_it_has_all_committed_records() {
             leader,
             ..PartitionState::default()
         };
-        state.source(&brokers.iter().copied().collect())
+        state.source_broker(&brokers.iter().copied().collect())
     };
     assert_eq!(source(&[2, 3], &[], 3, &[1, 2, 3]), Some(3));
     assert_eq!(source(&[], &[2, 3], 3, &[1, 2, 3]), Some(3));
@@ -83,7 +83,7 @@ fn broker_by_broker_the_last_leader_is_taken_if_it_has_all_committed_records() {
 }
 
 #[test]
-fn a_directory_of_an_earlier_topic_is_not_this_ones() {
+fn skips_partition_directory_with_stale_topic_id() {
     let all = nodes(&topic(&[1], &[1]), &[(0, 3)]);
     all[0].write("t-0/partition.metadata", "version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAw");
     let (end, notes, losses) = outcome(&all);
@@ -95,7 +95,7 @@ fn a_directory_of_an_earlier_topic_is_not_this_ones() {
 }
 
 #[test]
-fn a_tiered_topic_is_a_loss_and_is_not_tiered_afterwards() {
+fn tiered_topic_reports_loss_and_disables_tiering() {
     let metadata = [topic(&[1], &[1]), vec![setting("remote.storage.enable", "true")]].concat();
     let all = nodes(&metadata, &[(0, 3)]);
     let plan = plan(&[all[0].path()]).unwrap();
@@ -105,9 +105,9 @@ fn a_tiered_topic_is_a_loss_and_is_not_tiered_afterwards() {
 }
 
 #[test]
-fn settings_are_those_of_the_newest_metadata() {
-    let (begin, end, abort) = (bare(23), bare(24), bare(25));
-    let (old, new) = (Kafka::new(1, &topic(&[1], &[1])), Kafka::new(2, &[bare(20)]));
+fn settings_come_from_newest_committed_metadata() {
+    let (begin, end, abort) = (empty_record(23), empty_record(24), empty_record(25));
+    let (old, new) = (Kafka::new(1, &topic(&[1], &[1])), Kafka::new(2, &[empty_record(20)]));
     let snapshot = [
         topic(&[1], &[1]),
         vec![setting("a", "snapshot"), setting("unknown", "1")],
@@ -115,19 +115,19 @@ fn settings_are_those_of_the_newest_metadata() {
     .concat();
     new.write(
         "__cluster_metadata-0/00000000000000000011-0000000001.checkpoint",
-        of_values(0, &snapshot),
+        encode_batches(0, &snapshot),
     );
     let log = [
         [
             setting("a", "before the snapshot"),
             setting("min.insync.replicas", "2"),
-            bare(7),
+            empty_record(7),
         ],
         [begin.clone(), setting("b", "ended"), end],
         [begin.clone(), setting("c", "aborted"), abort],
-        [bare(20), begin, setting("d", "open")],
+        [empty_record(20), begin, setting("d", "open")],
     ];
-    new.segment("__cluster_metadata-0", 10, &of_values(10, &log.concat()));
+    new.segment("__cluster_metadata-0", 10, &encode_batches(10, &log.concat()));
     std::fs::remove_dir_all(new.path().join("t-0")).unwrap();
     let plan = plan(&[old.path(), new.path()]).unwrap();
     let settings: Vec<_> = plan.topics[0]
@@ -141,22 +141,22 @@ fn settings_are_those_of_the_newest_metadata() {
 }
 
 #[test]
-fn metadata_that_is_not_understood_is_refused() {
-    assert!(refusal(&[Kafka::new(1, &[bare(99)]).path()]).contains("newer Kafka"));
+fn rejects_unknown_records_offset_gaps_and_mixed_clusters() {
+    assert!(plan_error(&[Kafka::new(1, &[empty_record(99)]).path()]).contains("newer Kafka"));
     let kafka = Kafka::new(1, &topic(&[1], &[1]));
-    kafka.segment("__cluster_metadata-0", 7, &of_values(7, &[bare(20)]));
-    assert!(refusal(&[kafka.path()]).contains("is missing offsets 2 to 7"));
+    kafka.segment("__cluster_metadata-0", 7, &encode_batches(7, &[empty_record(20)]));
+    assert!(plan_error(&[kafka.path()]).contains("is missing offsets 2 to 7"));
     let other = Kafka::new(2, &[]);
     other.write("meta.properties", "node.id=2\ncluster.id=other\n");
-    assert!(refusal(&[kafka.path(), other.path()]).contains("a different cluster"));
+    assert!(plan_error(&[kafka.path(), other.path()]).contains("a different cluster"));
 }
 
 #[test]
-fn damage_in_the_metadata_hides_no_topic() {
-    let metadata = [vec![bare(20)], topic(&[1], &[1])].concat();
+fn corrupt_metadata_reports_loss_unless_another_copy_is_intact() {
+    let metadata = [vec![empty_record(20)], topic(&[1], &[1])].concat();
     let mut all = nodes(&metadata, &[(0, 3)]);
-    let mut damaged = of_values(0, &metadata);
-    damaged[of_values(0, &metadata[..2]).len() - 1] ^= 1;
+    let mut damaged = encode_batches(0, &metadata);
+    damaged[encode_batches(0, &metadata[..2]).len() - 1] ^= 1;
     all[0].segment("__cluster_metadata-0", 0, &damaged);
     let found = plan(&[all[0].path()]).unwrap().found;
     assert_eq!((found.topics, found.losses.len()), (0, 1));
@@ -170,7 +170,7 @@ fn damage_in_the_metadata_hides_no_topic() {
 }
 
 #[test]
-fn a_replica_whose_records_have_all_expired_can_be_the_furthest() {
+fn chooses_empty_replica_with_highest_end_offset() {
     let all = nodes(&topic(&[1, 2], &[]), &[(3, 5), (3, 9)]);
     std::fs::remove_file(all[1].segment("t-0", 0, &[])).unwrap();
     all[1].segment("t-0", 9, &[]);
@@ -181,7 +181,7 @@ fn a_replica_whose_records_have_all_expired_can_be_the_furthest() {
 }
 
 #[test]
-fn a_copy_of_a_kafka_that_runs_is_told_of() {
+fn warns_about_unclean_shutdown() {
     let all = nodes(&topic(&[1], &[1]), &[(0, 3)]);
     all[0].crash();
     let (end, notes, losses) = outcome(&all);
@@ -190,7 +190,7 @@ fn a_copy_of_a_kafka_that_runs_is_told_of() {
 }
 
 #[test]
-fn the_cluster_keeps_an_id_that_is_not_exactly_base64() {
+fn keeps_cluster_id_that_is_not_canonical_base64() {
     let kafka = Kafka::new(1, &topic(&[1], &[1]));
     for (id, is_kept) in [("MkU3OEVBNTcwNTJENDM2Qk", true), ("shop", true), ("a\\=", false)] {
         let home = tempfile::tempdir().unwrap();
@@ -204,7 +204,7 @@ fn the_cluster_keeps_an_id_that_is_not_exactly_base64() {
 }
 
 #[test]
-fn the_states_of_share_groups_are_told_of() {
+fn warns_that_share_group_state_needs_compaction() {
     let (name, topic_id) = ("__share_group_state".to_owned(), uuid::Uuid::from_u128(78));
     let states = Record::Topic(TopicRecord { name, topic_id }).encode().unwrap();
     let (_, notes, _) = outcome(&nodes(&[topic(&[1], &[1]), vec![states]].concat(), &[(0, 3)]));

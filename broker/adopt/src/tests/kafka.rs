@@ -1,4 +1,4 @@
-//! Writes a node's directory. Its cluster has the topic `t`, with one partition.
+//! Builds a synthetic Kafka log directory with one partition, `t-0`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub(super) const TOPIC: Uuid = Uuid::from_u128(77);
 pub(super) struct Kafka(TempDir);
 
 impl Kafka {
-    /// One that has stopped in order, with these records in its metadata.
+    /// Creates a cleanly shut down node with these metadata records.
     pub(super) fn new(node: i32, metadata: &[Bytes]) -> Self {
         let kafka = Kafka(tempfile::tempdir().unwrap());
         let cluster = topic_id::encode(Uuid::from_u128(5));
@@ -29,7 +29,7 @@ impl Kafka {
             "t-0/partition.metadata",
             format!("version: 0\ntopic_id: {}", topic_id::encode(TOPIC)),
         );
-        kafka.segment("__cluster_metadata-0", 0, &of_values(0, metadata));
+        kafka.segment("__cluster_metadata-0", 0, &encode_batches(0, metadata));
         kafka
     }
 
@@ -49,7 +49,7 @@ impl Kafka {
         self.write(&format!("{partition}/{base:020}.log"), batches)
     }
 
-    pub(super) fn mark(&self, start: i64, synced: i64, committed: i64) {
+    pub(super) fn write_checkpoints(&self, start: i64, synced: i64, committed: i64) {
         for (name, offset) in [
             ("log-start", start),
             ("recovery-point", synced),
@@ -64,7 +64,7 @@ impl Kafka {
     }
 }
 
-/// The records that make the topic. The first replica in sync leads.
+/// The metadata records that create the topic. The first in-sync replica is the leader.
 pub(super) fn topic(replicas: &[i32], in_sync: &[i32]) -> Vec<Bytes> {
     let (name, topic_id) = ("t".to_owned(), TOPIC);
     let partition = PartitionRecord {
@@ -86,7 +86,7 @@ pub(super) fn topic(replicas: &[i32], in_sync: &[i32]) -> Vec<Bytes> {
     records.iter().map(|record| record.encode().unwrap()).collect()
 }
 
-/// The record that sets something on the topic.
+/// A ConfigRecord for the topic.
 pub(super) fn setting(name: &str, value: &str) -> Bytes {
     let record = Record::Config(ConfigRecord {
         resource_type: 2,
@@ -97,8 +97,8 @@ pub(super) fn setting(name: &str, value: &str) -> Bytes {
     record.encode().unwrap()
 }
 
-/// A batch for each.
-pub(super) fn of_values(first: i64, values: &[Bytes]) -> Vec<u8> {
+/// Encodes one batch per value, starting at offset `first`.
+pub(super) fn encode_batches(first: i64, values: &[Bytes]) -> Vec<u8> {
     let one = |(value, offset): (&Bytes, i64)| {
         let batch = BatchBuilder::new(Codec::None).base_offset(offset).leader_epoch(1);
         batch.clone().push(0, None, Some(value), &[]).build()

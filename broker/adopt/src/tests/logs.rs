@@ -1,4 +1,4 @@
-//! What becomes of a partition's files.
+//! Tests of how a partition's files are adopted.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -8,12 +8,12 @@ use proptest::prelude::*;
 use storage::producer_state::ProducerStates;
 
 use super::kafka::{Kafka, batch, topic};
-use super::{adopt, files, log, plan, refusal};
+use super::{adopt, files, log, plan, plan_error};
 
-/// Of each batch: the gap before it, its records, and by how much the epoch rises.
+/// Per batch: the offset gap before it, its record count, and its leader epoch increment.
 type Segments = Vec<Vec<(i64, i64, i32)>>;
 
-fn alone() -> Kafka {
+fn single_node() -> Kafka {
     Kafka::new(1, &topic(&[1], &[1]))
 }
 
@@ -24,10 +24,10 @@ fn segments() -> impl Strategy<Value = Segments> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// With gaps, empty segments and deleted records; and after a crash, with the beginning of a batch at the end.
+    /// Covers offset gaps, empty segments, deleted records, and a torn last batch after a crash.
     #[test]
-    fn a_log_comes_as_it_is(segments in segments(), first in 0..3_i64, shares in [0..=100_i64, 0..=100_i64], torn in 0..70_usize, copies: bool) {
-        let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+    fn adopted_log_matches_kafka_log(segments in segments(), first in 0..3_i64, shares in [0..=100_i64, 0..=100_i64], torn in 0..70_usize, copies: bool) {
+        let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
         let (mut end, mut epoch, mut written) = (first, 0, Vec::new());
         for (place, batches) in segments.iter().enumerate() {
             let (base, mut bytes, is_last) = (end, Vec::new(), place + 1 == segments.len());
@@ -41,7 +41,7 @@ proptest! {
             written.push((kafka.segment("t-0", base, &[&bytes[..], &beginning].concat()), end, is_last, bytes));
         }
         let [start, committed] = shares.map(|share| end * share / 100);
-        kafka.mark(start, end, committed);
+        kafka.write_checkpoints(start, end, committed);
         if torn > 0 {
             kafka.crash();
         }
@@ -63,21 +63,21 @@ proptest! {
 }
 
 #[test]
-fn settled_segments_are_not_copied() {
-    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+fn immutable_segments_are_shared_instead_of_copied() {
+    let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
     for base in 0..3 {
         kafka.segment("t-0", base, &batch(base, 1, 0));
     }
-    kafka.mark(0, 3, 3);
+    kafka.write_checkpoints(0, 3, 3);
     let written = adopt(plan(&[kafka.path()]).unwrap(), home.path(), false).unwrap();
     assert!(written.shared_bytes >= 2 * batch(0, 1, 0).len() as u64, "{written:?}");
 }
 
 #[test]
-fn closed_segments_are_read_if_the_files_beside_them_do_not_fit() {
+fn closed_segments_are_verified_if_auxiliary_files_are_invalid() {
     let size = batch(0, 1, 4).len() as u64;
     let unverified = |spoil: &dyn Fn(&Kafka), copies| {
-        let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+        let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
         for base in 0..3 {
             kafka.segment("t-0", base, &batch(base, 1, 4));
             kafka.write(
@@ -86,14 +86,14 @@ fn closed_segments_are_read_if_the_files_beside_them_do_not_fit() {
             );
         }
         kafka.write("t-0/leader-epoch-checkpoint", "0\n1\n4 0\n");
-        kafka.mark(0, 3, 3);
+        kafka.write_checkpoints(0, 3, 3);
         spoil(&kafka);
         let written = adopt(plan(&[kafka.path()]).unwrap(), home.path(), copies).unwrap();
         assert_eq!(log(&home.path().join("t-0")), log(&kafka.path().join("t-0")));
         written.unverified_bytes / size
     };
     assert_eq!((unverified(&|_| (), false), unverified(&|_| (), true)), (2, 0));
-    assert_eq!(unverified(&|kafka| kafka.mark(0, 3, 1), false), 1);
+    assert_eq!(unverified(&|kafka| kafka.write_checkpoints(0, 3, 1), false), 1);
     for base in 0..2_u64 {
         let delete = |kafka: &Kafka| fs::remove_file(kafka.path().join(format!("t-0/{base:020}.index"))).unwrap();
         assert_eq!(unverified(&delete, false), base);
@@ -111,12 +111,12 @@ fn closed_segments_are_read_if_the_files_beside_them_do_not_fit() {
 }
 
 #[test]
-fn damage_is_refused_and_leaves_nothing() {
-    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+fn corrupt_segment_fails_and_leaves_no_directory() {
+    let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
     let mut damaged = batch(0, 2, 0).to_vec();
     *damaged.last_mut().unwrap() ^= 1;
     kafka.segment("t-0", 0, &damaged);
-    kafka.mark(0, 2, 2);
+    kafka.write_checkpoints(0, 2, 2);
     let data = home.path().join("data");
     let refused = adopt(plan(&[kafka.path()]).unwrap(), &data, false).unwrap_err();
     assert!(
@@ -126,10 +126,10 @@ fn damage_is_refused_and_leaves_nothing() {
         "{refused}"
     );
     assert!(!data.exists());
-    // A crash explains it only where it was not synced, and then it is a loss.
+    // After a crash, corruption is only tolerated beyond the recovery point, where it is reported as a loss.
     kafka.crash();
-    assert!(refusal(&[kafka.path()]).contains("is corrupt"));
-    kafka.mark(0, 0, 2);
+    assert!(plan_error(&[kafka.path()]).contains("is corrupt"));
+    kafka.write_checkpoints(0, 0, 2);
     assert_eq!(
         plan(&[kafka.path()]).unwrap().found.losses,
         ["committed records are missing: t-0 from offset 0 to 2"]
@@ -137,11 +137,11 @@ fn damage_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn an_epoch_that_goes_back_is_mended_only_in_a_copy() {
-    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+fn decreasing_leader_epoch_is_repaired_only_with_copy() {
+    let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
     kafka.segment("t-0", 0, &[batch(0, 1, 3), batch(1, 1, 2)].concat());
     kafka.segment("t-0", 2, &[]);
-    kafka.mark(0, 2, 2);
+    kafka.write_checkpoints(0, 2, 2);
     let refused = adopt(plan(&[kafka.path()]).unwrap(), home.path(), false).unwrap_err();
     assert!(refused.to_string().contains("--copy"), "{refused}");
     adopt(plan(&[kafka.path()]).unwrap(), home.path(), true).unwrap();
@@ -149,8 +149,8 @@ fn an_epoch_that_goes_back_is_mended_only_in_a_copy() {
 }
 
 #[test]
-fn what_cannot_be_served_is_told_before() {
-    let kafka = alone();
+fn plan_rejects_unsupported_directories() {
+    let kafka = single_node();
     // A message of format 1, without key and value.
     kafka.segment(
         "t-0",
@@ -158,18 +158,18 @@ fn what_cannot_be_served_is_told_before() {
         &[&[0; 11][..], &[22, 0, 0, 0, 0, 1], &[0; 9], &[255; 8]].concat(),
     );
     kafka.segment("t-0", 1, &batch(1, 1, 0));
-    assert!(refusal(&[kafka.path()]).contains("older than Kafka 0.11"));
+    assert!(plan_error(&[kafka.path()]).contains("older than Kafka 0.11"));
     kafka.write("t-0/00000000000000000000.log.swap", "");
-    assert!(refusal(&[kafka.path()]).contains("being compacted"));
+    assert!(plan_error(&[kafka.path()]).contains("being compacted"));
     kafka.write("log-start-offset-checkpoint", "0\n2\nt 0 1\n");
-    assert!(refusal(&[kafka.path()]).contains("checkpoint is corrupt"));
+    assert!(plan_error(&[kafka.path()]).contains("checkpoint is corrupt"));
     kafka.write("meta.properties", "version=0\nbroker.id=1\n");
-    assert!(refusal(&[kafka.path()]).contains("ZooKeeper"));
+    assert!(plan_error(&[kafka.path()]).contains("ZooKeeper"));
 }
 
 #[test]
-fn kafkas_directory_is_left_alone() {
-    let (kafka, home) = (alone(), tempfile::tempdir().unwrap());
+fn rejects_target_inside_source_and_modified_source() {
+    let (kafka, home) = (single_node(), tempfile::tempdir().unwrap());
     let within = adopt(plan(&[kafka.path()]).unwrap(), &kafka.path().join("a/b"), false).unwrap_err();
     assert!(within.to_string().contains("is inside Kafka's directory"), "{within}");
     let plan = plan(&[kafka.path()]).unwrap();

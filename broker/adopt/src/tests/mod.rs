@@ -1,4 +1,4 @@
-//! Directories as Kafka writes them, made here. The suite `adopt` of `compat-tests` has those of Kafka itself.
+//! Tests with synthetic Kafka directories. The `adopt` suite in `compat-tests` uses real ones.
 
 mod cluster;
 mod kafka;
@@ -21,7 +21,7 @@ fn plan(dirs: &[&Path]) -> Result<Plan> {
     })
 }
 
-fn refusal(dirs: &[&Path]) -> String {
+fn plan_error(dirs: &[&Path]) -> String {
     plan(dirs).err().expect("it is taken").to_string()
 }
 
@@ -35,7 +35,7 @@ fn adopt(plan: Plan, data_dir: &Path, copies: bool) -> Result<Written> {
     })
 }
 
-/// All below a directory, with their bytes.
+/// The contents of all files under a directory, recursively.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let each = paths.flat_map(|path| match path.is_dir() {
@@ -45,7 +45,7 @@ fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     each.collect()
 }
 
-/// The batches of a partition's directory, one behind the other.
+/// The concatenated segments of a partition directory.
 fn log(dir: &Path) -> Vec<u8> {
     let segments = files(dir)
         .into_iter()

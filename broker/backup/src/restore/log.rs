@@ -1,10 +1,11 @@
-//! Writes the log of one partition: its batches as they were, but for commit markers that do not count; then a marker that aborts each
-//! transaction which is still open; then the rows that are owed to it.
+//! Writes the log of one partition: the backed-up batches, with undone commits rewritten as aborts; then an abort
+//! marker for each open transaction; then the pending rows of committed table transactions.
 //!
-//! From the first batch that the source does not have at that offset, the log is in a new leader epoch. Readers that resume at a later
-//! offset detect by this that they have read other records.
+//! A new leader epoch starts at the first batch that differs from the source. Consumers that resume at a later offset
+//! can thus detect the divergence.
 //!
-//! Invariant: no marker behind a gap between two backups commits a batch from before it. That one's own marker may have been in the gap.
+//! Invariant: a marker after a gap between two backups never commits a batch from before the gap, whose real marker may
+//! have been lost in it.
 
 use std::collections::BTreeMap;
 
@@ -17,15 +18,15 @@ use super::range::{RestoreRange, UndoneCommits};
 use crate::batches::Batch;
 use crate::{Error, Progress, Store};
 
-/// What was written.
+/// The result of writing one partition's log.
 #[derive(Debug, Default)]
-pub(super) struct Written {
-    /// Where the batches of the source end.
+pub(super) struct WriteResult {
+    /// The offset after the last batch from the source.
     pub(super) end: i64,
     pub(super) bytes: u64,
     pub(super) aborted: usize,
-    /// Some of these were aborted because nobody knows how they have ended.
-    pub(super) has_unknown_ends: bool,
+    /// Whether any transaction was aborted because its outcome is unknown.
+    pub(super) has_unknown_outcome: bool,
 }
 
 struct Writer {
@@ -33,55 +34,56 @@ struct Writer {
     /// The leader epoch of batches that the restore adds or changes.
     epoch: i32,
     undone: UndoneCommits,
-    /// Where the earlier of two backups ends.
-    seam: i64,
-    /// By their producers.
+    /// The end offset of the earlier of two backups.
+    earlier_end: i64,
+    /// Open transactions by producer id.
     open: BTreeMap<i64, OpenTransaction>,
-    written: Written,
+    written: WriteResult,
 }
 
 /// A transaction without a marker so far.
 struct OpenTransaction {
     last: BatchHeader,
-    /// It began in the earlier backup. Each backup by itself has the markers of all batches that it has, as far as it reaches.
+    /// The transaction began in the earlier backup. Markers can only be missing between backups, never within one.
     is_inherited: bool,
-    /// It was open at a gap that had no offset left for its abort: the next marker of its producer becomes that.
-    is_doomed: bool,
+    /// The transaction was open at a gap with no free offset for an abort marker, so its producer's next marker is
+    /// rewritten as an abort.
+    must_abort: bool,
 }
 
-/// `None` where it `is_to_stop` before the end. The next file is read while one is written.
+/// Returns `None` if `should_stop` interrupts it. Reads the next file while writing the current one.
 pub(super) async fn write(
     store: &Store,
     seed: &Seed,
-    stretch: &RestoreRange,
+    range: &RestoreRange,
     progress: Progress<'_>,
-    is_to_stop: impl Fn() -> bool,
-) -> Result<Option<Written>, Error> {
+    should_stop: impl Fn() -> bool,
+) -> Result<Option<WriteResult>, Error> {
     let mut writer = Writer {
-        log: seed.log(&stretch.topic, stretch.group, stretch.start),
-        epoch: recovery_epoch(stretch.leader_epoch.max(0) as u64, Timestamp::now().as_millisecond()) as i32,
-        undone: stretch.undone.clone(),
-        seam: stretch.undone.later.as_ref().map_or(0, |later| later.from),
+        log: seed.log(&range.topic, range.group, range.start),
+        epoch: recovery_epoch(range.leader_epoch.max(0) as u64, Timestamp::now().as_millisecond()) as i32,
+        undone: range.undone.clone(),
+        earlier_end: range.undone.later.as_ref().map_or(0, |later| later.from),
         open: BTreeMap::new(),
-        written: Written::default(),
+        written: WriteResult::default(),
     };
-    let mut reader = stretch.read(store, stretch.start, stretch.end);
+    let mut reader = range.read(store, range.start, range.end);
     let mut batches = Some(Vec::new());
-    while let Some(these) = batches {
-        if is_to_stop() {
+    while let Some(current) = batches {
+        if should_stop() {
             return Ok(None);
         }
-        let sum = |of: fn(&Batch) -> u64| these.iter().map(of).sum::<u64>();
+        let sum = |of: fn(&Batch) -> u64| current.iter().map(of).sum::<u64>();
         let (records, bytes) = (sum(|it| it.header.record_count as u64), sum(|it| it.bytes.len() as u64));
-        let writing = blocking(move || these.iter().try_for_each(|batch| writer.add(batch)).map(|()| writer));
+        let writing = blocking(move || current.iter().try_for_each(|batch| writer.add(batch)).map(|()| writer));
         let (written, read) = tokio::join!(writing, reader.next());
         (writer, batches) = (written?, read?);
         progress(records, bytes);
     }
-    let owed = stretch.owed.iter().map(|rows| Batch::of(rows.clone()));
-    let owed: Result<Vec<_>, _> = owed.collect();
-    let owed = owed.map_err(|reason| stretch.senseless(stretch.end, reason))?;
-    Ok(Some(blocking(move || writer.finish(&owed)).await?))
+    let pending = range.pending_rows.iter().map(|rows| Batch::parse(rows.clone()));
+    let pending: Result<Vec<_>, _> = pending.collect();
+    let pending = pending.map_err(|reason| range.corrupt_at(range.end, reason))?;
+    Ok(Some(blocking(move || writer.finish(&pending)).await?))
 }
 
 pub(super) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
@@ -93,7 +95,7 @@ impl Writer {
     fn add(&mut self, batch: &Batch) -> Result<(), SeedError> {
         let header = batch.header;
         self.written.bytes += batch.bytes.len() as u64;
-        if header.base_offset > self.log.end().max(self.seam) {
+        if header.base_offset > self.log.end().max(self.earlier_end) {
             self.abort_inherited(header.base_offset)?;
         }
         if header.attributes.is_control() {
@@ -102,8 +104,8 @@ impl Writer {
         if header.is_of_transaction() {
             let new = OpenTransaction {
                 last: header,
-                is_inherited: header.next_offset() <= self.seam,
-                is_doomed: false,
+                is_inherited: header.next_offset() <= self.earlier_end,
+                must_abort: false,
             };
             self.open.entry(header.producer_id).or_insert(new).last = header;
         }
@@ -114,10 +116,10 @@ impl Writer {
         let header = batch.header;
         let (marker, ended) = (self.undone.marker(batch), self.open.remove(&header.producer_id));
         // The cleaner leaves the last marker of a producer as an empty batch.
-        let is_emptied = marker.is_none() && header.base_offset >= self.seam;
-        if ended.is_some_and(|it| it.is_doomed || it.is_inherited && is_emptied) {
-            self.written.has_unknown_ends = true;
-            return self.abort(abort_of(&header), header);
+        let is_emptied = marker.is_none() && header.base_offset >= self.earlier_end;
+        if ended.is_some_and(|it| it.must_abort || it.is_inherited && is_emptied) {
+            self.written.has_unknown_outcome = true;
+            return self.abort(abort_marker(&header), header);
         }
         match marker {
             Some(marker) if Some(marker) != Marker::read(&header, &batch.bytes) => self.abort(marker, header),
@@ -125,31 +127,31 @@ impl Writer {
         }
     }
 
-    /// Ends the transactions of the earlier backup in a gap, which reaches up to this offset.
+    /// Aborts the earlier backup's open transactions, placing the markers in the gap before `gap_end`.
     fn abort_inherited(&mut self, gap_end: i64) -> Result<(), SeedError> {
         for (producer, mut open) in std::mem::take(&mut self.open) {
-            self.written.has_unknown_ends |= open.is_inherited;
+            self.written.has_unknown_outcome |= open.is_inherited;
             if open.is_inherited && self.log.end() < gap_end {
                 self.abort_at_end(open.last)?;
             } else {
-                open.is_doomed = open.is_inherited;
+                open.must_abort = open.is_inherited;
                 self.open.insert(producer, open);
             }
         }
         Ok(())
     }
 
-    /// Writes the marker that aborts a batch behind all others.
+    /// Appends an abort marker for the transaction of `last`.
     fn abort_at_end(&mut self, last: BatchHeader) -> Result<(), SeedError> {
         let base_offset = self.log.end();
-        self.abort(abort_of(&last), BatchHeader { base_offset, ..last })
+        self.abort(abort_marker(&last), BatchHeader { base_offset, ..last })
     }
 
-    /// Writes a marker with the offset and the time of `like`.
-    fn abort(&mut self, marker: Marker, like: BatchHeader) -> Result<(), SeedError> {
-        let batch = marker.batch(like.max_timestamp);
+    /// Writes a marker with the offset and timestamp of `template`.
+    fn abort(&mut self, marker: Marker, template: BatchHeader) -> Result<(), SeedError> {
+        let batch = marker.batch(template.max_timestamp);
         let header = BatchHeader {
-            base_offset: like.base_offset,
+            base_offset: template.base_offset,
             leader_epoch: self.epoch,
             ..batch.header
         };
@@ -157,12 +159,12 @@ impl Writer {
         self.log.append(&header, &batch.bytes)
     }
 
-    fn finish(mut self, owed: &[Batch]) -> Result<Written, SeedError> {
+    fn finish(mut self, pending: &[Batch]) -> Result<WriteResult, SeedError> {
         self.written.end = self.log.end();
         for open in std::mem::take(&mut self.open).into_values() {
             self.abort_at_end(open.last)?;
         }
-        for rows in owed {
+        for rows in pending {
             let base_offset = self.log.end();
             self.log.append(
                 &BatchHeader {
@@ -179,7 +181,7 @@ impl Writer {
 }
 
 /// The marker that aborts the transaction of a batch.
-fn abort_of(batch: &BatchHeader) -> Marker {
+fn abort_marker(batch: &BatchHeader) -> Marker {
     Marker {
         producer_id: batch.producer_id,
         producer_epoch: batch.producer_epoch,

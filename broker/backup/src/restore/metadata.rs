@@ -1,4 +1,4 @@
-//! What the metadata gets beside the topics.
+//! The restored metadata records other than topics: producer ids, configs, ACLs and quotas.
 
 use node::metadata::record::{
     AccessControlEntryRecord, ClientQuotaRecord, ConfigRecord, EntityPart, ProducerIdsRecord, Record,
@@ -7,17 +7,18 @@ use uuid::Uuid;
 
 use crate::manifest::ClusterState;
 
-/// So many producer ids are passed over: the source has given some that no batch of the backup has, and their producers may still run.
-const IDS_SKIPPED: i64 = 1 << 28;
+/// The source may have allocated producer ids that appear in no backed-up batch, and those producers may still be
+/// running.
+const PRODUCER_ID_GAP: i64 = 1 << 28;
 
-/// `producer_id` is the highest that was met.
-pub(super) fn records(others: &ClusterState, producer_id: i64, node_id: i32) -> Vec<Record> {
+/// `producer_id` is the highest id in the backup.
+pub(super) fn records(state: &ClusterState, producer_id: i64, node_id: i32) -> Vec<Record> {
     let mut records = vec![Record::ProducerIds(ProducerIdsRecord {
         broker_id: node_id,
         broker_epoch: -1,
-        next_producer_id: producer_id.max(0).saturating_add(IDS_SKIPPED),
+        next_producer_id: producer_id.max(0).saturating_add(PRODUCER_ID_GAP),
     })];
-    for (kind, resource, settings) in &others.settings {
+    for (kind, resource, settings) in &state.settings {
         records.extend(settings.iter().map(|(name, value)| {
             Record::Config(ConfigRecord {
                 resource_type: *kind,
@@ -27,7 +28,7 @@ pub(super) fn records(others: &ClusterState, producer_id: i64, node_id: i32) -> 
             })
         }));
     }
-    records.extend(others.rules.iter().cloned().map(|rule| {
+    records.extend(state.rules.iter().cloned().map(|rule| {
         Record::AccessControlEntry(AccessControlEntryRecord {
             id: Uuid::new_v4(),
             resource_type: rule.resource_type,
@@ -39,7 +40,7 @@ pub(super) fn records(others: &ClusterState, producer_id: i64, node_id: i32) -> 
             permission_type: rule.permission_type,
         })
     }));
-    for quota in &others.quotas {
+    for quota in &state.quotas {
         let entity = quota.entity.clone().into_iter();
         let entity = entity.map(|(entity_type, entity_name)| EntityPart {
             entity_type,

@@ -1,8 +1,9 @@
-//! Makes a node's data directory of backups.
+//! Builds a node's data directory from backups.
 //!
-//! [`plan`] says which topics there will be, [`point_in_time`] where each partition ends, and [`table_transactions`] mends these ends for the
-//! transactions of tables, as [`unique`] does for their unique indexes. Then the logs are written side by side ([`log`]), then the groups' [`offsets`] and [`share_groups`], then the [`metadata`]; and
-//! only then the directory becomes one that starts. With a [`layout`], a node writes only its share of the logs.
+//! [`plan`] selects the topics and [`point_in_time`] each partition's end offset. [`table_transactions`] and [`unique`]
+//! adjust those offsets to keep table transactions atomic and unique indexes valid. The logs are then written
+//! concurrently ([`log`]), followed by the group [`offsets`], [`share_groups`] and [`metadata`]. Only then can a node
+//! start from the directory. With a [`layout`], a node writes only its assigned logs.
 //!
 //! A restore from the [`remote`] store has its own plan and logs, and shares the rest.
 
@@ -34,67 +35,66 @@ use serde::Serialize;
 use storage::disk::Disk;
 use uuid::Uuid;
 
-use crate::manifest::SEALED_USERS;
-use crate::{Error, Progress, SIDE_BY_SIDE, Store, some_of};
-use offsets::Ends;
+use crate::manifest::SEALED_USERS_NOTE;
+use crate::{CONCURRENCY, Error, Progress, Store, abbreviate};
+use offsets::LogEnds;
 use origin::Origin;
-use plan::{ONE_REPLICA, Plan};
+use plan::{ONE_REPLICA_NOTE, Plan};
 use range::RestoreRange;
 use share_groups::ShareRecords;
 
-const UNKNOWN_ENDS: &str = "transactions that were open at the first missing record are aborted, because no backup has their outcome; \
+const UNKNOWN_OUTCOME_NOTE: &str = "transactions that were open at the first missing record are aborted, because no backup has their outcome; \
     other partitions may contain their records";
 
-/// What is to be restored.
+/// Selects the backup, point in time and topics to restore.
 #[derive(Debug, Clone, Default)]
 pub struct Wanted {
-    /// The backup with this id, as it was taken. Without it and a moment, the newest.
+    /// The backup id. If neither this nor `until_ms` is set, the newest backup is restored.
     pub backup: Option<String>,
-    /// The moment, ms since the epoch.
+    /// The target of a point-in-time restore, in Unix ms.
     pub until_ms: Option<i64>,
-    /// These topics; all where none is named.
+    /// The topics to restore; empty means all.
     pub topics: Vec<String>,
-    /// A compacted partition that lacks records from before the moment ends where they are missing.
+    /// If a compacted partition lacks records from before the target time, truncate it at the first gap instead of
+    /// failing.
     pub accepts_loss: bool,
 }
 
 /// Decrypts the users of a backup, and returns the records that create them.
 pub type UnsealUsers<'a> = &'a dyn Fn(&[u8]) -> Result<Vec<Record>, String>;
 
-/// What it takes to restore.
+/// The parameters of a restore.
 pub struct Restore<'a> {
-    /// What.
     pub wanted: Wanted,
-    /// Where to: a directory that is empty, or not there.
+    /// The target directory, which must be empty or absent.
     pub data_dir: &'a Path,
-    /// The id of the node that will start on it.
+    /// The id of the node that will use the directory.
     pub node_id: i32,
-    /// The nodes of a cluster that is restored broker by broker. Then this node gets only its share.
+    /// Set if a cluster is restored broker by broker. This node then restores only its assigned partitions.
     pub nodes: Option<SeedNodes>,
-    /// Without it no user is restored.
+    /// If `None`, encrypted users are not restored.
     pub unseal_users: Option<UnsealUsers<'a>>,
-    /// The disk for a new data directory at a path.
+    /// Opens the `Disk` for the new data directory.
     pub disk: &'a dyn Fn(&Path) -> std::io::Result<Arc<dyn Disk>>,
-    /// Who is told how far it has come.
     pub progress: Progress<'a>,
 }
 
-/// What was restored.
+/// The result of a restore.
 #[derive(Debug, Default, Serialize)]
 pub struct Restored {
-    /// The backups that it was made of.
+    /// The ids of the backups used.
     pub backups: Vec<String>,
-    /// The moment that it shows, ms since the epoch.
+    /// The restored point in time, in Unix ms.
     pub as_of_ms: i64,
-    /// Topics, without the brokers' own.
+    /// Number of non-internal topics.
     pub topics: usize,
-    /// Their partitions.
+    /// Number of restored partitions of non-internal topics.
     pub partitions: usize,
-    /// The bytes of their batches.
+    /// Total size of the restored batches.
     pub bytes: u64,
     /// Groups with committed offsets.
     pub groups: usize,
-    /// Access rules.
+    /// Number of ACLs.
     pub rules: usize,
     /// Users with a password.
     pub users: usize,
@@ -103,17 +103,17 @@ pub struct Restored {
     pub fingerprint: Option<String>,
     /// Entities with quotas.
     pub quotas: usize,
-    /// Transactions that had not ended by then, counted in each of their partitions.
+    /// Unfinished transactions that the restore aborted, counted once per partition.
     pub aborted: usize,
-    /// What its owner has to know.
+    /// Warnings for the operator.
     pub notes: Vec<String>,
 }
 
-/// Makes a data directory. After an error it is as it was.
+/// Restores into a new data directory. On error, the directory is left unchanged.
 pub async fn restore(store: &Store, restore: Restore<'_>) -> Result<Restored, Error> {
     check_target(&restore)?;
-    let mut plan = Plan::of(store, &restore.wanted).await?;
-    let users = users(&mut plan, &restore)?;
+    let mut plan = Plan::build(store, &restore.wanted).await?;
+    let users = user_records(&mut plan, &restore)?;
     let directory = NewDir::begin(restore.data_dir)?;
     let restored = write(store, begin_seed(&directory, &restore)?, plan, users, &restore).await?;
     directory.finish()?;
@@ -128,16 +128,16 @@ fn check_target(restore: &Restore<'_>) -> Result<(), Error> {
     }
 }
 
-/// The records of the users that this node restores. Corrects the notes about them.
-fn users(plan: &mut Plan, restore: &Restore<'_>) -> Result<Vec<Record>, Error> {
+/// Decrypts the user records if this node restores the metadata, and removes the plan's obsolete note about them.
+fn user_records(plan: &mut Plan, restore: &Restore<'_>) -> Result<Vec<Record>, Error> {
     let has_metadata = restore.nodes.as_ref().is_none_or(|it| it.founder == restore.node_id);
     if restore.unseal_users.is_some() || !has_metadata {
-        plan.others.left_out.retain(|note| !note.starts_with(SEALED_USERS));
+        plan.state.left_out.retain(|note| !note.starts_with(SEALED_USERS_NOTE));
     }
     let Some(unseal) = restore.unseal_users.filter(|_| has_metadata) else {
         return Ok(Vec::new());
     };
-    let Some(hex) = &plan.others.users else {
+    let Some(hex) = &plan.state.users else {
         let id = &plan.backups[0];
         return Err(Error::Users(format!(
             "backup {id} was taken without --users: restore it without --users-key-file"
@@ -169,14 +169,14 @@ fn share_states_id(plan: &Plan) -> Uuid {
     Uuid::from_u128(!offsets_topic.map_or(1, |topic| topic.id.as_u128()))
 }
 
-/// The layout, if a cluster is restored broker by broker. Corrects the notes about replicas.
-fn layout_of(plan: &mut Plan, restore: &Restore<'_>) -> Option<SeedLayout> {
-    let layout = layout::of(plan, restore.nodes.as_ref()?, share_states_id(plan));
-    plan.notes.retain(|note| !note.ends_with(ONE_REPLICA));
+/// Computes the layout if a cluster is restored broker by broker, and removes the plan's obsolete single-replica note.
+fn compute_layout(plan: &mut Plan, restore: &Restore<'_>) -> Option<SeedLayout> {
+    let layout = layout::compute(plan, restore.nodes.as_ref()?, share_states_id(plan));
+    plan.notes.retain(|note| !note.ends_with(ONE_REPLICA_NOTE));
     Some(layout)
 }
 
-/// `more_records` go into the metadata, and include the users.
+/// Writes the logs and the metadata. `more_records` are additional metadata records, such as the users.
 async fn write<O: Origin>(
     origin: &O,
     seed: Seed,
@@ -184,37 +184,35 @@ async fn write<O: Origin>(
     more_records: Vec<Record>,
     restore: &Restore<'_>,
 ) -> Result<Restored, O::Error> {
-    let (layout, share_states) = (layout_of(&mut plan, restore), share_states_id(&plan));
+    let (layout, share_states) = (compute_layout(&mut plan, restore), share_states_id(&plan));
     let mut restored = plan.summary(&more_records, layout.as_ref());
-    let is_here =
+    let is_local =
         |it: &&RestoreRange| (layout.as_ref()).is_none_or(|layout| layout.source(it.group) == restore.node_id);
     let is_offsets = |topic: &&plan::Topic| topic.name == CONSUMER_OFFSETS_TOPIC;
-    let (stretches, elsewhere): (Vec<_>, Vec<_>) = plan
-        .topics_of_users()
-        .flat_map(|topic| &topic.stretches)
-        .partition(is_here);
-    // Nobody is cut off at an error, for a thread may be writing for it: each ends by itself, with its next file.
+    let (ranges, elsewhere): (Vec<_>, Vec<_>) = plan.user_topics().flat_map(|topic| &topic.ranges).partition(is_local);
+    // Writers are not cancelled on error, because a blocking thread may still be writing. Each stops before its next
+    // file.
     let failure = RefCell::new(None);
-    let (mut ends, mut in_doubt) = (Ends::new(), Vec::new());
-    let mut writing = stream::iter(stretches)
-        .map(async |stretch| {
-            let is_to_stop = || failure.borrow().is_some();
+    let (mut ends, mut in_doubt) = (LogEnds::new(), Vec::new());
+    let mut writing = stream::iter(ranges)
+        .map(async |range| {
+            let should_stop = || failure.borrow().is_some();
             (
-                stretch,
-                origin.write_log(&seed, stretch, restore.progress, is_to_stop).await,
+                range,
+                origin.write_log(&seed, range, restore.progress, should_stop).await,
             )
         })
-        .buffer_unordered(SIDE_BY_SIDE);
-    while let Some((stretch, written)) = writing.next().await {
+        .buffer_unordered(CONCURRENCY);
+    while let Some((range, written)) = writing.next().await {
         match written {
             Ok(Some(written)) => {
                 ends.insert(
-                    (stretch.topic.clone(), stretch.group.partition),
-                    (stretch.group.topic_id, written.end),
+                    (range.topic.clone(), range.group.partition),
+                    (range.group.topic_id, written.end),
                 );
                 restored.bytes += written.bytes;
                 restored.aborted += written.aborted;
-                in_doubt.extend(written.has_unknown_ends.then(|| stretch.name()));
+                in_doubt.extend(written.has_unknown_outcome.then(|| range.name()));
             }
             Ok(None) => {}
             Err(error) => _ = failure.borrow_mut().get_or_insert(error),
@@ -224,15 +222,15 @@ async fn write<O: Origin>(
     if let Some(error) = failure.into_inner() {
         return Err(error);
     }
-    let of_groups = plan.topics.iter().find(is_offsets).map_or(&[][..], |it| &it.stretches);
+    let group_ranges = plan.topics.iter().find(is_offsets).map_or(&[][..], |it| &it.ranges);
     restored.partitions = ends.len();
     let has_groups = (restore.nodes.as_ref()).is_none_or(|nodes| layout::coordinator(nodes) == restore.node_id);
-    ends.extend(ends_of(origin, elsewhere, has_groups && !of_groups.is_empty()).await?);
-    let mut shares = ShareRecords::new(&plan.others.shares, &ends, of_groups.len() as i32);
+    ends.extend(end_offsets(origin, elsewhere, has_groups && !group_ranges.is_empty()).await?);
+    let mut shares = ShareRecords::new(&plan.state.shares, &ends, group_ranges.len() as i32);
     if has_groups {
-        for stretch in of_groups {
-            let records = shares.of_groups.remove(&stretch.group.partition).unwrap_or_default();
-            restored.groups += origin.write_offsets(&seed, stretch, &ends, records).await?;
+        for range in group_ranges {
+            let records = shares.group_records.remove(&range.group.partition).unwrap_or_default();
+            restored.groups += origin.write_offsets(&seed, range, &ends, records).await?;
         }
         restored.groups += shares.groups;
         shares.write_states(&seed, share_states)?;
@@ -241,17 +239,17 @@ async fn write<O: Origin>(
         name: topic.name.clone(),
         id: topic.id,
         settings: topic.settings.clone(),
-        partitions: topic.stretches.len() as i32,
+        partitions: topic.ranges.len() as i32,
     });
-    let mut records = metadata::records(&plan.others, plan.producer_id, restore.node_id);
+    let mut records = metadata::records(&plan.state, plan.producer_id, restore.node_id);
     // Earlier releases would compare unique values within each partition only.
     let mut all = plan.topics.iter();
-    // A view brings a higher level with it.
+    // A view already implies a higher `weir.version` level.
     let has_view = plan
         .topics
         .iter()
         .any(|topic| topic.settings.contains_key(tables::VIEW_SETTING));
-    if !has_view && all.any(|topic| tables::check_partitions(&topic.settings, topic.stretches.len()).is_err()) {
+    if !has_view && all.any(|topic| tables::check_partitions(&topic.settings, topic.ranges.len()).is_err()) {
         records.push(finalize());
     }
     records.extend(more_records);
@@ -261,17 +259,17 @@ async fn write<O: Origin>(
         None => seed.finish(&topics, records)?,
     }
     in_doubt.sort_unstable();
-    let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_ENDS}", some_of(&in_doubt)));
+    let in_doubt = (!in_doubt.is_empty()).then(|| format!("{}: {UNKNOWN_OUTCOME_NOTE}", abbreviate(&in_doubt)));
     restored.notes.extend(in_doubt);
     Ok(restored)
 }
 
-/// The ends of partitions that other brokers restore. Unless they have to be exact, nothing is read.
-async fn ends_of<O: Origin>(origin: &O, stretches: Vec<&RestoreRange>, are_exact: bool) -> Result<Ends, O::Error> {
-    let ends = stream::iter(stretches).map(|stretch| async move {
-        let end = origin.end_of(stretch, are_exact).await?;
-        let group = stretch.group;
-        Ok::<_, O::Error>(((stretch.topic.clone(), group.partition), (group.topic_id, end)))
+/// The end offsets of partitions that other brokers restore. Reads their files only if `are_exact`.
+async fn end_offsets<O: Origin>(origin: &O, ranges: Vec<&RestoreRange>, are_exact: bool) -> Result<LogEnds, O::Error> {
+    let ends = stream::iter(ranges).map(|range| async move {
+        let end = origin.end_offset(range, are_exact).await?;
+        let group = range.group;
+        Ok::<_, O::Error>(((range.topic.clone(), group.partition), (group.topic_id, end)))
     });
-    ends.buffer_unordered(SIDE_BY_SIDE).try_collect().await
+    ends.buffer_unordered(CONCURRENCY).try_collect().await
 }

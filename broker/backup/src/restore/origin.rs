@@ -3,8 +3,8 @@
 use bytes::Bytes;
 use node::{Seed, SeedError};
 
-use super::log::{self, Written};
-use super::offsets::{self, Ends};
+use super::log::{self, WriteResult};
+use super::offsets::{self, LogEnds};
 use super::range::RestoreRange;
 use crate::{Error, Progress, Store};
 
@@ -12,24 +12,24 @@ use crate::{Error, Progress, Store};
 pub(super) trait Origin {
     type Error: From<Error> + From<SeedError>;
 
-    /// Writes the log of a partition; `None` if it `is_to_stop` before the end.
+    /// Writes the log of a partition. Returns `None` if `should_stop` interrupts it.
     async fn write_log(
         &self,
         seed: &Seed,
         range: &RestoreRange,
         progress: Progress<'_>,
-        is_to_stop: impl Fn() -> bool,
-    ) -> Result<Option<Written>, Self::Error>;
+        should_stop: impl Fn() -> bool,
+    ) -> Result<Option<WriteResult>, Self::Error>;
 
-    /// The end of a partition that another broker restores. Unless it `is_exact`, nothing is read.
-    async fn end_of(&self, range: &RestoreRange, is_exact: bool) -> Result<i64, Self::Error>;
+    /// The end offset of a partition that another broker restores. Reads its files only if `is_exact`.
+    async fn end_offset(&self, range: &RestoreRange, is_exact: bool) -> Result<i64, Self::Error>;
 
-    /// Writes a partition of `__consumer_offsets`, beginning with `records`. Returns how many groups it has offsets of.
+    /// Writes a partition of `__consumer_offsets`, beginning with `records`. Returns the number of groups with offsets.
     async fn write_offsets(
         &self,
         seed: &Seed,
         range: &RestoreRange,
-        ends: &Ends,
+        ends: &LogEnds,
         records: Vec<(Bytes, Bytes)>,
     ) -> Result<usize, Self::Error>;
 }
@@ -42,12 +42,12 @@ impl Origin for Store {
         seed: &Seed,
         range: &RestoreRange,
         progress: Progress<'_>,
-        is_to_stop: impl Fn() -> bool,
-    ) -> Result<Option<Written>, Error> {
-        log::write(self, seed, range, progress, is_to_stop).await
+        should_stop: impl Fn() -> bool,
+    ) -> Result<Option<WriteResult>, Error> {
+        log::write(self, seed, range, progress, should_stop).await
     }
 
-    async fn end_of(&self, range: &RestoreRange, is_exact: bool) -> Result<i64, Error> {
+    async fn end_offset(&self, range: &RestoreRange, is_exact: bool) -> Result<i64, Error> {
         match is_exact {
             true => range.end_of_batches(self).await,
             false => Ok(range.end),
@@ -58,7 +58,7 @@ impl Origin for Store {
         &self,
         seed: &Seed,
         range: &RestoreRange,
-        ends: &Ends,
+        ends: &LogEnds,
         records: Vec<(Bytes, Bytes)>,
     ) -> Result<usize, Error> {
         offsets::write(self, seed, range, ends, records).await

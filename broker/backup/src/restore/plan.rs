@@ -1,7 +1,8 @@
-//! Which backups a restore is made of, which topics it has, and what of each.
+//! Plans a restore: selects the backups, topics and offset ranges.
 //!
-//! For a moment these are the last backup before it and the next. Settings, rules and quotas have no times, and are the earlier one's.
-//! So are the topics, and those of the later one that had records by then.
+//! A point-in-time restore uses the backups just before and after the target time. Settings, ACLs and quotas have no
+//! timestamps and come from the earlier backup. So do the topics, plus any topic of the later backup that had records
+//! by the target time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,47 +17,49 @@ use uuid::Uuid;
 
 use super::range::RestoreRange;
 use super::{Restored, Wanted, retention, table_transactions, unique};
-use crate::manifest::{self, Chain, ClusterState, Settings, began_after};
-use crate::{Error, Manifest, REGISTRY, SIDE_BY_SIDE, Store, TIERED, some_of};
+use crate::manifest::{self, ClusterState, PartitionBackup, Settings, began_after};
+use crate::{CONCURRENCY, Error, Manifest, REGISTRY_TOPIC, Store, TIERING_SETTING, abbreviate};
 
-const EARLIER: &str = "records from before that time may be missing: they were deleted before they were backed up";
-const ENDS_EARLY: &str =
+const MISSING_RECORDS_NOTE: &str =
+    "records from before that time may be missing: they were deleted before they were backed up";
+const ENDS_EARLY_NOTE: &str =
     "truncated before that time, at records that were compacted away; transactions may be partially restored";
-const OLD_OFFSETS: &str = "group offsets were compacted away: some may be older than that time, or missing";
-const CUT_BACK: &str = "restored from the earlier backup, because the log was truncated before the later one";
-const DELETED: &str = "restored from the earlier backup, because it was deleted before the later one";
-const NOT_YET: &str = "skipped: not in the earlier backup, and the later one has no record from before that time";
-const INHERITED: &str = "defaults from the old broker's configuration, such as retention, are now topic settings";
-const EXPIRED: &str = "has records older than its retention, which the broker deletes after startup; to keep them, start it with --set \
+const OLD_OFFSETS_NOTE: &str = "group offsets were compacted away: some may be older than that time, or missing";
+const TRUNCATED_NOTE: &str = "restored from the earlier backup, because the log was truncated before the later one";
+const DELETED_NOTE: &str = "restored from the earlier backup, because it was deleted before the later one";
+const CREATED_LATER_NOTE: &str =
+    "skipped: not in the earlier backup, and the later one has no record from before that time";
+const INHERITED_NOTE: &str = "defaults from the old broker's configuration, such as retention, are now topic settings";
+const EXPIRED_NOTE: &str = "has records older than its retention, which the broker deletes after startup; to keep them, start it with --set \
     log.retention.check.interval.ms=86400000 and raise retention.ms on the topic";
-const SHARED_VALUES: &str =
+const DUPLICATES_NOTE: &str =
     "two rows have the same value in a unique index; find them with `weir kv stats` and change one";
-pub(super) const UNTIERED: &str = "was tiered, and is restored with all records on the local disk and tiering off; the old remote store \
+pub(super) const UNTIERED_NOTE: &str = "was tiered, and is restored with all records on the local disk and tiering off; the old remote store \
     belongs to the old cluster, so set a new weir.remote.store, then remote.storage.enable=true on the topic";
-pub(super) const ONE_REPLICA: &str =
+pub(super) const ONE_REPLICA_NOTE: &str =
     "restored with one replica; in a cluster, add the others with `weir cluster replicate`";
 
-/// What a restore writes.
+/// The topics, offset ranges and cluster state that a restore writes.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     pub(super) backups: Vec<String>,
     pub(super) as_of_ms: i64,
     pub(super) topics: Vec<Topic>,
-    pub(super) others: ClusterState,
+    pub(super) state: ClusterState,
     pub(super) producer_id: i64,
     pub(super) notes: Vec<String>,
 }
 
-/// A topic in it.
+/// A topic to restore.
 #[derive(Debug)]
 pub(super) struct Topic {
     pub(super) name: String,
     pub(super) id: Uuid,
     pub(super) settings: Settings,
-    /// Its replication factor.
+    /// The replication factor.
     pub(super) replicas: usize,
-    pub(super) stretches: Vec<RestoreRange>,
-    /// What is to be told, each with the partition or topic that it is true of.
+    pub(super) ranges: Vec<RestoreRange>,
+    /// Warnings for the operator, as (message, topic or partition).
     pub(super) notes: Vec<(&'static str, String)>,
 }
 
@@ -68,30 +71,30 @@ struct AdjacentBackups {
 }
 
 impl Plan {
-    /// Reads what it takes to know that, and sees to it that all files are there.
-    pub(super) async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
-        let around = AdjacentBackups::of(store, wanted).await?;
+    /// Builds the plan and checks that all required files exist.
+    pub(super) async fn build(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
+        let around = AdjacentBackups::find(store, wanted).await?;
         let both = || around.earlier.iter().chain(&around.later);
         let first = both().next().ok_or_else(|| Error::NoBackup(store.to_string()))?;
         let mut named: BTreeMap<&str, [Option<&manifest::Topic>; 2]> = BTreeMap::new();
-        for (place, manifest) in [&around.earlier, &around.later].into_iter().enumerate() {
+        for (index, manifest) in [&around.earlier, &around.later].into_iter().enumerate() {
             for topic in manifest.iter().flat_map(|it| &it.topics) {
-                named.entry(&topic.name).or_default()[place] = Some(topic);
+                named.entry(&topic.name).or_default()[index] = Some(topic);
             }
         }
-        let asked: BTreeSet<&str> = wanted.topics.iter().map(String::as_str).collect();
-        let of_asked = asked.iter().filter_map(|name| named.get(*name));
-        let needs_registry = of_asked.flatten().flatten().any(|topic| has_schemas(&topic.settings));
-        let comes_along = |name: &str| is_internal_topic(name) || (needs_registry && name == REGISTRY);
-        named.retain(|name, _| asked.is_empty() || asked.contains(name) || comes_along(name));
+        let requested: BTreeSet<&str> = wanted.topics.iter().map(String::as_str).collect();
+        let selected = requested.iter().filter_map(|name| named.get(*name));
+        let needs_registry = selected.flatten().flatten().any(|topic| has_schemas(&topic.settings));
+        let is_implied = |name: &str| is_internal_topic(name) || (needs_registry && name == REGISTRY_TOPIC);
+        named.retain(|name, _| requested.is_empty() || requested.contains(name) || is_implied(name));
         let (mut topics, mut notes) = (Vec::new(), BTreeMap::<&str, Vec<String>>::new());
         for (name, [earlier, later]) in named {
-            match around.topic(store, earlier, later).await? {
+            match around.plan_topic(store, earlier, later).await? {
                 Some(topic) => topics.push(topic),
-                None => notes.entry(NOT_YET).or_default().push(name.to_owned()),
+                None => notes.entry(CREATED_LATER_NOTE).or_default().push(name.to_owned()),
             }
         }
-        if let Some(topic) = asked.iter().find(|name| topics.iter().all(|it| it.name != **name)) {
+        if let Some(topic) = requested.iter().find(|name| topics.iter().all(|it| it.name != **name)) {
             return Err(Error::NoSuchTopic {
                 id: first.id.clone(),
                 topic: (*topic).to_owned(),
@@ -99,46 +102,49 @@ impl Plan {
         }
         for topic in &mut topics {
             if topic.turn_tiering_off() {
-                topic.notes.push((UNTIERED, topic.name.clone()));
+                topic.notes.push((UNTIERED_NOTE, topic.name.clone()));
             }
         }
         let decisions = topics.extract_if(.., |it| it.name == TABLE_COMMITS_TOPIC).next();
         let decisions = decisions.filter(|_| topics.iter().any(|topic| says_table(&topic.settings)));
-        for (what, name) in topics.iter().chain(&decisions).flat_map(|topic| &topic.notes) {
-            notes.entry(what).or_default().push(name.clone());
+        for (note, name) in topics.iter().chain(&decisions).flat_map(|topic| &topic.notes) {
+            notes.entry(note).or_default().push(name.clone());
         }
-        if let Some(partitions) = notes.get(ENDS_EARLY).filter(|_| !wanted.accepts_loss) {
+        if let Some(partitions) = notes.get(ENDS_EARLY_NOTE).filter(|_| !wanted.accepts_loss) {
             return Err(Error::Compacted {
-                partitions: some_of(partitions),
+                partitions: abbreviate(partitions),
                 id: first.id.clone(),
             });
         }
-        let decisions = decisions.as_ref().map(|Topic { id, stretches, .. }| {
+        let decisions = decisions.as_ref().map(|Topic { id, ranges, .. }| {
             let has_it = |manifest: &&Manifest| manifest.topics.iter().any(|topic| topic.id == *id);
             let decided = both().filter(has_it).map(|manifest| manifest.decided).max();
-            (&stretches[0], stretches[0].end.min(decided.unwrap_or(0)))
+            (&ranges[0], ranges[0].end.min(decided.unwrap_or(0)))
         });
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        // Each may move an end that the other relies on. A cut is never undone, so this ends.
-        let shared = loop {
+        // Either step may move an end offset that the other relies on. A truncation is never undone, so the loop
+        // terminates.
+        let duplicates = loop {
             if let Some((log, decided)) = decisions {
-                table_transactions::carry_out(store, log, (decided, around.until_ms), &mut topics).await?;
+                table_transactions::apply_decisions(store, log, (decided, around.until_ms), &mut topics).await?;
             }
-            if let Some(shared) = unique::cut_conflicts(store, &mut topics, now_ms).await? {
-                break shared;
+            if let Some(duplicates) = unique::truncate_conflicts(store, &mut topics, now_ms).await? {
+                break duplicates;
             }
         };
         let expired = topics
             .iter()
             .filter(|topic| retention::has_expired(topic, &first.others, now_ms));
         let expired = expired.map(|topic| topic.name.clone()).collect();
-        for (what, names) in [(SHARED_VALUES, shared), (EXPIRED, expired)] {
+        for (note, names) in [(DUPLICATES_NOTE, duplicates), (EXPIRED_NOTE, expired)] {
             if !names.is_empty() {
-                notes.insert(what, names);
+                notes.insert(note, names);
             }
         }
         check_files(store, &topics).await?;
-        let notes = notes.iter().map(|(what, names)| format!("{}: {what}", some_of(names)));
+        let notes = notes
+            .iter()
+            .map(|(note, names)| format!("{}: {note}", abbreviate(names)));
         let mut notes: Vec<String> = notes.collect();
         match (&around.earlier, &around.later) {
             (_, None) if wanted.until_ms.is_some() => {
@@ -152,18 +158,18 @@ impl Plan {
             backups: both().map(|manifest| manifest.id.clone()).collect(),
             as_of_ms: around.later.as_ref().map_or(first.taken_ms, |_| around.until_ms),
             topics,
-            others: first.others.clone(),
+            state: first.others.clone(),
             producer_id: both().map(|manifest| manifest.producer_id).max().unwrap_or(0),
             notes,
         })
     }
 
-    /// Its topics without `__consumer_offsets`.
-    pub(super) fn topics_of_users(&self) -> impl Iterator<Item = &Topic> {
+    /// All topics except `__consumer_offsets`.
+    pub(super) fn user_topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.iter().filter(|topic| topic.name != CONSUMER_OFFSETS_TOPIC)
     }
 
-    /// What is known of the result before any log is written. `records` has the users.
+    /// The part of the result that is known before any log is written. Users are counted from `records`.
     pub(super) fn summary(&self, records: &[Record], layout: Option<&SeedLayout>) -> Restored {
         let users = records.iter().filter_map(|record| match record {
             Record::UserScramCredential(credential) => Some(&credential.name),
@@ -172,19 +178,19 @@ impl Plan {
         Restored {
             backups: self.backups.clone(),
             as_of_ms: self.as_of_ms,
-            topics: self.topics_of_users().count(),
+            topics: self.user_topics().count(),
             fingerprint: layout.map(|it| format!("{:08x}", it.fingerprint())),
-            rules: self.others.rules.len(),
-            quotas: self.others.quotas.len(),
+            rules: self.state.rules.len(),
+            quotas: self.state.quotas.len(),
             users: users.collect::<BTreeSet<_>>().len(),
-            notes: self.notes.iter().chain(&self.others.left_out).cloned().collect(),
+            notes: self.notes.iter().chain(&self.state.left_out).cloned().collect(),
             ..Restored::default()
         }
     }
 }
 
 impl AdjacentBackups {
-    async fn of(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
+    async fn find(store: &Store, wanted: &Wanted) -> Result<Self, Error> {
         let mut around = AdjacentBackups {
             earlier: None,
             later: None,
@@ -208,8 +214,9 @@ impl AdjacentBackups {
         Ok(around)
     }
 
-    /// The topic that had a name at the moment, of those that have it in the two backups.
-    async fn topic(
+    /// Plans the topic that had this name at the target time. It may have been created, deleted or recreated between
+    /// the backups.
+    async fn plan_topic(
         &self,
         store: &Store,
         earlier: Option<&manifest::Topic>,
@@ -217,121 +224,128 @@ impl AdjacentBackups {
     ) -> Result<Option<Topic>, Error> {
         if let Some(later) = later {
             let same = earlier.filter(|earlier| earlier.id == later.id);
-            let mut topic = self.between(store, same, later).await?;
-            let had = same.map_or(0, |earlier| earlier.partitions.len());
-            let has_records = |it: &RestoreRange| it.pieces.first().is_some_and(|piece| piece.base < it.end);
-            let has_grown = topic.stretches[had..].iter().any(has_records);
-            for stretch in &mut topic.stretches {
-                stretch.end = stretch.end.min(stretch.reach);
+            let mut topic = self.topic_at_time(store, same, later).await?;
+            let old_count = same.map_or(0, |earlier| earlier.partitions.len());
+            let has_records = |it: &RestoreRange| it.segments.first().is_some_and(|segment| segment.base < it.end);
+            let has_grown = topic.ranges[old_count..].iter().any(has_records);
+            for range in &mut topic.ranges {
+                range.end = range.end.min(range.max_end);
             }
             if has_grown || self.earlier.is_none() || is_internal_topic(&later.name) {
                 return Ok(Some(topic));
             }
             if same.is_some() {
-                topic.stretches.truncate(had);
+                topic.ranges.truncate(old_count);
                 return Ok(Some(topic));
             }
         }
         Ok(earlier.map(|earlier| {
-            let mut topic = Topic::of(earlier);
+            let mut topic = Topic::from_backup(earlier);
             topic
                 .notes
-                .extend(self.later.as_ref().map(|_| (DELETED, earlier.name.clone())));
+                .extend(self.later.as_ref().map(|_| (DELETED_NOTE, earlier.name.clone())));
             topic
         }))
     }
 
-    /// A topic as of the moment. Where a compacted partition lacks records, its reach is below its end.
-    async fn between(
+    /// Plans a topic as of the target time. If a compacted partition lacks records, its `max_end` is set below its
+    /// `end`.
+    async fn topic_at_time(
         &self,
         store: &Store,
         earlier: Option<&manifest::Topic>,
         later: &manifest::Topic,
     ) -> Result<Topic, Error> {
-        let mut topic = Topic::of(earlier.unwrap_or(later));
-        let had = earlier.map_or(&[][..], |earlier| &earlier.partitions);
-        topic.stretches.truncate(had.len());
-        for (chain, partition) in later.partitions.iter().zip(0..).skip(had.len()) {
-            let mut empty = Chain::default();
-            empty.begin_anew(chain.start);
+        let mut topic = Topic::from_backup(earlier.unwrap_or(later));
+        let previous = earlier.map_or(&[][..], |earlier| &earlier.partitions);
+        topic.ranges.truncate(previous.len());
+        for (backup, partition) in later.partitions.iter().zip(0..).skip(previous.len()) {
+            let mut empty = PartitionBackup::default();
+            empty.reset(backup.start);
             let topic_id = later.id;
-            (topic.stretches).push(RestoreRange::of(&later.name, GroupId { topic_id, partition }, &empty));
+            (topic.ranges).push(RestoreRange::new(&later.name, GroupId { topic_id, partition }, &empty));
         }
         let is_compacted = later.is_compacted || earlier.is_some_and(|earlier| earlier.is_compacted);
-        let pairs = topic.stretches.iter_mut().zip(&later.partitions).enumerate();
-        let going_on = stream::iter(pairs).map(|(index, (stretch, chain))| async move {
-            if had.get(index).is_some_and(|earlier| earlier.history != chain.history) {
-                return Ok(Some((CUT_BACK, stretch.name())));
+        let pairs = topic.ranges.iter_mut().zip(&later.partitions).enumerate();
+        let extended = stream::iter(pairs).map(|(index, (range, backup))| async move {
+            if previous
+                .get(index)
+                .is_some_and(|earlier| earlier.history != backup.history)
+            {
+                return Ok(Some((TRUNCATED_NOTE, range.name())));
             }
-            let what = match stretch.go_on(store, chain, self.until_ms).await? {
-                // No earlier backup has what lay before its start.
-                None if index >= had.len() && chain.start > 0 && !is_internal_topic(&stretch.topic) => Some(EARLIER),
+            let note = match range.extend_to_time(store, backup, self.until_ms).await? {
+                // No earlier backup has the records before the log start offset.
+                None if index >= previous.len() && backup.start > 0 && !is_internal_topic(&range.topic) => {
+                    Some(MISSING_RECORDS_NOTE)
+                }
                 None => None,
-                Some(_) if !is_compacted => Some(EARLIER),
-                // A group that is set back reads some records again, and loses none. What is left of its offsets is better than none.
-                Some(hole) if stretch.topic == CONSUMER_OFFSETS_TOPIC => {
-                    stretch.reach = if earlier.is_some() { hole } else { stretch.reach };
-                    Some(OLD_OFFSETS)
+                Some(_) if !is_compacted => Some(MISSING_RECORDS_NOTE),
+                // A group with older offsets rereads records but loses none, so stale offsets are better than none.
+                Some(hole) if range.topic == CONSUMER_OFFSETS_TOPIC => {
+                    range.max_end = if earlier.is_some() { hole } else { range.max_end };
+                    Some(OLD_OFFSETS_NOTE)
                 }
                 Some(hole) => {
-                    stretch.reach = hole;
-                    Some(ENDS_EARLY)
+                    range.max_end = hole;
+                    Some(ENDS_EARLY_NOTE)
                 }
             };
-            Ok::<_, Error>(what.map(|what| (what, stretch.name())))
+            Ok::<_, Error>(note.map(|note| (note, range.name())))
         });
-        let notes: Vec<_> = going_on.buffered(SIDE_BY_SIDE).try_collect().await?;
+        let notes: Vec<_> = extended.buffered(CONCURRENCY).try_collect().await?;
         topic.notes.extend(notes.into_iter().flatten());
         Ok(topic)
     }
 }
 
 impl Topic {
-    /// Returns whether it was on.
+    /// Returns whether tiering was enabled.
     pub(super) fn turn_tiering_off(&mut self) -> bool {
         let was_tiered = says_tiered(&self.settings);
         if was_tiered {
-            self.settings.remove(TIERED);
+            self.settings.remove(TIERING_SETTING);
             self.settings.remove("remote.log.copy.disable");
         }
         was_tiered
     }
 
-    /// As one backup has it.
-    pub(super) fn of(topic: &manifest::Topic) -> Self {
+    /// Plans a topic exactly as it is in one backup.
+    pub(super) fn from_backup(topic: &manifest::Topic) -> Self {
         let (name, topic_id) = (&topic.name, topic.id);
-        let chains = topic.partitions.iter().zip(0..);
-        let stretches = chains.map(|(chain, partition)| RestoreRange::of(name, GroupId { topic_id, partition }, chain));
+        let backups = topic.partitions.iter().zip(0..);
+        let ranges =
+            backups.map(|(backup, partition)| RestoreRange::new(name, GroupId { topic_id, partition }, backup));
         let (mut settings, mut notes) = (topic.settings.clone(), Vec::new());
         if !is_internal_topic(name) {
             settings.extend(topic.inherited.clone());
-            notes.extend((!topic.inherited.is_empty()).then(|| (INHERITED, name.clone())));
-            notes.extend((topic.replicas > 1).then(|| (ONE_REPLICA, name.clone())));
+            notes.extend((!topic.inherited.is_empty()).then(|| (INHERITED_NOTE, name.clone())));
+            notes.extend((topic.replicas > 1).then(|| (ONE_REPLICA_NOTE, name.clone())));
         }
         Topic {
             name: name.clone(),
             id: topic_id,
             settings,
             replicas: topic.replicas,
-            stretches: stretches.collect(),
+            ranges: ranges.collect(),
             notes,
         }
     }
 }
 
-/// What a list can tell is told before hours of writing.
+/// Checks file presence and sizes with one listing, to fail before hours of writing.
 async fn check_files(store: &Store, topics: &[Topic]) -> Result<(), Error> {
     let sizes = store.sizes().await?;
-    for stretch in topics.iter().flat_map(|topic| &topic.stretches) {
-        for piece in stretch.pieces.iter().filter(|piece| piece.base < stretch.end) {
-            let path = stretch.path(piece);
-            store.check_size(&path, piece, sizes.of(&path))?;
+    for range in topics.iter().flat_map(|topic| &topic.ranges) {
+        for segment in range.segments.iter().filter(|segment| segment.base < range.end) {
+            let path = range.path(segment);
+            store.check_size(&path, segment, sizes.of(&path))?;
         }
     }
     Ok(())
 }
 
-/// Whether the rows of a table cannot be read without the registry, which would also give their ids to other schemas.
+/// Whether a table's rows need the schema registry. An empty registry would also reassign their schema ids.
 fn has_schemas(settings: &Settings) -> bool {
     settings.get("kv.value").is_some_and(|values| values.trim() == "schema")
 }

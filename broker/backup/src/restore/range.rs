@@ -1,11 +1,11 @@
-//! The offset range that is restored of one partition, and its reader.
+//! The offset range to restore for one partition, and a reader for its batches.
 
 use bytes::Bytes;
 use storage::journal::GroupId;
 use storage::record_batch::{BatchHeader, Marker};
 
 use crate::batches::Batch;
-use crate::manifest::{Chain, Piece};
+use crate::manifest::{PartitionBackup, SegmentFile};
 use crate::{Error, Store};
 
 /// The part of one partition that is restored.
@@ -14,67 +14,67 @@ pub(super) struct RestoreRange {
     pub(super) topic: String,
     pub(super) group: GroupId,
     pub(super) start: i64,
-    /// Batches from here on are left out.
+    /// The exclusive end offset.
     pub(super) end: i64,
-    /// So far the end could be moved.
-    pub(super) reach: i64,
-    /// The end may be moved back as far as this.
+    /// The highest offset that `end` may be raised to.
+    pub(super) max_end: i64,
+    /// The lowest offset that `end` may be lowered to.
     pub(super) optional_from: Option<i64>,
     pub(super) leader_epoch: i32,
-    /// The brokers that had it, if the backup says so.
+    /// The original replica assignment; empty if the backup did not record it.
     pub(super) replicas: Vec<i32>,
-    /// Those of a later backup may begin with batches that the earlier has, too.
-    pub(super) pieces: Vec<Piece>,
+    /// Segments of a later backup may overlap those of the earlier one.
+    pub(super) segments: Vec<SegmentFile>,
     pub(super) undone: UndoneCommits,
-    /// Batches of rows that transactions of tables have yet to write.
-    pub(super) owed: Vec<Bytes>,
+    /// Batches of committed table transactions that must be appended after `end`.
+    pub(super) pending_rows: Vec<Bytes>,
 }
 
-/// The commit markers that do not count.
+/// Commit markers that are restored as aborts.
 #[derive(Debug, Clone, Default)]
 pub(super) struct UndoneCommits {
-    /// By their offsets, in order.
+    /// The markers' offsets, sorted.
     pub(super) offsets: Vec<i64>,
     pub(super) later: Option<LaterMarkers>,
 }
 
-/// The markers that are later than a moment, but for those that count in the backup before it.
+/// Selects the markers newer than `until_ms`, except those that the earlier backup restores as commits.
 #[derive(Debug, Clone)]
 pub(super) struct LaterMarkers {
     pub(super) until_ms: i64,
-    /// Where that backup ends.
+    /// The end offset of the earlier backup.
     pub(super) from: i64,
-    /// The offsets of those that do not count in it, in order.
+    /// The sorted offsets of the earlier backup's undone commits.
     pub(super) below: Vec<i64>,
 }
 
-/// Gives the batches of a stretch, each once and in order, a file at a time.
+/// Reads a range's batches in order and without duplicates, one segment at a time.
 pub(super) struct Reader<'a> {
     store: &'a Store,
-    stretch: &'a RestoreRange,
-    pieces: std::slice::Iter<'a, Piece>,
+    range: &'a RestoreRange,
+    segments: std::slice::Iter<'a, SegmentFile>,
     position: i64,
     end: i64,
 }
 
 impl RestoreRange {
-    /// All that a backup has of a partition.
-    pub(super) fn of(topic: &str, group: GroupId, chain: &Chain) -> Self {
+    /// The full range of a partition in one backup.
+    pub(super) fn new(topic: &str, group: GroupId, backup: &PartitionBackup) -> Self {
         RestoreRange {
             topic: topic.to_owned(),
             group,
-            start: chain.start,
-            end: chain.end,
-            reach: chain.end,
-            optional_from: chain.optional_from,
-            leader_epoch: chain.leader_epoch,
-            replicas: chain.replicas.clone(),
-            pieces: chain.pieces.clone(),
+            start: backup.start,
+            end: backup.end,
+            max_end: backup.end,
+            optional_from: backup.optional_from,
+            leader_epoch: backup.leader_epoch,
+            replicas: backup.replicas.clone(),
+            segments: backup.pieces.clone(),
             undone: UndoneCommits {
-                offsets: chain.undone.clone(),
+                offsets: backup.undone.clone(),
                 later: None,
             },
-            owed: Vec::new(),
+            pending_rows: Vec::new(),
         }
     }
 
@@ -82,25 +82,25 @@ impl RestoreRange {
         format!("{}-{}", self.topic, self.group.partition)
     }
 
-    pub(super) fn path(&self, piece: &Piece) -> String {
-        piece.path(&self.topic, self.group.partition)
+    pub(super) fn path(&self, segment: &SegmentFile) -> String {
+        segment.path(&self.topic, self.group.partition)
     }
 
-    /// Reads the batches that have offsets in a range.
+    /// Reads the batches that overlap `from..end`.
     pub(super) fn read<'a>(&'a self, store: &'a Store, from: i64, end: i64) -> Reader<'a> {
         Reader {
             store,
-            stretch: self,
-            pieces: self.pieces.iter(),
+            range: self,
+            segments: self.segments.iter(),
             position: from,
             end,
         }
     }
 
-    /// The offset after its last batch, which compaction may have left below its end. Normally reads one file.
+    /// The offset after the last batch, which may be below `end` after compaction. Normally reads one file.
     pub(super) async fn end_of_batches(&self, store: &Store) -> Result<i64, Error> {
-        for piece in self.pieces.iter().rev().filter(|piece| piece.base < self.end) {
-            let (mut reader, mut end) = (self.read(store, piece.base.max(self.start), self.end), None);
+        for segment in self.segments.iter().rev().filter(|segment| segment.base < self.end) {
+            let (mut reader, mut end) = (self.read(store, segment.base.max(self.start), self.end), None);
             while let Some(batches) = reader.next().await? {
                 end = batches.last().map(|batch| batch.header.next_offset()).or(end);
             }
@@ -111,8 +111,8 @@ impl RestoreRange {
         Ok(self.start)
     }
 
-    /// For what cannot be read though its checksums are right.
-    pub(super) fn senseless(&self, offset: i64, reason: impl ToString) -> Error {
+    /// The error for data that has valid checksums but cannot be decoded.
+    pub(super) fn corrupt_at(&self, offset: i64, reason: impl ToString) -> Error {
         Error::Damaged {
             file: format!("the backup of {} at offset {offset}", self.name()),
             reason: reason.to_string(),
@@ -121,29 +121,29 @@ impl RestoreRange {
 }
 
 impl Reader<'_> {
-    /// `None` at the end.
+    /// Returns the next segment's batches, or `None` at the end.
     pub(super) async fn next(&mut self) -> Result<Option<Vec<Batch>>, Error> {
         let (position, end) = (self.position, self.end);
-        let piece = self.pieces.find(|piece| piece.end > position);
-        let Some(piece) = piece.filter(|piece| piece.base.max(position) < end) else {
+        let segment = self.segments.find(|segment| segment.end > position);
+        let Some(segment) = segment.filter(|segment| segment.base.max(position) < end) else {
             return Ok(None);
         };
-        let mut batches = self.store.batches(&self.stretch.path(piece), piece).await?;
+        let mut batches = self.store.batches(&self.range.path(segment), segment).await?;
         batches.retain(|batch| batch.header.next_offset() > position && batch.header.base_offset < end);
-        self.position = piece.end;
+        self.position = segment.end;
         Ok(Some(batches))
     }
 }
 
 impl UndoneCommits {
-    /// The marker in a batch, as it counts.
+    /// Decodes a transaction marker, turning an undone commit into an abort.
     pub(super) fn marker(&self, batch: &Batch) -> Option<Marker> {
         let marker = Marker::read(&batch.header, &batch.bytes)?;
-        let commits = marker.commits && !self.has(&batch.header);
+        let commits = marker.commits && !self.contains(&batch.header);
         Some(Marker { commits, ..marker })
     }
 
-    fn has(&self, marker: &BatchHeader) -> bool {
+    fn contains(&self, marker: &BatchHeader) -> bool {
         let offset = marker.base_offset;
         let is_later = |LaterMarkers { until_ms, from, below }: &LaterMarkers| {
             marker.max_timestamp > *until_ms && (offset >= *from || below.binary_search(&offset).is_ok())

@@ -8,18 +8,18 @@ use crate::DEFAULT_RETENTION_MS;
 use crate::manifest::ClusterState;
 
 /// Whether a whole file of the topic is older than its retention, on a broker without a configuration file.
-pub(super) fn has_expired(topic: &Topic, others: &ClusterState, now_ms: i64) -> bool {
+pub(super) fn has_expired(topic: &Topic, state: &ClusterState, now_ms: i64) -> bool {
     let setting = |name: &str| {
-        let mut defaults = (others.settings.iter()).filter(|(kind, ..)| *kind == ResourceType::Broker.code());
+        let mut defaults = (state.settings.iter()).filter(|(kind, ..)| *kind == ResourceType::Broker.code());
         let default = defaults.find_map(|(.., settings)| settings.get(&format!("log.{name}")));
         topic.settings.get(name).or(default)
     };
     let deletes = setting("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
     let retention_ms = setting("retention.ms").and_then(|ms| ms.trim().parse().ok());
     let retention_ms = retention_ms.unwrap_or(DEFAULT_RETENTION_MS);
-    let mut pieces = topic.stretches.iter().flat_map(|stretch| &stretch.pieces);
+    let mut segments = topic.ranges.iter().flat_map(|range| &range.segments);
     deletes
         && retention_ms >= 0
         && !is_internal_topic(&topic.name)
-        && pieces.any(|piece| (0..now_ms.saturating_sub(retention_ms)).contains(&piece.newest_ms))
+        && segments.any(|segment| (0..now_ms.saturating_sub(retention_ms)).contains(&segment.newest_ms))
 }

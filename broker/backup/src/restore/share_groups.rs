@@ -13,30 +13,30 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 use weir_coordinator::group::ShareGroupSeed;
 
-use super::offsets::{Ends, write_records};
+use super::offsets::{LogEnds, write_records};
 use crate::Error;
 use crate::manifest::Shares;
 
 /// The default of `share.coordinator.state.topic.segment.bytes`.
 const SEGMENT_BYTES: &str = "104857600";
 
-/// Keys and values by the partition that they go to.
+/// Record keys and values, by target partition.
 type Records = BTreeMap<i32, Vec<(Bytes, Bytes)>>;
 
 /// The records of the restored share groups.
 #[derive(Debug, Default)]
 pub(super) struct ShareRecords {
     pub(super) groups: usize,
-    /// For `__consumer_offsets`.
-    pub(super) of_groups: Records,
-    /// For `__share_group_state`.
-    of_states: Records,
+    /// Records for `__consumer_offsets`.
+    pub(super) group_records: Records,
+    /// Records for `__share_group_state`.
+    state_records: Records,
     state_partitions: i32,
 }
 
 impl ShareRecords {
     /// `group_partitions` is the number of partitions of `__consumer_offsets`.
-    pub(super) fn new(shares: &Shares, ends: &Ends, group_partitions: i32) -> Self {
+    pub(super) fn new(shares: &Shares, ends: &LogEnds, group_partitions: i32) -> Self {
         let (state_partitions, now_ms) = (shares.state_partitions, Timestamp::now().as_millisecond());
         let mut records = ShareRecords {
             state_partitions,
@@ -55,11 +55,15 @@ impl ShareRecords {
                 let seed = seed.get_or_insert_with(|| ShareGroupSeed::new(group));
                 let (name, key, value) = seed.add(&start.topic, (*id, start.partition), start.offset.min(*end), now_ms);
                 let partition = offsets_partition(&name.to_string(), state_partitions);
-                records.of_states.entry(partition).or_default().push((key, value));
+                records.state_records.entry(partition).or_default().push((key, value));
             }
             if let Some(seed) = seed {
                 let partition = offsets_partition(group, group_partitions);
-                records.of_groups.entry(partition).or_default().extend(seed.records());
+                records
+                    .group_records
+                    .entry(partition)
+                    .or_default()
+                    .extend(seed.records());
                 records.groups += 1;
             }
         }
@@ -68,14 +72,14 @@ impl ShareRecords {
 
     /// Writes the logs of `__share_group_state`.
     pub(super) fn write_states(&mut self, seed: &Seed, topic_id: Uuid) -> Result<(), Error> {
-        for (partition, records) in std::mem::take(&mut self.of_states) {
+        for (partition, records) in std::mem::take(&mut self.state_records) {
             let log = seed.log(SHARE_GROUP_STATE_TOPIC, GroupId { topic_id, partition }, 0);
             write_records(log, records, 0)?;
         }
         Ok(())
     }
 
-    /// That topic, unless there are no groups.
+    /// The definition of `__share_group_state`, or `None` if there are no share groups.
     pub(super) fn states_topic(&self, topic_id: Uuid) -> Option<SeedTopic> {
         let settings = [
             ("cleanup.policy", "compact"),

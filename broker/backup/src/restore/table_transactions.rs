@@ -1,8 +1,8 @@
 //! Restores each table transaction completely or not at all.
 //!
-//! They are in order in `__table_commits`, and those below an offset count. A partition ends at or behind all that these rest on, and
-//! before the first row of any other: that was written when they had been decided. Their rows that lie behind the end are added to it,
-//! as a broker does that starts after a kill.
+//! `__table_commits` orders the commit decisions, and those below a cutoff offset are restored. Each partition must
+//! include all records that these transactions depend on, and end before the first row of any later transaction.
+//! Restored transactions' rows beyond that end are appended, as in a broker's crash recovery.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -17,72 +17,74 @@ use super::range::RestoreRange;
 use crate::batches::Batch;
 use crate::{Error, Store};
 
-/// Of a decision that was deleted so shortly before the moment the rows are looked for all the same: their broker has another clock.
-const CLOCKS_DIFFER_MS: i64 = 10_000;
+/// Decisions deleted this shortly before the target time are still checked for missing rows, because broker clocks
+/// differ.
+const MAX_CLOCK_SKEW_MS: i64 = 10_000;
 
-/// A decision that counts.
-struct CountedDecision {
+/// A commit decision below the cutoff offset.
+struct IncludedDecision {
     offset: i64,
     decision: Decision,
-    /// Then all its rows were written.
+    /// A decision is deleted after all its rows have been written.
     is_deleted: bool,
 }
 
 /// The decisions that concern one partition.
 #[derive(Default)]
 struct PartitionDecisions {
-    /// The mark and the rows of those that count, and whether they were written, in the order of the decisions.
-    counted: Vec<(u64, DecisionPart, bool)>,
-    /// The marks of others whose rows may lie below the end, and from where on.
-    others: HashMap<u64, i64>,
+    /// The restored decisions in commit order, as (mark, rows, whether the rows were written).
+    included: Vec<(u64, DecisionPart, bool)>,
+    /// Later decisions whose rows may lie below the end offset: maps each mark to the lowest offset that its rows can
+    /// have.
+    excluded: HashMap<u64, i64>,
 }
 
-/// Moves the ends of the topics' partitions, and notes the rows that are owed, for the decisions of `log` below `decided`.
-pub(super) async fn carry_out(
+/// Adjusts each partition's end offset and pending rows to match the decisions in `log` below `decided`.
+pub(super) async fn apply_decisions(
     store: &Store,
     log: &RestoreRange,
     (decided, until_ms): (i64, i64),
     topics: &mut [Topic],
 ) -> Result<(), Error> {
-    let stretches = topics.iter_mut().flat_map(|topic| &mut topic.stretches);
-    let mut stretches: HashMap<GroupId, &mut RestoreRange> = stretches.map(|it| (it.group, it)).collect();
-    let mut said: BTreeMap<GroupId, PartitionDecisions> = BTreeMap::new();
-    let (mut standing, mut counted) = (HashMap::<Bytes, CountedDecision>::new(), Vec::new());
-    let mut reader = log.read(store, log.start, log.reach);
+    let ranges = topics.iter_mut().flat_map(|topic| &mut topic.ranges);
+    let mut ranges: HashMap<GroupId, &mut RestoreRange> = ranges.map(|it| (it.group, it)).collect();
+    let mut decisions: BTreeMap<GroupId, PartitionDecisions> = BTreeMap::new();
+    let (mut live, mut included) = (HashMap::<Bytes, IncludedDecision>::new(), Vec::new());
+    let mut reader = log.read(store, log.start, log.max_end);
     while let Some(batches) = reader.next().await? {
         for batch in batches {
-            let senseless = |error| log.senseless(batch.header.base_offset, error);
-            for record in Records::new(&batch.bytes, MAX_DECOMPRESSED_BYTES).map_err(senseless)? {
-                let record = record.map_err(senseless)?;
+            let corrupt = |error| log.corrupt_at(batch.header.base_offset, error);
+            for record in Records::new(&batch.bytes, MAX_DECOMPRESSED_BYTES).map_err(corrupt)? {
+                let record = record.map_err(corrupt)?;
                 let (offset, key) = (record.offset, record.key.unwrap_or_default());
                 let Some(value) = record.value else {
-                    let deleted = (offset < decided).then(|| standing.remove(&key)).flatten();
-                    let recent = deleted.filter(|_| record.timestamp > until_ms - CLOCKS_DIFFER_MS);
-                    counted.extend(recent.map(|it| CountedDecision { is_deleted: true, ..it }));
+                    let deleted = (offset < decided).then(|| live.remove(&key)).flatten();
+                    let recent = deleted.filter(|_| record.timestamp > until_ms - MAX_CLOCK_SKEW_MS);
+                    included.extend(recent.map(|it| IncludedDecision { is_deleted: true, ..it }));
                     continue;
                 };
-                // The note that a cluster has begun with such transactions.
+                // An empty value only records that the cluster has started using such transactions.
                 if value.is_empty() {
                     continue;
                 }
                 let decision = Decision::decode(value).ok_or_else(|| Error::Future(log.name()))?;
                 for part in &decision.parts {
-                    let Some(stretch) = stretches.get_mut(&part.partition) else {
+                    let Some(range) = ranges.get_mut(&part.partition) else {
                         continue;
                     };
                     if offset < decided {
-                        stretch.end = stretch.end.max(part.from.min(stretch.reach));
-                        stretch.optional_from = stretch.optional_from.map(|from| from.max(part.from));
-                    } else if part.from < stretch.end {
-                        let others = &mut said.entry(part.partition).or_default().others;
-                        others.insert(decision.mark, part.from);
+                        range.end = range.end.max(part.from.min(range.max_end));
+                        range.optional_from = range.optional_from.map(|from| from.max(part.from));
+                    } else if part.from < range.end {
+                        let excluded = &mut decisions.entry(part.partition).or_default().excluded;
+                        excluded.insert(decision.mark, part.from);
                     }
                 }
                 if offset < decided {
                     let is_deleted = false;
-                    standing.insert(
+                    live.insert(
                         key,
-                        CountedDecision {
+                        IncludedDecision {
                             offset,
                             decision,
                             is_deleted,
@@ -92,46 +94,46 @@ pub(super) async fn carry_out(
             }
         }
     }
-    counted.extend(standing.into_values());
-    counted.sort_unstable_by_key(|it| it.offset);
-    for CountedDecision {
+    included.extend(live.into_values());
+    included.sort_unstable_by_key(|it| it.offset);
+    for IncludedDecision {
         decision, is_deleted, ..
-    } in counted
+    } in included
     {
         for part in decision.parts {
-            let said = said.entry(part.partition).or_default();
-            // A start may have written the decision once more.
-            said.others.remove(&decision.mark);
-            said.counted.push((decision.mark, part, is_deleted));
+            let decisions = decisions.entry(part.partition).or_default();
+            // A restart may have written the same decision again.
+            decisions.excluded.remove(&decision.mark);
+            decisions.included.push((decision.mark, part, is_deleted));
         }
     }
-    for (group, said) in said {
-        if let Some(stretch) = stretches.get_mut(&group) {
-            mend(store, stretch, said).await?;
+    for (group, decisions) in decisions {
+        if let Some(range) = ranges.get_mut(&group) {
+            adjust_range(store, range, decisions).await?;
         }
     }
     Ok(())
 }
 
-async fn mend(
+async fn adjust_range(
     store: &Store,
-    stretch: &mut RestoreRange,
-    PartitionDecisions { counted, others }: PartitionDecisions,
+    range: &mut RestoreRange,
+    PartitionDecisions { included, excluded }: PartitionDecisions,
 ) -> Result<(), Error> {
-    let froms = counted.iter().map(|(_, part, _)| part.from);
-    let from = froms.chain(others.values().copied()).min().unwrap_or(stretch.end);
-    let mut found: HashMap<u64, Option<i64>> = counted.iter().map(|(mark, ..)| (*mark, None)).collect();
-    let mut written: HashSet<u64> = counted.iter().filter(|it| it.2).map(|(mark, ..)| *mark).collect();
-    let (mut end, mut position) = (stretch.end, from);
-    let mut reader = stretch.read(store, from, stretch.reach);
+    let froms = included.iter().map(|(_, part, _)| part.from);
+    let from = froms.chain(excluded.values().copied()).min().unwrap_or(range.end);
+    let mut found: HashMap<u64, Option<i64>> = included.iter().map(|(mark, ..)| (*mark, None)).collect();
+    let mut written: HashSet<u64> = included.iter().filter(|it| it.2).map(|(mark, ..)| *mark).collect();
+    let (mut end, mut position) = (range.end, from);
+    let mut reader = range.read(store, from, range.max_end);
     while (position < end || !written.is_empty())
         && let Some(batches) = reader.next().await?
     {
         for batch in batches {
             position = batch.header.next_offset();
-            let Some(mark) = mark_of(&batch) else { continue };
+            let Some(mark) = commit_mark(&batch) else { continue };
             written.remove(&mark);
-            if others.contains_key(&mark) {
+            if excluded.contains_key(&mark) {
                 end = end.min(batch.header.base_offset);
             } else if let Some(offset) = found.get_mut(&mark) {
                 offset.get_or_insert(batch.header.base_offset);
@@ -139,21 +141,21 @@ async fn mend(
         }
     }
     // Rows that were written and are not found have been overwritten or deleted since.
-    let is_owed = |(mark, part, is_written): &(u64, DecisionPart, bool)| match found[mark] {
+    let is_pending = |(mark, part, is_written): &(u64, DecisionPart, bool)| match found[mark] {
         Some(offset) => offset >= end,
-        None => !is_written && (stretch.start..=end).contains(&part.from),
+        None => !is_written && (range.start..=end).contains(&part.from),
     };
-    stretch.owed = counted
+    range.pending_rows = included
         .into_iter()
-        .filter(is_owed)
+        .filter(is_pending)
         .map(|(_, part, _)| part.rows)
         .collect();
-    stretch.end = end;
+    range.end = end;
     Ok(())
 }
 
-/// The mark of the decision whose rows a batch has.
-fn mark_of(batch: &Batch) -> Option<u64> {
+/// Reads the commit header that links a batch to its decision.
+fn commit_mark(batch: &Batch) -> Option<u64> {
     let first = Records::new(&batch.bytes, MAX_DECOMPRESSED_BYTES).ok()?.next()?.ok()?;
     let mark = first.headers.iter().find(|header| header.key == COMMIT_HEADER)?;
     u64::from_str_radix(str::from_utf8(mark.value.as_deref()?).ok()?, 16).ok()

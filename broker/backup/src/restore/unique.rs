@@ -1,7 +1,8 @@
-//! Unique indexes over several partitions.
+//! Keeps unique indexes valid across the partitions of a restored table.
 //!
-//! Partitions do not end at the same instant. So a backup can have the write that took a value in one partition, and lack the earlier
-//! write that freed it in another. The later write was then made while the backup ran, and its partition is cut before it.
+//! Partitions' end offsets are not read atomically. A backup may thus contain the write that claimed a value in one
+//! partition, but not the earlier write that freed it in another. The later write then happened during the backup, and
+//! its partition is truncated before it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -16,34 +17,39 @@ use super::range::RestoreRange;
 use crate::batches::Batch;
 use crate::{Error, Store};
 
-/// The write by which a row took a value. The greater one is the later.
+/// The write with which a row claimed a unique value. Later claims compare greater.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
-    /// Whether it was written while the backup ran, so that the partition can be cut before it.
+    /// Whether the write happened during the backup, so that it may be truncated.
     is_optional: bool,
     timestamp: i64,
     partition: usize,
     batch_offset: i64,
 }
 
-/// The unique values of each row of a partition, as digests, by its key.
+/// Maps each row key of a partition to the digests of its unique values.
 type Rows = HashMap<Box<[u8]>, Vec<(u128, Claim)>>;
 
-/// Cuts partitions before writes that take another row's value. `None` if it did: the cut may have removed writes that freed other
-/// values, so it has to be called again. Otherwise the names of the tables in which rows share a value that no cut removes.
-pub(super) async fn cut_conflicts(
+/// Truncates partitions before writes that violate a unique index. Returns `None` if it truncated any, and must then be
+/// called again, since the removed writes may have freed other values. Otherwise returns the tables with duplicates
+/// that truncation cannot fix.
+pub(super) async fn truncate_conflicts(
     store: &Store,
     topics: &mut [Topic],
     now_ms: i64,
 ) -> Result<Option<Vec<String>>, Error> {
-    let (mut has_cut, mut shared) = (false, Vec::new());
-    for topic in topics.iter_mut().filter(|topic| topic.stretches.len() > 1) {
+    let (mut truncated, mut duplicates) = (false, Vec::new());
+    for topic in topics.iter_mut().filter(|topic| topic.ranges.len() > 1) {
         let Some(unique) = UniqueValues::of(&topic.settings) else {
             continue;
         };
         let (mut first_claims, mut conflicts) = (HashMap::<u128, Claim>::new(), Vec::new());
-        for stretch in &topic.stretches {
-            for (value, claim) in rows(store, stretch, &unique, now_ms).await?.into_values().flatten() {
+        for range in &topic.ranges {
+            for (value, claim) in read_claims(store, range, &unique, now_ms)
+                .await?
+                .into_values()
+                .flatten()
+            {
                 match first_claims.entry(value) {
                     Entry::Vacant(free) => _ = free.insert(claim),
                     Entry::Occupied(mut taken) => {
@@ -54,49 +60,49 @@ pub(super) async fn cut_conflicts(
                 }
             }
         }
-        shared.extend((!conflicts.is_empty()).then(|| topic.name.clone()));
+        duplicates.extend((!conflicts.is_empty()).then(|| topic.name.clone()));
         for claim in conflicts.iter().filter(|claim| claim.is_optional) {
-            let stretch = &mut topic.stretches[claim.partition];
-            stretch.end = stretch.end.min(claim.batch_offset);
-            stretch.reach = stretch.end;
-            has_cut = true;
+            let range = &mut topic.ranges[claim.partition];
+            range.end = range.end.min(claim.batch_offset);
+            range.max_end = range.end;
+            truncated = true;
         }
     }
-    Ok((!has_cut).then_some(shared))
+    Ok((!truncated).then_some(duplicates))
 }
 
-async fn rows(store: &Store, stretch: &RestoreRange, unique: &UniqueValues, now_ms: i64) -> Result<Rows, Error> {
+async fn read_claims(store: &Store, range: &RestoreRange, unique: &UniqueValues, now_ms: i64) -> Result<Rows, Error> {
     let mut rows = Rows::new();
     let mut apply = |batch: &Batch, is_optional: bool| {
         let claim = Claim {
             timestamp: batch.header.max_timestamp,
             is_optional,
-            partition: stretch.group.partition as usize,
+            partition: range.group.partition as usize,
             batch_offset: batch.header.base_offset,
         };
-        let senseless = |error| stretch.senseless(claim.batch_offset, error);
-        for record in Records::new(&batch.bytes, MAX_DECOMPRESSED_BYTES).map_err(senseless)? {
-            let record = record.map_err(senseless)?;
-            write(&mut rows, &record, unique.of_record(&record, now_ms), claim);
+        let corrupt = |error| range.corrupt_at(claim.batch_offset, error);
+        for record in Records::new(&batch.bytes, MAX_DECOMPRESSED_BYTES).map_err(corrupt)? {
+            let record = record.map_err(corrupt)?;
+            update_claims(&mut rows, &record, unique.of_record(&record, now_ms), claim);
         }
         Ok::<_, Error>(())
     };
-    let mut reader = stretch.read(store, stretch.start, stretch.end);
+    let mut reader = range.read(store, range.start, range.end);
     while let Some(batches) = reader.next().await? {
         // A table with a unique index refuses Kafka transactions.
         for batch in batches.iter().filter(|it| !it.header.attributes.is_control()) {
-            let is_optional = (stretch.optional_from).is_some_and(|from| batch.header.base_offset >= from);
+            let is_optional = (range.optional_from).is_some_and(|from| batch.header.base_offset >= from);
             apply(batch, is_optional)?;
         }
     }
-    for owed in stretch.owed.iter().map(Bytes::clone).map(Batch::of) {
-        apply(&owed.map_err(|reason| stretch.senseless(stretch.end, reason))?, false)?;
+    for pending in range.pending_rows.iter().map(Bytes::clone).map(Batch::parse) {
+        apply(&pending.map_err(|reason| range.corrupt_at(range.end, reason))?, false)?;
     }
     Ok(rows)
 }
 
-/// A row has these values from now on. Those that it had before keep their claim.
-fn write(rows: &mut Rows, record: &Record, values: Vec<u128>, claim: Claim) {
+/// Replaces a row's unique values. Unchanged values keep their original claim.
+fn update_claims(rows: &mut Rows, record: &Record, values: Vec<u128>, claim: Claim) {
     let Some(key) = record.key.as_deref() else { return };
     let before = rows.remove(key).unwrap_or_default();
     let claimed = |value: u128| {

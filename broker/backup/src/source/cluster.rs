@@ -1,4 +1,4 @@
-//! A cluster, asked in Kafka's protocol.
+//! Implements [`Source`] with the Kafka client.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +17,13 @@ use super::{Fetched, ListedTopic, Offsets, Source, TopicSettings, cluster_state,
 use crate::manifest::ClusterState;
 use crate::{DEFAULT_RETENTION_MS, Error};
 
-/// Those of the brokers' own topics that are copied.
-const OWN_TOPICS: [&str; 2] = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC];
-/// The sources of a default that a restored broker lacks: set for one running broker, or in its configuration file.
-const OF_ONE_BROKER: [ConfigSource; 2] = [ConfigSource(2), ConfigSource(4)];
-/// The settings that decide which records a topic keeps and accepts. The others are about the machine, or the number of replicas.
-const OF_RECORDS: [&str; 11] = [
+/// The internal topics that are backed up.
+const INTERNAL_TOPICS: [&str; 2] = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC];
+/// Config sources that a restored broker lacks: per-broker dynamic configs and the static configuration file.
+const PER_BROKER_SOURCES: [ConfigSource; 2] = [ConfigSource(2), ConfigSource(4)];
+/// The settings that determine which records a topic keeps and accepts. Other defaults depend on the machine or the
+/// replica count.
+const INHERITED_SETTINGS: [&str; 11] = [
     "cleanup.policy",
     "delete.retention.ms",
     "max.compaction.lag.ms",
@@ -35,11 +36,11 @@ const OF_RECORDS: [&str; 11] = [
     "retention.bytes",
     "retention.ms",
 ];
-/// Before a broker is asked again that does not know a topic which others know.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The delay before a retry, for example while a broker's metadata lags.
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
-/// A cluster, asked in Kafka's protocol.
+/// A backup source that reads a cluster over the Kafka protocol.
 #[derive(Debug)]
 pub struct ClusterSource {
     cluster: Arc<Cluster>,
@@ -48,7 +49,6 @@ pub struct ClusterSource {
 }
 
 impl ClusterSource {
-    /// Nothing is asked yet.
     pub fn new(cluster: Arc<Cluster>) -> Self {
         ClusterSource {
             cluster,
@@ -62,22 +62,22 @@ impl ClusterSource {
         ClusterSource { includes_users, ..self }
     }
 
-    /// Asks until it is answered, or until the topic is gone: then `None`.
-    async fn unless_gone<T>(
+    /// Retries `attempt` while it fails with an unknown topic. Returns `None` if the topic was deleted.
+    async fn retry_unless_deleted<T>(
         &self,
         topic: &ListedTopic,
-        mut ask: impl AsyncFnMut() -> Result<T, ClientError>,
+        mut attempt: impl AsyncFnMut() -> Result<T, ClientError>,
     ) -> Result<Option<T>, Error> {
         let began = Instant::now();
         loop {
-            match ask().await {
-                Err(error) if is_unknown(&error) && began.elapsed() < self.cluster.timeout() => {}
-                answer => return Ok(Some(answer?)),
+            match attempt().await {
+                Err(error) if is_unknown_topic(&error) && began.elapsed() < self.cluster.timeout() => {}
+                response => return Ok(Some(response?)),
             }
             if self.topics().await?.iter().all(|it| it.id != topic.id) {
                 return Ok(None);
             }
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -85,7 +85,7 @@ impl ClusterSource {
         matches!(self.describe(topic).await, Ok(Some(it)) if says_tiered(&it.settings))
     }
 
-    /// One try. The leader is looked up anew after any that fails.
+    /// A single fetch attempt. A failure invalidates the cached leader.
     async fn fetch_once(&self, partition: &TopicPartition, request: &FetchRequest) -> Result<Fetched, ClientError> {
         let subject = || format!("{}-{}", partition.0, partition.1);
         let known = self.leaders.borrow_mut().remove(partition);
@@ -99,9 +99,9 @@ impl ClusterSource {
             }
         };
         loop {
-            let answer = self.cluster.broker(leader).await?.call(request).await?;
-            check(answer.error_code, subject)?;
-            let data = answer.responses.into_iter().flat_map(|it| it.partitions).next();
+            let response = self.cluster.broker(leader).await?.call(request).await?;
+            check(response.error_code, subject)?;
+            let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
             let (code, records) = data.map_or((0, None), |it| (it.error_code, it.records));
             if code == ErrorCode::OFFSET_OUT_OF_RANGE.0 {
                 return Ok(Fetched::Nothing);
@@ -112,11 +112,11 @@ impl ClusterSource {
                     self.leaders.borrow_mut().insert(partition.clone(), leader);
                     return Ok(Fetched::Batches(records, leader));
                 }
-                // What a quota leaves out comes after the pause.
-                None if answer.throttle_time_ms > 0 => {
-                    tokio::time::sleep(Duration::from_millis(answer.throttle_time_ms.unsigned_abs().into())).await;
+                // Throttled by a quota: wait, then fetch again.
+                None if response.throttle_time_ms > 0 => {
+                    tokio::time::sleep(Duration::from_millis(response.throttle_time_ms.unsigned_abs().into())).await;
                 }
-                // Not yet: a new leader is learning what is committed, or the records are being downloaded.
+                // Retriable: a new leader's high watermark still lags, or the records are being downloaded.
                 None => return Err(ClientError::NoLeader { subject: subject() }),
             }
         }
@@ -129,20 +129,21 @@ impl Source for ClusterSource {
     }
 
     async fn cluster_id(&self) -> Result<String, Error> {
-        // A list leaves out in silence what may not be seen: these are asked for by name.
+        // A full listing silently omits unauthorized topics, so request the internal topics by name.
         let own = [CONSUMER_OFFSETS_TOPIC, TABLE_COMMITS_TOPIC, TRANSACTION_STATE_TOPIC];
-        let ask = async || self.cluster.metadata(Some(&own), false).await;
-        let answer = self.cluster.retry(Effect::None, ask).await?;
-        for topic in (answer.topics.iter()).filter(|it| it.error_code == TOPIC_AUTHORIZATION_FAILED) {
+        let attempt = async || self.cluster.metadata(Some(&own), false).await;
+        let response = self.cluster.retry(Effect::None, attempt).await?;
+        for topic in (response.topics.iter()).filter(|it| it.error_code == TOPIC_AUTHORIZATION_FAILED) {
             let name = topic.name.as_ref().map_or("", |name| name.as_str());
             check(topic.error_code, || format!("topic {name}"))?;
         }
-        Ok(answer.cluster_id.map(|id| id.to_string()).unwrap_or_default())
+        Ok(response.cluster_id.map(|id| id.to_string()).unwrap_or_default())
     }
 
     async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
         let mut topics = self.cluster.topics_with_target_replicas().await?;
-        topics.retain(|it| !it.partitions.is_empty() && (!it.is_internal || OWN_TOPICS.contains(&it.name.as_str())));
+        topics
+            .retain(|it| !it.partitions.is_empty() && (!it.is_internal || INTERNAL_TOPICS.contains(&it.name.as_str())));
         let mut leaders = self.leaders.borrow_mut();
         let listed = topics.into_iter().map(|topic| {
             let led = topic.partitions.iter().filter_map(|it| Some((it.index, it.leader?)));
@@ -160,12 +161,12 @@ impl Source for ClusterSource {
 
     async fn describe(&self, topic: &ListedTopic) -> Result<Option<TopicSettings>, Error> {
         let resource = Resource::topic(&topic.name);
-        let ask = async || self.cluster.configs(&resource, false).await;
-        let Some(entries) = self.unless_gone(topic, ask).await? else {
+        let attempt = async || self.cluster.configs(&resource, false).await;
+        let Some(entries) = self.retry_unless_deleted(topic, attempt).await? else {
             return Ok(None);
         };
         let value = |name: &str| entries.iter().find(|it| it.name == name)?.value.as_deref();
-        // No link is in a backup: what one keeps is restored as a topic like any other.
+        // Cluster links are not backed up, so a mirror topic is restored as an ordinary topic.
         let own =
             (entries.iter()).filter(|it| it.source.is_set(ResourceKind::Topic) && !it.name.starts_with("weir.link"));
         let inherited = entries.iter().filter(|it| is_inherited(it));
@@ -187,22 +188,22 @@ impl Source for ClusterSource {
             let partitions = topics.iter().flat_map(|topic| {
                 (0..topic.leader_epochs.len() as i32).map(move |index| ((topic.name.clone(), index), which))
             });
-            let asked: Vec<_> = partitions.collect();
-            match self.cluster.offsets(&asked, false).await {
-                Err(error) if is_unknown(&error) && began.elapsed() < self.cluster.timeout() => {}
-                answer => {
-                    let told = answer?.into_iter().map(|((topic, index), offset)| match offset {
+            let query: Vec<_> = partitions.collect();
+            match self.cluster.offsets(&query, false).await {
+                Err(error) if is_unknown_topic(&error) && began.elapsed() < self.cluster.timeout() => {}
+                response => {
+                    let offsets = response?.into_iter().map(|((topic, index), offset)| match offset {
                         Some(offset) => Ok(((topic, index), offset)),
                         None => Err(ClientError::NoLeader {
                             subject: format!("{topic}-{index}"),
                         }),
                     });
-                    return Ok(told.collect::<Result<Offsets, ClientError>>()?);
+                    return Ok(offsets.collect::<Result<Offsets, ClientError>>()?);
                 }
             }
-            tokio::time::sleep(PAUSE).await;
-            let there: BTreeSet<_> = self.topics().await?.into_iter().map(|topic| topic.id).collect();
-            topics.retain(|topic| there.contains(&topic.id));
+            tokio::time::sleep(RETRY_BACKOFF).await;
+            let existing: BTreeSet<_> = self.topics().await?.into_iter().map(|topic| topic.id).collect();
+            topics.retain(|topic| existing.contains(&topic.id));
         }
     }
 
@@ -211,28 +212,29 @@ impl Source for ClusterSource {
     }
 
     async fn fetch(&self, (topic, index): (&ListedTopic, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
-        let asked = FetchPartition::default()
+        let query = FetchPartition::default()
             .with_partition(index)
             .with_fetch_offset(offset)
             .with_partition_max_bytes(bytes);
-        let asked = FetchTopic::default()
+        let query = FetchTopic::default()
             .with_topic(TopicName(topic.name.clone().into()))
-            .with_partitions(vec![asked]);
+            .with_partitions(vec![query]);
         let request = FetchRequest::default()
             .with_replica_id(BrokerId(-1))
             .with_max_bytes(bytes)
             .with_session_epoch(-1)
-            .with_topics(vec![asked]);
+            .with_topics(vec![query]);
         let partition = (topic.name.clone(), index);
-        let ask = async || {
+        let attempt = async || {
             let once = async || self.fetch_once(&partition, &request).await;
             self.cluster.retry(Effect::None, once).await
         };
         let began = Instant::now();
         loop {
-            match self.unless_gone(topic, &ask).await {
-                // The client gives up early on a storage error, because a disk does not come back. A remote store does.
-                Err(Error::Cluster(error)) if may_be_remote(&error) && self.is_tiered(topic).await => {
+            match self.retry_unless_deleted(topic, &attempt).await {
+                // The client retries storage errors only briefly, because failed disks do not recover. A remote store
+                // may.
+                Err(Error::Cluster(error)) if may_be_remote_outage(&error) && self.is_tiered(topic).await => {
                     if began.elapsed() >= self.cluster.timeout() {
                         return Err(Error::Cluster(ClientError::Unreadable {
                             subject: format!("{}-{index}", topic.name),
@@ -243,7 +245,7 @@ impl Source for ClusterSource {
                             ),
                         }));
                     }
-                    tokio::time::sleep(PAUSE).await;
+                    tokio::time::sleep(RETRY_BACKOFF).await;
                 }
                 fetched => return Ok(fetched?.unwrap_or(Fetched::Nothing)),
             }
@@ -260,22 +262,22 @@ fn is_inherited(entry: &ConfigEntry) -> bool {
     // As in Kafka, a value from `log.retention.hours` or `.minutes` is reported as the built-in default.
     let is_converted = (entry.name.as_str(), entry.source) == ("retention.ms", ConfigSource::DEFAULT)
         && entry.value != Some(DEFAULT_RETENTION_MS.to_string());
-    is_converted || OF_ONE_BROKER.contains(&entry.source) && OF_RECORDS.contains(&entry.name.as_str())
+    is_converted || PER_BROKER_SOURCES.contains(&entry.source) && INHERITED_SETTINGS.contains(&entry.name.as_str())
 }
 
-/// Whether a fetch fails like this if the remote store is down or slow.
-fn may_be_remote(error: &ClientError) -> bool {
+/// Whether an unavailable or slow remote store could cause this fetch error.
+fn may_be_remote_outage(error: &ClientError) -> bool {
     match error {
         ClientError::Refused { code, .. } => *code == ErrorCode::KAFKA_STORAGE_ERROR,
         error => matches!(error, ClientError::NoLeader { .. }),
     }
 }
 
-fn is_unknown(error: &ClientError) -> bool {
+fn is_unknown_topic(error: &ClientError) -> bool {
     error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)
 }
 
-/// An error unless the code is 0.
+/// Converts a non-zero error code into an error.
 pub(super) fn check(code: i16, subject: impl FnOnce() -> String) -> Result<(), ClientError> {
     match code {
         0 => Ok(()),

@@ -1,4 +1,4 @@
-//! Reads a cluster's settings, ACLs, quotas and share groups, and notes what no client can read.
+//! Reads a cluster's configs, ACLs, quotas and share groups, and adds warnings for state that clients cannot read.
 
 use std::collections::BTreeMap;
 
@@ -8,84 +8,84 @@ use kafka_protocol::messages::{DescribeAclsRequest, ListConfigResourcesRequest};
 use node::metadata::topic_name::SHARE_GROUP_STATE_TOPIC;
 
 use super::cluster::check;
-use crate::manifest::{ClusterState, Quota, Rule, SEALED_USERS, Settings, ShareStart, Shares};
-use crate::some_of;
+use crate::abbreviate;
+use crate::manifest::{Acl, ClusterState, Quota, SEALED_USERS_NOTE, Settings, ShareStart, Shares};
 
-/// In a filter: whichever.
+/// The wildcard in an ACL filter.
 const ANY: i8 = 1;
 /// The brokers have no authorizer.
 const SECURITY_DISABLED: i16 = 54;
-/// Set for all brokers while they run.
-const OF_ALL_BROKERS: ConfigSource = ConfigSource(3);
-/// Settings with these in their names are about the machines of the source, or count only beside a secret.
-const OF_MACHINES: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
+/// Kafka's DYNAMIC_DEFAULT_BROKER_CONFIG.
+const CLUSTER_DEFAULT: ConfigSource = ConfigSource(3);
+/// Settings whose names contain one of these are specific to the source's hosts, or useless without a secret.
+const HOST_SPECIFIC: [&str; 4] = ["listener", "ssl.", "sasl.", "cordoned."];
 
 pub(super) async fn read(cluster: &Cluster, includes_users: bool) -> Result<ClusterState, ClientError> {
-    let mut others = settings_and_rules(cluster).await?;
+    let mut state = settings_and_acls(cluster).await?;
     let users: Vec<String> = cluster.users().await?.into_iter().map(|user| user.name).collect();
     if includes_users {
         let sealed = cluster.sealed_users().await?;
-        others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
-        others.left_out.extend((!users.is_empty()).then(|| {
+        state.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
+        state.left_out.extend((!users.is_empty()).then(|| {
             format!(
-                "{SEALED_USERS}: restore them with --users-key-file, or add {} again (`weir user add`)",
-                some_of(&users)
+                "{SEALED_USERS_NOTE}: restore them with --users-key-file, or add {} again (`weir user add`)",
+                abbreviate(&users)
             )
         }));
     } else if !users.is_empty() {
-        others.left_out.push(format!(
+        state.left_out.push(format!(
             "users are not backed up without --users: after a restore, add {} again (`weir user add`)",
-            some_of(&users)
+            abbreviate(&users)
         ));
     }
-    match shares(cluster).await {
-        Ok(shares) => others.shares = shares,
-        // The records are worth a backup without them.
-        Err(error) => others.left_out.push(format!(
+    match share_offsets(cluster).await {
+        Ok(shares) => state.shares = shares,
+        // Missing share group offsets should not fail the whole backup.
+        Err(error) => state.left_out.push(format!(
             "share group offsets are not in this backup ({error}): after a restore, set them with `weir group reset --share`"
         )),
     }
-    Ok(others)
+    Ok(state)
 }
 
-/// The state without users and share groups.
-pub(crate) async fn settings_and_rules(cluster: &Cluster) -> Result<ClusterState, ClientError> {
+/// Reads the cluster state except users and share groups.
+pub(crate) async fn settings_and_acls(cluster: &Cluster) -> Result<ClusterState, ClientError> {
     let quotas = cluster.quotas().await?.into_iter();
-    let mut others = ClusterState {
-        rules: rules(cluster).await?,
+    let mut state = ClusterState {
+        rules: acls(cluster).await?,
         quotas: quotas.map(|(entity, values)| Quota { entity, values }).collect(),
         ..ClusterState::default()
     };
-    let mut unread = Vec::new();
-    for resource in resources(cluster).await? {
+    let mut skipped = Vec::new();
+    for resource in config_resources(cluster).await? {
         let mut settings = Settings::new();
         for entry in cluster.configs(&resource, false).await? {
             let is_set = match resource.kind {
-                ResourceKind::Broker => entry.source == OF_ALL_BROKERS,
+                ResourceKind::Broker => entry.source == CLUSTER_DEFAULT,
                 kind => entry.source.is_set(kind),
             };
             match entry.value {
                 _ if !is_set => {}
-                Some(value) if !OF_MACHINES.iter().any(|part| entry.name.contains(part)) => {
+                Some(value) if !HOST_SPECIFIC.iter().any(|part| entry.name.contains(part)) => {
                     settings.insert(entry.name, value);
                 }
-                _ => unread.push(entry.name),
+                _ => skipped.push(entry.name),
             }
         }
         if !settings.is_empty() {
-            others.settings.push((resource.kind as i8, resource.name, settings));
+            state.settings.push((resource.kind as i8, resource.name, settings));
         }
     }
-    if !unread.is_empty() {
-        let names = some_of(&unread);
-        others.left_out.push(format!(
+    if !skipped.is_empty() {
+        let names = abbreviate(&skipped);
+        state.left_out.push(format!(
             "secrets and listener settings are not backed up: after a restore, set {names} again"
         ));
     }
-    Ok(others)
+    Ok(state)
 }
 
-pub(crate) async fn shares(cluster: &Cluster) -> Result<Shares, ClientError> {
+pub(crate) async fn share_offsets(cluster: &Cluster) -> Result<Shares, ClientError> {
     let (topics, mut shares) = (cluster.topics().await?, Shares::default());
     let topics: BTreeMap<_, _> = topics.iter().map(|topic| (topic.name.as_str(), topic)).collect();
     let Some(states) = topics.get(SHARE_GROUP_STATE_TOPIC) else {
@@ -110,15 +110,15 @@ pub(crate) async fn shares(cluster: &Cluster) -> Result<Shares, ClientError> {
     Ok(shares)
 }
 
-/// All brokers, and the groups and subscriptions that have settings.
-async fn resources(cluster: &Cluster) -> Result<Vec<Resource>, ClientError> {
+/// The broker defaults, and all groups and client metrics subscriptions that have configs.
+async fn config_resources(cluster: &Cluster) -> Result<Vec<Resource>, ClientError> {
     let kinds = [ResourceKind::Group, ResourceKind::ClientMetrics];
     let request = ListConfigResourcesRequest::default().with_resource_types(kinds.map(|kind| kind as i8).to_vec());
-    let ask = async || {
-        let answer = cluster.any().await?.call(&request).await?;
-        check(answer.error_code, || "settings".to_owned()).map(|()| answer)
+    let attempt = async || {
+        let response = cluster.any().await?.call(&request).await?;
+        check(response.error_code, || "settings".to_owned()).map(|()| response)
     };
-    let listed = cluster.retry(Effect::None, ask).await?.config_resources;
+    let listed = cluster.retry(Effect::None, attempt).await?.config_resources;
     let listed = listed.into_iter().filter_map(|it| {
         let kind = kinds.into_iter().find(|kind| *kind as i8 == it.resource_type)?;
         Some((kind, it.resource_name.to_string()))
@@ -127,7 +127,7 @@ async fn resources(cluster: &Cluster) -> Result<Vec<Resource>, ClientError> {
     Ok(all.map(|(kind, name)| Resource { kind, name }).collect())
 }
 
-async fn rules(cluster: &Cluster) -> Result<Vec<Rule>, ClientError> {
+async fn acls(cluster: &Cluster) -> Result<Vec<Acl>, ClientError> {
     let request = DescribeAclsRequest::default()
         .with_resource_type_filter(ANY)
         .with_resource_name_filter(None)
@@ -136,16 +136,16 @@ async fn rules(cluster: &Cluster) -> Result<Vec<Rule>, ClientError> {
         .with_host_filter(None)
         .with_operation(ANY)
         .with_permission_type(ANY);
-    let ask = async || {
-        let answer = cluster.any().await?.call(&request).await?;
-        if answer.error_code != SECURITY_DISABLED {
-            check(answer.error_code, || "ACLs".to_owned())?;
+    let attempt = async || {
+        let response = cluster.any().await?.call(&request).await?;
+        if response.error_code != SECURITY_DISABLED {
+            check(response.error_code, || "ACLs".to_owned())?;
         }
-        Ok(answer.resources)
+        Ok(response.resources)
     };
-    let mut rules = Vec::new();
-    for resource in cluster.retry(Effect::None, ask).await? {
-        rules.extend(resource.acls.iter().map(|acl| Rule {
+    let mut acls = Vec::new();
+    for resource in cluster.retry(Effect::None, attempt).await? {
+        acls.extend(resource.acls.iter().map(|acl| Acl {
             resource_type: resource.resource_type,
             resource_name: resource.resource_name.to_string(),
             pattern_type: resource.pattern_type,
@@ -155,5 +155,5 @@ async fn rules(cluster: &Cluster) -> Result<Vec<Rule>, ClientError> {
             permission_type: acl.permission_type,
         }));
     }
-    Ok(rules)
+    Ok(acls)
 }

@@ -1,4 +1,4 @@
-//! What a backup asks of a cluster. Each answer is of its own moment: the cluster goes on between them.
+//! The interface through which a backup reads a cluster. The cluster keeps changing between calls.
 
 mod cluster;
 pub(crate) mod cluster_state;
@@ -15,7 +15,6 @@ use crate::manifest::{ClusterState, Settings};
 pub use cluster::ClusterSource;
 pub(crate) use transactions::leaders_of;
 
-/// Offsets by their partitions.
 pub type Offsets = BTreeMap<TopicPartition, i64>;
 
 /// An existing topic.
@@ -24,7 +23,7 @@ pub struct ListedTopic {
     pub(crate) name: String,
     pub(crate) id: Uuid,
     pub(crate) replicas: usize,
-    /// One for each partition.
+    /// Indexed by partition.
     pub(crate) leader_epochs: Vec<i32>,
     /// The replicas of each partition.
     pub(crate) assignment: Vec<Vec<i32>>,
@@ -33,48 +32,48 @@ pub struct ListedTopic {
 /// A topic's effective settings.
 #[derive(Debug, Clone)]
 pub struct TopicSettings {
-    /// What is set on the topic itself.
+    /// The topic-level overrides.
     pub(crate) settings: Settings,
     /// See [`Topic::inherited`](crate::manifest::Topic::inherited).
     pub(crate) inherited: Settings,
     pub(crate) is_compacted: bool,
-    /// So long the cleaner leaves a tombstone, at least.
+    /// `delete.retention.ms`: the minimum time for which the cleaner keeps a tombstone.
     pub(crate) tombstone_ms: i64,
 }
 
-/// What a fetch has brought.
+/// The result of a fetch.
 #[derive(Debug)]
 pub enum Fetched {
-    /// At least one batch, and the broker that has given it.
+    /// At least one batch, and the id of the broker that served it.
     Batches(Bytes, i32),
-    /// The log does not have that offset, or its topic is gone.
+    /// The offset is out of range, or the topic was deleted.
     Nothing,
 }
 
-/// A cluster that runs.
+/// A running cluster that can be backed up.
 pub trait Source {
     /// The clock, in milliseconds since the epoch.
     fn now_ms(&self) -> i64;
 
-    /// The cluster's id.
     fn cluster_id(&self) -> impl Future<Output = Result<String, Error>>;
 
-    /// The topics of users, and those with committed offsets and with the decisions of tables.
+    /// Lists the user topics, `__consumer_offsets` and `__table_commits`.
     fn topics(&self) -> impl Future<Output = Result<Vec<ListedTopic>, Error>>;
 
-    /// `None` where it is gone.
+    /// Returns a topic's settings, or `None` if it was deleted.
     fn describe(&self, topic: &ListedTopic) -> impl Future<Output = Result<Option<TopicSettings>, Error>>;
 
-    /// An offset of each partition of these topics, but for those that are gone.
+    /// Looks up an offset for each partition of these topics. Omits deleted topics.
     fn offsets(&self, topics: &[ListedTopic], which: OffsetSpec) -> impl Future<Output = Result<Offsets, Error>>;
 
-    /// Returns when each transaction that is decided by now has all its markers, and none that is decided later has the timestamp of one
-    /// that had a marker before.
+    /// Waits until every transaction decided so far has all its markers. Transactions decided afterwards never share a
+    /// timestamp with a marker written before this call.
     fn await_markers(&self) -> impl Future<Output = Result<(), Error>>;
 
-    /// The batches from the one on that has an offset, which is below the end: so many bytes, or one batch.
+    /// Fetches up to `bytes`, but at least one batch, starting with the batch that contains `offset`. `offset` must be
+    /// below the log end.
     fn fetch(&self, at: (&ListedTopic, i32), offset: i64, bytes: i32) -> impl Future<Output = Result<Fetched, Error>>;
 
-    /// What it has beside topics.
+    /// Reads the cluster state other than topics: configs, ACLs, quotas, users and share groups.
     fn others(&self) -> impl Future<Output = Result<ClusterState, Error>>;
 }

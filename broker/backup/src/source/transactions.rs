@@ -8,46 +8,47 @@ use kafka_protocol::messages::ListTransactionsRequest;
 use node::metadata::topic_name::TRANSACTION_STATE_TOPIC;
 
 use super::cluster::check;
-use crate::{Error, some_of};
+use crate::{Error, abbreviate};
 
-/// Between two looks, and before the first: timestamps count in milliseconds.
-const PAUSE: Duration = Duration::from_millis(2);
-/// The states in which markers are owed.
-const DECIDED: [&str; 2] = ["PrepareCommit", "PrepareAbort"];
+/// The initial poll interval. It also precedes the first poll, so that later transactions get a later millisecond
+/// timestamp.
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The states in which a transaction is decided but may still lack markers.
+const PREPARED_STATES: [&str; 2] = ["PrepareCommit", "PrepareAbort"];
 
 /// See [`Source::await_markers`](super::Source::await_markers).
 pub(super) async fn await_markers(cluster: &Cluster) -> Result<(), Error> {
-    let look = async || cluster.retry(Effect::None, async || decided(cluster).await).await;
-    tokio::time::sleep(PAUSE).await;
-    let mut awaited = look().await?;
-    let (began, mut pause) = (Instant::now(), PAUSE);
+    let poll = async || cluster.retry(Effect::None, async || prepared_ids(cluster).await).await;
+    tokio::time::sleep(POLL_INTERVAL).await;
+    let mut awaited = poll().await?;
+    let (began, mut pause) = (Instant::now(), POLL_INTERVAL);
     while !awaited.is_empty() {
         if began.elapsed() >= cluster.timeout() {
-            return Err(Error::Unmarked(some_of(&Vec::from_iter(awaited))));
+            return Err(Error::Unmarked(abbreviate(&Vec::from_iter(awaited))));
         }
         tokio::time::sleep(pause).await;
-        pause += PAUSE;
-        awaited = &awaited & &look().await?;
+        pause += POLL_INTERVAL;
+        awaited = &awaited & &poll().await?;
     }
     Ok(())
 }
 
-/// The transactional ids for which markers are owed.
-async fn decided(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError> {
-    let request = ListTransactionsRequest::default().with_state_filters(DECIDED.map(Into::into).to_vec());
+/// The transactional ids whose markers are still being written.
+async fn prepared_ids(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError> {
+    let request = ListTransactionsRequest::default().with_state_filters(PREPARED_STATES.map(Into::into).to_vec());
     let before = leaders_of(cluster, TRANSACTION_STATE_TOPIC).await?;
     let mut ids = BTreeSet::new();
     for broker in before.iter().map(|(_, broker, _)| *broker).collect::<BTreeSet<_>>() {
-        let answer = cluster.broker(broker).await?.call(&request).await?;
-        check(answer.error_code, || format!("the transactions of broker {broker}"))?;
+        let response = cluster.broker(broker).await?.call(&request).await?;
+        check(response.error_code, || format!("the transactions of broker {broker}"))?;
         ids.extend(
-            answer
+            response
                 .transaction_states
                 .iter()
                 .map(|it| it.transactional_id.to_string()),
         );
     }
-    // A coordinator that has moved meanwhile may have been asked of neither broker.
+    // If a coordinator moved during the listing, its transactions may have been missed.
     match leaders_of(cluster, TRANSACTION_STATE_TOPIC).await? == before {
         true => Ok(ids),
         false => Err(ClientError::NoLeader {
@@ -58,13 +59,13 @@ async fn decided(cluster: &Cluster) -> Result<BTreeSet<String>, ClientError> {
 
 /// Index, leader and epoch of each partition of a topic; none if it does not exist.
 pub(crate) async fn leaders_of(cluster: &Cluster, topic: &str) -> Result<BTreeSet<(i32, i32, i32)>, ClientError> {
-    let answer = cluster.metadata(Some(&[topic]), false).await?;
-    let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
-    let led = partitions.map(|it| match it.leader_id.0 {
+    let response = cluster.metadata(Some(&[topic]), false).await?;
+    let partitions = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let leaders = partitions.map(|it| match it.leader_id.0 {
         leader @ 0.. => Ok((it.partition_index, leader, it.leader_epoch)),
         _ => Err(ClientError::NoLeader {
             subject: format!("{topic}-{}", it.partition_index),
         }),
     });
-    led.collect()
+    leaders.collect()
 }

@@ -1,4 +1,4 @@
-//! Fetches the batches that a chain lacks, and adds them to it as files.
+//! Fetches a partition's new batches and writes them to segment files.
 
 use client::ClientError;
 use client::admin::OffsetSpec;
@@ -6,84 +6,85 @@ use client::admin::OffsetSpec;
 use super::end_offsets::Bounds;
 use super::{BackupRun, PartitionProgress};
 use crate::batches::{Batch, split};
-use crate::manifest::{Chain, LastBatch, Piece};
+use crate::manifest::{LastBatch, PartitionBackup, SegmentFile};
 use crate::source::{Fetched, ListedTopic};
 use crate::{Error, Source};
 
-/// A file ends with the batch that makes it so large.
-pub(super) const PIECE_BYTES: usize = if cfg!(test) { 300 } else { 16 << 20 };
-/// Bytes that are asked for at once.
+/// A segment file is closed once it reaches this size.
+pub(super) const SEGMENT_BYTES: usize = if cfg!(test) { 300 } else { 16 << 20 };
 const FETCH_BYTES: i32 = 4 << 20;
 
-/// How copying has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum CopyOutcome {
-    /// At the end, and each offset had its record.
+    /// Reached the end offset, and every offset had a record.
     Dense,
-    /// Some had none.
+    /// Some offsets had no record.
     Holes {
         fetches: u64,
-        /// Whether more than one broker has answered.
-        has_moved: bool,
+        /// Whether the leader changed during the copy.
+        new_leader: bool,
     },
-    /// The log does not reach to the end any more.
-    Lost,
+    /// The log was truncated below the end offset, or deleted.
+    Truncated,
 }
 
 /// The file that is being filled.
 struct OpenFile {
-    piece: Piece,
+    segment: SegmentFile,
     last: LastBatch,
     bytes: Vec<u8>,
 }
 
 impl<S: Source> BackupRun<'_, S> {
-    /// Copies from the chain's end on. Unless it `takes_holes` it stops at the first.
+    /// Copies from the end of the partition's backup to `bounds.end`. Stops at the first hole unless `allow_holes` is
+    /// set.
     pub(super) async fn copy(
         &self,
         at: (&ListedTopic, i32),
         bounds: Bounds,
-        PartitionProgress { chain, doubts, .. }: &mut PartitionProgress,
-        takes_holes: bool,
+        PartitionProgress { backup, uncertain, .. }: &mut PartitionProgress,
+        allow_holes: bool,
     ) -> Result<CopyOutcome, Error> {
-        let (mut position, mut filling) = (chain.end, None::<OpenFile>);
-        let (mut has_holes, mut fetches, mut has_moved, mut first_broker) = (false, 0, false, None);
+        let (mut position, mut filling) = (backup.end, None::<OpenFile>);
+        let (mut has_holes, mut fetches, mut new_leader, mut first_broker) = (false, 0, false, None);
         while position < bounds.end {
             let Fetched::Batches(bytes, broker) = self.source.fetch(at, position, FETCH_BYTES).await? else {
-                let Some(start) = self.start_of(at).await?.filter(|start| *start > position) else {
-                    return Ok(CopyOutcome::Lost);
+                let Some(start) = self.log_start_offset(at).await?.filter(|start| *start > position) else {
+                    return Ok(CopyOutcome::Truncated);
                 };
-                self.expire(at, start, chain);
+                self.advance_start(at, start, backup);
                 (position, filling) = (start, None);
                 continue;
             };
             fetches += 1;
-            has_moved |= *first_broker.get_or_insert(broker) != broker;
-            let asked = position;
+            new_leader |= *first_broker.get_or_insert(broker) != broker;
+            let fetch_offset = position;
             for batch in split(bytes) {
                 let batch = batch.map_err(|reason| unreadable(at, position, reason))?;
                 if batch.header.next_offset() <= position {
                     return Err(unreadable(at, position, "offsets decrease".to_owned()));
                 }
                 has_holes |= batch.has_hole_from(position);
-                if has_holes && !takes_holes {
-                    return Ok(CopyOutcome::Holes { fetches, has_moved });
+                if has_holes && !allow_holes {
+                    return Ok(CopyOutcome::Holes { fetches, new_leader });
                 }
                 if batch.header.base_offset >= bounds.end {
                     position = bounds.end;
                     break;
                 }
                 position = batch.header.next_offset();
-                doubts.extend(self.producers.borrow_mut().see(&batch, bounds.sure));
-                filling.get_or_insert_with(|| OpenFile::at(&batch, self.id)).add(&batch);
-                if let Some(full) = filling.take_if(|it| it.bytes.len() >= PIECE_BYTES) {
-                    self.put(at, full, chain).await?;
+                uncertain.extend(self.producers.borrow_mut().observe(&batch, bounds.first_end));
+                filling
+                    .get_or_insert_with(|| OpenFile::new(&batch, self.id))
+                    .add(&batch);
+                if let Some(full) = filling.take_if(|it| it.bytes.len() >= SEGMENT_BYTES) {
+                    self.upload(at, full, backup).await?;
                 }
                 if position >= bounds.end {
                     break;
                 }
             }
-            if position == asked {
+            if position == fetch_offset {
                 return Err(unreadable(
                     at,
                     position,
@@ -92,35 +93,44 @@ impl<S: Source> BackupRun<'_, S> {
             }
         }
         if let Some(rest) = filling {
-            self.put(at, rest, chain).await?;
+            self.upload(at, rest, backup).await?;
         }
-        chain.end = position;
+        backup.end = position;
         Ok(match has_holes {
-            true => CopyOutcome::Holes { fetches, has_moved },
+            true => CopyOutcome::Holes { fetches, new_leader },
             false => CopyOutcome::Dense,
         })
     }
 
-    async fn start_of(&self, (topic, index): (&ListedTopic, i32)) -> Result<Option<i64>, Error> {
+    async fn log_start_offset(&self, (topic, index): (&ListedTopic, i32)) -> Result<Option<i64>, Error> {
         let starts = self.source.offsets(std::slice::from_ref(topic), OffsetSpec::Earliest);
         Ok(starts.await?.remove(&(topic.name.clone(), index)))
     }
 
-    async fn put(&self, (topic, index): (&ListedTopic, i32), full: OpenFile, chain: &mut Chain) -> Result<(), Error> {
-        let OpenFile { mut piece, last, bytes } = full;
-        (piece.bytes, piece.crc32c) = (bytes.len() as u64, crc32c::crc32c(&bytes));
-        self.store.put(&piece.path(&topic.name, index), bytes).await?;
-        (self.progress)(piece.records, piece.bytes);
-        (chain.end, chain.last) = (piece.end, Some(last));
-        chain.pieces.push(piece);
+    async fn upload(
+        &self,
+        (topic, index): (&ListedTopic, i32),
+        full: OpenFile,
+        backup: &mut PartitionBackup,
+    ) -> Result<(), Error> {
+        let OpenFile {
+            mut segment,
+            last,
+            bytes,
+        } = full;
+        (segment.bytes, segment.crc32c) = (bytes.len() as u64, crc32c::crc32c(&bytes));
+        self.store.put(&segment.path(&topic.name, index), bytes).await?;
+        (self.progress)(segment.records, segment.bytes);
+        (backup.end, backup.last) = (segment.end, Some(last));
+        backup.pieces.push(segment);
         Ok(())
     }
 }
 
 impl OpenFile {
-    /// An empty one that will begin with this batch.
-    fn at(batch: &Batch, id: &str) -> Self {
-        let piece = Piece {
+    /// Creates an empty file whose base offset is that of `batch`.
+    fn new(batch: &Batch, id: &str) -> Self {
+        let segment = SegmentFile {
             by: id.to_owned(),
             base: batch.header.base_offset,
             end: batch.header.base_offset,
@@ -131,26 +141,26 @@ impl OpenFile {
             marker_ms: None,
         };
         OpenFile {
-            piece,
-            last: last_of(batch),
+            segment,
+            last: fingerprint(batch),
             bytes: Vec::new(),
         }
     }
 
     fn add(&mut self, batch: &Batch) {
-        let (header, piece) = (&batch.header, &mut self.piece);
-        piece.end = header.next_offset();
-        piece.records += header.record_count as u64;
-        piece.newest_ms = piece.newest_ms.max(header.max_timestamp);
+        let (header, segment) = (&batch.header, &mut self.segment);
+        segment.end = header.next_offset();
+        segment.records += header.record_count as u64;
+        segment.newest_ms = segment.newest_ms.max(header.max_timestamp);
         if header.attributes.is_control() {
-            piece.marker_ms = Some(header.max_timestamp.min(piece.marker_ms.unwrap_or(i64::MAX)));
+            segment.marker_ms = Some(header.max_timestamp.min(segment.marker_ms.unwrap_or(i64::MAX)));
         }
-        self.last = last_of(batch);
+        self.last = fingerprint(batch);
         self.bytes.extend_from_slice(&batch.bytes);
     }
 }
 
-fn last_of(batch: &Batch) -> LastBatch {
+fn fingerprint(batch: &Batch) -> LastBatch {
     LastBatch {
         base: batch.header.base_offset,
         leader_epoch: batch.header.leader_epoch,

@@ -1,13 +1,15 @@
 //! The end offsets of a backup's partitions, and which transactions count as committed in it.
 //!
-//! Partitions tell their ends one after the other, so a transaction may have its marker in one and lack it in the next. Hence they are
-//! asked twice, and between the two all decided transactions get their markers. One that has a marker below the first ends has all
-//! below the second, and counts. Any other is undone. The markers of a transaction are known by their producer and timestamp.
+//! End offsets cannot be read atomically, so a transaction's marker may be included in one partition but not in
+//! another. They are therefore read twice, waiting in between until all decided transactions have their markers. A
+//! transaction with any marker below the first offsets has all its markers below the second, and is kept. Any other is
+//! restored as aborted. Producer id and timestamp identify a transaction's markers.
 //!
-//! The transactions of tables count as far as `__table_commits` reached before the second ends, and that topic is copied as far as it
-//! reached after them: so each of their rows in the backup has its decision there.
+//! A table transaction is kept if its decision was in `__table_commits` before the second read. That topic is copied up
+//! to its end after the second read, so every transactional row in the backup has its decision there.
 //!
-//! A materialized view ends where it did before the first ends, so everything that it has read counts in its source.
+//! A materialized view's end offsets are read first, so the backup contains every source record that the view has
+//! applied.
 
 use std::collections::HashMap;
 
@@ -19,8 +21,8 @@ use crate::batches::Batch;
 use crate::source::{ListedTopic, Offsets, TopicSettings};
 use crate::{Error, Source};
 
-/// A client may make up a producer id. From here on none is taken for one that a broker has given.
-const MADE_UP_IDS: i64 = 1 << 62;
+/// Clients can invent producer ids. Ids at or above this limit are assumed not to come from a broker.
+const PRODUCER_ID_LIMIT: i64 = 1 << 62;
 
 /// The end offsets of one round.
 pub(super) struct EndOffsets {
@@ -34,42 +36,43 @@ pub(super) struct EndOffsets {
     ends: Offsets,
 }
 
-/// Those of one partition.
+/// One partition's offsets in a round.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Bounds {
     pub(super) start: i64,
-    /// A marker below counts.
-    pub(super) sure: i64,
-    /// Records from here on were written after `decided` was read, so leaving them out splits no finished transaction of tables.
+    /// Transactions with a marker below this offset have all their markers in the backup.
+    pub(super) first_end: i64,
+    /// Records from here on were written after `decided` was read, so omitting them splits no completed table
+    /// transaction.
     pub(super) optional_from: i64,
     pub(super) end: i64,
 }
 
-/// A commit marker between the two ends.
+/// A commit marker between the first and second end offset. Other partitions may lack the transaction's marker.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct UncertainCommit(BatchHeader);
 
-/// What the batches have told of their producers.
+/// Producer state collected from the copied batches.
 #[derive(Debug, Default)]
 pub(super) struct Producers {
     pub(super) highest_id: i64,
-    /// Of each the timestamp of the latest transaction that counts.
-    counted_ms: HashMap<i64, i64>,
+    /// By producer id: the timestamp of the latest transaction that has all its markers in the backup.
+    confirmed_ms: HashMap<i64, i64>,
 }
 
 impl EndOffsets {
-    pub(super) async fn of(source: &impl Source) -> Result<Self, Error> {
+    pub(super) async fn read(source: &impl Source) -> Result<Self, Error> {
         let listed = source.topics().await?;
         let view_ends = source.offsets(&listed, Latest).await?;
         let first_ends = source.offsets(&listed, Latest).await?;
         source.await_markers().await?;
-        let decided = source.offsets(&decisions_of(&listed), Latest).await?;
-        // What has happened by now may be in a topic that is new.
+        let decided = source.offsets(&commits_topic(&listed), Latest).await?;
+        // List again: a transaction included so far may have written to a new topic.
         let mut topics = source.topics().await?;
         let starts = source.offsets(&topics, Earliest).await?;
         let decided_ends = source.offsets(&topics, Latest).await?;
         let mut ends = source.offsets(&topics, Latest).await?;
-        let decisions = decisions_of(&source.topics().await?);
+        let decisions = commits_topic(&source.topics().await?);
         let is_same = |it: &ListedTopic| listed.iter().any(|before| before.id == it.id);
         let decided = decided.into_values().next().filter(|_| decisions.iter().all(is_same));
         ends.extend(source.offsets(&decisions, Latest).await?);
@@ -87,57 +90,57 @@ impl EndOffsets {
         })
     }
 
-    /// `None` where the topic is gone.
-    pub(super) fn bounds(&self, topic: &str, index: i32, described: &TopicSettings) -> Option<Bounds> {
+    /// Returns `None` if the topic was deleted.
+    pub(super) fn bounds(&self, topic: &str, index: i32, config: &TopicSettings) -> Option<Bounds> {
         let partition = (topic.to_owned(), index);
         let of = |offsets: &Offsets| offsets.get(&partition).copied();
         let mut end = of(&self.ends)?;
-        if described.settings.contains_key(tables::VIEW_SETTING) {
+        if config.settings.contains_key(tables::VIEW_SETTING) {
             end = end.min(of(&self.view_ends)?);
         }
         Some(Bounds {
             start: of(&self.starts).unwrap_or(0).min(end),
-            sure: of(&self.first_ends).unwrap_or(0),
+            first_end: of(&self.first_ends).unwrap_or(0),
             optional_from: of(&self.decided_ends).unwrap_or(end).min(end),
             end,
         })
     }
 }
 
-fn decisions_of(topics: &[ListedTopic]) -> Vec<ListedTopic> {
+fn commits_topic(topics: &[ListedTopic]) -> Vec<ListedTopic> {
     let decisions = topics.iter().filter(|topic| topic.name == TABLE_COMMITS_TOPIC);
     decisions.cloned().collect()
 }
 
 impl Producers {
-    /// Takes a batch of a partition whose markers count below `sure`.
-    pub(super) fn see(&mut self, batch: &Batch, sure: i64) -> Option<UncertainCommit> {
+    /// Records a batch's producer. Returns an uncertain commit if the batch is a commit marker at or after `first_end`.
+    pub(super) fn observe(&mut self, batch: &Batch, first_end: i64) -> Option<UncertainCommit> {
         let header = batch.header;
-        if header.producer_id < MADE_UP_IDS {
+        if header.producer_id < PRODUCER_ID_LIMIT {
             self.highest_id = self.highest_id.max(header.producer_id);
         }
         let marker = Marker::read(&header, &batch.bytes)?;
-        if header.base_offset < sure {
-            self.settle([UncertainCommit(header)]);
+        if header.base_offset < first_end {
+            self.confirm([UncertainCommit(header)]);
             return None;
         }
         marker.commits.then_some(UncertainCommit(header))
     }
 
-    /// These markers count: they are below the first ends of the round that begins.
-    pub(super) fn settle(&mut self, doubts: impl IntoIterator<Item = UncertainCommit>) {
-        for UncertainCommit(header) in doubts {
-            let counted = self.counted_ms.entry(header.producer_id).or_insert(i64::MIN);
-            *counted = header.max_timestamp.max(*counted);
+    /// Records that these markers are below the current round's first end offsets, so their transactions are kept.
+    pub(super) fn confirm(&mut self, commits: impl IntoIterator<Item = UncertainCommit>) {
+        for UncertainCommit(header) in commits {
+            let latest = self.confirmed_ms.entry(header.producer_id).or_insert(i64::MIN);
+            *latest = header.max_timestamp.max(*latest);
         }
     }
 
-    /// The offsets of those that do not count, in order, once all partitions are copied.
-    pub(super) fn undone(&self, doubts: &[UncertainCommit]) -> Vec<i64> {
-        let counts =
-            |it: &BatchHeader| (self.counted_ms.get(&it.producer_id)).is_some_and(|ms| it.max_timestamp <= *ms);
-        let undone = doubts.iter().filter(|UncertainCommit(header)| !counts(header));
-        let mut offsets: Vec<i64> = undone.map(|UncertainCommit(header)| header.base_offset).collect();
+    /// The sorted offsets of the markers to restore as aborts. Call only after all partitions are copied.
+    pub(super) fn unconfirmed(&self, commits: &[UncertainCommit]) -> Vec<i64> {
+        let is_confirmed =
+            |it: &BatchHeader| (self.confirmed_ms.get(&it.producer_id)).is_some_and(|ms| it.max_timestamp <= *ms);
+        let unconfirmed = commits.iter().filter(|UncertainCommit(header)| !is_confirmed(header));
+        let mut offsets: Vec<i64> = unconfirmed.map(|UncertainCommit(header)| header.base_offset).collect();
         offsets.sort_unstable();
         offsets.dedup();
         offsets

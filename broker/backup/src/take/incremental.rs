@@ -1,159 +1,162 @@
 //! Updates the backup of one partition to an end offset: incrementally if that is safe, otherwise in full.
 //!
-//! Invariant: a chain is one reading of the whole log, and behind it every record that came since. Where one of those is missing it may
-//! have been a tombstone, whose key would come back: so the chain begins anew.
+//! Invariant: a partition's backup is one full copy of the log, followed by every record appended since. A missing
+//! record may have been a tombstone, whose key would be resurrected, so it forces a new full copy.
 
 use storage::record_batch::BatchHeader;
 
-use super::copy::{CopyOutcome, PIECE_BYTES};
+use super::copy::{CopyOutcome, SEGMENT_BYTES};
 use super::end_offsets::{Bounds, EndOffsets};
 use super::{BackupRun, PartitionProgress};
 use crate::batches::split;
-use crate::manifest::{Chain, LastBatch};
+use crate::manifest::{LastBatch, PartitionBackup};
 use crate::source::{Fetched, ListedTopic, TopicSettings};
 use crate::{Error, Source};
 
-/// A compacted partition is copied anew when its chain has doubled, and is larger than this: else it would keep all that ever was.
-const SMALL_BYTES: u64 = 1 << 20;
-/// So many files at a chain's end are copied again as one, where they fit into one.
-const JOINED_FILES: usize = 16;
-/// So often a log is read through for a reading that no tombstone can have escaped.
-const MAX_READINGS: usize = 3;
+/// A compacted partition is recopied in full once its backup has doubled and exceeds this size. Otherwise the backup
+/// would grow forever.
+const MIN_RECOPY_BYTES: u64 = 1 << 20;
+/// This many trailing segments are recopied as one, if they fit into one.
+const SEGMENTS_PER_MERGE: usize = 16;
+/// Maximum number of attempts at a full copy that cannot have missed a tombstone.
+const MAX_FULL_COPIES: usize = 3;
 
-/// What has happened to the last batch of a chain.
+/// The state of the last backed-up batch in the source log.
 #[derive(Debug, PartialEq, Eq)]
 enum LastBatchState {
     Same,
-    /// The cleaner has been at it, or retention.
+    /// Compaction or retention has rewritten or removed the batch.
     Cleaned,
-    /// The log has other records there.
+    /// The log was truncated, and no longer has this batch at its offset.
     Replaced,
 }
 
 impl<S: Source> BackupRun<'_, S> {
-    /// Answers whether the copy shows the log as of the cut; if not, it will after another round.
-    pub(super) async fn follow(
+    /// Returns whether the copy matches the log as of `ends`. If not, another round is needed.
+    pub(super) async fn update_partition(
         &self,
         at: (&ListedTopic, i32),
-        described: &TopicSettings,
-        cut: &EndOffsets,
+        config: &TopicSettings,
+        ends: &EndOffsets,
         copied: &mut PartitionProgress,
     ) -> Result<bool, Error> {
-        // It is gone, or a broker did not know it yet.
-        let Some(bounds) = cut.bounds(&at.0.name, at.1, described) else {
+        // The topic was deleted, or a broker's metadata lags.
+        let Some(bounds) = ends.bounds(&at.0.name, at.1, config) else {
             return Ok(false);
         };
-        if !copied.is_checked || bounds.end != copied.chain.end {
-            self.check(at, described, bounds, &mut copied.chain).await?;
+        if !copied.is_checked || bounds.end != copied.backup.end {
+            self.reconcile(at, config, bounds, &mut copied.backup).await?;
         }
         copied.is_checked = true;
-        self.expire(at, bounds.start, &mut copied.chain);
-        if !copied.chain.pieces.is_empty() {
+        self.advance_start(at, bounds.start, &mut copied.backup);
+        if !copied.backup.pieces.is_empty() {
             match self.copy(at, bounds, copied, false).await? {
                 CopyOutcome::Dense => return Ok(true),
-                CopyOutcome::Lost => return Ok(false),
+                CopyOutcome::Truncated => return Ok(false),
                 CopyOutcome::Holes { .. } => {}
             }
         }
-        self.copy_whole(at, described, bounds, copied).await
+        self.copy_full(at, config, bounds, copied).await
     }
 
-    /// Leaves of a chain what can be built on.
-    async fn check(
+    /// Compares the backup with the source log and drops the segments that must be recopied.
+    async fn reconcile(
         &self,
         at: (&ListedTopic, i32),
-        described: &TopicSettings,
+        config: &TopicSettings,
         bounds: Bounds,
-        chain: &mut Chain,
+        backup: &mut PartitionBackup,
     ) -> Result<(), Error> {
-        let fate = match chain.last.filter(|_| chain.end > bounds.start) {
-            _ if bounds.end < chain.end => LastBatchState::Replaced,
+        let state = match backup.last.filter(|_| backup.end > bounds.start) {
+            _ if bounds.end < backup.end => LastBatchState::Replaced,
             None => LastBatchState::Same,
             Some(last) => match self.source.fetch(at, last.base.max(bounds.start), 1).await? {
                 Fetched::Batches(bytes, _) => {
                     let found = split(bytes).next().and_then(Result::ok);
                     found.map_or(LastBatchState::Cleaned, |it| {
-                        fate(last, &it.header, described.is_compacted)
+                        compare_last_batch(last, &it.header, config.is_compacted)
                     })
                 }
                 Fetched::Nothing => LastBatchState::Cleaned,
             },
         };
-        if fate == LastBatchState::Replaced {
-            let what = "the log was truncated since the last backup, which has records that are now gone; it was copied again in full";
-            self.note(what, format!("{}-{}", at.0.name, at.1));
+        if state == LastBatchState::Replaced {
+            let message = "the log was truncated since the last backup, which has records that are now gone; it was copied again in full";
+            self.note(message, format!("{}-{}", at.0.name, at.1));
         }
-        if fate == LastBatchState::Replaced || chain.history.is_empty() {
-            self.id.clone_into(&mut chain.history);
-            chain.begin_anew(bounds.start);
+        if state == LastBatchState::Replaced || backup.history.is_empty() {
+            self.id.clone_into(&mut backup.history);
+            backup.reset(bounds.start);
         }
-        self.expire(at, bounds.start, chain);
-        let has_doubled = described.is_compacted && chain.bytes() > SMALL_BYTES.max(2 * chain.whole_bytes);
-        if fate == LastBatchState::Cleaned || has_doubled {
-            chain.begin_anew(chain.start);
+        self.advance_start(at, bounds.start, backup);
+        let has_doubled = config.is_compacted && backup.bytes() > MIN_RECOPY_BYTES.max(2 * backup.whole_bytes);
+        if state == LastBatchState::Cleaned || has_doubled {
+            backup.reset(backup.start);
         }
-        let small = chain
+        let small = backup
             .pieces
             .len()
-            .checked_sub(JOINED_FILES)
-            .filter(|_| bounds.end > chain.end);
+            .checked_sub(SEGMENTS_PER_MERGE)
+            .filter(|_| bounds.end > backup.end);
         if let Some(first) = small
-            && chain.pieces[first..].iter().map(|piece| piece.bytes).sum::<u64>() < PIECE_BYTES as u64
+            && backup.pieces[first..].iter().map(|segment| segment.bytes).sum::<u64>() < SEGMENT_BYTES as u64
         {
-            chain.end = chain.pieces[first].base.max(chain.start);
-            chain.pieces.truncate(first);
+            backup.end = backup.pieces[first].base.max(backup.start);
+            backup.pieces.truncate(first);
         }
         Ok(())
     }
 
-    /// The log begins at `start` now. Replicas differ in that, and what one has deleted stays so.
-    pub(super) fn expire(&self, at: (&ListedTopic, i32), start: i64, chain: &mut Chain) {
-        chain.start = chain.start.max(start);
-        chain.pieces.retain(|piece| piece.end > start);
-        if chain.end < start {
-            if chain.history != self.id {
-                let what = "records were deleted, by retention or on request, before they were backed up";
-                self.note(what, format!("{}-{}", at.0.name, at.1));
+    /// Advances the backup's log start offset. It never moves back, although replicas may report different start
+    /// offsets.
+    pub(super) fn advance_start(&self, at: (&ListedTopic, i32), start: i64, backup: &mut PartitionBackup) {
+        backup.start = backup.start.max(start);
+        backup.pieces.retain(|segment| segment.end > start);
+        if backup.end < start {
+            if backup.history != self.id {
+                let message = "records were deleted, by retention or on request, before they were backed up";
+                self.note(message, format!("{}-{}", at.0.name, at.1));
             }
-            chain.begin_anew(start);
+            backup.reset(start);
         }
     }
 
-    /// Reads a log from its start. One who reads a key's record and then comes too late for its tombstone has a row that was deleted:
-    /// that takes longer than tombstones stay, or two replicas. Two readings that agree have not met the cleaner.
-    async fn copy_whole(
+    /// Copies a log from its start. A copy that reads a record but misses its tombstone resurrects a deleted row. That
+    /// can happen if the copy outlasts `delete.retention.ms` or switches replicas, so it is then repeated until two
+    /// copies are identical.
+    async fn copy_full(
         &self,
         at: (&ListedTopic, i32),
-        described: &TopicSettings,
+        config: &TopicSettings,
         bounds: Bounds,
         copied: &mut PartitionProgress,
     ) -> Result<bool, Error> {
         let mut before = None;
-        for _ in 0..MAX_READINGS {
-            copied.chain.begin_anew(copied.chain.start);
+        for _ in 0..MAX_FULL_COPIES {
+            copied.backup.reset(copied.backup.start);
             let began_ms = self.source.now_ms();
-            let ended = self.copy(at, bounds, copied, true).await?;
-            copied.chain.whole_bytes = copied.chain.bytes();
-            let CopyOutcome::Holes { fetches, has_moved } = ended else {
-                if ended == CopyOutcome::Lost {
-                    copied.chain.begin_anew(copied.chain.start);
+            let outcome = self.copy(at, bounds, copied, true).await?;
+            copied.backup.whole_bytes = copied.backup.bytes();
+            let CopyOutcome::Holes { fetches, new_leader } = outcome else {
+                if outcome == CopyOutcome::Truncated {
+                    copied.backup.reset(copied.backup.start);
                 }
-                return Ok(ended == CopyOutcome::Dense);
+                return Ok(outcome == CopyOutcome::Dense);
             };
-            let is_slow = fetches > 1 && self.source.now_ms() - began_ms >= described.tombstone_ms;
-            if !(is_slow || has_moved) || before.as_ref() == Some(&copied.chain.pieces) {
+            let is_slow = fetches > 1 && self.source.now_ms() - began_ms >= config.tombstone_ms;
+            if !(is_slow || new_leader) || before.as_ref() == Some(&copied.backup.pieces) {
                 return Ok(false);
             }
-            before = Some(copied.chain.pieces.clone());
+            before = Some(copied.backup.pieces.clone());
         }
-        let what = "reading it takes longer than its delete.retention.ms, so the backup may contain keys that were deleted meanwhile";
-        self.note(what, format!("{}-{}", at.0.name, at.1));
+        let message = "reading it takes longer than its delete.retention.ms, so the backup may contain keys that were deleted meanwhile";
+        self.note(message, format!("{}-{}", at.0.name, at.1));
         Ok(false)
     }
 }
 
-/// By the batch that is found where the last one was.
-fn fate(last: LastBatch, found: &BatchHeader, is_compacted: bool) -> LastBatchState {
+/// `found` is the batch that the source now returns at the offset of `last`.
+fn compare_last_batch(last: LastBatch, found: &BatchHeader, is_compacted: bool) -> LastBatchState {
     let is_in_place = (found.base_offset, found.leader_epoch) == (last.base, last.leader_epoch);
     let is_rewritten = found.record_count <= found.last_offset_delta || found.attributes.has_delete_horizon();
     match is_in_place {

@@ -1,10 +1,11 @@
-//! Takes a backup, in rounds. Each notes where all partitions end ([`end_offsets`]), and copies them up to there ([`incremental`]).
+//! Takes a backup in rounds. Each round reads all partitions' [`end_offsets`] and copies up to them ([`incremental`]).
 //!
-//! The cleaner may meanwhile remove a record for the sake of one behind that end. So a round that has met a missing record is followed by
-//! another: the last one has met none, and all earlier ones were over before its ends were noted.
+//! Meanwhile, compaction may remove a record that is superseded by one beyond the end offset. So a round that finds a
+//! missing record is followed by another. The last round finds none, and its end offsets were read after all earlier
+//! rounds had finished.
 //!
-//! Order: the sign that it runs is written before an earlier backup is chosen to build on, and goes after the manifest, which is written
-//! when all files are durable.
+//! Order: write the heartbeat file, choose the base backup, make all segment files durable, write the manifest, delete
+//! the heartbeat file.
 
 mod copy;
 mod end_offsets;
@@ -18,28 +19,27 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::Serialize;
 use uuid::Uuid;
 
-use crate::manifest::{Chain, Topic, began_after, new_id};
+use crate::manifest::{PartitionBackup, Topic, began_after, new_backup_id};
 use crate::source::{ListedTopic, TopicSettings};
 use crate::store::{manifest_path, running_path};
-use crate::{Error, Manifest, Progress, SIDE_BY_SIDE, Source, Store, Summary, some_of};
+use crate::{CONCURRENCY, Error, Manifest, Progress, Source, Store, Summary, abbreviate};
 use end_offsets::{EndOffsets, Producers, UncertainCommit};
 
-/// So many rounds are tried.
 const MAX_ROUNDS: usize = 12;
-/// How often a backup says that it runs.
-const SIGN_EACH: Duration = Duration::from_secs(60);
-/// A renewal that retries for longer could restore a marker that `prune` has removed, and hide that files are gone.
+/// How often a backup rewrites its heartbeat file.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(60);
+/// A slower renewal could recreate a heartbeat file that `prune` has removed, and so hide that segment files were
+/// deleted.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(7 * 60);
 
-const DELETED: &str = "deleted during the backup, and not included";
+const DELETED_NOTE: &str = "deleted during the backup, and not included";
 
-/// A backup that was taken.
+/// The result of a backup.
 #[derive(Debug, Serialize)]
 pub struct Taken {
-    /// The backup.
     #[serde(flatten)]
     pub summary: Summary,
-    /// What its owner has to know.
+    /// Warnings for the operator.
     pub notes: Vec<String>,
 }
 
@@ -50,31 +50,31 @@ struct BackupRun<'a, S> {
     id: &'a str,
     progress: Progress<'a>,
     producers: RefCell<Producers>,
-    /// What is to be told, each with the partitions or topics that it is true of.
+    /// Warnings for the operator, each with the partitions or topics it applies to.
     notes: RefCell<BTreeMap<&'static str, BTreeSet<String>>>,
 }
 
 /// A topic in a backup in progress.
 struct TopicProgress {
     name: String,
-    described: TopicSettings,
+    config: TopicSettings,
     partitions: Vec<PartitionProgress>,
 }
 
 /// A partition in a backup in progress.
 #[derive(Default)]
 struct PartitionProgress {
-    chain: Chain,
-    /// Whether the chain is known to be of the source's log.
+    backup: PartitionBackup,
+    /// Whether `backup` has been verified to match the source's log.
     is_checked: bool,
-    doubts: Vec<UncertainCommit>,
+    uncertain: Vec<UncertainCommit>,
 }
 
-/// Takes a backup. Unless it `is_full`, it copies only what the newest one in the store lacks.
+/// Takes a backup. Unless `is_full` is set, it is incremental to the newest backup in the store.
 pub async fn take(source: &impl Source, store: &Store, is_full: bool, progress: Progress<'_>) -> Result<Taken, Error> {
     let cluster_id = source.cluster_id().await?;
-    let id = new_id(source.now_ms());
-    let taking = BackupRun {
+    let id = new_backup_id(source.now_ms());
+    let run = BackupRun {
         source,
         store,
         id: &id,
@@ -82,59 +82,59 @@ pub async fn take(source: &impl Source, store: &Store, is_full: bool, progress: 
         producers: RefCell::default(),
         notes: RefCell::default(),
     };
-    let sign = running_path(&id);
-    store.put(&sign, "").await?;
-    let taken = tokio::select! {
-        taken = taking.run(cluster_id, is_full) => taken,
-        error = taking.keep_sign() => Err(error),
+    let heartbeat = running_path(&id);
+    store.put(&heartbeat, "").await?;
+    let result = tokio::select! {
+        result = run.run(cluster_id, is_full) => result,
+        error = run.heartbeat_loop() => Err(error),
     };
-    // One that stays holds up pruning for some minutes, no more.
-    _ = store.delete(&sign).await;
-    taken
+    // A leftover heartbeat file only delays pruning by a few minutes.
+    _ = store.delete(&heartbeat).await;
+    result
 }
 
 impl<S: Source> BackupRun<'_, S> {
     async fn run(&self, cluster_id: String, is_full: bool) -> Result<Taken, Error> {
-        let mut earlier = self.earlier(&cluster_id, is_full).await?;
-        // No transaction is left of which an earlier backup has some markers only.
+        let mut earlier = self.load_base(&cluster_id, is_full).await?;
+        // Let any transaction finish whose markers are only partly in an earlier backup.
         self.source.await_markers().await?;
-        let (mut followed, mut restless) = (BTreeMap::new(), Vec::new());
+        let (mut progress, mut unfinished) = (BTreeMap::new(), Vec::new());
         for _ in 0..MAX_ROUNDS {
-            // Before the long wait: who may not read them is told at once.
+            // Read this before the long copy, so that missing permissions fail early.
             let others = self.source.others().await?;
-            let cut = EndOffsets::of(self.source).await?;
-            restless = self.round(&cut, &mut followed, &mut earlier).await?;
-            if !restless.is_empty() {
+            let ends = EndOffsets::read(self.source).await?;
+            unfinished = self.copy_round(&ends, &mut progress, &mut earlier).await?;
+            if !unfinished.is_empty() {
                 continue;
             }
             for topic in earlier.into_values() {
-                let what =
+                let message =
                     "in the previous backup but not in this one: deleted, or this user may no longer describe it";
-                self.note(what, topic.name);
+                self.note(message, topic.name);
             }
             let manifest = Manifest {
                 id: self.id.to_owned(),
                 cluster_id,
-                taken_ms: cut.taken_ms,
-                topics: self.topics(&cut, followed).await?,
-                decided: cut.decided,
+                taken_ms: ends.taken_ms,
+                topics: self.manifest_topics(&ends, progress).await?,
+                decided: ends.decided,
                 producer_id: self.producers.borrow().highest_id,
                 others,
             };
-            self.check_sign().await?;
+            self.check_heartbeat().await?;
             self.store.put(&manifest_path(self.id), manifest.encode()).await?;
-            let told = self.notes.take().into_iter();
-            let told = told.map(|(what, names)| format!("{}: {what}", some_of(&Vec::from_iter(names))));
+            let notes = self.notes.take().into_iter();
+            let notes = notes.map(|(message, names)| format!("{}: {message}", abbreviate(&Vec::from_iter(names))));
             return Ok(Taken {
                 summary: manifest.summary(),
-                notes: told.chain(manifest.others.left_out).collect(),
+                notes: notes.chain(manifest.others.left_out).collect(),
             });
         }
-        Err(Error::Restless(some_of(&restless)))
+        Err(Error::Restless(abbreviate(&unfinished)))
     }
 
-    /// The topics of the newest backup by their ids, as far as they can be built on.
-    async fn earlier(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Topic>, Error> {
+    /// Loads the newest backup's topics by id, without the segments that cannot be reused.
+    async fn load_base(&self, cluster_id: &str, is_full: bool) -> Result<BTreeMap<Uuid, Topic>, Error> {
         let Some(id) = self.store.ids().await?.pop() else {
             return Ok(BTreeMap::new());
         };
@@ -158,141 +158,140 @@ impl<S: Source> BackupRun<'_, S> {
         self.producers.borrow_mut().highest_id = manifest.producer_id;
         let sizes = self.store.sizes().await?;
         for Topic { name, partitions, .. } in &mut manifest.topics {
-            for (chain, index) in partitions.iter_mut().zip(0..) {
-                let is_whole = (chain.pieces.iter()).all(|it| sizes.of(&it.path(name, index)) == Some(it.bytes));
-                if !is_whole {
-                    let what =
+            for (backup, index) in partitions.iter_mut().zip(0..) {
+                let is_intact = (backup.pieces.iter()).all(|it| sizes.of(&it.path(name, index)) == Some(it.bytes));
+                if !is_intact {
+                    let message =
                         "files of earlier backups are missing or truncated, so the partition was copied again in full";
-                    self.note(what, format!("{name}-{index}"));
+                    self.note(message, format!("{name}-{index}"));
                 }
-                if is_full || !is_whole {
-                    chain.pieces.clear();
+                if is_full || !is_intact {
+                    backup.pieces.clear();
                 }
             }
         }
         Ok(manifest.topics.into_iter().map(|it| (it.id, it)).collect())
     }
 
-    /// Copies all partitions up to a cut. Answers those that call for another round.
-    async fn round(
+    /// Copies all partitions up to `ends`. Returns the partitions that need another round.
+    async fn copy_round(
         &self,
-        cut: &EndOffsets,
-        followed: &mut BTreeMap<Uuid, TopicProgress>,
+        ends: &EndOffsets,
+        progress: &mut BTreeMap<Uuid, TopicProgress>,
         earlier: &mut BTreeMap<Uuid, Topic>,
     ) -> Result<Vec<String>, Error> {
-        let listed: BTreeMap<Uuid, &ListedTopic> = cut.topics.iter().map(|topic| (topic.id, topic)).collect();
-        let described = stream::iter(&cut.topics)
+        let listed: BTreeMap<Uuid, &ListedTopic> = ends.topics.iter().map(|topic| (topic.id, topic)).collect();
+        let config = stream::iter(&ends.topics)
             .map(|topic| async move { Ok::<_, Error>((topic, self.source.describe(topic).await?)) })
-            .buffer_unordered(SIDE_BY_SIDE);
-        let described: Vec<_> = described.try_collect().await?;
-        let mut before = std::mem::take(followed);
-        for (topic, described) in described {
-            let Some(described) = described else { continue };
-            let chains = earlier.remove(&topic.id).into_iter().flat_map(|it| it.partitions);
-            let inherited = chains.map(|chain| PartitionProgress {
-                chain,
+            .buffer_unordered(CONCURRENCY);
+        let config: Vec<_> = config.try_collect().await?;
+        let mut before = std::mem::take(progress);
+        for (topic, config) in config {
+            let Some(config) = config else { continue };
+            let backups = earlier.remove(&topic.id).into_iter().flat_map(|it| it.partitions);
+            let inherited = backups.map(|backup| PartitionProgress {
+                backup,
                 ..PartitionProgress::default()
             });
             let known = before.remove(&topic.id);
             let mut partitions = known.map_or_else(|| inherited.collect(), |it| it.partitions);
             partitions.resize_with(topic.leader_epochs.len(), PartitionProgress::default);
             for copied in &mut partitions {
-                self.producers.borrow_mut().settle(copied.doubts.drain(..));
+                self.producers.borrow_mut().confirm(copied.uncertain.drain(..));
             }
             let name = topic.name.clone();
-            followed.insert(
+            progress.insert(
                 topic.id,
                 TopicProgress {
                     name,
-                    described,
+                    config,
                     partitions,
                 },
             );
         }
         for gone in before
             .into_values()
-            .filter(|it| cut.topics.iter().all(|topic| topic.name != it.name))
+            .filter(|it| ends.topics.iter().all(|topic| topic.name != it.name))
         {
-            self.note(DELETED, gone.name);
+            self.note(DELETED_NOTE, gone.name);
         }
-        let all = followed.iter_mut().flat_map(
-            |(
-                id,
-                TopicProgress {
-                    described, partitions, ..
-                },
-            )| {
-                let (topic, described) = (listed[id], &*described);
+        let all = progress
+            .iter_mut()
+            .flat_map(|(id, TopicProgress { config, partitions, .. })| {
+                let (topic, config) = (listed[id], &*config);
                 let indexed = partitions.iter_mut().zip(0..);
-                indexed.map(move |(copied, index)| (topic, index, described, copied))
-            },
-        );
-        let following = stream::iter(all).map(|(topic, index, described, copied)| async move {
-            let is_settled = self.follow((topic, index), described, cut, copied).await?;
-            Ok::<_, Error>((!is_settled).then(|| format!("{}-{index}", topic.name)))
+                indexed.map(move |(copied, index)| (topic, index, config, copied))
+            });
+        let updates = stream::iter(all).map(|(topic, index, config, copied)| async move {
+            let is_done = self.update_partition((topic, index), config, ends, copied).await?;
+            Ok::<_, Error>((!is_done).then(|| format!("{}-{index}", topic.name)))
         });
-        let restless: Vec<_> = following.buffer_unordered(SIDE_BY_SIDE).try_collect().await?;
-        Ok(restless.into_iter().flatten().collect())
+        let unfinished: Vec<_> = updates.buffer_unordered(CONCURRENCY).try_collect().await?;
+        Ok(unfinished.into_iter().flatten().collect())
     }
 
-    /// The topics that are still there: what was read under the name of another may be of its successor.
-    async fn topics(&self, cut: &EndOffsets, mut followed: BTreeMap<Uuid, TopicProgress>) -> Result<Vec<Topic>, Error> {
-        let there: BTreeSet<Uuid> = self.source.topics().await?.iter().map(|topic| topic.id).collect();
+    /// Builds the manifest's topics. Drops deleted topics, whose records may have been fetched from a recreated topic
+    /// with the same name.
+    async fn manifest_topics(
+        &self,
+        ends: &EndOffsets,
+        mut progress: BTreeMap<Uuid, TopicProgress>,
+    ) -> Result<Vec<Topic>, Error> {
+        let existing: BTreeSet<Uuid> = self.source.topics().await?.iter().map(|topic| topic.id).collect();
         let (mut topics, producers) = (Vec::new(), self.producers.borrow());
-        for listed in &cut.topics {
-            let Some(TopicProgress {
-                described, partitions, ..
-            }) = followed.remove(&listed.id).filter(|_| there.contains(&listed.id))
+        for listed in &ends.topics {
+            let Some(TopicProgress { config, partitions, .. }) =
+                progress.remove(&listed.id).filter(|_| existing.contains(&listed.id))
             else {
-                self.note(DELETED, listed.name.clone());
+                self.note(DELETED_NOTE, listed.name.clone());
                 continue;
             };
-            let chains = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
-            let chains = chains.map(|((copied, leader_epoch), index)| Chain {
-                optional_from: cut
-                    .bounds(&listed.name, index, &described)
+            let backups = partitions.into_iter().zip(&listed.leader_epochs).zip(0..);
+            let backups = backups.map(|((copied, leader_epoch), index)| PartitionBackup {
+                optional_from: ends
+                    .bounds(&listed.name, index, &config)
                     .map(|bounds| bounds.optional_from),
                 leader_epoch: *leader_epoch,
                 replicas: listed.assignment.get(index as usize).cloned().unwrap_or_default(),
-                undone: producers.undone(&copied.doubts),
-                ..copied.chain
+                undone: producers.unconfirmed(&copied.uncertain),
+                ..copied.backup
             });
             topics.push(Topic {
                 name: listed.name.clone(),
                 id: listed.id,
                 replicas: listed.replicas,
-                is_compacted: described.is_compacted,
-                partitions: chains.collect(),
-                settings: described.settings,
-                inherited: described.inherited,
+                is_compacted: config.is_compacted,
+                partitions: backups.collect(),
+                settings: config.settings,
+                inherited: config.inherited,
             });
         }
         Ok(topics)
     }
 
-    /// Says again and again that this backup runs, until that fails.
-    async fn keep_sign(&self) -> Error {
+    /// Renews the heartbeat file periodically. Returns only on error.
+    async fn heartbeat_loop(&self) -> Error {
         loop {
-            tokio::time::sleep(SIGN_EACH).await;
-            let kept = async {
-                self.check_sign().await?;
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            let renewal = async {
+                self.check_heartbeat().await?;
                 self.store.put(&running_path(self.id), "").await
             };
-            let kept = tokio::time::timeout(RENEWAL_TIMEOUT, kept).await;
-            if let Err(error) = kept.unwrap_or(Err(Error::GivenUp)) {
+            let renewal = tokio::time::timeout(RENEWAL_TIMEOUT, renewal).await;
+            if let Err(error) = renewal.unwrap_or(Err(Error::GivenUp)) {
                 return error;
             }
         }
     }
 
-    async fn check_sign(&self) -> Result<(), Error> {
+    async fn check_heartbeat(&self) -> Result<(), Error> {
         match self.store.running().await?.iter().any(|(id, _)| id == self.id) {
             true => Ok(()),
             false => Err(Error::GivenUp),
         }
     }
 
-    fn note(&self, what: &'static str, name: String) {
-        self.notes.borrow_mut().entry(what).or_default().insert(name);
+    fn note(&self, message: &'static str, name: String) {
+        self.notes.borrow_mut().entry(message).or_default().insert(name);
     }
 }

@@ -1,4 +1,4 @@
-//! What can happen to a source, a place and a directory.
+//! Failures of the source cluster, the backup store and the target directory.
 
 use std::num::NonZeroUsize;
 use std::pin::pin;
@@ -10,28 +10,28 @@ use object_store::ObjectStoreExt;
 use object_store::throttle::{ThrottleConfig, ThrottledStore};
 use objects::Location;
 
-use super::rig::{Rig, committed, record, rows};
+use super::rig::{Fixture, committed, record, rows};
 use super::world::{Step, TOMBSTONE_MS};
-use crate::manifest::new_id;
+use crate::manifest::new_backup_id;
 use crate::store::{manifest_path, running_path};
 use crate::{Error, Store, Wanted, prune, take, verify};
 
-impl Rig {
+impl Fixture {
     fn write(&self, topic: usize, values: std::ops::Range<u8>) {
-        let mut state = self.world.0.borrow_mut();
+        let mut state = self.cluster.0.borrow_mut();
         for value in values {
             state.now_ms += 1;
             state.put(topic, &[value], Some(&[value]));
         }
     }
 
-    fn steps(&self, steps: &[Step]) -> i64 {
-        let mut state = self.world.0.borrow_mut();
+    fn run_steps(&self, steps: &[Step]) -> i64 {
+        let mut state = self.cluster.0.borrow_mut();
         steps.iter().for_each(|step| state.step(*step));
         state.now_ms
     }
 
-    fn values(&self, wanted: Wanted) -> Vec<u8> {
+    fn restored_values(&self, wanted: Wanted) -> Vec<u8> {
         let [log, ..] = self.restore(wanted).unwrap();
         log.iter().map(|batch| record(batch).value.unwrap()[0]).collect()
     }
@@ -51,39 +51,39 @@ fn until(ms: i64) -> Wanted {
 }
 
 #[test]
-fn only_what_is_new_is_copied() {
-    let rig = Rig::new();
+fn incremental_backup_copies_only_new_records() {
+    let rig = Fixture::new();
     rig.write(0, 0..20);
-    let first = rig.take().unwrap().summary;
-    assert_eq!(rig.take().unwrap().summary.new_bytes, 0);
+    let first = rig.backup().unwrap().summary;
+    assert_eq!(rig.backup().unwrap().summary.new_bytes, 0);
     rig.write(0, 20..21);
-    assert_eq!(rig.take().unwrap().summary.new_bytes, first.bytes / 20);
-    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..21));
+    assert_eq!(rig.backup().unwrap().summary.new_bytes, first.bytes / 20);
+    assert_eq!(rig.restored_values(Wanted::default()), Vec::from_iter(0..21));
 }
 
 #[test]
-fn a_row_whose_tombstone_has_vanished_does_not_come_back() {
-    let rig = Rig::new();
-    rig.steps(&[Step::Write(0, 1, true), Step::Write(0, 2, true)]);
-    rig.take().unwrap();
-    rig.steps(&[Step::Write(0, 1, false), Step::Write(0, 3, true), Step::Clean(0)]);
-    rig.world.0.borrow_mut().now_ms += TOMBSTONE_MS;
-    rig.steps(&[Step::Clean(0)]);
-    rig.take().unwrap();
+fn deleted_row_stays_deleted_after_tombstone_expires() {
+    let rig = Fixture::new();
+    rig.run_steps(&[Step::Write(0, 1, true), Step::Write(0, 2, true)]);
+    rig.backup().unwrap();
+    rig.run_steps(&[Step::Write(0, 1, false), Step::Write(0, 3, true), Step::Clean(0)]);
+    rig.cluster.0.borrow_mut().now_ms += TOMBSTONE_MS;
+    rig.run_steps(&[Step::Clean(0)]);
+    rig.backup().unwrap();
     let keys: Vec<_> = rows(&rig.restore(Wanted::default()).unwrap()[2]).into_keys().collect();
     assert_eq!(keys, [&[2u8][..], &[3u8][..]]);
 }
 
 #[test]
-fn a_moment_has_the_versions_that_were_compacted_away_since() {
-    let rig = Rig::new();
-    let written_ms = rig.steps(&[Step::Write(0, 1, true)]);
-    rig.take().unwrap();
-    let before_ms = rig.steps(&[Step::Write(0, 2, true)]);
-    rig.steps(&[Step::Write(0, 1, true)]);
-    let lost_ms = rig.steps(&[Step::Write(0, 3, true)]);
-    rig.steps(&[Step::Write(0, 3, true), Step::Write(0, 0, true), Step::Clean(0)]);
-    rig.take().unwrap();
+fn point_in_time_restore_recovers_versions_compacted_later() {
+    let rig = Fixture::new();
+    let written_ms = rig.run_steps(&[Step::Write(0, 1, true)]);
+    rig.backup().unwrap();
+    let before_ms = rig.run_steps(&[Step::Write(0, 2, true)]);
+    rig.run_steps(&[Step::Write(0, 1, true)]);
+    let lost_ms = rig.run_steps(&[Step::Write(0, 3, true)]);
+    rig.run_steps(&[Step::Write(0, 3, true), Step::Write(0, 0, true), Step::Clean(0)]);
+    rig.backup().unwrap();
     let table = rows(&rig.restore(until(before_ms)).unwrap()[2]);
     assert_eq!(
         Vec::from_iter(table.into_values()),
@@ -98,93 +98,95 @@ fn a_moment_has_the_versions_that_were_compacted_away_since() {
 }
 
 #[test]
-fn deleted_records_are_in_the_moments_before() {
-    let rig = Rig::new();
+fn point_in_time_restore_recovers_records_deleted_later() {
+    let rig = Fixture::new();
     rig.write(0, 0..10);
-    rig.take().unwrap();
+    rig.backup().unwrap();
     rig.write(0, 10..12);
-    let before_ms = rig.steps(&[]);
+    let before_ms = rig.run_steps(&[]);
     rig.write(0, 12..14);
-    rig.world.0.borrow_mut().logs[0].start = 7;
-    rig.take().unwrap();
-    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(7..14));
-    assert_eq!(rig.values(until(before_ms)), Vec::from_iter(0..12));
+    rig.cluster.0.borrow_mut().logs[0].start = 7;
+    rig.backup().unwrap();
+    assert_eq!(rig.restored_values(Wanted::default()), Vec::from_iter(7..14));
+    assert_eq!(rig.restored_values(until(before_ms)), Vec::from_iter(0..12));
     rig.write(0, 14..20);
-    rig.world.0.borrow_mut().logs[0].start = 18;
-    assert!(rig.take().unwrap().notes[0].starts_with("a-0: records were deleted"));
-    assert_eq!(rig.values(Wanted::default()), [18, 19]);
+    rig.cluster.0.borrow_mut().logs[0].start = 18;
+    assert!(rig.backup().unwrap().notes[0].starts_with("a-0: records were deleted"));
+    assert_eq!(rig.restored_values(Wanted::default()), [18, 19]);
 }
 
 #[test]
-fn no_later_commit_counts_for_a_transaction_whose_end_no_backup_has() {
-    // The gap has the abort of producer 1, and so many records more; the other producers' transactions go on behind it.
+fn transaction_open_at_backup_gap_is_aborted() {
+    // The gap holds producer 1's abort marker and `more` other records. The other producers' transactions continue
+    // after it.
     for (producers, more, expected) in [
         (1, 0, &["next of 1", "last of 1"][..]),
         (2, 1, &["next of 1", "next of 2", "last of 1", "last of 2"]),
-        // It has room for one marker.
+        // The gap has only one offset for a marker.
         (2, 0, &["next of 1", "last of 1", "last of 2"]),
     ] {
-        let rig = Rig::new();
+        let rig = Fixture::new();
         let write = |what: &str, sequence: i32, commits: bool| {
-            let mut state = rig.world.0.borrow_mut();
+            let mut state = rig.cluster.0.borrow_mut();
             state.now_ms += 1;
             let now_ms = state.now_ms;
             for producer in 1..=producers {
-                state.put_as(0, (producer, sequence), format!("{what} of {producer}").as_bytes());
+                state.put_in_txn(0, (producer, sequence), format!("{what} of {producer}").as_bytes());
                 if commits {
-                    state.mark(0, producer, true, now_ms);
+                    state.append_marker(0, producer, true, now_ms);
                 }
             }
         };
         write("open", 0, false);
-        rig.take().unwrap();
-        let now_ms = rig.steps(&[]);
-        rig.world.0.borrow_mut().mark(0, 1, false, now_ms);
+        rig.backup().unwrap();
+        let now_ms = rig.run_steps(&[]);
+        rig.cluster.0.borrow_mut().append_marker(0, 1, false, now_ms);
         rig.write(0, 0..more);
-        let end = rig.world.0.borrow().end(0);
-        rig.world.0.borrow_mut().logs[0].start = end;
+        let end = rig.cluster.0.borrow().end(0);
+        rig.cluster.0.borrow_mut().logs[0].start = end;
         write("next", 1, true);
         write("last", 2, true);
-        let moment_ms = rig.steps(&[]);
-        rig.take().unwrap();
+        let moment_ms = rig.run_steps(&[]);
+        rig.backup().unwrap();
         let ([log, ..], notes) = rig.restore_with_notes(until(moment_ms)).unwrap();
         assert_eq!(committed(&log), expected);
         assert!(log.is_sorted_by(|one, next| one.header.next_offset() <= next.header.base_offset));
-        let is_told = |note: &String| note.starts_with("a-0: transactions that were open at the first missing record");
-        assert!(notes.iter().any(is_told), "{notes:?}");
+        let is_warning =
+            |note: &String| note.starts_with("a-0: transactions that were open at the first missing record");
+        assert!(notes.iter().any(is_warning), "{notes:?}");
     }
 }
 
 #[test]
-fn a_log_that_was_cut_back_is_not_joined_to_what_it_was() {
+fn truncated_log_is_recopied_in_full() {
     for added in [1, 2, 5] {
-        let rig = Rig::new();
+        let rig = Fixture::new();
         rig.write(0, 0..5);
-        rig.take().unwrap();
-        rig.world.0.borrow_mut().cut_back(0, 3);
+        rig.backup().unwrap();
+        rig.cluster.0.borrow_mut().truncate(0, 3);
         rig.write(0, 100..100 + added);
-        let between_ms = rig.steps(&[]);
-        assert!(rig.take().unwrap().notes[0].contains("log was truncated"));
+        let between_ms = rig.run_steps(&[]);
+        assert!(rig.backup().unwrap().notes[0].contains("log was truncated"));
         assert_eq!(
-            rig.values(Wanted::default()),
+            rig.restored_values(Wanted::default()),
             Vec::from_iter((0..3).chain(100..100 + added))
         );
-        assert_eq!(rig.values(until(between_ms)), Vec::from_iter(0..5));
+        assert_eq!(rig.restored_values(until(between_ms)), Vec::from_iter(0..5));
     }
 }
 
 #[test]
-fn any_damaged_file_is_named_and_leaves_no_directory() {
-    let rig = Rig::new();
+fn corrupt_file_is_reported_and_restore_leaves_no_directory() {
+    let rig = Fixture::new();
     rig.write(0, 0..12);
-    let id = rig.take().unwrap().summary.id;
+    let id = rig.backup().unwrap().summary.id;
     let parent = tempfile::tempdir().unwrap();
     for path in rig.files().into_iter().chain([manifest_path(&id)]) {
-        let place = &rig.store.place;
+        let location = &rig.store.location;
         let whole = rig
-            .run(async { place.store.get(&place.below(&path)).await?.bytes().await })
+            .run(async { location.store.get(&location.below(&path)).await?.bytes().await })
             .unwrap();
-        // The first is of an offset, which no batch's own checksum covers.
+        // Byte 7 is in the base offset, which the batch CRC does not cover.
         let flipped = [7, whole.len() - 3].map(|at| {
             let mut bytes = whole.to_vec();
             bytes[at] ^= 1;
@@ -204,18 +206,18 @@ fn any_damaged_file_is_named_and_leaves_no_directory() {
     }
     rig.run(rig.store.delete(&rig.files()[1])).unwrap();
     assert!(matches!(rig.restore(Wanted::default()), Err(Error::Missing(_))));
-    assert!(rig.take().unwrap().notes[0].contains("missing"));
-    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..12));
+    assert!(rig.backup().unwrap().notes[0].contains("missing"));
+    assert_eq!(rig.restored_values(Wanted::default()), Vec::from_iter(0..12));
 }
 
 #[test]
-fn nothing_is_pruned_beside_a_backup_that_runs() {
-    let rig = Rig::new();
+fn prune_deletes_nothing_while_backup_runs() {
+    let rig = Fixture::new();
     rig.write(0, 0..10);
-    rig.take().unwrap();
-    rig.world.0.borrow_mut().logs[0].start = 10;
-    rig.take().unwrap();
-    let other = new_id(0);
+    rig.backup().unwrap();
+    rig.cluster.0.borrow_mut().logs[0].start = 10;
+    rig.backup().unwrap();
+    let other = new_backup_id(0);
     rig.run(rig.store.put(&running_path(&other), "")).unwrap();
     let pruned = rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap();
     assert_eq!((pruned.waits_for, rig.files().len()), (Some(other.clone()), 2));
@@ -225,34 +227,34 @@ fn nothing_is_pruned_beside_a_backup_that_runs() {
 }
 
 #[test]
-fn a_prune_that_another_overtakes_succeeds_and_keeps_the_newest_backup() {
-    let rig = Rig::new();
+fn concurrent_prunes_succeed_and_keep_newest_backup() {
+    let rig = Fixture::new();
     rig.write(0, 0..10);
-    rig.take().unwrap();
-    let mut place = rig.store.place.clone();
+    rig.backup().unwrap();
+    let mut location = rig.store.location.clone();
     let slow_reads = ThrottleConfig {
         wait_get_per_call: Duration::from_millis(100),
         ..ThrottleConfig::default()
     };
-    place.store = Arc::new(ThrottledStore::new(place.store, slow_reads));
-    let slow = Store::at(place);
+    location.store = Arc::new(ThrottledStore::new(location.store, slow_reads));
+    let slow = Store::at(location);
     // Polled once: it has listed the first backup and waits to read its manifest.
     let mut overtaken = pin!(prune(&slow, NonZeroUsize::MIN));
     assert!(rig.run(async { overtaken.as_mut().now_or_never() }).is_none());
 
     rig.write(0, 10..20);
-    rig.take().unwrap();
+    rig.backup().unwrap();
     assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 1);
     assert_eq!(rig.run(overtaken).unwrap().files, 0);
-    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..20));
+    assert_eq!(rig.restored_values(Wanted::default()), Vec::from_iter(0..20));
 }
 
 #[test]
-fn a_backup_that_is_pruned_during_verification_is_not_reported_as_corrupt() {
-    let rig = Rig::new();
+fn verify_ignores_concurrently_pruned_backup() {
+    let rig = Fixture::new();
     rig.write(0, 0..10);
-    rig.take().unwrap();
-    rig.take().unwrap();
+    rig.backup().unwrap();
+    rig.backup().unwrap();
     let ids = rig.run(rig.store.ids()).unwrap();
     rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap();
     let check = |ids: &[String]| rig.run(verify(&rig.store, ids.to_vec(), &|_, _| ())).unwrap();
@@ -265,9 +267,9 @@ fn a_backup_that_is_pruned_during_verification_is_not_reported_as_corrupt() {
 }
 
 #[test]
-fn a_directory_with_anything_in_it_is_left_alone() {
-    let (rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
-    rig.take().unwrap();
+fn restore_rejects_non_empty_directory() {
+    let (rig, dir) = (Fixture::new(), tempfile::tempdir().unwrap());
+    rig.backup().unwrap();
     std::fs::write(dir.path().join("notes"), "mine").unwrap();
     assert!(matches!(
         rig.restore_into(dir.path(), Wanted::default()),
@@ -277,15 +279,15 @@ fn a_directory_with_anything_in_it_is_left_alone() {
 }
 
 #[test]
-fn pruning_leaves_what_is_not_its_own() {
-    let (mut rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
+fn prune_keeps_unrelated_files() {
+    let (mut rig, dir) = (Fixture::new(), tempfile::tempdir().unwrap());
     rig.store = Store::at(Location::named_with(dir.path().to_str().unwrap(), []).unwrap());
     let folders = [0, 1].map(|turn| {
         rig.write(0, 10 * turn..10 * turn + 10);
-        dir.path().join("segments").join(rig.take().unwrap().summary.id)
+        dir.path().join("segments").join(rig.backup().unwrap().summary.id)
     });
-    rig.world.0.borrow_mut().logs[0].start = 20;
-    rig.take().unwrap();
+    rig.cluster.0.borrow_mut().logs[0].start = 20;
+    rig.backup().unwrap();
     let others = ["notes", "a-0/00000000000000000000.log.bak", "a-0/mine.log"].map(|name| folders[0].join(name));
     let cut_off = folders[1].join("a-0/00000000000000000020.log#1");
     for file in others.iter().chain([&cut_off]) {
@@ -296,54 +298,54 @@ fn pruning_leaves_what_is_not_its_own() {
 }
 
 #[test]
-fn no_backup_is_pruned_for_one_that_lacks_a_file() {
-    let rig = Rig::new();
+fn prune_fails_if_newest_backup_is_missing_a_file() {
+    let rig = Fixture::new();
     rig.write(0, 0..10);
-    rig.take().unwrap();
-    rig.run(take(&rig.world, &rig.store, true, &|_, _| ())).unwrap();
+    rig.backup().unwrap();
+    rig.run(take(&rig.cluster, &rig.store, true, &|_, _| ())).unwrap();
     rig.run(rig.store.delete(&rig.files()[3])).unwrap();
     let pruned = rig.run(prune(&rig.store, NonZeroUsize::MIN));
     assert!(matches!(pruned, Err(Error::Missing(_))), "{pruned:?}");
     assert_eq!((rig.run(rig.store.ids()).unwrap().len(), rig.files().len()), (2, 3));
-    rig.take().unwrap();
+    rig.backup().unwrap();
     assert_eq!(rig.run(prune(&rig.store, NonZeroUsize::MIN)).unwrap().backups.len(), 2);
-    assert_eq!(rig.values(Wanted::default()), Vec::from_iter(0..10));
+    assert_eq!(rig.restored_values(Wanted::default()), Vec::from_iter(0..10));
 }
 
 #[test]
-fn a_topic_that_a_broker_did_not_know_is_not_taken_for_empty() {
-    let rig = Rig::new();
+fn topic_is_backed_up_despite_stale_broker_metadata() {
+    let rig = Fixture::new();
     rig.write(0, 0..3);
-    rig.world.0.borrow_mut().lagging = 4;
-    rig.take().unwrap();
-    assert_eq!(rig.values(Wanted::default()), [0, 1, 2]);
+    rig.cluster.0.borrow_mut().stale_lookups = 4;
+    rig.backup().unwrap();
+    assert_eq!(rig.restored_values(Wanted::default()), [0, 1, 2]);
 }
 
 #[test]
-fn a_topic_that_is_seen_no_more_is_named() {
-    let rig = Rig::new();
-    assert_eq!(rig.take().unwrap().notes, Vec::<String>::new());
-    rig.steps(&[Step::Hide]);
-    assert!(rig.take().unwrap().notes[0].starts_with("a: in the previous backup but not in this one"));
+fn backup_warns_about_disappeared_topic() {
+    let rig = Fixture::new();
+    assert_eq!(rig.backup().unwrap().notes, Vec::<String>::new());
+    rig.run_steps(&[Step::Hide]);
+    assert!(rig.backup().unwrap().notes[0].starts_with("a: in the previous backup but not in this one"));
 
-    // After the first round has listed it, and before that has its end.
-    let rig = Rig::new();
+    // Hide the topic after the first round has listed it, but before its end offset is known.
+    let rig = Fixture::new();
     let meanwhile = std::iter::repeat_n(Vec::new(), 15).chain([vec![Step::Hide]]);
-    rig.world.0.borrow_mut().meanwhile = meanwhile.collect();
-    rig.world.0.borrow_mut().lagging = 4;
+    rig.cluster.0.borrow_mut().interleaved = meanwhile.collect();
+    rig.cluster.0.borrow_mut().stale_lookups = 4;
     assert_eq!(
-        rig.take().unwrap().notes,
+        rig.backup().unwrap().notes,
         ["a: deleted during the backup, and not included"]
     );
 }
 
 #[test]
-fn a_moment_tells_of_records_that_were_deleted_before_the_first_backup() {
-    let (rig, dir) = (Rig::new(), tempfile::tempdir().unwrap());
+fn restore_warns_about_records_deleted_before_first_backup() {
+    let (rig, dir) = (Fixture::new(), tempfile::tempdir().unwrap());
     rig.write(0, 0..10);
-    let before_ms = rig.steps(&[]);
-    rig.world.0.borrow_mut().logs[0].start = 7;
-    rig.take().unwrap();
+    let before_ms = rig.run_steps(&[]);
+    rig.cluster.0.borrow_mut().logs[0].start = 7;
+    rig.backup().unwrap();
     let notes = rig.restore_into(dir.path(), until(before_ms)).unwrap().notes;
     assert!(
         notes[0].starts_with("a-0: records from before that time may be missing"),
@@ -352,10 +354,10 @@ fn a_moment_tells_of_records_that_were_deleted_before_the_first_backup() {
 }
 
 #[test]
-fn no_name_in_a_manifest_leads_out_of_its_folder() {
-    let rig = Rig::new();
+fn rejects_path_traversal_in_manifest() {
+    let rig = Fixture::new();
     rig.write(0, 0..3);
-    let id = rig.take().unwrap().summary.id;
+    let id = rig.backup().unwrap().summary.id;
     let sound = rig.run(rig.store.manifest(&id)).unwrap();
     for name in ["..", "../a", "/a", "a/b", ""] {
         let (mut of_topic, mut of_writer) = (sound.clone(), sound.clone());

@@ -1,5 +1,5 @@
-//! Backups of a cluster that goes on meanwhile, restored and compared with all that it ever had. `PROPTEST_CASES` says how many; a
-//! failure prints the seed that replays it.
+//! Property tests that back up a changing cluster and compare the restore with its full history. `PROPTEST_CASES` sets
+//! the number of cases; a failure prints its seed.
 
 mod faults;
 mod rig;
@@ -12,63 +12,62 @@ use storage::record_batch::PREFIX_LEN;
 
 use crate::batches::Batch;
 use crate::{Error, Wanted, prune};
-use rig::{Logs, Rig, committed, record, rows};
+use rig::{Fixture, Logs, committed, record, rows};
 use world::{STREAMS, State, Step, TABLES};
 
-/// What happens before a backup and during it, and after how many questions it is killed.
-type Turn = (Vec<Step>, Vec<Vec<Step>>, Option<usize>);
+/// The steps before a backup, the steps during it, and the number of requests after which it is killed.
+type Scenario = (Vec<Step>, Vec<Vec<Step>>, Option<usize>);
 
 fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         6 => (0..2usize, 0..4u8, any::<bool>()).prop_map(|(table, key, has_value)| Step::Write(table, key, has_value)),
         8 => Just(Step::Produce),
-        5 => (0..2usize).prop_map(Step::Note),
+        5 => (0..2usize).prop_map(Step::PlainRecord),
         8 => Just(Step::Transact),
         1 => (0..2usize).prop_map(Step::Clean),
         1 => Just(Step::Elect),
     ]
 }
 
-fn turns() -> impl Strategy<Value = Vec<Turn>> {
-    let turn = (
+fn scenarios() -> impl Strategy<Value = Vec<Scenario>> {
+    let scenario = (
         vec(step(), 0..60),
         vec(vec(step(), 0..5), 0..70),
         prop::option::weighted(0.15, 0..50usize),
     );
-    vec(turn, 1..5)
+    vec(scenario, 1..5)
 }
 
-/// A backup that was taken: its id and moment, and when it began.
-struct Done {
+struct CompletedBackup {
     id: String,
     began_ms: i64,
     taken_ms: i64,
 }
 
-fn play(rig: &Rig, turns: Vec<Turn>) -> Vec<Done> {
+fn run_backups(rig: &Fixture, scenarios: Vec<Scenario>) -> Vec<CompletedBackup> {
     let mut done = Vec::new();
-    for (before, meanwhile, patience) in turns {
+    for (before, during, kill_after) in scenarios {
         let began_ms = {
-            let mut state = rig.world.0.borrow_mut();
+            let mut state = rig.cluster.0.borrow_mut();
             before.into_iter().for_each(|step| state.step(step));
-            (state.meanwhile, state.patience) = (meanwhile.into(), patience);
+            (state.interleaved, state.kill_after) = (during.into(), kill_after);
             state.now_ms
         };
-        match rig.take() {
-            Ok(taken) => done.push(Done {
+        match rig.backup() {
+            Ok(taken) => done.push(CompletedBackup {
                 id: taken.summary.id,
                 began_ms,
                 taken_ms: taken.summary.taken_ms,
             }),
-            Err(Error::GivenUp) if patience.is_some() => {}
+            Err(Error::GivenUp) if kill_after.is_some() => {}
             Err(error) => panic!("{error}"),
         }
     }
     done
 }
 
-/// The restored logs show the cluster at some time from `from_ms` to `until_ms`, with whole transactions.
-fn check(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
+/// Asserts that the restored logs match the cluster at some time in `from_ms..=until_ms`, without partial transactions.
+fn assert_consistent(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
     let [one, other] = STREAMS.map(|stream| committed(&logs[stream]));
     assert_eq!(one, other, "half a transaction");
     let decided = |ms: i64| state.committed_ms.partition_point(|decided| *decided <= ms);
@@ -103,7 +102,7 @@ fn check(state: &State, logs: &Logs, from_ms: i64, until_ms: i64) {
             );
             continue;
         }
-        // A stream may go on to a marker.
+        // Checked for tables only: a transactional topic may extend past `until_ms` to a marker.
         assert!(log.iter().all(|it| is_added(it) || it.header.max_timestamp <= until_ms));
         let plain = |batches: &[Batch]| rows(batches.iter().filter(|it| !is_added(it)));
         let least = end.max(needed.map_or(0, |offset| offset + 1));
@@ -115,33 +114,33 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: cases(), ..ProptestConfig::default() })]
 
     #[test]
-    fn each_backup_that_is_kept_shows_one_moment(turns in turns(), keep in 1..4usize) {
-        let rig = Rig::new();
-        let done = play(&rig, turns);
+    fn retained_backups_restore_consistent_snapshots(turns in scenarios(), keep in 1..4usize) {
+        let rig = Fixture::new();
+        let done = run_backups(&rig, turns);
         prop_assume!(!done.is_empty());
         rig.run(prune(&rig.store, keep.try_into().unwrap())).unwrap();
         let kept = &done[done.len().saturating_sub(keep)..];
         prop_assert_eq!(rig.run(rig.store.ids()).unwrap(), Vec::from_iter(kept.iter().map(|it| it.id.clone())));
         for backup in kept {
             let logs = rig.restore(Wanted { backup: Some(backup.id.clone()), ..Wanted::default() }).unwrap();
-            check(&rig.world.0.borrow(), &logs, backup.began_ms, backup.taken_ms);
+            assert_consistent(&rig.cluster.0.borrow(), &logs, backup.began_ms, backup.taken_ms);
         }
     }
 
     #[test]
-    fn a_moment_is_restored_as_it_was_or_refused(mut turns in turns(), cleans: bool, which: prop::sample::Index, back in 0..60i64) {
+    fn point_in_time_restore_is_exact_or_rejected(mut turns in scenarios(), cleans: bool, which: prop::sample::Index, back in 0..60i64) {
         for steps in turns.iter_mut().flat_map(|(before, meanwhile, _)| meanwhile.iter_mut().chain([before])) {
             steps.retain(|step| cleans || !matches!(step, Step::Clean(_)));
         }
-        let rig = Rig::new();
-        let done = play(&rig, turns);
+        let rig = Fixture::new();
+        let done = run_backups(&rig, turns);
         prop_assume!(!done.is_empty());
         let until_ms = which.get(&done).began_ms - back;
-        // Within the moments at which a backup has asked for its ends, it may have been earlier.
+        // If the target time falls within a running backup, the restored state may be as old as that backup's start.
         let is_clear = done.iter().all(|it| !(it.began_ms + 1..it.taken_ms).contains(&until_ms));
         let from_ms = done.iter().map(|it| it.began_ms).rfind(|ms| *ms <= until_ms).filter(|_| !is_clear);
         match rig.restore(Wanted { until_ms: Some(until_ms), ..Wanted::default() }) {
-            Ok(logs) => check(&rig.world.0.borrow(), &logs, from_ms.unwrap_or(until_ms), until_ms),
+            Ok(logs) => assert_consistent(&rig.cluster.0.borrow(), &logs, from_ms.unwrap_or(until_ms), until_ms),
             Err(Error::Compacted { .. }) if cleans => {}
             Err(error) => panic!("{error}"),
         }

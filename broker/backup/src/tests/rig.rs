@@ -1,4 +1,4 @@
-//! A world, a place in memory, and what a restored directory says.
+//! The test fixture: a simulated cluster, an in-memory backup store, and helpers that read restored logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -10,26 +10,26 @@ use objects::Location;
 use storage::disk::{Disk, RealDisk};
 use storage::record_batch::{Marker, Record, Records};
 
-use super::world::{TOMBSTONE_MS, TOPICS, World};
+use super::world::{SimCluster, TOMBSTONE_MS, TOPICS};
 use crate::batches::{Batch, split};
 use crate::{Error, Restore, Restored, Store, Taken, Wanted, restore, take};
 
-pub(super) struct Rig {
-    pub(super) world: World,
+pub(super) struct Fixture {
+    pub(super) cluster: SimCluster,
     pub(super) store: Store,
     runtime: tokio::runtime::Runtime,
 }
 
-/// The batches of each topic of users.
+/// The batches of each user topic.
 pub(super) type Logs = [Vec<Batch>; 4];
 
-impl Rig {
+impl Fixture {
     pub(super) fn new() -> Self {
-        let mut place = Location::named_with("/backups", []).unwrap();
-        (place.store, place.local) = (Arc::new(InMemory::new()), None);
-        Rig {
-            world: World::default(),
-            store: Store::at(place),
+        let mut location = Location::named_with("/backups", []).unwrap();
+        (location.store, location.local) = (Arc::new(InMemory::new()), None);
+        Fixture {
+            cluster: SimCluster::default(),
+            store: Store::at(location),
             runtime: tokio::runtime::Builder::new_current_thread()
                 .enable_time()
                 .build()
@@ -41,10 +41,10 @@ impl Rig {
         self.runtime.block_on(work)
     }
 
-    /// After a pause in which tombstones have become old.
-    pub(super) fn take(&self) -> Result<Taken, Error> {
-        self.world.0.borrow_mut().now_ms += TOMBSTONE_MS;
-        self.run(take(&self.world, &self.store, false, &|_, _| ()))
+    /// Advances the clock past the tombstone retention, then takes a backup.
+    pub(super) fn backup(&self) -> Result<Taken, Error> {
+        self.cluster.0.borrow_mut().now_ms += TOMBSTONE_MS;
+        self.run(take(&self.cluster, &self.store, false, &|_, _| ()))
     }
 
     pub(super) fn restore_into(&self, data_dir: &Path, wanted: Wanted) -> Result<Restored, Error> {
@@ -84,7 +84,7 @@ pub(super) fn record(batch: &Batch) -> Record {
     Records::new(&batch.bytes, 1 << 20).unwrap().next().unwrap().unwrap()
 }
 
-/// The rows of a table with these batches.
+/// Replays batches into a table's rows.
 pub(super) fn rows<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> BTreeMap<Bytes, Bytes> {
     let latest: BTreeMap<_, _> = batches
         .into_iter()
@@ -97,7 +97,7 @@ pub(super) fn rows<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> BTreeMap
         .collect()
 }
 
-/// The keys of the records that transactions have committed. No transaction is left open.
+/// Returns the keys of committed transactional records, and asserts that no transaction is open.
 pub(super) fn committed(batches: &[Batch]) -> Vec<Bytes> {
     let (mut committed, mut open) = (Vec::new(), BTreeMap::<i64, Vec<Bytes>>::new());
     for batch in batches {

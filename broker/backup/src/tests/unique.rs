@@ -8,8 +8,8 @@ use client::admin::OffsetSpec;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::rig::{Rig, rows};
-use super::world::{TOPICS, World, id_of};
+use super::rig::{Fixture, rows};
+use super::world::{SimCluster, TOPICS, id_of};
 use crate::batches::{Batch, split};
 use crate::manifest::ClusterState;
 use crate::source::{Fetched, ListedTopic, Offsets, TopicSettings};
@@ -18,10 +18,10 @@ use crate::{Error, Source, Wanted, take};
 const TABLE: &str = "users";
 const VALUES: u8 = 3;
 
-/// The world's first two logs as the partitions of one table.
+/// Presents the simulated cluster's first two logs as the partitions of one table.
 struct Table<'a> {
-    world: &'a World,
-    /// For each question about an offset, the values that move before it is answered.
+    cluster: &'a SimCluster,
+    /// For each offset lookup, the values that move just before it.
     moves: RefCell<VecDeque<Vec<u8>>>,
     /// The partition that has each value.
     holders: RefCell<BTreeMap<u8, usize>>,
@@ -29,7 +29,7 @@ struct Table<'a> {
 
 impl Table<'_> {
     fn put(&self, partition: usize, value: u8, is_held: bool) {
-        let mut state = self.world.0.borrow_mut();
+        let mut state = self.cluster.0.borrow_mut();
         state.now_ms += 1;
         let row = format!(r#"{{"email":"{value}"}}"#);
         state.put(partition, &[partition as u8, value], is_held.then_some(row.as_bytes()));
@@ -43,8 +43,8 @@ impl Table<'_> {
         self.holders.borrow_mut().insert(value, 1 - from);
     }
 
-    /// Takes a backup and restores it: the rows' values, and the notes.
-    fn restored(&self, rig: &Rig) -> (Vec<Bytes>, Vec<String>) {
+    /// Takes and restores a backup. Returns the row values and the restore's warnings.
+    fn backup_and_restore(&self, rig: &Fixture) -> (Vec<Bytes>, Vec<String>) {
         rig.run(take(self, &rig.store, false, &|_, _| ())).unwrap();
         let dir = tempfile::tempdir().unwrap();
         let notes = rig.restore_into(dir.path(), Wanted::default()).unwrap().notes;
@@ -57,9 +57,9 @@ impl Table<'_> {
     }
 }
 
-fn table(rig: &Rig, moves: Vec<Vec<u8>>) -> Table<'_> {
+fn table(rig: &Fixture, moves: Vec<Vec<u8>>) -> Table<'_> {
     let table = Table {
-        world: &rig.world,
+        cluster: &rig.cluster,
         moves: RefCell::new(moves.into()),
         holders: RefCell::default(),
     };
@@ -79,11 +79,11 @@ fn listed(name: &str, partitions: usize) -> ListedTopic {
 
 impl Source for Table<'_> {
     fn now_ms(&self) -> i64 {
-        self.world.now_ms()
+        self.cluster.now_ms()
     }
 
     async fn cluster_id(&self) -> Result<String, Error> {
-        self.world.cluster_id().await
+        self.cluster.cluster_id().await
     }
 
     async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
@@ -111,7 +111,7 @@ impl Source for Table<'_> {
             }
             let moves = self.moves.borrow_mut().pop_front().unwrap_or_default();
             moves.into_iter().for_each(|value| self.move_value(value));
-            self.world.0.borrow().end(partition)
+            self.cluster.0.borrow().end(partition)
         };
         let partitions = (0..2 * topics.len()).map(|index| ((TABLE.to_owned(), index as i32), offset(index)));
         Ok(partitions.collect())
@@ -123,7 +123,7 @@ impl Source for Table<'_> {
 
     async fn fetch(&self, (_, index): (&ListedTopic, i32), offset: i64, bytes: i32) -> Result<Fetched, Error> {
         let log = listed(TOPICS[index as usize], 1);
-        self.world.fetch((&log, 0), offset, bytes).await
+        self.cluster.fetch((&log, 0), offset, bytes).await
     }
 
     async fn others(&self) -> Result<ClusterState, Error> {
@@ -136,22 +136,22 @@ proptest! {
 
     #[test]
     fn no_two_restored_rows_share_a_unique_value(moves in vec(vec(0..VALUES, 0..6), 6)) {
-        let rig = Rig::new();
+        let rig = Fixture::new();
         let moved: BTreeSet<u8> = moves.iter().flatten().copied().collect();
-        let (values, notes) = table(&rig, moves).restored(&rig);
+        let (values, notes) = table(&rig, moves).backup_and_restore(&rig);
         prop_assert_eq!(BTreeSet::from_iter(&values).len(), values.len(), "{:?}", values);
-        // A value may be on its way from one row to the next.
+        // A moved value may have been deleted from one row but not yet written to the next.
         prop_assert!(values.len() >= usize::from(VALUES) - moved.len());
         prop_assert_eq!(notes, Vec::<String>::new());
     }
 }
 
 #[test]
-fn rows_that_shared_a_value_before_the_backup_are_kept_and_reported() {
-    let rig = Rig::new();
+fn preexisting_unique_violations_are_kept_and_reported() {
+    let rig = Fixture::new();
     let table = table(&rig, Vec::new());
     table.put(0, 0, true);
-    let (values, notes) = table.restored(&rig);
+    let (values, notes) = table.backup_and_restore(&rig);
     assert_eq!(values.len(), usize::from(VALUES) + 1);
     assert!(notes[0].starts_with("users: two rows have the same value"), "{notes:?}");
 }

@@ -1,4 +1,4 @@
-//! A cluster in memory that goes on between any two questions, and remembers all that it ever had.
+//! A simulated cluster that changes between any two requests and keeps its full history.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};
@@ -17,37 +17,37 @@ use crate::manifest::ClusterState;
 use crate::source::{Fetched, ListedTopic, Offsets, TopicSettings};
 use crate::{Error, Source};
 
-/// The topics, of one partition each: two that take Kafka's transactions, two tables, and the decisions of these.
+/// Single-partition topics: two for Kafka transactions, two tables, and the tables' commit decisions.
 pub(super) const TOPICS: [&str; 5] = ["a", "b", "left", "right", TABLE_COMMITS_TOPIC];
 pub(super) const STREAMS: [usize; 2] = [0, 1];
 pub(super) const TABLES: [usize; 2] = [2, 3];
 const DECISIONS: usize = 4;
-/// Tombstones stay for longer than a backup takes, and not as long as the pause between two.
+/// Tombstones outlive a backup, but not the interval between two backups.
 pub(super) const TOMBSTONE_MS: i64 = 100_000;
 const PRODUCER: i64 = 7;
 
-/// What happens in the cluster.
+/// An event in the simulated cluster.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Step {
     /// A key of a table gets a value, or is deleted.
     Write(usize, u8, bool),
-    /// The transactional producer goes on: two records, a decision, two markers.
+    /// Advances the Kafka transaction by one phase: two records, the commit decision, two markers.
     Produce,
-    /// A transaction over both tables goes on: a decision, two rows, the decision's deletion.
+    /// Advances the table transaction by one phase: the decision, two rows, the decision's deletion.
     Transact,
-    /// A record of no transaction comes between those of the producer.
-    Note(usize),
+    /// Appends a non-transactional record between the transactional ones.
+    PlainRecord(usize),
     Clean(usize),
     Elect,
-    /// The first topic is listed no more.
+    /// Removes the first topic from topic listings.
     Hide,
 }
 
 #[derive(Default)]
 pub(super) struct Log {
-    /// All that was ever written, one record a batch.
+    /// Every batch ever written, with one record each.
     pub(super) history: Vec<Batch>,
-    /// The offsets that are still there, each with the time at which the cleaner has met it first.
+    /// The offsets that compaction has kept, with the time at which the cleaner first saw a tombstone.
     kept: BTreeMap<i64, Option<i64>>,
     pub(super) start: i64,
 }
@@ -56,23 +56,23 @@ pub(super) struct Log {
 pub(super) struct State {
     pub(super) now_ms: i64,
     pub(super) logs: [Log; 5],
-    /// For each question what happens before it is answered.
-    pub(super) meanwhile: VecDeque<Vec<Step>>,
-    /// So many questions are answered; then the backup ends as if it were killed.
-    pub(super) patience: Option<usize>,
-    /// So often a broker that does not know the first topic is asked for offsets.
-    pub(super) lagging: usize,
-    hides: bool,
+    /// For each upcoming request, the steps that run just before it.
+    pub(super) interleaved: VecDeque<Vec<Step>>,
+    /// The number of requests after which the backup fails as if killed.
+    pub(super) kill_after: Option<usize>,
+    /// The number of offset lookups that omit the first topic, as if a broker's metadata were stale.
+    pub(super) stale_lookups: usize,
+    hides_first_topic: bool,
     epoch: i32,
     produced: u64,
     /// When each of the producer's transactions was decided.
     pub(super) committed_ms: Vec<i64>,
     transacted: u64,
-    standing: Option<Decision>,
+    pending_decision: Option<Decision>,
 }
 
 #[derive(Default)]
-pub(super) struct World(pub(super) RefCell<State>);
+pub(super) struct SimCluster(pub(super) RefCell<State>);
 
 pub(super) fn id_of(topic: usize) -> Uuid {
     Uuid::from_u128(1_000 + topic as u128)
@@ -86,12 +86,12 @@ impl State {
                 let value = self.now_ms.to_string();
                 self.put(TABLES[table], &[key], has_value.then_some(value.as_bytes()));
             }
-            Step::Note(stream) => self.put(STREAMS[stream], b"note", None),
+            Step::PlainRecord(stream) => self.put(STREAMS[stream], b"note", None),
             Step::Produce => self.produce(),
             Step::Transact => self.transact(),
-            Step::Clean(table) => self.clean(TABLES[table]),
+            Step::Clean(table) => self.compact(TABLES[table]),
             Step::Elect => self.epoch += 1,
-            Step::Hide => self.hides = true,
+            Step::Hide => self.hides_first_topic = true,
         }
     }
 
@@ -102,8 +102,8 @@ impl State {
         self.append(topic, batch);
     }
 
-    /// A record in the transaction of a producer.
-    pub(super) fn put_as(&mut self, topic: usize, (producer, sequence): (i64, i32), key: &[u8]) {
+    /// Appends a record to a producer's transaction.
+    pub(super) fn put_in_txn(&mut self, topic: usize, (producer, sequence): (i64, i32), key: &[u8]) {
         let mut batch = BatchBuilder::new(Codec::Lz4)
             .producer(producer, 0, sequence)
             .transactional();
@@ -111,8 +111,8 @@ impl State {
         self.append(topic, batch.build());
     }
 
-    /// The marker of such a transaction, which was decided at this time.
-    pub(super) fn mark(&mut self, topic: usize, producer_id: i64, commits: bool, decided_ms: i64) {
+    /// Appends the marker of a transaction that was decided at `decided_ms`.
+    pub(super) fn append_marker(&mut self, topic: usize, producer_id: i64, commits: bool, decided_ms: i64) {
         let marker = Marker {
             producer_id,
             producer_epoch: 0,
@@ -122,8 +122,8 @@ impl State {
         self.append(topic, marker.batch(decided_ms).bytes);
     }
 
-    /// Forgets the records from an offset on, as a repair does.
-    pub(super) fn cut_back(&mut self, topic: usize, end: i64) {
+    /// Truncates a log to `end`, as a repair does.
+    pub(super) fn truncate(&mut self, topic: usize, end: i64) {
         self.logs[topic].history.truncate(end as usize);
         self.logs[topic].kept.split_off(&end);
     }
@@ -135,19 +135,19 @@ impl State {
     fn append(&mut self, topic: usize, batch: Bytes) {
         let (offset, mut bytes) = (self.end(topic), batch.to_vec());
         bytes[..16].copy_from_slice(&prefix(offset, batch.len() as i32 - 12, self.epoch));
-        self.logs[topic].history.push(Batch::of(bytes.into()).unwrap());
+        self.logs[topic].history.push(Batch::parse(bytes.into()).unwrap());
         self.logs[topic].kept.insert(offset, None);
     }
 
     fn produce(&mut self) {
         let (number, phase) = (self.produced / 5, self.produced % 5);
         self.produced += 1;
-        // The partitions take turns in being first.
+        // Alternate which partition is written first.
         let stream = STREAMS[((number + phase) % 2) as usize];
         match phase {
-            0 | 1 => self.put_as(stream, (PRODUCER, number as i32), number.to_string().as_bytes()),
+            0 | 1 => self.put_in_txn(stream, (PRODUCER, number as i32), number.to_string().as_bytes()),
             2 => self.committed_ms.push(self.now_ms),
-            _ => self.mark(stream, PRODUCER, true, self.committed_ms[number as usize]),
+            _ => self.append_marker(stream, PRODUCER, true, self.committed_ms[number as usize]),
         }
     }
 
@@ -171,23 +171,23 @@ impl State {
                 let parts = TABLES.map(part).to_vec();
                 let decision = Decision { mark, parts };
                 self.put(DECISIONS, &mark.to_be_bytes(), Some(&decision.encode()));
-                self.standing = Some(decision);
+                self.pending_decision = Some(decision);
             }
             1 | 2 => {
-                let place = ((mark + phase) % 2) as usize;
-                let rows = self.standing.as_ref().unwrap().parts[place].rows.clone();
-                self.append(TABLES[place], rows);
+                let index = ((mark + phase) % 2) as usize;
+                let rows = self.pending_decision.as_ref().unwrap().parts[index].rows.clone();
+                self.append(TABLES[index], rows);
             }
             _ => {
                 self.put(DECISIONS, &mark.to_be_bytes(), None);
-                self.standing = None;
+                self.pending_decision = None;
             }
         }
     }
 
-    /// All but the last batch, and what a decision that stands may look for.
-    fn clean(&mut self, table: usize) {
-        let held = self.standing.iter().flat_map(|it| &it.parts);
+    /// Compacts a table, except for its last batch and the offsets that a pending decision may need.
+    fn compact(&mut self, table: usize) {
+        let held = self.pending_decision.iter().flat_map(|it| &it.parts);
         let held = held
             .filter(|it| it.partition.topic_id == id_of(table))
             .map(|it| it.from);
@@ -204,22 +204,22 @@ impl State {
             .range(..end)
             .map(|(offset, _)| (record(*offset).key, *offset))
             .collect();
-        kept.retain(|offset, met_ms| {
+        kept.retain(|offset, seen_ms| {
             let record = record(*offset);
             *offset >= end
                 || latest[&record.key] == *offset
-                    && (record.value.is_some() || now_ms - *met_ms.get_or_insert(now_ms) < TOMBSTONE_MS)
+                    && (record.value.is_some() || now_ms - *seen_ms.get_or_insert(now_ms) < TOMBSTONE_MS)
         });
     }
 }
 
-impl World {
-    fn ask(&self) -> Result<std::cell::RefMut<'_, State>, Error> {
+impl SimCluster {
+    fn begin_request(&self) -> Result<std::cell::RefMut<'_, State>, Error> {
         let mut state = self.0.borrow_mut();
-        for step in state.meanwhile.pop_front().unwrap_or_default() {
+        for step in state.interleaved.pop_front().unwrap_or_default() {
             state.step(step);
         }
-        match &mut state.patience {
+        match &mut state.kill_after {
             Some(0) => return Err(Error::GivenUp),
             Some(left) => *left -= 1,
             None => {}
@@ -228,11 +228,11 @@ impl World {
     }
 }
 
-fn place_of(topic: &ListedTopic) -> usize {
+fn topic_index(topic: &ListedTopic) -> usize {
     TOPICS.iter().position(|name| *name == topic.name).unwrap()
 }
 
-impl Source for World {
+impl Source for SimCluster {
     fn now_ms(&self) -> i64 {
         let mut state = self.0.borrow_mut();
         state.now_ms += 1;
@@ -244,19 +244,19 @@ impl Source for World {
     }
 
     async fn topics(&self) -> Result<Vec<ListedTopic>, Error> {
-        let epoch = self.ask()?.epoch;
-        let listed = TOPICS.iter().enumerate().map(|(place, name)| ListedTopic {
+        let epoch = self.begin_request()?.epoch;
+        let listed = TOPICS.iter().enumerate().map(|(index, name)| ListedTopic {
             name: (*name).to_owned(),
-            id: id_of(place),
+            id: id_of(index),
             replicas: 1,
             leader_epochs: vec![epoch],
             assignment: vec![vec![1]],
         });
-        Ok(listed.skip(self.0.borrow().hides.into()).collect())
+        Ok(listed.skip(self.0.borrow().hides_first_topic.into()).collect())
     }
 
     async fn describe(&self, topic: &ListedTopic) -> Result<Option<TopicSettings>, Error> {
-        let is_compacted = !STREAMS.contains(&place_of(topic));
+        let is_compacted = !STREAMS.contains(&topic_index(topic));
         Ok(Some(TopicSettings {
             settings: [
                 ("kv.enable".to_owned(), is_compacted.to_string()),
@@ -272,14 +272,14 @@ impl Source for World {
     async fn offsets(&self, topics: &[ListedTopic], which: OffsetSpec) -> Result<Offsets, Error> {
         let mut offsets = Offsets::new();
         for topic in topics {
-            let mut state = self.ask()?;
-            if place_of(topic) == 0 && state.lagging > 0 {
-                state.lagging -= 1;
+            let mut state = self.begin_request()?;
+            if topic_index(topic) == 0 && state.stale_lookups > 0 {
+                state.stale_lookups -= 1;
                 continue;
             }
             let offset = match which {
-                OffsetSpec::Earliest => state.logs[place_of(topic)].start,
-                _ => state.end(place_of(topic)),
+                OffsetSpec::Earliest => state.logs[topic_index(topic)].start,
+                _ => state.end(topic_index(topic)),
             };
             offsets.insert((topic.name.clone(), 0), offset);
         }
@@ -287,7 +287,7 @@ impl Source for World {
     }
 
     async fn await_markers(&self) -> Result<(), Error> {
-        let mut state = self.ask()?;
+        let mut state = self.begin_request()?;
         while state.produced % 5 > 2 {
             state.step(Step::Produce);
         }
@@ -295,8 +295,8 @@ impl Source for World {
     }
 
     async fn fetch(&self, (topic, _): (&ListedTopic, i32), offset: i64, _: i32) -> Result<Fetched, Error> {
-        let state = self.ask()?;
-        let log = &state.logs[place_of(topic)];
+        let state = self.begin_request()?;
+        let log = &state.logs[topic_index(topic)];
         let kept = log.kept.range(offset..).take(3);
         let bytes: Vec<u8> = kept
             .flat_map(|(offset, _)| log.history[*offset as usize].bytes.clone())

@@ -16,17 +16,18 @@ use uuid::Uuid;
 
 use super::{GroupOffset, SavedState};
 use crate::batches::split;
-use crate::manifest::{Chain, Shares, Topic};
+use crate::manifest::{PartitionBackup, Shares, Topic};
 use crate::source::{Fetched, ListedTopic, cluster_state, leaders_of};
-use crate::{ClusterSource, Error, REGISTRY, SIDE_BY_SIDE, Source};
+use crate::{CONCURRENCY, ClusterSource, Error, REGISTRY_TOPIC, Source};
 
-/// The part that is not read each time.
-pub(super) const DEFAULTS: &str = "the brokers' default settings";
+/// Names the broker defaults in failure reports. They are only reread periodically.
+pub(super) const DEFAULTS_PART: &str = "the brokers' default settings";
 /// The registry's topic is held in memory, and uploaded with each state.
 const MAX_SCHEMA_BYTES: usize = 256 << 20;
 const FETCH_BYTES: i32 = 4 << 20;
 
-/// The state, and the parts that could not be read. Unless it `rereads_defaults`, an unchanged topic keeps its inherited settings.
+/// Returns the state and the parts that could not be read. Unless `rereads_defaults` is set, an unchanged topic keeps
+/// its inherited settings.
 pub(super) async fn collect(
     cluster: &Arc<Cluster>,
     image: &Image,
@@ -38,14 +39,14 @@ pub(super) async fn collect(
     let (mut state, mut failures) = (SavedState::default(), Vec::new());
     let is_saved = |name: &str| !is_internal_topic(name) || name == CONSUMER_OFFSETS_TOPIC;
     for topic in image.topics().filter(|it| is_saved(&it.name)) {
-        let (mut topic, before) = (topic_of(image, topic), before.get(&topic.id));
+        let (mut topic, before) = (manifest_topic(image, topic), before.get(&topic.id));
         let is_known = before.is_some_and(|it| it.settings == topic.settings) && !rereads_defaults;
         topic.inherited = before.map(|it| it.inherited.clone()).unwrap_or_default();
-        // After one failure the others would each wait for the timeout too.
+        // Stop after one failure, or every remaining topic would also wait for the timeout.
         if !is_known && failures.is_empty() {
-            match source.describe(&listed(&topic)).await {
+            match source.describe(&first_partition(&topic)).await {
                 Ok(described) => topic.inherited = described.map(|it| it.inherited).unwrap_or_default(),
-                Err(error) => failures.push((DEFAULTS, error)),
+                Err(error) => failures.push((DEFAULTS_PART, error)),
             }
         }
         topic.inherited.retain(|name, _| !topic.settings.contains_key(name));
@@ -53,19 +54,17 @@ pub(super) async fn collect(
     }
     state.log_ends = log_ends(cluster, &state.backup.topics).await;
     state.backup.producer_id = image.next_producer_id();
-    state.backup.others = cluster_state::settings_and_rules(cluster)
-        .await
-        .unwrap_or_else(|error| {
-            failures.push(("ACLs, quotas and cluster settings", error.into()));
-            previous.backup.others.clone()
-        });
+    state.backup.others = cluster_state::settings_and_acls(cluster).await.unwrap_or_else(|error| {
+        failures.push(("ACLs, quotas and cluster settings", error.into()));
+        previous.backup.others.clone()
+    });
     state.backup.others.users = None;
-    (state.groups, state.backup.others.shares) = groups(cluster, image).await.unwrap_or_else(|error| {
+    (state.groups, state.backup.others.shares) = group_offsets(cluster, image).await.unwrap_or_else(|error| {
         failures.push(("group offsets", error.into()));
         (previous.groups.clone(), previous.backup.others.shares.clone())
     });
-    if let Some(topic) = state.backup.topics.iter_mut().find(|it| it.name == REGISTRY) {
-        if let Some(Chain { start, end, .. }) = before.get(&topic.id).map(|it| &it.partitions[0]) {
+    if let Some(topic) = state.backup.topics.iter_mut().find(|it| it.name == REGISTRY_TOPIC) {
+        if let Some(PartitionBackup { start, end, .. }) = before.get(&topic.id).map(|it| &it.partitions[0]) {
             (topic.partitions[0].start, topic.partitions[0].end) = (*start, *end);
             state.schemas = previous.schemas.clone();
         }
@@ -76,30 +75,30 @@ pub(super) async fn collect(
     (state, failures)
 }
 
-/// They are only shown, so a partition without a leader is not a failure.
+/// The end offsets are only informational, so a partition without a leader is not a failure.
 async fn log_ends(cluster: &Cluster, topics: &[Topic]) -> BTreeMap<Uuid, Vec<i64>> {
     let tiered = || topics.iter().filter(|it| node::config::says_tiered(&it.settings));
     let partitions =
         |topic: &Topic| Vec::from_iter((0..topic.partitions.len() as i32).map(|it| (topic.name.clone(), it)));
-    let asked: Vec<_> = tiered()
+    let queries: Vec<_> = tiered()
         .flat_map(partitions)
         .map(|it| (it, OffsetSpec::Latest))
         .collect();
-    let mut found = cluster.offsets_at_hand(&asked).await.unwrap_or_default();
+    let mut found = cluster.offsets_at_hand(&queries).await.unwrap_or_default();
     let mut end = |partition| found.remove(&partition).and_then(|it| it.ok()?).unwrap_or(0);
     tiered()
         .map(|it| (it.id, partitions(it).into_iter().map(&mut end).collect()))
         .collect()
 }
 
-fn topic_of(image: &Image, topic: &image::Topic) -> Topic {
+fn manifest_topic(image: &Image, topic: &image::Topic) -> Topic {
     let mut settings = image.overrides(ResourceType::Topic, &topic.name).clone();
     // As in a backup, a linked topic becomes an ordinary one.
     settings.retain(|name, _| !name.starts_with("weir.link"));
-    let partitions = topic.partitions.iter().map(|partition| Chain {
+    let partitions = topic.partitions.iter().map(|partition| PartitionBackup {
         leader_epoch: partition.leader_epoch,
         replicas: partition.target().collect(),
-        ..Chain::default()
+        ..PartitionBackup::default()
     });
     Topic {
         name: topic.name.to_string(),
@@ -113,7 +112,7 @@ fn topic_of(image: &Image, topic: &image::Topic) -> Topic {
 }
 
 /// The topic with only its first partition.
-fn listed(topic: &Topic) -> ListedTopic {
+fn first_partition(topic: &Topic) -> ListedTopic {
     ListedTopic {
         name: topic.name.clone(),
         id: topic.id,
@@ -123,14 +122,17 @@ fn listed(topic: &Topic) -> ListedTopic {
     }
 }
 
-async fn groups(cluster: &Cluster, image: &Image) -> Result<(BTreeMap<String, Vec<GroupOffset>>, Shares), ClientError> {
+async fn group_offsets(
+    cluster: &Cluster,
+    image: &Image,
+) -> Result<(BTreeMap<String, Vec<GroupOffset>>, Shares), ClientError> {
     if image.topic(CONSUMER_OFFSETS_TOPIC).is_none() {
         return Ok(Default::default());
     }
-    // No broker lists the groups of a partition that has no leader, or is changing it.
+    // ListGroups omits the groups of a partition that has no leader or is changing leaders.
     let leaders = async || leaders_of(cluster, CONSUMER_OFFSETS_TOPIC).await;
     let before = cluster.retry(Effect::None, leaders).await?;
-    let (mut listed, shares) = (cluster.groups().await?, cluster_state::shares(cluster).await?);
+    let (mut listed, shares) = (cluster.groups().await?, cluster_state::share_offsets(cluster).await?);
     if leaders_of(cluster, CONSUMER_OFFSETS_TOPIC).await? != before {
         let subject = CONSUMER_OFFSETS_TOPIC.to_owned();
         return Err(ClientError::NoLeader { subject });
@@ -151,14 +153,14 @@ async fn groups(cluster: &Cluster, image: &Image) -> Result<(BTreeMap<String, Ve
         });
         Ok::<_, ClientError>((group.name, Vec::from_iter(offsets)))
     });
-    Ok((offsets.buffer_unordered(SIDE_BY_SIDE).try_collect().await?, shares))
+    Ok((offsets.buffer_unordered(CONCURRENCY).try_collect().await?, shares))
 }
 
-/// Reads the whole log again if its end has moved. After an error nothing is changed.
+/// Rereads the whole registry log if its end offset has changed. Changes nothing on error.
 async fn update_schemas(source: &ClusterSource, topic: &mut Topic, schemas: &mut Bytes) -> Result<(), Error> {
-    let listed = [listed(topic)];
+    let listed = [first_partition(topic)];
     let unreadable = |offset, reason: &str| ClientError::Unreadable {
-        subject: format!("{REGISTRY}-0"),
+        subject: format!("{REGISTRY_TOPIC}-0"),
         offset,
         reason: reason.to_owned(),
     };
@@ -171,21 +173,22 @@ async fn update_schemas(source: &ClusterSource, topic: &mut Topic, schemas: &mut
     }
     let start = offset(OffsetSpec::Earliest).await?;
     let (mut position, mut bytes) = (start, Vec::new());
-    // The end is read anew each time: compaction may have removed a record because of one after an earlier end.
+    // Reread the end offset each time: compaction may have removed a record that is superseded by one beyond the
+    // previous end.
     while position < offset(OffsetSpec::Latest).await? {
-        let asked = position;
-        if let Fetched::Batches(batches, _) = source.fetch((&listed[0], 0), asked, FETCH_BYTES).await? {
+        let from = position;
+        if let Fetched::Batches(batches, _) = source.fetch((&listed[0], 0), from, FETCH_BYTES).await? {
             for batch in split(batches) {
                 let batch = batch.map_err(|reason| unreadable(position, &reason))?;
                 position = batch.header.next_offset();
                 bytes.extend_from_slice(&batch.bytes);
             }
         }
-        if position <= asked {
-            return Err(unreadable(asked, "the log has changed").into());
+        if position <= from {
+            return Err(unreadable(from, "the log has changed").into());
         }
         if bytes.len() > MAX_SCHEMA_BYTES {
-            return Err(unreadable(asked, &format!("the topic has more than {MAX_SCHEMA_BYTES} bytes")).into());
+            return Err(unreadable(from, &format!("the topic has more than {MAX_SCHEMA_BYTES} bytes")).into());
         }
     }
     (topic.partitions[0].start, topic.partitions[0].end) = (start, position);

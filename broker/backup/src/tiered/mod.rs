@@ -1,4 +1,4 @@
-//! The cluster's state in the store of tiered storage: what a backup has beside records, and the schema registry's topic.
+//! The cluster state saved in tiered storage: a backup without records, plus the schema registry's topic.
 //!
 //! The controller [collects](collect) and [saves](save) it. With the remote logs it is enough to restore the cluster.
 
@@ -19,10 +19,10 @@ pub use save::{SaveError, SealUsers, StateSaver};
 
 const FORMAT: u8 = 1;
 
-/// It is stored as [`FORMAT`], one line of JSON, and the batches of `schemas`.
+/// Stored as a [`FORMAT`] byte, one line of JSON, and the batches of `schemas`.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct SavedState {
-    /// A backup without files. Only the registry's topic has a start and an end.
+    /// A manifest without segment files. Only the registry's topic has start and end offsets.
     pub(crate) backup: Manifest,
     /// Committed offsets by group.
     pub(crate) groups: BTreeMap<String, Vec<GroupOffset>>,
@@ -33,13 +33,13 @@ pub(crate) struct SavedState {
     /// Topics that the cluster neither has nor has deleted, such as those that a restore left out. A later restore includes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) omitted: Vec<Topic>,
-    /// The high watermarks of the tiered topics, by which a restore shows what was not uploaded; 0 if unknown.
+    /// The high watermarks of tiered topics, or 0 if unknown. A restore uses them to report how much was not uploaded.
     #[serde(default)]
     pub(crate) log_ends: BTreeMap<Uuid, Vec<i64>>,
     /// How often the controller answers [probes](probe). Earlier releases do not answer.
     #[serde(default)]
     pub(crate) probe_interval_ms: Option<u64>,
-    /// What is missing or older than the rest, in sentences.
+    /// Warnings about parts of the state that are missing or stale.
     pub(crate) notes: Vec<String>,
     /// The log of the registry's topic.
     #[serde(skip)]
@@ -69,7 +69,7 @@ impl SavedState {
     fn keep_omitted(&mut self, earlier: &SavedState, is_omitted: impl Fn(Uuid) -> bool) {
         let topics = earlier.backup.topics.iter().chain(&earlier.omitted);
         self.omitted = topics
-            .filter(|it| is_omitted(it.id) && it.name != crate::REGISTRY)
+            .filter(|it| is_omitted(it.id) && it.name != crate::REGISTRY_TOPIC)
             .cloned()
             .collect();
         let ids: BTreeSet<_> = self.omitted.iter().map(|it| it.id).collect();
@@ -96,7 +96,7 @@ impl SavedState {
             .topics
             .iter()
             .chain(&state.omitted)
-            .find(|topic| !topic.is_sound())
+            .find(|topic| !topic.is_valid())
         {
             Some(topic) => Err(format!("its entry for {:?} is invalid", topic.name)),
             None => Ok(SavedState {

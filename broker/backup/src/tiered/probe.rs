@@ -10,43 +10,43 @@ use node::tiering::remote::{Bucket, RemoteError};
 use tokio::time::sleep;
 use uuid::Uuid;
 
-/// The longest interval at which a controller answers.
+/// Maximum interval at which the controller checks for probes.
 pub(crate) const MAX_INTERVAL_MS: u64 = 5_000;
 /// A restore waits for two intervals, and this long for the controller's requests.
 const MARGIN: Duration = Duration::from_secs(2);
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Answers probes whenever this node is the controller. It never returns.
 pub async fn answer_probes(node: &Node, interval: Duration) {
     loop {
         if node.is_controller()
             && let (Ok(owner), Some(store)) = (node.remote_owner(), node.store_status())
-            && let Ok(names) = probes(&store.bucket, owner.store_id).await
+            && let Ok(names) = list_probes(&store.bucket, owner.store_id).await
         {
-            // The check of the owner reports a store that fails.
+            // Store failures are reported by the ownership check.
             let _ = store.bucket.delete(&names).await;
         }
         sleep(interval.min(Duration::from_millis(MAX_INTERVAL_MS))).await;
     }
 }
 
-/// Whether the cluster with this store id answers.
+/// Whether the cluster with this store id responds to a probe.
 pub(crate) async fn is_running(bucket: &Bucket, store_id: Uuid, interval_ms: u64) -> Result<bool, RemoteError> {
     let name = format!("{}/probe-{}", directory(store_id), Uuid::new_v4().simple());
     bucket.put(&name, Bytes::new()).await?;
     let deadline = Instant::now() + 2 * Duration::from_millis(interval_ms.min(MAX_INTERVAL_MS)) + MARGIN;
     while Instant::now() < deadline {
-        sleep(POLL).await;
-        if !probes(bucket, store_id).await?.contains(&name) {
+        sleep(POLL_INTERVAL).await;
+        if !list_probes(bucket, store_id).await?.contains(&name) {
             return Ok(true);
         }
     }
-    // A restore needs no permission to delete.
+    // Best effort, so that a restore needs no delete permission.
     let _ = bucket.delete(&[name]).await;
     Ok(false)
 }
 
-async fn probes(bucket: &Bucket, store_id: Uuid) -> Result<Vec<String>, RemoteError> {
+async fn list_probes(bucket: &Bucket, store_id: Uuid) -> Result<Vec<String>, RemoteError> {
     let names = bucket.list(&directory(store_id)).await?.into_iter().map(|it| it.name);
     Ok(names.filter(|it| it.contains("/probe-")).collect())
 }

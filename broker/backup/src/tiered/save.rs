@@ -15,28 +15,29 @@ use node::tiering::remote::{RemoteError, Round, StateId};
 use uuid::Uuid;
 
 use super::SavedState;
-use super::collect::{DEFAULTS, collect};
-use crate::manifest::SEALED_USERS;
-use crate::{Error, some_of};
+use super::collect::{DEFAULTS_PART, collect};
+use crate::manifest::SEALED_USERS_NOTE;
+use crate::{Error, abbreviate};
 
-/// This often an unchanged state is written too, with the brokers' current defaults and the current key for users.
-const REFRESH: Duration = Duration::from_secs(3_600);
-const USERS: &str = "users";
+/// Even an unchanged state is rewritten at this interval, to pick up new broker defaults and a new key for user
+/// credentials.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
+const USERS_PART: &str = "users";
 
 /// Encrypts the users with `weir.backup.users.key.file`.
 pub type SealUsers<'a> = &'a dyn Fn(&Image) -> Result<Vec<u8>, String>;
 
-/// Why the state in the store is not current.
+/// Why the cluster state could not be saved completely.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SaveError {
-    /// The store.
+    /// Access to the remote store failed.
     #[error(transparent)]
     Remote(#[from] RemoteError),
-    /// A part of the state.
+    /// A part of the cluster state could not be read.
     #[error("cannot read {0}: {1}")]
     Unread(&'static str, String),
-    /// Another controller has written a newer one.
+    /// A controller with a later epoch has saved a state.
     #[error(
         "{0} is from a later controller epoch: make sure that no other copy of this cluster is running, then delete that object"
     )]
@@ -47,14 +48,14 @@ pub enum SaveError {
 pub struct StateSaver {
     node: Arc<Node>,
     epoch: i32,
-    /// The last state that was collected, or the store's; `None` until the store was asked.
+    /// The last collected state, initially loaded from the store; `None` until then.
     previous: Option<SavedState>,
-    /// The store has a state that cannot fill gaps. Only a complete one may replace it.
+    /// The stored state is unusable as a fallback for unreadable parts, so only a complete state may replace it.
     has_unread_state: bool,
-    /// The last state that was written, as it was collected.
+    /// The encoding of the last saved state, for change detection.
     written: Vec<u8>,
     refreshed: Option<Instant>,
-    /// The number of the last PUT. One that has failed may still arrive, so the next has a higher one.
+    /// The sequence number of the last PUT. A failed PUT may still arrive, so numbers are never reused.
     counter: u64,
     probe_interval_ms: Option<u64>,
 }
@@ -87,7 +88,7 @@ impl StateSaver {
             Some(previous) => previous,
             None => self.load(owner.store_id).await?,
         };
-        let refreshes = self.refreshed.is_none_or(|it| it.elapsed() > REFRESH);
+        let refreshes = self.refreshed.is_none_or(|it| it.elapsed() > REFRESH_INTERVAL);
         let (mut state, mut failures) = collect(cluster, &image, &previous, refreshes).await;
         state.keep_omitted(&previous, |id| self.is_omitted(&image, id));
         state.probe_interval_ms = self.probe_interval_ms;
@@ -102,13 +103,16 @@ impl StateSaver {
         if (refreshes || collected != self.written) && (failures.is_empty() || !self.has_unread_state) {
             if owner.sealed_key.is_none() {
                 let sealed = protect_users(&mut state, &image, seal_users);
-                failures.extend(sealed.err().map(|reason| (USERS, Error::Users(reason))));
+                failures.extend(sealed.err().map(|reason| (USERS_PART, Error::Users(reason))));
             }
             self.write(owner.store_id, state).await?;
             (self.written, self.has_unread_state) = (collected, false);
             self.refreshed = self.refreshed.filter(|_| !refreshes).or_else(|| Some(Instant::now()));
         }
-        if failures.iter().any(|(part, _)| [DEFAULTS, USERS].contains(part)) {
+        if failures
+            .iter()
+            .any(|(part, _)| [DEFAULTS_PART, USERS_PART].contains(part))
+        {
             self.refreshed = None;
         }
         let first = failures.into_iter().next();
@@ -119,7 +123,7 @@ impl StateSaver {
         image.topic_by_id(topic_id).is_none() && !self.node.is_deleted(topic_id)
     }
 
-    /// The state of the previous controller.
+    /// Loads the state that the previous controller saved.
     async fn load(&mut self, store_id: Uuid) -> Result<SavedState, RemoteError> {
         let bucket = self.node.checked_bucket().await?;
         let newest = bucket.list_states().await?.pop();
@@ -128,7 +132,7 @@ impl StateSaver {
             match SavedState::read(bucket, id).await {
                 Err(RemoteError::Corrupt { .. }) => {}
                 read if id.store_id == store_id => return read,
-                // The other offsets in a state from before a restore may lie after the restored logs.
+                // This state predates a restore, so its offsets for restored topics may be beyond the log end.
                 read => state.keep_omitted(&read?, |id| self.is_omitted(&self.node.image(), id)),
             }
         }
@@ -169,12 +173,12 @@ fn protect_users(state: &mut SavedState, image: &Image, seal: Option<SealUsers<'
     if std::mem::take(&mut state.users).is_empty() {
         return Ok(());
     }
-    let names = some_of(&Vec::from_iter(image.credentials().users().map(str::to_owned)));
+    let names = abbreviate(&Vec::from_iter(image.credentials().users().map(str::to_owned)));
     let sealed = seal.map(|seal| seal(image)).transpose();
     state.notes.push(match &sealed {
         Ok(Some(sealed)) => {
             state.backup.others.users = Some(sealed.iter().map(|byte| format!("{byte:02x}")).collect());
-            format!("{SEALED_USERS}: restore them with --users-key-file, or add {names} again (`weir user add`)")
+            format!("{SEALED_USERS_NOTE}: restore them with --users-key-file, or add {names} again (`weir user add`)")
         }
         _ => format!(
             "users are saved only with a remote key or weir.backup.users.key.file: add {names} again (`weir user add`)"

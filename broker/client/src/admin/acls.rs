@@ -1,4 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. All go to the controller, so that a command sees what the one before has done.
+//! DescribeAcls, CreateAcls and DeleteAcls. All go to the controller, so that each command sees the previous command's
+//! changes.
 
 use kafka_protocol::messages::create_acls_request::AclCreation;
 use kafka_protocol::messages::delete_acls_request::DeleteAclsFilter;
@@ -8,13 +9,12 @@ use security::acl::{Names, Operation, Pattern, Permission, ResourceType, Rule};
 use crate::error::check;
 use crate::{ClientError, Cluster, Effect};
 
-/// In a filter: whichever.
+/// The wildcard in an ACL filter.
 const ANY: i8 = 1;
-/// So many rules are removed by one request.
-const REMOVED_AT_ONCE: usize = 500;
+const MAX_DELETES_PER_REQUEST: usize = 500;
 
 impl Cluster {
-    /// All rules, in order. Those of types that this release does not know are left out.
+    /// Returns all ACLs, sorted. Skips ACLs with types that this release does not know.
     pub async fn rules(&self) -> Result<Vec<Rule>, ClientError> {
         let request = DescribeAclsRequest::default()
             .with_resource_type_filter(ANY)
@@ -24,12 +24,12 @@ impl Cluster {
             .with_host_filter(None)
             .with_operation(ANY)
             .with_permission_type(ANY);
-        let answer = self.retry(Effect::None, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, subject).map(|()| answer)
+        let response = self.retry(Effect::None, async || {
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, subject).map(|()| response)
         });
         let mut rules = Vec::new();
-        for resource in answer.await?.resources {
+        for resource in response.await?.resources {
             rules.extend(resource.acls.into_iter().filter_map(|acl| {
                 Some(Rule {
                     resource: ResourceType::from_code(resource.resource_type)?,
@@ -46,7 +46,7 @@ impl Cluster {
         Ok(rules)
     }
 
-    /// To make or remove a rule twice does no harm, so both are tried again as reading is.
+    /// Creates ACLs. Creation and deletion are idempotent, so both are retried like reads.
     pub async fn create_rules(&self, rules: &[Rule]) -> Result<(), ClientError> {
         let creations = rules.iter().cloned().map(|rule| {
             AclCreation::default()
@@ -60,17 +60,17 @@ impl Cluster {
         });
         let request = CreateAclsRequest::default().with_creations(creations.collect());
         let created = self.retry(Effect::None, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            let mut results = answer.results.iter();
+            let response = self.controller().await?.call(&request).await?;
+            let mut results = response.results.iter();
             results.try_for_each(|it| check(it.error_code, &it.error_message, subject))
         });
         created.await
     }
 
-    /// Removes these, and no other that was made meanwhile.
+    /// Deletes exactly these ACLs, so that concurrently created ACLs are not affected.
     pub async fn delete_rules(&self, rules: &[Rule]) -> Result<(), ClientError> {
-        for some in rules.chunks(REMOVED_AT_ONCE) {
-            let filters = some.iter().cloned().map(|rule| {
+        for chunk in rules.chunks(MAX_DELETES_PER_REQUEST) {
+            let filters = chunk.iter().cloned().map(|rule| {
                 DeleteAclsFilter::default()
                     .with_resource_type_filter(rule.resource.code())
                     .with_resource_name_filter(Some(rule.name.into()))
@@ -82,8 +82,8 @@ impl Cluster {
             });
             let request = DeleteAclsRequest::default().with_filters(filters.collect());
             let deleted = self.retry(Effect::None, async || {
-                let answer = self.controller().await?.call(&request).await?;
-                let mut results = answer.filter_results.iter();
+                let response = self.controller().await?.call(&request).await?;
+                let mut results = response.filter_results.iter();
                 results.try_for_each(|it| check(it.error_code, &it.error_message, subject))
             });
             deleted.await?;

@@ -1,5 +1,5 @@
-//! AlterPartitionReassignments 0, ListPartitionReassignments 0, UnregisterBroker 0, ElectLeaders 2: where replicas are, and who is in the
-//! cluster.
+//! Replica placement and cluster membership: AlterPartitionReassignments 0, ListPartitionReassignments 0,
+//! UnregisterBroker 0, ElectLeaders 2.
 
 use std::collections::BTreeMap;
 
@@ -17,29 +17,28 @@ use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check, check_code};
 use crate::topic_name;
 
-/// The tagged field of an unclean ElectLeaders request by which Weir is told to accept a loss: the id of the broker whose logs the
-/// partitions go on with, i32.
+/// The tagged field of an unclean ElectLeaders request that makes Weir accept data loss. It holds the id (i32) of the
+/// surviving broker, whose logs become authoritative.
 pub const SURVIVOR_TAG: i32 = 10_003;
 
-/// The type of such an election.
-const UNCLEAN: i8 = 1;
+const UNCLEAN_ELECTION: i8 = 1;
 
 impl Cluster {
-    /// Has partitions of a topic whose majority is lost go on with the logs that one of Weir's brokers has. What only others have is
-    /// lost.
+    /// Unclean recovery (Weir only): restarts partitions that have lost their quorum from the logs of `survivor`.
+    /// Records that only other replicas have are lost.
     pub async fn recover(&self, topic: &str, partitions: &[i32], survivor: i32) -> Result<(), ClientError> {
         let named = TopicPartitions::default()
             .with_topic(topic_name(topic))
             .with_partitions(partitions.to_vec());
         let request = ElectLeadersRequest::default()
-            .with_election_type(UNCLEAN)
+            .with_election_type(UNCLEAN_ELECTION)
             .with_timeout_ms(self.timeout_ms())
             .with_topic_partitions(Some(vec![named]))
             .with_unknown_tagged_field(SURVIVOR_TAG, survivor.to_be_bytes().to_vec().into());
         self.retry(Effect::Change, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check_code(answer.error_code, || format!("topic {topic}"))?;
-            let topics = answer.replica_election_results.iter();
+            let response = self.controller().await?.call(&request).await?;
+            check_code(response.error_code, || format!("topic {topic}"))?;
+            let topics = response.replica_election_results.iter();
             for partition in topics.flat_map(|it| &it.partition_result) {
                 let subject = || format!("{topic}-{}", partition.partition_id);
                 check(partition.error_code, &partition.error_message, subject)?;
@@ -49,12 +48,12 @@ impl Cluster {
         .await
     }
 
-    /// Gives partitions these replicas, the preferred leader first. It goes on when this has returned.
+    /// Starts reassigning partitions to these replicas, the preferred leader first. Does not wait for completion.
     pub async fn reassign(&self, targets: &[(TopicPartition, Vec<i32>)]) -> Result<(), ClientError> {
         self.reassign_with(targets, None).await
     }
 
-    /// As [`Cluster::reassign`], with a change of their tie-breakers.
+    /// Like [`Cluster::reassign`], but also changes the partitions' tie-breakers.
     pub async fn reassign_with(
         &self,
         targets: &[(TopicPartition, Vec<i32>)],
@@ -79,11 +78,11 @@ impl Cluster {
             .with_timeout_ms(self.timeout_ms())
             .with_topics(topics.into_iter().map(topic).collect());
         self.retry(Effect::Change, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, || {
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, || {
                 "the partition reassignment".to_owned()
             })?;
-            for topic in &answer.responses {
+            for topic in &response.responses {
                 for partition in &topic.partitions {
                     let subject = || format!("{}-{}", &*topic.name, partition.partition_index);
                     check(partition.error_code, &partition.error_message, subject)?;
@@ -94,7 +93,7 @@ impl Cluster {
         .await
     }
 
-    /// The partitions whose replicas are being changed, each with the brokers that are to lose theirs.
+    /// Returns the partitions being reassigned, each with the replicas being removed.
     pub async fn reassigned(&self) -> Result<BTreeMap<TopicPartition, Vec<i32>>, ClientError> {
         let all = self.ongoing_reassignments().await?.into_iter();
         Ok(all
@@ -109,12 +108,12 @@ impl Cluster {
             .with_timeout_ms(self.timeout_ms())
             .with_topics(None);
         self.retry(Effect::None, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, || {
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, || {
                 "the partition reassignments".to_owned()
             })?;
             let mut ongoing = BTreeMap::new();
-            for topic in answer.topics {
+            for topic in response.topics {
                 for it in topic.partitions {
                     ongoing.insert((topic.name.to_string(), it.partition_index), it);
                 }
@@ -124,12 +123,14 @@ impl Cluster {
         .await
     }
 
-    /// Takes a broker that has stopped out of the cluster.
+    /// Removes a stopped broker from the cluster.
     pub async fn unregister(&self, broker: i32) -> Result<(), ClientError> {
         let request = UnregisterBrokerRequest::default().with_broker_id(BrokerId(broker));
         self.retry(Effect::Change, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, || format!("broker {broker}"))
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, || {
+                format!("broker {broker}")
+            })
         })
         .await
     }

@@ -1,4 +1,4 @@
-//! The cluster as a whole: Metadata, what ApiVersions tells, and UpdateFeatures.
+//! Cluster-wide information and feature levels: Metadata, ApiVersions and UpdateFeatures.
 
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::messages::{
@@ -9,53 +9,47 @@ use kafka_protocol::protocol::StrBytes;
 use crate::cluster::{Cluster, Effect, Node};
 use crate::connection::{Connection, api_name};
 use crate::error::{ClientError, check};
-use crate::text;
+use crate::str_bytes;
 
-/// A cluster and who is in it.
+/// A cluster's brokers, features and API versions.
 #[derive(Debug, Clone)]
 pub struct ClusterInfo {
-    /// Its id.
     pub id: Option<String>,
-    /// The broker that decides, or answers for who does.
+    /// The controller, or a broker that forwards requests to it.
     pub controller: Option<i32>,
-    /// Its brokers, by id.
+    /// The brokers, sorted by id.
     pub nodes: Vec<Node>,
-    /// What the cluster has switched on.
+    /// The finalized feature levels.
     pub features: Vec<Feature>,
-    /// The highest levels that the first broker could serve.
+    /// The maximum feature levels that the bootstrap broker supports.
     pub supported: Vec<Feature>,
-    /// What the first broker serves.
+    /// The API versions that the bootstrap broker supports.
     pub apis: Vec<ApiRange>,
 }
 
-/// A feature of the cluster.
+/// A cluster feature and its level.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Feature {
-    /// Its name.
     pub name: String,
-    /// The level that is in force.
     pub level: i16,
 }
 
-/// The versions of an API.
+/// The supported version range of an API.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApiRange {
-    /// Its key.
     pub key: i16,
-    /// Its name, where it is known.
+    /// The API's name, if this client knows the key.
     pub name: String,
-    /// The lowest version.
     pub min: i16,
-    /// The highest version.
     pub max: i16,
 }
 
 impl Cluster {
-    /// Raises features to these levels: all of them, or none. A `dry_run` is refused as that would be.
+    /// Upgrades features to these levels atomically. `dry_run` only validates the upgrade.
     pub async fn raise_features(&self, features: &[Feature], dry_run: bool) -> Result<(), ClientError> {
         let update = |feature: &Feature| {
             FeatureUpdateKey::default()
-                .with_feature(text(&feature.name))
+                .with_feature(str_bytes(&feature.name))
                 .with_max_version_level(feature.level)
         };
         let request = UpdateFeaturesRequest::default()
@@ -63,11 +57,11 @@ impl Cluster {
             .with_validate_only(dry_run)
             .with_feature_updates(features.iter().map(update).collect());
         self.retry(Effect::None, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, || {
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, || {
                 "the cluster's features".to_owned()
             })?;
-            answer.results.iter().try_for_each(|result| {
+            response.results.iter().try_for_each(|result| {
                 check(result.error_code, &result.error_message, || {
                     format!("feature {}", &*result.feature)
                 })
@@ -76,14 +70,13 @@ impl Cluster {
         .await
     }
 
-    /// The highest level of a feature that a broker could serve; 0 where it does not know it.
+    /// Returns the maximum level of a feature that a broker supports, or 0 if the feature is unknown to it.
     pub async fn supported_level(&self, broker: i32, feature: &str) -> Result<i16, ClientError> {
-        let answer = versions(&*self.broker(broker).await?).await?;
-        let found = answer.supported_features.iter().find(|it| *it.name == *feature);
+        let response = api_versions(&*self.broker(broker).await?).await?;
+        let found = response.supported_features.iter().find(|it| *it.name == *feature);
         Ok(found.map_or(0, |it| it.max_version))
     }
 
-    /// Describes the cluster.
     pub async fn describe(&self) -> Result<ClusterInfo, ClientError> {
         let metadata = self
             .retry(Effect::None, async || self.metadata(Some(&[]), false).await)
@@ -92,22 +85,24 @@ impl Cluster {
         let mut id = metadata.cluster_id.as_ref().map(|id| id.to_string());
         let mut controller = Some(metadata.controller_id.0).filter(|id| *id >= 0);
         if connection.serves(ApiKey::DescribeCluster).is_some() {
-            let answer = connection.call(&DescribeClusterRequest::default()).await?;
-            check(answer.error_code, &answer.error_message, || "the cluster".to_owned())?;
-            id = Some(answer.cluster_id.to_string());
-            // Metadata names some broker while none is the controller.
-            controller = Some(answer.controller_id.0).filter(|id| *id >= 0);
+            let response = connection.call(&DescribeClusterRequest::default()).await?;
+            check(response.error_code, &response.error_message, || {
+                "the cluster".to_owned()
+            })?;
+            id = Some(response.cluster_id.to_string());
+            // Metadata reports an arbitrary broker while there is no controller.
+            controller = Some(response.controller_id.0).filter(|id| *id >= 0);
         }
-        let answer = versions(&connection).await?;
-        let feature = answer.finalized_features.iter().map(|feature| Feature {
+        let response = api_versions(&connection).await?;
+        let feature = response.finalized_features.iter().map(|feature| Feature {
             name: feature.name.to_string(),
             level: feature.max_version_level,
         });
-        let supported = answer.supported_features.iter().map(|feature| Feature {
+        let supported = response.supported_features.iter().map(|feature| Feature {
             name: feature.name.to_string(),
             level: feature.max_version,
         });
-        let apis = answer.api_keys.iter().map(|api| ApiRange {
+        let apis = response.api_keys.iter().map(|api| ApiRange {
             key: api.api_key,
             name: api_name(api.api_key),
             min: api.min_version,
@@ -126,7 +121,7 @@ impl Cluster {
     }
 }
 
-async fn versions(connection: &Connection) -> Result<ApiVersionsResponse, ClientError> {
+async fn api_versions(connection: &Connection) -> Result<ApiVersionsResponse, ClientError> {
     let mut request = ApiVersionsRequest::default();
     if connection.version::<ApiVersionsRequest>()? >= 3 {
         request = request

@@ -10,40 +10,36 @@ use kafka_protocol::messages::{DescribeConfigsRequest, IncrementalAlterConfigsRe
 
 use crate::cluster::{Cluster, Effect};
 use crate::connection::Connection;
-use crate::error::{ClientError, check, lacks};
-use crate::text;
+use crate::error::{ClientError, check, missing_entry};
+use crate::str_bytes;
 
-/// Topics in one request, at most.
-const MAX_ASKED: usize = 1000;
+const MAX_TOPICS_PER_REQUEST: usize = 1000;
 
-/// What has settings.
+/// The type of a config resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ResourceKind {
-    /// A topic.
     Topic = 2,
-    /// A broker, by its id; without a name the defaults of all.
+    /// A broker, named by its id. An empty name means the cluster-wide defaults.
     Broker = 4,
     /// The log levels of a broker.
     BrokerLogger = 8,
-    /// A subscription to clients' metrics.
+    /// A client metrics subscription.
     ClientMetrics = 16,
     /// A consumer group.
     Group = 32,
-    /// A link from another cluster; Weir's own.
+    /// A cluster link (Weir extension).
     Link = 120,
 }
 
-/// Something with settings.
+/// A config resource, such as a topic or a broker.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Resource {
-    /// Its kind.
     pub kind: ResourceKind,
-    /// Its name, or a broker's id.
+    /// The resource name, or the id of a broker.
     pub name: String,
 }
 
 impl Resource {
-    /// The topic with this name.
     pub fn topic(name: &str) -> Self {
         let (kind, name) = (ResourceKind::Topic, name.to_owned());
         Resource { kind, name }
@@ -55,12 +51,12 @@ impl Resource {
         Resource { kind, name }
     }
 
-    /// Asks for one setting, or for all.
+    /// Builds the DescribeConfigs entry for one setting, or for all if `None`.
     fn to_describe(&self, setting: Option<&str>) -> DescribeConfigsResource {
         DescribeConfigsResource::default()
             .with_resource_type(self.kind as i8)
-            .with_resource_name(text(&self.name))
-            .with_configuration_keys(setting.map(|name| vec![text(name)]))
+            .with_resource_name(str_bytes(&self.name))
+            .with_configuration_keys(setting.map(|name| vec![str_bytes(name)]))
     }
 }
 
@@ -79,17 +75,17 @@ impl fmt::Display for Resource {
     }
 }
 
-/// Where a value comes from: Kafka's code for it.
+/// Kafka's code for the source of a config value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ConfigSource(pub i8);
 
 impl ConfigSource {
-    /// Set on the topic, group or subscription itself.
+    /// A topic-level override.
     pub const TOPIC: Self = Self(1);
-    /// Nobody has set it.
+    /// The built-in default.
     pub const DEFAULT: Self = Self(5);
 
-    /// Whether somebody set it on the resource itself, or, of a broker, at all.
+    /// Whether the value was set explicitly on the resource. For a broker, any static or dynamic config counts.
     pub fn is_set(self, kind: ResourceKind) -> bool {
         match kind {
             ResourceKind::Broker => (2..=4).contains(&self.0),
@@ -100,7 +96,7 @@ impl ConfigSource {
         }
     }
 
-    /// A name for people and programs.
+    /// The source's name in text and machine-readable output.
     pub fn name(self) -> &'static str {
         match self.0 {
             1 => "topic",
@@ -119,42 +115,37 @@ impl ConfigSource {
 /// A setting and its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigEntry {
-    /// Its name.
     pub name: String,
-    /// Its value; not told where it is a secret.
+    /// `None` for sensitive settings.
     pub value: Option<String>,
-    /// Where the value comes from.
     pub source: ConfigSource,
-    /// Whether it is set at a start alone.
+    /// Whether the setting can only be set at startup.
     pub read_only: bool,
-    /// Whether it is a secret.
     pub sensitive: bool,
-    /// What it means, where that was asked for and the broker tells.
+    /// Present if it was requested and the broker provides it.
     pub documentation: Option<String>,
 }
 
-/// A change of a setting.
+/// An IncrementalAlterConfigs operation on one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConfigChange {
-    /// Sets a value.
     Set(String, String),
-    /// Goes back to the default.
+    /// Reverts to the default.
     Unset(String),
-    /// Adds to a list.
+    /// Appends to a list setting.
     Append(String, String),
-    /// Takes from a list.
+    /// Removes from a list setting.
     Subtract(String, String),
 }
 
 impl ConfigChange {
-    /// The setting.
     pub fn name(&self) -> &str {
         match self {
             Self::Set(name, _) | Self::Unset(name) | Self::Append(name, _) | Self::Subtract(name, _) => name,
         }
     }
 
-    /// The value that is given with it; empty where none is.
+    /// The operation's value; empty for `Unset`.
     pub fn value(&self) -> &str {
         match self {
             Self::Set(_, value) | Self::Append(_, value) | Self::Subtract(_, value) => value,
@@ -162,7 +153,7 @@ impl ConfigChange {
         }
     }
 
-    fn wire(&self) -> AlterableConfig {
+    fn to_wire(&self) -> AlterableConfig {
         let (operation, value) = match self {
             Self::Set(_, value) => (0, Some(value)),
             Self::Unset(_) => (1, None),
@@ -170,22 +161,22 @@ impl ConfigChange {
             Self::Subtract(_, value) => (3, Some(value)),
         };
         AlterableConfig::default()
-            .with_name(text(self.name()))
+            .with_name(str_bytes(self.name()))
             .with_config_operation(operation)
-            .with_value(value.map(|value| text(value)))
+            .with_value(value.map(|value| str_bytes(value)))
     }
 }
 
 impl Connection {
-    /// The settings of something as this broker has them, asked once.
+    /// Returns a resource's settings as this broker sees them, without retries.
     pub async fn configs(&self, resource: &Resource, documentation: bool) -> Result<Vec<ConfigEntry>, ClientError> {
-        let asked = resource.to_describe(None);
+        let entry = resource.to_describe(None);
         let request = DescribeConfigsRequest::default()
-            .with_resources(vec![asked])
+            .with_resources(vec![entry])
             .with_include_documentation(documentation && self.version::<DescribeConfigsRequest>()? >= 3);
-        let answer = self.call(&request).await?;
-        let result = answer.results.first();
-        let result = result.ok_or_else(|| lacks(self.peer(), &resource.to_string()))?;
+        let response = self.call(&request).await?;
+        let result = response.results.first();
+        let result = result.ok_or_else(|| missing_entry(self.peer(), &resource.to_string()))?;
         check(result.error_code, &result.error_message, || resource.to_string())?;
         let mut entries: Vec<ConfigEntry> = (result.configs.iter())
             .map(|config| ConfigEntry {
@@ -203,21 +194,26 @@ impl Connection {
 }
 
 impl Cluster {
-    /// The settings of something, by name.
+    /// Returns a resource's settings, sorted by name.
     pub async fn configs(&self, resource: &Resource, documentation: bool) -> Result<Vec<ConfigEntry>, ClientError> {
-        let ask = async || self.keeper(resource).await?.configs(resource, documentation).await;
-        self.retry(Effect::None, ask).await
+        let attempt = async || {
+            self.connection_for(resource)
+                .await?
+                .configs(resource, documentation)
+                .await
+        };
+        self.retry(Effect::None, attempt).await
     }
 
     /// Everything that is configured for one setting, under any of its names, in order of precedence.
     pub async fn config_synonyms(&self, resource: &Resource, name: &str) -> Result<Vec<ConfigEntry>, ClientError> {
-        let asked = resource.to_describe(Some(name));
+        let entry = resource.to_describe(Some(name));
         let request = DescribeConfigsRequest::default()
-            .with_resources(vec![asked])
+            .with_resources(vec![entry])
             .with_include_synonyms(true);
-        let ask = async || self.keeper(resource).await?.call(&request).await;
+        let attempt = async || self.connection_for(resource).await?.call(&request).await;
         let mut synonyms = Vec::new();
-        for result in self.retry(Effect::None, ask).await?.results {
+        for result in self.retry(Effect::None, attempt).await?.results {
             check(result.error_code, &result.error_message, || resource.to_string())?;
             for config in result.configs.iter().filter(|config| config.name.as_str() == name) {
                 synonyms.extend(config.synonyms.iter().map(|synonym| ConfigEntry {
@@ -233,20 +229,20 @@ impl Cluster {
         Ok(synonyms)
     }
 
-    /// The value of one setting of topics, by topic. A topic whose settings are not told is left out.
+    /// Returns the value of one setting for each topic. Omits topics for which the broker returns no value.
     pub async fn setting_of_topics(
         &self,
         topics: &[&str],
         name: &str,
     ) -> Result<BTreeMap<String, String>, ClientError> {
         let mut values = BTreeMap::new();
-        for some in topics.chunks(MAX_ASKED) {
+        for chunk in topics.chunks(MAX_TOPICS_PER_REQUEST) {
             let resource = |topic: &&str| Resource::topic(topic).to_describe(Some(name));
-            let request = DescribeConfigsRequest::default().with_resources(some.iter().map(resource).collect());
-            let answer = self
+            let request = DescribeConfigsRequest::default().with_resources(chunk.iter().map(resource).collect());
+            let response = self
                 .retry(Effect::None, async || self.any().await?.call(&request).await)
                 .await?;
-            for result in answer.results {
+            for result in response.results {
                 let value = result.configs.into_iter().find(|config| config.name.as_str() == name);
                 let value = value.and_then(|config| config.value).map(|value| value.to_string());
                 values.extend(value.map(|value| (result.resource_name.to_string(), value)));
@@ -255,32 +251,32 @@ impl Cluster {
         Ok(values)
     }
 
-    /// Changes settings, all or none, or only says whether they could be changed.
+    /// Applies the changes atomically, or only validates them.
     pub async fn alter_configs(
         &self,
         resource: &Resource,
         changes: &[ConfigChange],
         validate_only: bool,
     ) -> Result<(), ClientError> {
-        let asked = AlterConfigsResource::default()
+        let entry = AlterConfigsResource::default()
             .with_resource_type(resource.kind as i8)
-            .with_resource_name(text(&resource.name))
-            .with_configs(changes.iter().map(ConfigChange::wire).collect());
+            .with_resource_name(str_bytes(&resource.name))
+            .with_configs(changes.iter().map(ConfigChange::to_wire).collect());
         let request = IncrementalAlterConfigsRequest::default()
-            .with_resources(vec![asked])
+            .with_resources(vec![entry])
             .with_validate_only(validate_only);
         self.retry(Effect::Change, async || {
-            let connection = self.keeper(resource).await?;
-            let answer = connection.call(&request).await?;
-            let result = answer.responses.first();
-            let result = result.ok_or_else(|| lacks(connection.peer(), &resource.to_string()))?;
+            let connection = self.connection_for(resource).await?;
+            let response = connection.call(&request).await?;
+            let result = response.responses.first();
+            let result = result.ok_or_else(|| missing_entry(connection.peer(), &resource.to_string()))?;
             check(result.error_code, &result.error_message, || resource.to_string())
         })
         .await
     }
 
-    /// Who answers for it: a broker for its own settings, any broker for all else.
-    async fn keeper(&self, resource: &Resource) -> Result<Arc<Connection>, ClientError> {
+    /// Connects to the broker in question for broker resources, and to any broker otherwise.
+    async fn connection_for(&self, resource: &Resource) -> Result<Arc<Connection>, ClientError> {
         let is_broker = matches!(resource.kind, ResourceKind::Broker | ResourceKind::BrokerLogger);
         match resource.name.parse().ok().filter(|_| is_broker) {
             Some(id) => {

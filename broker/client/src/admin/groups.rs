@@ -11,79 +11,72 @@ use kafka_protocol::messages::{
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, check_code, lacks};
+use crate::error::{ClientError, ErrorCode, check, check_code, missing_entry};
 use crate::member::{Generation, assigned_partitions};
-use crate::{text, topic_name};
+use crate::{str_bytes, topic_name};
 
-/// A group in the list of all.
+/// An entry of a ListGroups response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedGroup {
-    /// Its name.
     pub name: String,
-    /// Its state, if the broker tells.
+    /// `None` if the broker does not report group states.
     pub state: Option<String>,
-    /// `classic`, `consumer` and so on, if the broker tells.
+    /// The group type, such as `classic` or `consumer`, if the broker reports it.
     pub kind: Option<String>,
-    /// What its members do: `consumer`, `connect`; empty for one that only commits.
+    /// For example `consumer` or `connect`; empty for a group that only commits offsets.
     pub protocol_type: String,
-    /// The broker that coordinates it.
+    /// The coordinator's broker id.
     pub coordinator: i32,
 }
 
 /// A group and its members.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupDescription {
-    /// Its state.
     pub state: String,
-    /// `classic`, `consumer` or `streams`.
+    /// `classic`, `consumer`, `share` or `streams`.
     pub kind: &'static str,
-    /// How partitions are assigned.
+    /// The partition assignment strategy.
     pub assignor: String,
-    /// Its members.
     pub members: Vec<GroupMember>,
 }
 
-/// A member of a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GroupMember {
-    /// Its id.
     pub id: String,
-    /// Its static name, if it has one.
+    /// The `group.instance.id` of a static member.
     pub instance: Option<String>,
-    /// What its client calls itself.
     pub client_id: String,
-    /// Where it is.
     pub host: String,
-    /// What it is to read.
+    /// The assigned partitions.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// What a group has committed for a partition.
+/// A group's committed offset for a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Committed {
     /// The next offset to read.
     pub offset: i64,
-    /// The text committed with it.
+    /// The metadata string committed with the offset.
     pub metadata: String,
 }
 
 impl Cluster {
-    /// The groups of all brokers, by name.
+    /// Lists the groups of all brokers, sorted by name.
     pub async fn groups(&self) -> Result<Vec<ListedGroup>, ClientError> {
         self.metadata(Some(&[]), false).await?;
         let mut groups = Vec::new();
         for node in self.nodes().await {
-            let answer = self.retry(Effect::None, async || {
+            let response = self.retry(Effect::None, async || {
                 let connection = self.broker(node.id).await?;
-                let answer = connection.call(&ListGroupsRequest::default()).await?;
-                check_code(answer.error_code, || format!("the groups of broker {}", node.id))?;
-                Ok(answer)
+                let response = connection.call(&ListGroupsRequest::default()).await?;
+                check_code(response.error_code, || format!("the groups of broker {}", node.id))?;
+                Ok(response)
             });
-            let some = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
-            groups.extend(answer.await?.groups.iter().map(|group| ListedGroup {
+            let non_empty = |text: &str| Some(text.to_owned()).filter(|text| !text.is_empty());
+            groups.extend(response.await?.groups.iter().map(|group| ListedGroup {
                 name: group.group_id.to_string(),
-                state: some(&group.group_state),
-                kind: some(&group.group_type),
+                state: non_empty(&group.group_state),
+                kind: non_empty(&group.group_type),
                 protocol_type: group.protocol_type.to_string(),
                 coordinator: node.id,
             }));
@@ -92,7 +85,7 @@ impl Cluster {
         Ok(groups)
     }
 
-    /// A group and its members; `GROUP_ID_NOT_FOUND` where there is none.
+    /// Describes a group of any type. Fails with `GROUP_ID_NOT_FOUND` if it does not exist.
     pub async fn group(&self, name: &str) -> Result<GroupDescription, ClientError> {
         self.retry(Effect::None, async || {
             if let Some(group) = self.share_group(name).await? {
@@ -101,18 +94,21 @@ impl Cluster {
             let connection = self.coordinator(name).await?;
             if connection.serves(ApiKey::ConsumerGroupDescribe).is_some() {
                 match self.consumer_group(name).await {
-                    Err(problem) if problem.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
-                    // The protocol is switched off.
-                    Err(problem) if problem.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => {}
-                    answer => return answer,
+                    Err(error) if error.code() == Some(ErrorCode::GROUP_ID_NOT_FOUND) => {}
+                    // The consumer group protocol is disabled.
+                    Err(error) if error.code() == Some(ErrorCode::UNSUPPORTED_VERSION) => {}
+                    response => return response,
                 }
             }
             if let Some(group) = self.streams_group(name).await? {
                 return Ok(group);
             }
-            let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(text(name))]);
-            let answer = connection.call(&request).await?;
-            let found = answer.groups.first().ok_or_else(|| lacks(connection.peer(), name))?;
+            let request = DescribeGroupsRequest::default().with_groups(vec![GroupId(str_bytes(name))]);
+            let response = connection.call(&request).await?;
+            let found = response
+                .groups
+                .first()
+                .ok_or_else(|| missing_entry(connection.peer(), name))?;
             check(found.error_code, &found.error_message, || format!("group {name}"))?;
             if found.group_state.as_str() == "Dead" {
                 check_code(ErrorCode::GROUP_ID_NOT_FOUND.0, || format!("group {name}"))?;
@@ -122,7 +118,7 @@ impl Cluster {
                 instance: member.group_instance_id.as_ref().map(|name| name.to_string()),
                 client_id: member.client_id.to_string(),
                 host: member.client_host.trim_start_matches('/').to_owned(),
-                // The assignment is the members' own affair; what is no consumer's is not shown.
+                // Assignments are opaque to the broker. Only the consumer format is decoded.
                 partitions: assigned_partitions(&member.member_assignment).unwrap_or_default(),
             });
             Ok(GroupDescription {
@@ -137,9 +133,12 @@ impl Cluster {
 
     async fn consumer_group(&self, name: &str) -> Result<GroupDescription, ClientError> {
         let connection = self.coordinator(name).await?;
-        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(name))]);
-        let answer = connection.call(&request).await?;
-        let found = answer.groups.first().ok_or_else(|| lacks(connection.peer(), name))?;
+        let request = ConsumerGroupDescribeRequest::default().with_group_ids(vec![GroupId(str_bytes(name))]);
+        let response = connection.call(&request).await?;
+        let found = response
+            .groups
+            .first()
+            .ok_or_else(|| missing_entry(connection.peer(), name))?;
         check(found.error_code, &found.error_message, || format!("group {name}"))?;
         let members = found.members.iter().map(|member| {
             let topics = member.assignment.topic_partitions.iter();
@@ -163,24 +162,24 @@ impl Cluster {
         })
     }
 
-    /// All that a group has committed.
+    /// Returns all committed offsets of a group.
     pub async fn committed(&self, group: &str) -> Result<BTreeMap<TopicPartition, Committed>, ClientError> {
         self.retry(Effect::None, async || {
             let connection = self.coordinator(group).await?;
             let request = match connection.version::<OffsetFetchRequest>()? {
                 8.. => {
-                    let asked = OffsetFetchRequestGroup::default()
-                        .with_group_id(GroupId(text(group)))
+                    let entry = OffsetFetchRequestGroup::default()
+                        .with_group_id(GroupId(str_bytes(group)))
                         .with_topics(None);
-                    OffsetFetchRequest::default().with_groups(vec![asked])
+                    OffsetFetchRequest::default().with_groups(vec![entry])
                 }
                 _ => OffsetFetchRequest::default()
-                    .with_group_id(GroupId(text(group)))
+                    .with_group_id(GroupId(str_bytes(group)))
                     .with_topics(None),
             };
-            let answer = connection.call(&request).await?;
+            let response = connection.call(&request).await?;
             let mut committed = BTreeMap::new();
-            let mut note = |(topic, partition): (&str, i32), offset: i64, metadata: Option<&str>, code: i16| {
+            let mut insert = |(topic, partition): (&str, i32), offset: i64, metadata: Option<&str>, code: i16| {
                 check_code(code, || format!("the offset of group {group} for {topic}-{partition}"))?;
                 if offset >= 0 {
                     let metadata = metadata.unwrap_or_default().to_owned();
@@ -188,19 +187,19 @@ impl Cluster {
                 }
                 Ok::<(), ClientError>(())
             };
-            check_code(answer.error_code, || format!("the offsets of group {group}"))?;
-            for topic in &answer.topics {
+            check_code(response.error_code, || format!("the offsets of group {group}"))?;
+            for topic in &response.topics {
                 for it in &topic.partitions {
                     let at = (topic.name.as_str(), it.partition_index);
-                    note(at, it.committed_offset, it.metadata.as_deref(), it.error_code)?;
+                    insert(at, it.committed_offset, it.metadata.as_deref(), it.error_code)?;
                 }
             }
-            for found in &answer.groups {
+            for found in &response.groups {
                 check_code(found.error_code, || format!("the offsets of group {group}"))?;
                 for topic in &found.topics {
                     for it in &topic.partitions {
                         let at = (topic.name.as_str(), it.partition_index);
-                        note(at, it.committed_offset, it.metadata.as_deref(), it.error_code)?;
+                        insert(at, it.committed_offset, it.metadata.as_deref(), it.error_code)?;
                     }
                 }
             }
@@ -209,37 +208,37 @@ impl Cluster {
         .await
     }
 
-    /// Commits offsets for a group that has no members; the outcome of each partition.
+    /// Commits offsets for an empty group. Returns a result per partition.
     pub async fn commit(
         &self,
         group: &str,
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
-        self.commit_in(group, None, offsets).await
+        self.commit_as_member(group, None, offsets).await
     }
 
-    /// The same with the text that goes with each offset.
+    /// Like [`Cluster::commit`], with a metadata string for each offset.
     pub async fn commit_with_texts(
         &self,
         group: &str,
         offsets: &BTreeMap<TopicPartition, Committed>,
     ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
-        let each = offsets.iter().map(|(at, it)| (at, it.offset, it.metadata.as_str()));
-        self.commit_each(group, None, each.collect()).await
+        let entries = offsets.iter().map(|(at, it)| (at, it.offset, it.metadata.as_str()));
+        self.send_offset_commit(group, None, entries.collect()).await
     }
 
-    /// The same for a member of the group, or for a group without members.
-    pub(crate) async fn commit_in(
+    /// Commits as a member of `generation`, or for an empty group if it is `None`.
+    pub(crate) async fn commit_as_member(
         &self,
         group: &str,
         generation: Option<&Generation>,
         offsets: &BTreeMap<TopicPartition, i64>,
     ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
-        let each = offsets.iter().map(|(at, offset)| (at, *offset, ""));
-        self.commit_each(group, generation, each.collect()).await
+        let entries = offsets.iter().map(|(at, offset)| (at, *offset, ""));
+        self.send_offset_commit(group, generation, entries.collect()).await
     }
 
-    async fn commit_each(
+    async fn send_offset_commit(
         &self,
         group: &str,
         generation: Option<&Generation>,
@@ -247,12 +246,12 @@ impl Cluster {
     ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
         for ((topic, partition), offset, metadata) in offsets {
-            let one = OffsetCommitRequestPartition::default()
+            let entry = OffsetCommitRequestPartition::default()
                 .with_partition_index(*partition)
                 .with_committed_offset(offset)
                 .with_committed_leader_epoch(-1)
-                .with_committed_metadata(Some(text(metadata)));
-            topics.entry(topic).or_default().push(one);
+                .with_committed_metadata(Some(str_bytes(metadata)));
+            topics.entry(topic).or_default().push(entry);
         }
         let topic = |(name, partitions)| {
             OffsetCommitRequestTopic::default()
@@ -260,16 +259,16 @@ impl Cluster {
                 .with_partitions(partitions)
         };
         let request = OffsetCommitRequest::default()
-            .with_group_id(GroupId(text(group)))
+            .with_group_id(GroupId(str_bytes(group)))
             .with_generation_id_or_member_epoch(generation.map_or(-1, |generation| generation.number))
-            .with_member_id(text(generation.map_or("", |generation| &generation.member)))
+            .with_member_id(str_bytes(generation.map_or("", |generation| &generation.member)))
             .with_topics(topics.into_iter().map(topic).collect());
-        // The same offsets again are the same.
+        // Committing offsets is idempotent.
         self.retry(Effect::None, async || {
             let connection = self.coordinator(group).await?;
-            let answer = connection.call(&request).await?;
+            let response = connection.call(&request).await?;
             let mut outcomes = BTreeMap::new();
-            for topic in &answer.topics {
+            for topic in &response.topics {
                 for partition in &topic.partitions {
                     let code = ErrorCode(partition.error_code);
                     if code.is_refused_for_now() {
@@ -284,13 +283,16 @@ impl Cluster {
         .await
     }
 
-    /// Deletes a group that has no members, and all it has committed.
+    /// Deletes an empty group and its committed offsets.
     pub async fn delete_group(&self, name: &str) -> Result<(), ClientError> {
         self.retry(Effect::Change, async || {
             let connection = self.coordinator(name).await?;
-            let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(text(name))]);
-            let answer = connection.call(&request).await?;
-            let result = answer.results.first().ok_or_else(|| lacks(connection.peer(), name))?;
+            let request = DeleteGroupsRequest::default().with_groups_names(vec![GroupId(str_bytes(name))]);
+            let response = connection.call(&request).await?;
+            let result = response
+                .results
+                .first()
+                .ok_or_else(|| missing_entry(connection.peer(), name))?;
             check_code(result.error_code, || format!("group {name}"))
         })
         .await

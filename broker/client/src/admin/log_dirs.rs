@@ -1,4 +1,4 @@
-//! DescribeLogDirs 1–5: brokers' disks, how large partitions are on them, and which are out of service.
+//! DescribeLogDirs 1–5: disk space, partition sizes and offline partitions.
 
 use std::collections::BTreeMap;
 
@@ -8,50 +8,48 @@ use kafka_protocol::messages::{ApiKey, DescribeLogDirsRequest, DescribeLogDirsRe
 
 use super::offsets::TopicPartition;
 use super::tie_breakers::TIE_BREAKER_TAG;
-use crate::cluster::{COORDINATOR_OF, Cluster};
+use crate::cluster::{COORDINATOR_SUBJECT, Cluster};
 use crate::error::{ClientError, ErrorCode};
 use crate::topic_name;
 use node::fault::PartitionFault;
 use node::metadata::topic_name::{CONSUMER_OFFSETS_TOPIC, offsets_partition};
 use node::strays_of;
 
-/// The tagged field, which is empty, by which a directory says that it is of a node in a cluster of Weir.
+/// An empty tagged field that marks a log directory as belonging to a node of a Weir cluster.
 pub const NODE_TAG: i32 = 10_004;
 
-/// What all brokers say of their disks.
+/// The combined DescribeLogDirs results of all brokers.
 #[derive(Debug, Clone, Default)]
 pub struct Disks {
-    /// Each directory of each broker.
+    /// The log directories of all brokers.
     pub dirs: Vec<LogDir>,
-    /// Bytes of each partition, the largest replica's; `None` where a broker does not say.
+    /// The size in bytes of each partition's largest replica; `None` if any broker did not report sizes.
     pub sizes: Option<BTreeMap<TopicPartition, u64>>,
-    /// Partitions that a broker has and does not serve; only Weir tells.
+    /// Partitions that are offline on a broker (Weir only).
     pub troubles: BTreeMap<TopicPartition, PartitionFault>,
-    /// Brokers that did not answer, and why.
+    /// Brokers whose request failed, with the error.
     pub silent: Vec<(i32, ClientError)>,
-    /// They are those of a cluster of Weir, whose nodes tell over HTTP how it stands.
+    /// Whether the brokers are nodes of a Weir cluster, which report cluster status over HTTP.
     pub are_of_nodes: bool,
 }
 
-/// A directory of a broker.
+/// A broker's log directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogDir {
-    /// The broker.
     pub broker: i32,
-    /// Its path there.
     pub path: String,
-    /// Why it is out of service, if it is.
+    /// Set if the directory is offline.
     pub error: Option<ErrorCode>,
-    /// Bytes of its filesystem, and of them free; `None` where the broker does not say.
+    /// Total and free bytes of the filesystem, if the broker reports them.
     pub space: Option<(u64, u64)>,
-    /// Directories in it that were kept for topics that the metadata does not have; only Weir tells.
+    /// Number of stray partition directories, whose topics are not in the metadata (Weir only).
     pub strays: u32,
-    /// What keeps the broker from changing the cluster's metadata; only Weir tells.
+    /// A fault that prevents the broker from changing the cluster metadata (Weir only).
     pub metadata_trouble: Option<PartitionFault>,
 }
 
 impl Cluster {
-    /// What all brokers say of their disks. One that does not answer keeps nobody from the others.
+    /// Describes the log directories of all brokers. An unreachable broker does not fail the call.
     pub async fn disks(&self) -> Result<Disks, ClientError> {
         self.metadata(Some(&[]), false).await?;
         let mut disks = Disks {
@@ -61,43 +59,43 @@ impl Cluster {
         let request = DescribeLogDirsRequest::default().with_topics(None);
         for node in self.nodes().await {
             match self.log_dirs_of(node.id, &request).await {
-                Ok(Some(answer)) => answer.results.iter().for_each(|dir| disks.note(node.id, dir)),
+                Ok(Some(response)) => response.results.iter().for_each(|dir| disks.add_dir(node.id, dir)),
                 Ok(None) => disks.sizes = None,
-                Err(problem) => {
+                Err(error) => {
                     disks.sizes = None;
-                    disks.silent.push((node.id, problem));
+                    disks.silent.push((node.id, error));
                 }
             }
         }
         Ok(disks)
     }
 
-    /// The same error, with what the broker knows of it where it is about a partition that cannot be read or written.
-    pub(crate) async fn diagnosed(&self, problem: ClientError) -> ClientError {
-        let ClientError::Refused { subject, code, .. } = &problem else {
-            return problem;
+    /// If the error is caused by an offline partition, replaces it with the broker's description of the fault.
+    pub(crate) async fn diagnose(&self, error: ClientError) -> ClientError {
+        let ClientError::Refused { subject, code, .. } = &error else {
+            return error;
         };
         if *code == ErrorCode::COORDINATOR_NOT_AVAILABLE {
-            let trouble = self.trouble_of_group(subject).await;
-            return trouble.unwrap_or(problem);
+            let trouble = self.coordinator_fault(subject).await;
+            return trouble.unwrap_or(error);
         }
         let partition = subject
             .rsplit_once('-')
             .and_then(|(topic, index)| Some((topic, index.parse().ok()?)));
         let Some((topic, index)) = partition.filter(|_| *code == ErrorCode::KAFKA_STORAGE_ERROR) else {
-            return problem;
+            return error;
         };
-        let asked = DescribableLogDirTopic::default()
+        let entry = DescribableLogDirTopic::default()
             .with_topic(topic_name(topic))
             .with_partitions(vec![index]);
-        let request = DescribeLogDirsRequest::default().with_topics(Some(vec![asked]));
+        let request = DescribeLogDirsRequest::default().with_topics(Some(vec![entry]));
         for node in self.nodes().await {
-            // Who does not answer this leaves the error as it is.
-            let Ok(Some(answer)) = self.log_dirs_of(node.id, &request).await else {
+            // Best effort: without a response, the original error is kept.
+            let Ok(Some(response)) = self.log_dirs_of(node.id, &request).await else {
                 continue;
             };
             let mut disks = Disks::default();
-            answer.results.iter().for_each(|dir| disks.note(node.id, dir));
+            response.results.iter().for_each(|dir| disks.add_dir(node.id, dir));
             if let Some(trouble) = disks.troubles.remove(&(topic.to_owned(), index)) {
                 return ClientError::OutOfService {
                     subject: subject.clone(),
@@ -105,12 +103,12 @@ impl Cluster {
                 };
             }
         }
-        problem
+        error
     }
 
-    /// What keeps the partition of `__consumer_offsets` out of service that a group belongs to, whose coordinator was looked for.
-    async fn trouble_of_group(&self, subject: &str) -> Option<ClientError> {
-        let group = subject.strip_prefix(COORDINATOR_OF)?;
+    /// After a failed coordinator lookup, returns the fault of the group's `__consumer_offsets` partition, if any.
+    async fn coordinator_fault(&self, subject: &str) -> Option<ClientError> {
+        let group = subject.strip_prefix(COORDINATOR_SUBJECT)?;
         let disks = self.disks().await.ok()?;
         let sizes = disks.sizes.as_ref()?;
         let count = sizes
@@ -125,16 +123,16 @@ impl Cluster {
         })
     }
 
-    /// `None` where the broker does not serve it.
+    /// Returns `None` if the broker does not support DescribeLogDirs.
     pub(super) async fn log_dirs_of(
         &self,
         broker: i32,
         request: &DescribeLogDirsRequest,
     ) -> Result<Option<DescribeLogDirsResponse>, ClientError> {
         let connection = self.broker(broker).await?;
-        const FIRST_WITH_TAGS: i16 = 2;
+        const FIRST_FLEXIBLE_VERSION: i16 = 2;
         match connection.serves(ApiKey::DescribeLogDirs) {
-            Some(_) if connection.version::<DescribeLogDirsRequest>()? >= FIRST_WITH_TAGS => {
+            Some(_) if connection.version::<DescribeLogDirsRequest>()? >= FIRST_FLEXIBLE_VERSION => {
                 let request = request
                     .clone()
                     .with_unknown_tagged_field(TIE_BREAKER_TAG, bytes::Bytes::new());
@@ -147,7 +145,7 @@ impl Cluster {
 }
 
 impl Disks {
-    fn note(&mut self, broker: i32, dir: &DescribeLogDirsResult) {
+    fn add_dir(&mut self, broker: i32, dir: &DescribeLogDirsResult) {
         let bytes = |bytes: i64| u64::try_from(bytes).ok();
         let error = Some(ErrorCode(dir.error_code)).filter(|code| code.0 != 0);
         if error.is_some() {

@@ -1,4 +1,4 @@
-//! Whether offsets that were saved earlier still point into the same log, by OffsetForLeaderEpoch (KIP-320).
+//! Detects log truncation under saved offsets, using OffsetForLeaderEpoch (KIP-320).
 //!
 //! A topic keeps its id when it is restored or recovered, but assigns the offsets of lost records again. A *log id* tells the two
 //! apart: it is the topic id, followed by `@` and each partition's leader epoch if any partition was ever restored or recovered.
@@ -23,7 +23,7 @@ impl Topic {
         format!("{}@{}", self.id, epochs.join("."))
     }
 
-    /// Whether a log id is one of this topic, whatever has happened to its records since.
+    /// Whether a log id belongs to this topic, even if the topic was restored or recovered since.
     pub fn has_log_id(&self, log_id: &str) -> bool {
         log_id.split('@').next() == Some(&self.id.to_string())
     }
@@ -40,7 +40,7 @@ impl Cluster {
         let epochs = log_id.split_once('@').map_or("", |(_, epochs)| epochs);
         let mut epochs = epochs.split('.').map(|epoch| epoch.parse().unwrap_or(0_i32));
         for (partition, next) in topic.partitions.iter().zip(offsets) {
-            // Ordinary elections may have happened while the records were read; a recovery skips further.
+            // Allow for ordinary elections while the records were read. A recovery raises the epoch by more than this.
             let last_epoch = epochs.next().unwrap_or(0).saturating_add(RECOVERY_GAP / 2);
             let last_epoch = last_epoch.max(FIRST_RECOVERY_EPOCH - 1);
             if partition.leader_epoch.is_some_and(|epoch| epoch <= last_epoch) {
@@ -73,23 +73,23 @@ impl Cluster {
         }
     }
 
-    /// The first offset of a later epoch than this one, if there is any.
+    /// Returns the start offset of the first leader epoch after `epoch`, if any.
     async fn end_of_epoch(&self, topic: &str, index: i32, epoch: i32) -> Result<Option<i64>, ClientError> {
-        let asked = OffsetForLeaderPartition::default()
+        let entry = OffsetForLeaderPartition::default()
             .with_partition(index)
             .with_leader_epoch(epoch);
-        let asked = OffsetForLeaderTopic::default()
+        let entry = OffsetForLeaderTopic::default()
             .with_topic(topic_name(topic))
-            .with_partitions(vec![asked]);
+            .with_partitions(vec![entry]);
         let request = OffsetForLeaderEpochRequest::default()
             .with_replica_id(BrokerId(-1))
-            .with_topics(vec![asked]);
+            .with_topics(vec![entry]);
         let subject = || format!("{topic}-{index}");
         self.retry(Effect::None, async || {
             let no_leader = || ClientError::NoLeader { subject: subject() };
             let leader = self.leaders(&[topic]).await?.remove(&(topic.to_owned(), index));
-            let answer = self.broker(leader.ok_or_else(no_leader)?).await?.call(&request).await?;
-            let found = answer.topics.iter().flat_map(|it| &it.partitions).next();
+            let response = self.broker(leader.ok_or_else(no_leader)?).await?.call(&request).await?;
+            let found = response.topics.iter().flat_map(|it| &it.partitions).next();
             let found = found.ok_or_else(no_leader)?;
             check_code(found.error_code, subject)?;
             Ok(Some(found.end_offset).filter(|end| *end >= 0))

@@ -1,4 +1,4 @@
-//! What tools ask a cluster about itself, and have changed.
+//! Admin requests that describe and alter a cluster.
 
 mod acls;
 mod brokers;

@@ -1,4 +1,4 @@
-//! ListOffsets 1–10 of many partitions at once, each asked of its leader.
+//! ListOffsets 1–10 for many partitions, grouped by leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,30 +6,29 @@ use kafka_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListO
 use kafka_protocol::messages::{BrokerId, ListOffsetsRequest};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check_code, lacks};
+use crate::error::{ClientError, check_code, missing_entry};
 use crate::topic_name;
 
-/// Partitions in one request, at most.
-const MAX_ASKED: usize = 10_000;
+const MAX_PARTITIONS_PER_REQUEST: usize = 10_000;
 
-/// A partition of a topic.
+/// Topic name and partition index.
 pub type TopicPartition = (String, i32);
 
-/// Which offset is asked for.
+/// The offset to look up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// That of the first record that is there.
+    /// The log start offset.
     Earliest,
-    /// The one behind the last record.
+    /// The offset after the last record.
     Latest,
-    /// That of the first record that is not older, ms since the epoch; `None` if there is none.
+    /// The first offset at or after this timestamp (Unix ms); `None` if there is no such record.
     Time(i64),
 }
 
 type OffsetQuery = (TopicPartition, OffsetSpec);
 
 impl OffsetSpec {
-    fn wire(self) -> i64 {
+    fn to_wire(self) -> i64 {
         match self {
             Self::Earliest => -2,
             Self::Latest => -1,
@@ -39,22 +38,22 @@ impl OffsetSpec {
 }
 
 impl Cluster {
-    /// The offsets asked for; with `committed`, only what transactions have committed counts for the latest.
+    /// Looks up offsets. With `committed`, `Latest` means the last stable offset.
     pub async fn offsets(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        queries: &[(TopicPartition, OffsetSpec)],
         committed: bool,
     ) -> Result<BTreeMap<TopicPartition, Option<i64>>, ClientError> {
         let mut found = BTreeMap::new();
         self.retry(Effect::None, async || {
-            let mut left = asked.to_vec();
-            left.retain(|(partition, _)| !found.contains_key(partition));
-            let (by_leader, leaderless) = self.by_leader(&left).await?;
+            let mut remaining = queries.to_vec();
+            remaining.retain(|(partition, _)| !found.contains_key(partition));
+            let (by_leader, leaderless) = self.group_by_leader(&remaining).await?;
             if let Some(partition) = leaderless.first() {
                 return Err(no_leader(partition));
             }
-            for (leader, asked) in by_leader {
-                for (partition, offset) in self.offsets_of(leader, &asked, committed).await? {
+            for (leader, queries) in by_leader {
+                for (partition, offset) in self.list_offsets(leader, &queries, committed).await? {
                     found.insert(partition, offset?);
                 }
             }
@@ -64,34 +63,37 @@ impl Cluster {
         Ok(found)
     }
 
-    /// As [`Cluster::offsets`], asked once: a partition that is out of service keeps nobody from those that are not.
+    /// Like [`Cluster::offsets`], but returns a result per partition instead of retrying, so an offline partition does
+    /// not fail the rest.
     pub async fn offsets_at_hand(
         &self,
-        asked: &[(TopicPartition, OffsetSpec)],
+        queries: &[(TopicPartition, OffsetSpec)],
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
         let mut found = BTreeMap::new();
-        let (by_leader, leaderless) = self.retry(Effect::None, async || self.by_leader(asked).await).await?;
+        let (by_leader, leaderless) = self
+            .retry(Effect::None, async || self.group_by_leader(queries).await)
+            .await?;
         found.extend(leaderless.iter().map(|it| (it.clone(), Err(no_leader(it)))));
-        for (leader, asked) in by_leader {
-            match self.offsets_of(leader, &asked, false).await {
+        for (leader, queries) in by_leader {
+            match self.list_offsets(leader, &queries, false).await {
                 Ok(offsets) => found.extend(offsets),
-                // The others' leaders may answer.
-                Err(problem) => found.extend(asked.into_iter().map(|(it, _)| (it, Err(problem.clone())))),
+                // Other leaders may still respond.
+                Err(error) => found.extend(queries.into_iter().map(|(it, _)| (it, Err(error.clone())))),
             }
         }
         Ok(found)
     }
 
-    /// Where partitions begin, asked once; those that nobody tells of are left out.
+    /// Returns log start offsets, without retries. Omits partitions that have no leader or return an error.
     pub async fn beginnings(
         &self,
         partitions: Vec<TopicPartition>,
     ) -> Result<BTreeMap<TopicPartition, i64>, ClientError> {
-        let asked: Vec<_> = partitions.into_iter().map(|it| (it, OffsetSpec::Earliest)).collect();
-        let (by_leader, _) = self.by_leader(&asked).await?;
+        let queries: Vec<_> = partitions.into_iter().map(|it| (it, OffsetSpec::Earliest)).collect();
+        let (by_leader, _) = self.group_by_leader(&queries).await?;
         let mut found = BTreeMap::new();
-        for (leader, asked) in by_leader {
-            for (partition, begin) in self.offsets_of(leader, &asked, false).await? {
+        for (leader, queries) in by_leader {
+            for (partition, begin) in self.list_offsets(leader, &queries, false).await? {
                 found.extend(begin.ok().flatten().map(|begin| (partition, begin)));
             }
         }
@@ -100,9 +102,9 @@ impl Cluster {
 
     /// The leader of each partition of these topics.
     pub async fn leaders(&self, topics: &[&str]) -> Result<BTreeMap<TopicPartition, i32>, ClientError> {
-        let answer = self.metadata(Some(topics), false).await?;
+        let response = self.metadata(Some(topics), false).await?;
         let mut leaders = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             let name = topic.name.as_ref().map(|name| name.to_string()).unwrap_or_default();
             check_code(topic.error_code, || format!("topic {name}"))?;
             for partition in topic.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
@@ -113,14 +115,14 @@ impl Cluster {
     }
 
     /// Groups the partitions by their current leader. Also returns those that have none.
-    async fn by_leader(
+    async fn group_by_leader(
         &self,
-        asked: &[OffsetQuery],
+        queries: &[OffsetQuery],
     ) -> Result<(BTreeMap<i32, Vec<OffsetQuery>>, Vec<TopicPartition>), ClientError> {
-        let topics: BTreeSet<&str> = asked.iter().map(|((topic, _), _)| topic.as_str()).collect();
+        let topics: BTreeSet<&str> = queries.iter().map(|((topic, _), _)| topic.as_str()).collect();
         let leaders = self.leaders(&Vec::from_iter(topics)).await?;
         let (mut by_leader, mut leaderless) = (BTreeMap::<i32, Vec<_>>::new(), Vec::new());
-        for (partition, spec) in asked {
+        for (partition, spec) in queries {
             match leaders.get(partition) {
                 Some(leader) => by_leader.entry(*leader).or_default().push((partition.clone(), *spec)),
                 None => leaderless.push(partition.clone()),
@@ -129,32 +131,32 @@ impl Cluster {
         Ok((by_leader, leaderless))
     }
 
-    async fn offsets_of(
+    async fn list_offsets(
         &self,
         leader: i32,
-        asked: &[(TopicPartition, OffsetSpec)],
+        queries: &[(TopicPartition, OffsetSpec)],
         committed: bool,
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
         let mut found = BTreeMap::new();
-        for some in asked.chunks(MAX_ASKED) {
-            found.extend(self.some_offsets_of(leader, some, committed).await?);
+        for chunk in queries.chunks(MAX_PARTITIONS_PER_REQUEST) {
+            found.extend(self.list_offsets_chunk(leader, chunk, committed).await?);
         }
         Ok(found)
     }
 
-    async fn some_offsets_of(
+    async fn list_offsets_chunk(
         &self,
         leader: i32,
-        asked: &[(TopicPartition, OffsetSpec)],
+        queries: &[(TopicPartition, OffsetSpec)],
         committed: bool,
     ) -> Result<BTreeMap<TopicPartition, Result<Option<i64>, ClientError>>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<ListOffsetsPartition>> = BTreeMap::new();
-        for ((topic, partition), spec) in asked {
-            let one = ListOffsetsPartition::default()
+        for ((topic, partition), spec) in queries {
+            let entry = ListOffsetsPartition::default()
                 .with_partition_index(*partition)
                 .with_current_leader_epoch(-1)
-                .with_timestamp(spec.wire());
-            topics.entry(topic).or_default().push(one);
+                .with_timestamp(spec.to_wire());
+            topics.entry(topic).or_default().push(entry);
         }
         let topic = |(name, partitions)| {
             ListOffsetsTopic::default()
@@ -172,9 +174,9 @@ impl Cluster {
         if version >= 10 {
             request = request.with_timeout_ms(self.timeout_ms());
         }
-        let answer = connection.call(&request).await?;
+        let response = connection.call(&request).await?;
         let mut found = BTreeMap::new();
-        for topic in &answer.topics {
+        for topic in &response.topics {
             for partition in &topic.partitions {
                 let name = topic.name.to_string();
                 let checked = check_code(partition.error_code, || format!("{name}-{}", partition.partition_index));
@@ -182,9 +184,12 @@ impl Cluster {
                 found.insert((name, partition.partition_index), offset);
             }
         }
-        for (partition, _) in asked {
+        for (partition, _) in queries {
             if !found.contains_key(partition) {
-                return Err(lacks(connection.peer(), &format!("{}-{}", partition.0, partition.1)));
+                return Err(missing_entry(
+                    connection.peer(),
+                    &format!("{}-{}", partition.0, partition.1),
+                ));
             }
         }
         Ok(found)

@@ -1,4 +1,4 @@
-//! Clients' quotas: DescribeClientQuotas and AlterClientQuotas.
+//! Client quotas: DescribeClientQuotas and AlterClientQuotas.
 
 use std::collections::BTreeMap;
 
@@ -7,22 +7,22 @@ use kafka_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasReq
 
 use crate::cluster::{Cluster, Effect};
 use crate::error::{ClientError, check};
-use crate::text;
+use crate::str_bytes;
 
-/// Whom quotas are for: names by their types, which are `user`, `client-id` and `ip`. No name is the default.
+/// Maps an entity type (`user`, `client-id` or `ip`) to a name. `None` is the default entity.
 pub type QuotaEntity = BTreeMap<String, Option<String>>;
 
 impl Cluster {
-    /// Every entity that has quotas, with them by their keys.
+    /// Returns the quota values of every entity that has any.
     pub async fn quotas(&self) -> Result<BTreeMap<QuotaEntity, BTreeMap<String, f64>>, ClientError> {
-        let answer = self
+        let response = self
             .retry(Effect::None, async || {
-                let answer = self.any().await?.call(&DescribeClientQuotasRequest::default()).await?;
-                check(answer.error_code, &answer.error_message, || "quotas".to_owned())?;
-                Ok(answer)
+                let response = self.any().await?.call(&DescribeClientQuotasRequest::default()).await?;
+                check(response.error_code, &response.error_message, || "quotas".to_owned())?;
+                Ok(response)
             })
             .await?;
-        let entries = answer.entries.into_iter().flatten().map(|entry| {
+        let entries = response.entries.into_iter().flatten().map(|entry| {
             let parts = entry.entity.into_iter();
             let parts = parts.map(|it| (it.entity_type.to_string(), it.entity_name.map(|name| name.to_string())));
             let values = entry.values.into_iter().map(|it| (it.key.to_string(), it.value));
@@ -31,7 +31,7 @@ impl Cluster {
         Ok(entries.collect())
     }
 
-    /// Sets quotas of an entity, and removes those without a value: all or none.
+    /// Atomically sets an entity's quotas. A value of `None` removes that quota.
     pub async fn alter_quotas(
         &self,
         entity: &QuotaEntity,
@@ -39,12 +39,12 @@ impl Cluster {
     ) -> Result<(), ClientError> {
         let part = |(kind, name): (&String, &Option<String>)| {
             EntityData::default()
-                .with_entity_type(text(kind))
-                .with_entity_name(name.as_deref().map(text))
+                .with_entity_type(str_bytes(kind))
+                .with_entity_name(name.as_deref().map(str_bytes))
         };
         let op = |(key, value): &(String, Option<f64>)| {
             OpData::default()
-                .with_key(text(key))
+                .with_key(str_bytes(key))
                 .with_value(value.unwrap_or_default())
                 .with_remove(value.is_none())
         };
@@ -53,9 +53,9 @@ impl Cluster {
             .with_ops(changes.iter().map(op).collect());
         let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
         self.retry(Effect::None, async || {
-            // The broker that lists them afterwards: it has the change when it answers.
-            let answer = self.any().await?.call(&request).await?;
-            let mut entries = answer.entries.iter();
+            // Use the same broker as `quotas()`: it applies the change before it responds.
+            let response = self.any().await?.call(&request).await?;
+            let mut entries = response.entries.iter();
             entries.try_for_each(|it| check(it.error_code, &it.error_message, || "quotas".to_owned()))
         })
         .await

@@ -14,30 +14,30 @@ use crate::error::{ClientError, check};
 pub const REBALANCE_TAG: i32 = 10_040;
 
 impl Cluster {
-    /// Asks the controller about rebalancing. `None` if it is Kafka, or an earlier release.
+    /// Queries the controller's rebalancing state. Returns `None` for Kafka and earlier Weir releases.
     pub async fn query_rebalance(&self, query: Query) -> Result<Option<Report>, ClientError> {
         let request = ListPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())
             .with_topics(Some(Vec::new()))
             .with_unknown_tagged_field(REBALANCE_TAG, encode(&query).into());
         self.retry(Effect::None, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, subject)?;
-            Ok(report(&answer.unknown_tagged_fields))
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, subject)?;
+            Ok(decode_report(&response.unknown_tagged_fields))
         })
         .await
     }
 
-    /// Starts or cancels a rebalance. `None` as above.
+    /// Starts or cancels a rebalance. Returns `None` for Kafka and earlier Weir releases.
     pub async fn command_rebalance(&self, command: Command) -> Result<Option<Report>, ClientError> {
         let request = AlterPartitionReassignmentsRequest::default()
             .with_timeout_ms(self.timeout_ms())
             .with_unknown_tagged_field(REBALANCE_TAG, encode(&command).into());
         // Both commands are idempotent.
         self.retry(Effect::None, async || {
-            let answer = self.controller().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, subject)?;
-            Ok(report(&answer.unknown_tagged_fields))
+            let response = self.controller().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, subject)?;
+            Ok(decode_report(&response.unknown_tagged_fields))
         })
         .await
     }
@@ -47,6 +47,6 @@ fn subject() -> String {
     "the rebalance".to_owned()
 }
 
-fn report(fields: &BTreeMap<i32, Bytes>) -> Option<Report> {
+fn decode_report(fields: &BTreeMap<i32, Bytes>) -> Option<Report> {
     decode(fields.get(&REBALANCE_TAG)?)
 }

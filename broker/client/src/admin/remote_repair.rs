@@ -11,11 +11,12 @@ use crate::error::{ClientError, check_code};
 /// The tagged field with a [`Request`], and in the response with a [`Reply`].
 pub const REMOTE_REPAIR_TAG: i32 = 10_070;
 
-/// The pause between two questions about a running repair doubles from the first of these to the second.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
+/// Initial and maximum interval for polling a running repair. The interval doubles after each poll.
+const POLL_BACKOFF: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(5));
 
 impl Cluster {
-    /// Sends a request to the node that it is for, and waits until the repair has ended. `None` if that is Kafka, or an earlier release.
+    /// Sends a repair to the partition leader or the controller and waits for it to finish. Returns `None` for Kafka
+    /// and earlier releases.
     pub async fn repair_remote(&self, request: &Request) -> Result<Option<Reply>, ClientError> {
         let message = ElectLeadersRequest::default()
             .with_topic_partitions(Some(Vec::new()))
@@ -30,7 +31,7 @@ impl Cluster {
         };
         let no_leader = || ClientError::NoLeader { subject: subject() };
         // A repair is idempotent.
-        let ask = async || {
+        let attempt = async || {
             let broker = match &partition {
                 Some(partition) => {
                     let leader = self.leaders(&[&partition.0]).await?.remove(partition);
@@ -38,9 +39,9 @@ impl Cluster {
                 }
                 None => self.controller().await?,
             };
-            let answer = broker.call(&message).await?;
-            check_code(answer.error_code, subject)?;
-            match answer
+            let response = broker.call(&message).await?;
+            check_code(response.error_code, subject)?;
+            match response
                 .unknown_tagged_fields
                 .get(&REMOTE_REPAIR_TAG)
                 .and_then(|it| decode(it))
@@ -49,13 +50,13 @@ impl Cluster {
                 reply => Ok(reply),
             }
         };
-        let mut pause = PAUSES.0;
+        let mut pause = POLL_BACKOFF.0;
         loop {
-            match self.retry(Effect::None, &ask).await? {
+            match self.retry(Effect::None, &attempt).await? {
                 Some(Reply::Running) => tokio::time::sleep(pause).await,
                 reply => return Ok(reply),
             }
-            pause = PAUSES.1.min(2 * pause);
+            pause = POLL_BACKOFF.1.min(2 * pause);
         }
     }
 }

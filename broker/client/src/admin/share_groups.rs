@@ -14,19 +14,19 @@ use kafka_protocol::protocol::StrBytes;
 use super::groups::{GroupDescription, GroupMember};
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, lacks};
+use crate::error::{ClientError, ErrorCode, check, missing_entry};
 use crate::reader::{DecodeError, Reader};
-use crate::{text, topic_name};
+use crate::{str_bytes, topic_name};
 
 /// The version of DescribeShareGroupOffsets that has the lag. The codec lacks it.
 const LAG_VERSION: i16 = 1;
 
-/// How far a share group is in a partition.
+/// A share group's progress in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ShareOffset {
-    /// All records below are done with; `None` where delivery has not begun.
+    /// The share-partition start offset; `None` if delivery has not started.
     pub start: Option<i64>,
-    /// Records that are not done with, if the broker tells.
+    /// Number of unprocessed records, if the broker reports it.
     pub lag: Option<i64>,
 }
 
@@ -38,7 +38,7 @@ struct GroupOffsets {
 }
 
 impl Cluster {
-    /// A share group; `None` where there is none of this name.
+    /// Describes a share group. Returns `None` if no share group has this name.
     pub(super) async fn share_group(&self, name: &str) -> Result<Option<GroupDescription>, ClientError> {
         let connection = self.coordinator(name).await?;
         if connection
@@ -47,9 +47,9 @@ impl Cluster {
         {
             return Ok(None);
         }
-        let request = ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(text(name))]);
+        let request = ShareGroupDescribeRequest::default().with_group_ids(vec![GroupId(str_bytes(name))]);
         let found = connection.call(&request).await?.groups.into_iter().next();
-        let found = found.ok_or_else(|| lacks(connection.peer(), name))?;
+        let found = found.ok_or_else(|| missing_entry(connection.peer(), name))?;
         if [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION].contains(&ErrorCode(found.error_code)) {
             return Ok(None);
         }
@@ -76,7 +76,7 @@ impl Cluster {
         }))
     }
 
-    /// The partitions that a share group has a state of. Of one that the broker cannot tell about nothing is known.
+    /// Returns a share group's progress per partition. Both fields are `None` for a partition that returned an error.
     pub async fn share_offsets(&self, group: &str) -> Result<BTreeMap<TopicPartition, ShareOffset>, ClientError> {
         self.retry(Effect::None, async || {
             let connection = self.coordinator(group).await?;
@@ -85,13 +85,13 @@ impl Cluster {
                 true => LAG_VERSION,
                 false => connection.version::<DescribeShareGroupOffsetsRequest>()?,
             };
-            let asked = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(text(group)));
-            let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![asked.with_topics(None)]);
-            let answer = connection.call_and_read(&request, version, |body| {
-                first_group(&mut Reader::new(body, true), version)
+            let entry = DescribeShareGroupOffsetsRequestGroup::default().with_group_id(GroupId(str_bytes(group)));
+            let request = DescribeShareGroupOffsetsRequest::default().with_groups(vec![entry.with_topics(None)]);
+            let response = connection.call_with_decoder(&request, version, |body| {
+                decode_first_group(&mut Reader::new(body, true), version)
             });
-            let found = answer.await?;
-            let found = found.ok_or_else(|| lacks(connection.peer(), group))?;
+            let found = response.await?;
+            let found = found.ok_or_else(|| missing_entry(connection.peer(), group))?;
             let subject = || format!("the offsets of group {group}");
             check(found.error_code, &found.error_message, subject)?;
             Ok(found.offsets)
@@ -99,7 +99,7 @@ impl Cluster {
         .await
     }
 
-    /// Lets a share group without members begin anew at these offsets, and makes it if it is not there; the outcome of each partition.
+    /// Resets the start offsets of an empty share group, creating the group if needed. Returns a result per partition.
     pub async fn set_share_offsets(
         &self,
         group: &str,
@@ -107,8 +107,8 @@ impl Cluster {
     ) -> Result<BTreeMap<TopicPartition, Result<(), ErrorCode>>, ClientError> {
         let mut topics: BTreeMap<&str, Vec<AlterShareGroupOffsetsRequestPartition>> = BTreeMap::new();
         for ((topic, partition), offset) in offsets {
-            let one = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
-            topics.entry(topic).or_default().push(one.with_start_offset(*offset));
+            let entry = AlterShareGroupOffsetsRequestPartition::default().with_partition_index(*partition);
+            topics.entry(topic).or_default().push(entry.with_start_offset(*offset));
         }
         let topic = |(name, partitions)| {
             AlterShareGroupOffsetsRequestTopic::default()
@@ -116,15 +116,15 @@ impl Cluster {
                 .with_partitions(partitions)
         };
         let request = AlterShareGroupOffsetsRequest::default()
-            .with_group_id(GroupId(text(group)))
+            .with_group_id(GroupId(str_bytes(group)))
             .with_topics(topics.into_iter().map(topic).collect());
-        // The same offsets again are the same.
+        // Setting offsets is idempotent.
         self.retry(Effect::None, async || {
-            let answer = self.coordinator(group).await?.call(&request).await?;
+            let response = self.coordinator(group).await?.call(&request).await?;
             let subject = || format!("group {group}");
-            check(answer.error_code, &answer.error_message, subject)?;
+            check(response.error_code, &response.error_message, subject)?;
             let mut outcomes = BTreeMap::new();
-            for topic in &answer.responses {
+            for topic in &response.responses {
                 for partition in &topic.partitions {
                     let code = ErrorCode(partition.error_code);
                     if code.is_refused_for_now() {
@@ -140,7 +140,7 @@ impl Cluster {
     }
 }
 
-fn first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<GroupOffsets>, DecodeError> {
+fn decode_first_group(reader: &mut Reader<'_>, version: i16) -> Result<Option<GroupOffsets>, DecodeError> {
     let _throttle_time_ms = reader.i32()?;
     if reader.count(1)? == 0 {
         return Ok(None);

@@ -58,8 +58,8 @@ impl Cluster {
     #[doc(hidden)]
     pub async fn stalls(&self, broker: i32) -> Result<Vec<StallReport>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-        let answer = self.log_dirs_of(broker, &request).await?;
-        let text = answer.and_then(|it| it.results.first()?.unknown_tagged_fields.get(&STALLS_TAG).cloned());
+        let response = self.log_dirs_of(broker, &request).await?;
+        let text = response.and_then(|it| it.results.first()?.unknown_tagged_fields.get(&STALLS_TAG).cloned());
         Ok(String::from_utf8_lossy(&text.unwrap_or_default())
             .lines()
             .map(StallReport::decode)

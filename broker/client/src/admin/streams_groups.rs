@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use super::groups::{GroupDescription, GroupMember};
 use super::offsets::TopicPartition;
 use crate::cluster::Cluster;
-use crate::error::{ClientError, ErrorCode, check, lacks};
+use crate::error::{ClientError, ErrorCode, check, missing_entry};
 use crate::streams::{DescribedMember, DescribedSubtopology, StreamsGroupDescribeRequest};
 
 impl Cluster {
-    /// A streams group; `None` where there is none of this name. Its members have the partitions that their active tasks read.
+    /// Describes a streams group, or returns `None` if there is none. A member's partitions are the inputs of its
+    /// active tasks.
     pub(super) async fn streams_group(&self, name: &str) -> Result<Option<GroupDescription>, ClientError> {
         let connection = self.coordinator(name).await?;
         if connection.version::<StreamsGroupDescribeRequest>().is_err() {
@@ -20,21 +21,21 @@ impl Cluster {
             include_authorized_operations: false,
         };
         let found = connection.call(&request).await?.groups.into_iter().next();
-        let found = found.ok_or_else(|| lacks(connection.peer(), name))?;
+        let found = found.ok_or_else(|| missing_entry(connection.peer(), name))?;
         let subject = || format!("group {name}");
-        let none = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION];
+        let not_found = [ErrorCode::GROUP_ID_NOT_FOUND, ErrorCode::UNSUPPORTED_VERSION];
         match check(found.error_code, &found.error_message, subject) {
-            Err(problem) if problem.code().is_some_and(|code| none.contains(&code)) => return Ok(None),
+            Err(error) if error.code().is_some_and(|code| not_found.contains(&code)) => return Ok(None),
             checked => checked?,
         }
         let subtopologies = found.topology.and_then(|it| it.subtopologies).unwrap_or_default();
-        let there = self.partitions().await?;
+        let existing = self.partitions().await?;
         let members = found.members.iter().map(|member| GroupMember {
             id: member.member_id.to_string(),
             instance: member.instance_id.as_deref().map(str::to_owned),
             client_id: member.client_id.to_string(),
             host: member.client_host.trim_start_matches('/').to_owned(),
-            partitions: read_by(member, &subtopologies, &there),
+            partitions: input_partitions(member, &subtopologies, &existing),
         });
         Ok(Some(GroupDescription {
             state: found.group_state.to_string(),
@@ -45,11 +46,11 @@ impl Cluster {
     }
 }
 
-/// A task reads its partition of each of its subtopology's inputs that has so many.
-fn read_by(
+/// Task N reads partition N of each input topic of its subtopology, if that partition exists.
+fn input_partitions(
     member: &DescribedMember,
     subtopologies: &[DescribedSubtopology],
-    there: &BTreeSet<TopicPartition>,
+    existing: &BTreeSet<TopicPartition>,
 ) -> Vec<TopicPartition> {
     let mut read = Vec::new();
     for tasks in &member.assignment.active_tasks {
@@ -60,7 +61,7 @@ fn read_by(
         let repartitioned = own.iter().flat_map(|it| &it.repartition_source_topics);
         for topic in sources.chain(repartitioned.map(|topic| &topic.name)) {
             let partitions = tasks.partitions.iter().map(|&partition| (topic.to_string(), partition));
-            read.extend(partitions.filter(|partition| there.contains(partition)));
+            read.extend(partitions.filter(|partition| existing.contains(partition)));
         }
     }
     read

@@ -1,5 +1,5 @@
-//! What keeps tables from serving although their logs are in service. Weir reports it in a tagged field of DescribeLogDirs; Kafka and
-//! earlier releases report nothing.
+//! Problems that make tables unavailable although their logs are online. Weir reports them in a tagged field of
+//! DescribeLogDirs; Kafka and earlier releases report nothing.
 
 use bytes::Bytes;
 use kafka_protocol::messages::DescribeLogDirsRequest;
@@ -16,23 +16,21 @@ pub const TABLES_TAG: i32 = 10_020;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TableProblem {
-    /// The partition that cannot be loaded; `None` if the memory of all tables is full.
+    /// The partition that cannot be loaded; `None` if the tables' shared memory budget is exhausted.
     pub partition: Option<TopicPartition>,
-    /// What is wrong.
     pub reason: String,
 }
 
 impl TableProblem {
-    /// In place of a partition's index: the table serves, but hides keys that were written to the wrong partition.
+    /// Sentinel partition index: the table is available, but hides keys that were written to the wrong partition.
     pub const MISPLACED_KEYS: i32 = -1;
 
-    /// In place of a partition's index: the table is a view that has stopped.
+    /// Sentinel partition index: the table is a view that has stopped.
     pub const VIEW_STOPPED: i32 = -2;
 
-    /// In place of a partition's index: the table is a view that cannot make progress at the moment.
+    /// Sentinel partition index: the table is a view that temporarily cannot make progress.
     pub const VIEW_PAUSED: i32 = -3;
 
-    /// See the fields.
     pub fn new(partition: Option<TopicPartition>, reason: String) -> Self {
         TableProblem { partition, reason }
     }
@@ -64,9 +62,9 @@ impl Cluster {
     /// The problems of the tables on a broker.
     pub async fn table_problems(&self, broker: i32) -> Result<Vec<TableProblem>, ClientError> {
         let request = DescribeLogDirsRequest::default().with_topics(Some(Vec::new()));
-        let answer = self.log_dirs_of(broker, &request).await?;
+        let response = self.log_dirs_of(broker, &request).await?;
         let mut problems = Vec::new();
-        for dir in answer.iter().flat_map(|answer| &answer.results) {
+        for dir in response.iter().flat_map(|response| &response.results) {
             if let Some(text) = dir.unknown_tagged_fields.get(&TABLES_TAG) {
                 problems.extend(String::from_utf8_lossy(text).lines().map(TableProblem::decode));
             }

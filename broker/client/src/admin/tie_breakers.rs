@@ -29,20 +29,20 @@ const NO_NODE: i32 = -1;
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TieBreakerState {
-    /// The broker that holds it; during a reassignment, that of the target.
+    /// The broker that hosts the tie-breaker; during a reassignment, the target broker.
     pub broker: Option<i32>,
-    /// Whether it is in sync.
+    /// Whether the tie-breaker is in sync.
     pub is_in_sync: bool,
-    /// Whether it counts towards `min.insync.replicas`.
+    /// Whether the tie-breaker counts towards `min.insync.replicas`.
     pub counts: bool,
     /// Whether any replica of the partition is being added or removed.
     pub is_moving: bool,
-    /// The other replicas; during a reassignment, those of the target.
+    /// The regular replicas; during a reassignment, the target replicas.
     pub listed: Vec<i32>,
 }
 
 impl TieBreakerState {
-    /// With all flags unset.
+    /// Creates a state with all flags unset.
     pub fn new(broker: Option<i32>, listed: Vec<i32>) -> Self {
         TieBreakerState {
             broker,
@@ -73,13 +73,13 @@ impl TieBreakerState {
     }
 }
 
-/// What a reassignment does to tie-breakers, even of partitions whose listed replicas stay.
+/// How a reassignment changes tie-breakers. It also applies to partitions whose regular replicas are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum TieBreakerChange {
-    /// Gives every partition one, or fails. Encoded as no bytes.
+    /// Adds a tie-breaker to every partition, or fails. Encoded as an empty value.
     Add,
-    /// Moves them off this broker, or removes them if no other can take them. Encoded as an i32.
+    /// Moves tie-breakers off this broker, or removes them if no other broker is eligible. Encoded as an i32.
     Leave(i32),
 }
 
@@ -104,13 +104,13 @@ impl TieBreakerChange {
 impl Cluster {
     /// The tie-breakers of all topics. Empty for Kafka.
     pub async fn tie_breakers(&self) -> Result<BTreeMap<TopicPartition, TieBreakerState>, ClientError> {
-        const FIRST_WITH_TAGS: i16 = 9;
+        const FIRST_FLEXIBLE_VERSION: i16 = 9;
         let request = MetadataRequest::default()
             .with_topics(None)
             .with_unknown_tagged_field(TIE_BREAKER_TAG, Bytes::new());
         self.retry(Effect::None, async || {
             let (connection, mut all) = (self.any().await?, BTreeMap::new());
-            if connection.version::<MetadataRequest>()? < FIRST_WITH_TAGS {
+            if connection.version::<MetadataRequest>()? < FIRST_FLEXIBLE_VERSION {
                 return Ok(all);
             }
             for topic in connection.call(&request).await?.topics {

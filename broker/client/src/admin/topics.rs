@@ -1,4 +1,4 @@
-//! CreateTopics 2–7, DeleteTopics 1–6, CreatePartitions 0–3, and topics as Metadata tells them.
+//! CreateTopics 2–7, DeleteTopics 1–6, CreatePartitions 0–3, and topic descriptions from Metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,86 +13,80 @@ use uuid::Uuid;
 
 use super::offsets::TopicPartition;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, check_code, lacks};
-use crate::{text, topic_name};
+use crate::error::{ClientError, ErrorCode, check, check_code, missing_entry};
+use crate::{str_bytes, topic_name};
 
 /// A topic to be created.
 #[derive(Debug, Clone, Default)]
 pub struct NewTopic {
-    /// Its name.
     pub name: String,
-    /// How many partitions; the cluster's default, if not given.
+    /// `None` uses the cluster default.
     pub partitions: Option<i32>,
-    /// How many replicas of each; the cluster's default, if not given.
+    /// `None` uses the cluster default.
     pub replication_factor: Option<i16>,
-    /// Settings that are not the cluster's defaults.
+    /// Topic-level config overrides.
     pub configs: Vec<(String, String)>,
 }
 
-/// A topic as it was created, or would be.
+/// The result of creating a topic, or of validating its creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; nil if the broker does not tell.
+    /// Nil if the broker does not report topic ids.
     pub id: Uuid,
-    /// Its partitions, if the broker tells.
+    /// The partition count, if the broker reports it.
     pub partitions: Option<i32>,
-    /// Replicas of each, if the broker tells.
+    /// `None` if the broker does not report it.
     pub replication_factor: Option<i16>,
 }
 
-/// A topic.
+/// A topic's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Topic {
-    /// Its name.
     pub name: String,
-    /// Its id; nil if the broker does not tell.
+    /// Nil if the broker does not report topic ids.
     pub id: Uuid,
-    /// Whether it is the broker's own.
     pub is_internal: bool,
-    /// Its partitions in order.
+    /// Sorted by index.
     pub partitions: Vec<Partition>,
 }
 
-/// A partition of a topic.
+/// A partition's metadata.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Partition {
-    /// Its number.
     pub index: i32,
-    /// The broker that leads it.
     pub leader: Option<i32>,
-    /// How often the lead has changed, if the broker tells.
+    /// `None` if there is no leader or the broker does not report epochs.
     pub leader_epoch: Option<i32>,
-    /// The brokers that have it, the preferred leader first.
+    /// Broker ids, the preferred leader first.
     pub replicas: Vec<i32>,
-    /// Those that are in sync.
     pub isr: Vec<i32>,
-    /// Those that are out of service.
+    /// The offline replicas.
     pub offline: Vec<i32>,
 }
 
 impl Cluster {
-    /// Creates a topic, or only says whether it could be.
+    /// Creates a topic, or only validates the request.
     pub async fn create_topic(&self, topic: &NewTopic, validate_only: bool) -> Result<CreatedTopic, ClientError> {
         let config = |(name, value): &(String, String)| {
             CreatableTopicConfig::default()
-                .with_name(text(name))
-                .with_value(Some(text(value)))
+                .with_name(str_bytes(name))
+                .with_value(Some(str_bytes(value)))
         };
-        let asked = CreatableTopic::default()
+        let entry = CreatableTopic::default()
             .with_name(topic_name(&topic.name))
             .with_num_partitions(topic.partitions.unwrap_or(-1))
             .with_replication_factor(topic.replication_factor.unwrap_or(-1))
             .with_configs(topic.configs.iter().map(config).collect());
         let request = CreateTopicsRequest::default()
-            .with_topics(vec![asked])
+            .with_topics(vec![entry])
             .with_timeout_ms(self.timeout_ms())
             .with_validate_only(validate_only);
         let effect = if validate_only { Effect::None } else { Effect::Change };
         self.retry(effect, async || {
             let connection = self.controller().await?;
-            let answer = connection.call(&request).await?;
-            let result = answer.topics.first();
-            let result = result.ok_or_else(|| lacks(connection.peer(), &topic.name))?;
+            let response = connection.call(&request).await?;
+            let result = response.topics.first();
+            let result = result.ok_or_else(|| missing_entry(connection.peer(), &topic.name))?;
             check(result.error_code, &result.error_message, || {
                 format!("topic {}", topic.name)
             })?;
@@ -105,7 +99,7 @@ impl Cluster {
         .await
     }
 
-    /// Deletes topics; the outcome of each, in the order given.
+    /// Deletes topics. Returns one result per name, in order.
     pub async fn delete_topics(&self, names: &[&str]) -> Result<Vec<Result<(), ClientError>>, ClientError> {
         let mut outcomes = Vec::with_capacity(names.len());
         for name in names {
@@ -122,39 +116,45 @@ impl Cluster {
                 6.. => request.with_topics(vec![DeleteTopicState::default().with_name(Some(topic_name(name)))]),
                 _ => request.with_topic_names(vec![topic_name(name)]),
             };
-            let answer = connection.call(&request).await?;
-            let result = answer.responses.first().ok_or_else(|| lacks(connection.peer(), name))?;
+            let response = connection.call(&request).await?;
+            let result = response
+                .responses
+                .first()
+                .ok_or_else(|| missing_entry(connection.peer(), name))?;
             check(result.error_code, &result.error_message, || format!("topic {name}"))
         })
         .await
     }
 
-    /// Gives a topic so many partitions in all, or only says whether that could be.
+    /// Increases a topic's partition count to `count`, or only validates the request.
     pub async fn create_partitions(&self, name: &str, count: i32, validate_only: bool) -> Result<(), ClientError> {
-        let asked = CreatePartitionsTopic::default()
+        let entry = CreatePartitionsTopic::default()
             .with_name(topic_name(name))
             .with_count(count)
             .with_assignments(None);
         let request = CreatePartitionsRequest::default()
-            .with_topics(vec![asked])
+            .with_topics(vec![entry])
             .with_timeout_ms(self.timeout_ms())
             .with_validate_only(validate_only);
         self.retry(Effect::Change, async || {
             let connection = self.controller().await?;
-            let answer = connection.call(&request).await?;
-            let result = answer.results.first().ok_or_else(|| lacks(connection.peer(), name))?;
+            let response = connection.call(&request).await?;
+            let result = response
+                .results
+                .first()
+                .ok_or_else(|| missing_entry(connection.peer(), name))?;
             check(result.error_code, &result.error_message, || format!("topic {name}"))
         })
         .await
     }
 
-    /// All topics, by name.
+    /// Returns all topics, sorted by name.
     pub async fn topics(&self) -> Result<Vec<Topic>, ClientError> {
-        let answer = self
+        let response = self
             .retry(Effect::None, async || self.metadata(None, false).await)
             .await?;
-        let named = answer.topics.into_iter().filter(|topic| topic.name.is_some());
-        let mut topics: Vec<Topic> = named.map(topic).collect();
+        let named = response.topics.into_iter().filter(|topic| topic.name.is_some());
+        let mut topics: Vec<Topic> = named.map(convert_topic).collect();
         topics.sort_unstable_by(|a, b| a.name.cmp(&b.name));
         Ok(topics)
     }
@@ -168,51 +168,51 @@ impl Cluster {
         Ok(partitions.collect())
     }
 
-    /// How many partitions these topics have now; one that does not say is left out.
+    /// Returns the current partition counts. Omits topics that return an error.
     pub async fn partition_counts(&self, topics: &[&str]) -> Result<BTreeMap<String, i32>, ClientError> {
-        let answer = self.metadata(Some(topics), false).await?;
-        let there = answer.topics.iter().filter(|topic| topic.error_code == 0);
+        let response = self.metadata(Some(topics), false).await?;
+        let existing = response.topics.iter().filter(|topic| topic.error_code == 0);
         let count = |topic: &MetadataResponseTopic| {
             let name = topic.name.as_ref()?.to_string();
             Some((name, i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX)))
         };
-        Ok(there.filter_map(count).collect())
+        Ok(existing.filter_map(count).collect())
     }
 
-    /// One topic. It is not created by asking.
+    /// Describes a topic without auto-creating it.
     pub async fn topic(&self, name: &str) -> Result<Topic, ClientError> {
-        self.look_up(name, false).await
+        self.topic_metadata(name, false).await
     }
 
-    /// One topic, which the broker may create where it is set to do so.
+    /// Describes a topic, allowing the broker to auto-create it.
     pub async fn topic_or_create(&self, name: &str) -> Result<Topic, ClientError> {
-        self.look_up(name, true).await
+        self.topic_metadata(name, true).await
     }
 
-    async fn look_up(&self, name: &str, create: bool) -> Result<Topic, ClientError> {
+    async fn topic_metadata(&self, name: &str, create: bool) -> Result<Topic, ClientError> {
         self.retry(Effect::None, async || {
-            let answer = self.metadata(Some(&[name]), create).await?;
-            let found = answer.topics.into_iter().next();
-            let found = found.ok_or_else(|| lacks("the broker", name))?;
+            let response = self.metadata(Some(&[name]), create).await?;
+            let found = response.topics.into_iter().next();
+            let found = found.ok_or_else(|| missing_entry("the broker", name))?;
             check_code(found.error_code, || format!("topic {name}"))?;
             Ok(Topic {
                 name: name.to_owned(),
-                ..topic(found)
+                ..convert_topic(found)
             })
         })
         .await
     }
 
-    /// Waits until every partition of a new topic has a leader that answers; not an error if that takes too long.
+    /// Waits until a new topic has this many partitions, each with a leader. Fails if the retries time out.
     pub async fn await_leaders(&self, name: &str, partitions: usize) -> Result<(), ClientError> {
-        let unknown = |problem: &ClientError| problem.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
+        let unknown = |error: &ClientError| error.code() == Some(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         self.retry(Effect::None, async || match self.topic(name).await {
             Ok(topic)
                 if topic.partitions.len() >= partitions && topic.partitions.iter().all(|it| it.leader.is_some()) =>
             {
                 Ok(())
             }
-            Err(problem) if !unknown(&problem) => Err(problem),
+            Err(error) if !unknown(&error) => Err(error),
             _ => Err(ClientError::NoLeader {
                 subject: format!("topic {name}"),
             }),
@@ -221,7 +221,7 @@ impl Cluster {
     }
 }
 
-fn topic(found: metadata_response::MetadataResponseTopic) -> Topic {
+fn convert_topic(found: metadata_response::MetadataResponseTopic) -> Topic {
     let ids = |nodes: &[BrokerId]| nodes.iter().map(|node| node.0).collect::<Vec<_>>();
     let mut partitions: Vec<Partition> = (found.partitions.iter())
         .map(|partition| Partition {

@@ -11,71 +11,64 @@ use kafka_protocol::messages::{
 
 use super::offsets::{TopicPartition, no_leader};
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check, check_code, lacks};
-use crate::{text, topic_name};
+use crate::error::{ClientError, check, check_code, missing_entry};
+use crate::{str_bytes, topic_name};
 
-/// Partitions whose producers are asked for at once.
-const MAX_ASKED: usize = 100;
+const MAX_PARTITIONS_PER_REQUEST: usize = 100;
 
-/// A transactional id in the list of all.
+/// An entry of a ListTransactions response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ListedTransaction {
-    /// The id.
     pub id: String,
-    /// How far its last transaction has come.
+    /// The state of the latest transaction.
     pub state: String,
-    /// Its producer.
     pub producer_id: i64,
-    /// The broker that coordinates it.
+    /// The coordinator's broker id.
     pub coordinator: i32,
 }
 
-/// A transactional id, as its coordinator knows it.
+/// The coordinator's state for a transactional id.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransactionDescription {
-    /// How far its last transaction has come.
+    /// The state of the latest transaction.
     pub state: String,
-    /// Its producer.
     pub producer_id: i64,
-    /// The producer's epoch.
     pub producer_epoch: i16,
-    /// How long a transaction may be open.
+    /// The transaction timeout.
     pub timeout_ms: i32,
-    /// When the last one began, ms since the epoch.
+    /// Start time of the latest transaction, in Unix ms.
     pub started_ms: Option<i64>,
-    /// Where it is not over.
+    /// The partitions in which the transaction has not completed.
     pub partitions: Vec<TopicPartition>,
 }
 
-/// A transaction that is open, as a partition knows it.
+/// An open transaction, according to a partition's producer state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenTransaction {
-    /// The partition.
     pub partition: TopicPartition,
-    /// Its producer.
     pub producer_id: i64,
-    /// The producer's epoch.
     pub producer_epoch: i16,
-    /// Its first offset.
     pub start_offset: i64,
-    /// Of the coordinator that wrote the producer's last marker; −1 for none.
+    /// The epoch of the coordinator that wrote the producer's last marker, or −1.
     pub coordinator_epoch: i32,
 }
 
 impl Cluster {
-    /// The transactional ids of all brokers, by name: of these producers, or of all.
+    /// Lists the transactional ids of all brokers, sorted. An empty `producer_ids` means no filter.
     pub async fn transactions(&self, producer_ids: &[i64]) -> Result<Vec<ListedTransaction>, ClientError> {
         let request = ListTransactionsRequest::default()
             .with_producer_id_filters(producer_ids.iter().map(|id| (*id).into()).collect());
         self.metadata(Some(&[]), false).await?;
         let mut listed = Vec::new();
         for node in self.nodes().await {
-            let answer = self.retry(Effect::None, async || {
-                let answer = self.broker(node.id).await?.call(&request).await?;
-                check_code(answer.error_code, || format!("the transactions of broker {}", node.id))?;
-                Ok(answer)
+            let response = self.retry(Effect::None, async || {
+                let response = self.broker(node.id).await?.call(&request).await?;
+                check_code(response.error_code, || {
+                    format!("the transactions of broker {}", node.id)
+                })?;
+                Ok(response)
             });
-            listed.extend(answer.await?.transaction_states.iter().map(|it| ListedTransaction {
+            listed.extend(response.await?.transaction_states.iter().map(|it| ListedTransaction {
                 id: it.transactional_id.to_string(),
                 state: it.transaction_state.to_string(),
                 producer_id: it.producer_id.0,
@@ -86,13 +79,13 @@ impl Cluster {
         Ok(listed)
     }
 
-    /// One of them; `TRANSACTIONAL_ID_NOT_FOUND` where there is none.
+    /// Describes a transactional id. Fails with `TRANSACTIONAL_ID_NOT_FOUND` if it does not exist.
     pub async fn transaction(&self, id: &str) -> Result<TransactionDescription, ClientError> {
-        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![text(id).into()]);
+        let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![str_bytes(id).into()]);
         self.retry(Effect::None, async || {
             let connection = self.transaction_coordinator(id).await?;
             let found = connection.call(&request).await?.transaction_states.pop();
-            let found = found.ok_or_else(|| lacks(connection.peer(), id))?;
+            let found = found.ok_or_else(|| missing_entry(connection.peer(), id))?;
             check_code(found.error_code, || format!("transactional id {id}"))?;
             let topics = found.topics.iter();
             let partitions = topics.flat_map(|it| it.partitions.iter().map(|index| (it.topic.to_string(), *index)));
@@ -110,29 +103,35 @@ impl Cluster {
         .await
     }
 
-    /// Does what a new producer with this id does: what is open is aborted, and its producer fenced.
+    /// Sends InitProducerId, which aborts the open transaction and fences its producer.
     pub async fn fence(&self, id: &str, timeout_ms: i32) -> Result<(), ClientError> {
         let request = InitProducerIdRequest::default()
-            .with_transactional_id(Some(text(id).into()))
+            .with_transactional_id(Some(str_bytes(id).into()))
             .with_transaction_timeout_ms(timeout_ms);
         self.retry(Effect::Change, async || {
-            let answer = self.transaction_coordinator(id).await?.call(&request).await?;
-            check_code(answer.error_code, || format!("transactional id {id}"))
+            let response = self.transaction_coordinator(id).await?.call(&request).await?;
+            check_code(response.error_code, || format!("transactional id {id}"))
         })
         .await
     }
 
-    /// The transactions that are open in these partitions, by partition and offset.
+    /// Returns the open transactions of these partitions, sorted by partition and offset.
     pub async fn open_transactions(&self, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
-        for some in partitions.chunks(MAX_ASKED) {
-            open.extend(self.retry(Effect::None, async || self.open_in(some).await).await?);
+        for chunk in partitions.chunks(MAX_PARTITIONS_PER_REQUEST) {
+            open.extend(
+                self.retry(Effect::None, async || self.open_transactions_chunk(chunk).await)
+                    .await?,
+            );
         }
         open.sort_unstable_by(|a, b| (&a.partition, a.start_offset).cmp(&(&b.partition, b.start_offset)));
         Ok(open)
     }
 
-    async fn open_in(&self, partitions: &[TopicPartition]) -> Result<Vec<OpenTransaction>, ClientError> {
+    async fn open_transactions_chunk(
+        &self,
+        partitions: &[TopicPartition],
+    ) -> Result<Vec<OpenTransaction>, ClientError> {
         let mut open = Vec::new();
         for (leader, topics) in self.by_leader_and_topic(partitions).await? {
             let topics = topics.into_iter().map(|(topic, indexes)| {
@@ -142,12 +141,12 @@ impl Cluster {
             });
             let request = DescribeProducersRequest::default().with_topics(topics.collect());
             for topic in self.broker(leader).await?.call(&request).await?.topics {
-                for answer in topic.partitions {
-                    let partition = (topic.name.to_string(), answer.partition_index);
-                    check(answer.error_code, &answer.error_message, || {
+                for response in topic.partitions {
+                    let partition = (topic.name.to_string(), response.partition_index);
+                    check(response.error_code, &response.error_message, || {
                         format!("the producers of {}-{}", partition.0, partition.1)
                     })?;
-                    let writing = answer
+                    let writing = response
                         .active_producers
                         .iter()
                         .filter(|it| it.current_txn_start_offset >= 0);
@@ -164,7 +163,7 @@ impl Cluster {
         Ok(open)
     }
 
-    /// Aborts a transaction in one partition, past its coordinator.
+    /// Writes an abort marker to one partition, bypassing the transaction coordinator.
     pub async fn abort_in_partition(&self, open: &OpenTransaction) -> Result<(), ClientError> {
         let (topic, index) = &open.partition;
         let subject = || format!("the marker for {topic}-{index}");
@@ -182,10 +181,10 @@ impl Cluster {
             let leaders = self.leaders(&[topic]).await?;
             let leader = leaders.get(&open.partition).ok_or_else(|| no_leader(&open.partition))?;
             let connection = self.broker(*leader).await?;
-            let mut answer = connection.call(&request).await?;
-            let marker = answer.markers.pop();
+            let mut response = connection.call(&request).await?;
+            let marker = response.markers.pop();
             let result = marker.and_then(|mut it| it.topics.pop()?.partitions.pop());
-            let result = result.ok_or_else(|| lacks(connection.peer(), &subject()))?;
+            let result = result.ok_or_else(|| missing_entry(connection.peer(), &subject()))?;
             check_code(result.error_code, subject)
         })
         .await

@@ -8,26 +8,25 @@ use kafka_protocol::messages::{AlterUserScramCredentialsRequest, DescribeUserScr
 use security::sasl::{Hash, new_salt};
 
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, check, lacks};
-use crate::text;
+use crate::error::{ClientError, check, missing_entry};
+use crate::str_bytes;
 
 /// Weir's tagged field of DescribeUserScramCredentials. It is empty in a request, and has the encrypted credentials in the response.
 pub const SEALED_USERS_TAG: i32 = 10_060;
 
-/// A user whose password the cluster keeps.
+/// A user with SCRAM credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
-    /// The name.
     pub name: String,
-    /// The hashes that it is kept for, each with its iterations.
+    /// The hash algorithm and iteration count of each credential.
     pub credentials: Vec<(Hash, u32)>,
 }
 
-/// A password as a request sets it, with a new salt.
+/// Builds a SCRAM credential upsertion with a random salt.
 pub fn credential_of(user: &str, password: &str, hash: Hash, iterations: u32) -> ScramCredentialUpsertion {
     let salt = new_salt();
     ScramCredentialUpsertion::default()
-        .with_name(text(user))
+        .with_name(str_bytes(user))
         .with_mechanism(hash.id())
         .with_iterations(i32::try_from(iterations).unwrap_or(i32::MAX))
         .with_salted_password(hash.salted_password(password, &salt, iterations).to_vec().into())
@@ -38,13 +37,13 @@ impl Cluster {
     /// All users, ordered by name.
     pub async fn users(&self) -> Result<Vec<User>, ClientError> {
         let request = DescribeUserScramCredentialsRequest::default().with_users(None);
-        let ask = async || {
-            let answer = self.any().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, || "users".to_owned())?;
-            Ok(answer.results)
+        let attempt = async || {
+            let response = self.any().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, || "users".to_owned())?;
+            Ok(response.results)
         };
         let mut users = Vec::new();
-        for result in self.retry(Effect::None, ask).await? {
+        for result in self.retry(Effect::None, attempt).await? {
             let name = result.user.to_string();
             check(result.error_code, &result.error_message, || format!("user {name}"))?;
             let infos = result.credential_infos.iter();
@@ -62,21 +61,21 @@ impl Cluster {
         let request = DescribeUserScramCredentialsRequest::default()
             .with_users(None)
             .with_unknown_tagged_field(SEALED_USERS_TAG, Bytes::new());
-        let ask = async || {
-            let mut answer = self.any().await?.call(&request).await?;
-            check(answer.error_code, &answer.error_message, || "users".to_owned())?;
-            let sealed = answer.unknown_tagged_fields.remove(&SEALED_USERS_TAG);
+        let attempt = async || {
+            let mut response = self.any().await?.call(&request).await?;
+            check(response.error_code, &response.error_message, || "users".to_owned())?;
+            let sealed = response.unknown_tagged_fields.remove(&SEALED_USERS_TAG);
             sealed.ok_or_else(|| {
-                lacks(
+                missing_entry(
                     "the broker",
                     "credentials, which Kafka and earlier releases of Weir do not export",
                 )
             })
         };
-        self.retry(Effect::None, ask).await
+        self.retry(Effect::None, attempt).await
     }
 
-    /// Sets a user's password for one hash; the user need not exist.
+    /// Creates or replaces a user's credential for one SCRAM mechanism.
     pub async fn set_password(
         &self,
         user: &str,
@@ -89,22 +88,26 @@ impl Cluster {
         self.alter_user(user, &request).await
     }
 
-    /// Deletes a user's password for one hash; the user goes with the last.
+    /// Deletes a user's credential for one SCRAM mechanism. Deleting the last credential deletes the user.
     pub async fn delete_password(&self, user: &str, hash: Hash) -> Result<(), ClientError> {
         let deletion = ScramCredentialDeletion::default()
-            .with_name(text(user))
+            .with_name(str_bytes(user))
             .with_mechanism(hash.id());
         let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
         self.alter_user(user, &request).await
     }
 
-    /// Every broker passes it on. So it goes over a connection that is open, which matters to who changes their own password.
+    /// Any broker forwards this request, so it uses an already authenticated connection. That matters to users who
+    /// change their own password.
     async fn alter_user(&self, user: &str, request: &AlterUserScramCredentialsRequest) -> Result<(), ClientError> {
         self.retry(Effect::Change, async || {
             let subject = || format!("user {user}");
             let broker = self.any().await?;
-            let answer = broker.call(request).await?;
-            let result = answer.results.first().ok_or_else(|| lacks(broker.peer(), &subject()))?;
+            let response = broker.call(request).await?;
+            let result = response
+                .results
+                .first()
+                .ok_or_else(|| missing_entry(broker.peer(), &subject()))?;
             check(result.error_code, &result.error_message, subject)
         })
         .await

@@ -1,7 +1,7 @@
 //! Brokers that accept connections but do not respond, such as a paused process.
 //!
-//! A slow response is no reason to give up, because the request may still take effect. The client stops waiting only if a broker
-//! completes no handshake, and another one does and no longer lists it.
+//! A slow response is no reason to give up, because the request may still take effect. The client stops waiting only if
+//! the broker completes no handshake and another broker no longer lists it in Metadata.
 
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
@@ -12,36 +12,36 @@ use std::time::Duration;
 use node::config::HostPort;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Cluster, brokers_only};
+use super::{Cluster, broker_list_request};
 use crate::connection::Connection;
 use crate::error::ClientError;
 
-/// How long the client waits before it tries, or asks, another broker.
-const INTERVAL: Duration = Duration::from_secs(1);
-/// How long a probe may take.
+/// The delay before trying the next bootstrap address or probing another broker.
+const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-pub(crate) const HUNG: &str = "it does not respond, although other brokers do";
+pub(crate) const HUNG_REASON: &str = "it does not respond, although other brokers do";
 
-/// Tells the requests on one connection when its broker hangs.
+/// Detects a hung broker for the requests on one connection.
 #[derive(Debug)]
 pub(crate) struct Watchdog {
     cluster: Weak<Cluster>,
     /// Unknown for a bootstrap address, whose requests any broker can answer.
     id: Option<i32>,
     address: HostPort,
-    /// One request probes for all.
+    /// Lets only one waiting request probe at a time.
     probing: tokio::sync::Mutex<()>,
 }
 
 impl Watchdog {
-    /// Returns when the broker hangs. `held` is how long it may rightly delay its response. Boxed, because probes are requests too.
-    pub(crate) fn hung(&self, held: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
+    /// Completes if the broker is hung. `max_wait` is how long it may legitimately delay its response. Boxed, because
+    /// probes are requests too.
+    pub(crate) fn wait_until_hung(&self, max_wait: Duration) -> Pin<Box<dyn Future<Output = ()> + Send + '_>> {
         Box::pin(async move {
-            sleep(held.min(PROBE_TIMEOUT) + INTERVAL).await;
+            sleep(max_wait.min(PROBE_TIMEOUT) + PROBE_INTERVAL).await;
             let _probing = self.probing.lock().await;
             while let Some(cluster) = self.cluster.upgrade() {
-                cluster.unlisted(self.id, &self.address).await;
+                cluster.wait_until_unlisted(self.id, &self.address).await;
                 let handshake = cluster.open(self.id, &self.address, self.address.to_string());
                 if timeout(PROBE_TIMEOUT, handshake).await.is_err() {
                     return;
@@ -54,9 +54,9 @@ impl Watchdog {
 
 impl Cluster {
     pub(super) fn watchdog(&self, id: Option<i32>, address: &HostPort) -> Option<Watchdog> {
-        // A `Way` would lead to the same bootstrap broker again.
-        (id.is_some() || self.way.is_none()).then(|| Watchdog {
-            cluster: self.this.clone(),
+        // A custom transport would lead to the same bootstrap broker again.
+        (id.is_some() || self.transport.is_none()).then(|| Watchdog {
+            cluster: self.weak_self.clone(),
             id,
             address: address.clone(),
             probing: tokio::sync::Mutex::default(),
@@ -64,19 +64,19 @@ impl Cluster {
     }
 
     /// Returns when a broker at another address responds, and does not list broker `id`.
-    pub(super) async fn unlisted(&self, id: Option<i32>, address: &HostPort) {
-        // A connection of its own, because a shared one may be busy with a long poll.
+    pub(super) async fn wait_until_unlisted(&self, id: Option<i32>, address: &HostPort) {
+        // Use a dedicated connection, because a shared one may be busy with a long poll.
         let mut witness = None;
-        for turn in 0.. {
-            sleep(INTERVAL).await;
+        for round in 0.. {
+            sleep(PROBE_INTERVAL).await;
             let mut others = self.nodes().await;
             // The only broker may be the bootstrap broker under another name.
             let is_alone = id.is_none() && others.len() == 1;
             others.retain(|it| !is_alone && Some(it.id) != id && it.address != *address);
-            let Some(other) = others.get(turn % others.len().max(1)) else {
+            let Some(other) = others.get(round % others.len().max(1)) else {
                 continue;
             };
-            let ask = async {
+            let probe = async {
                 let connection = match witness.take() {
                     Some(connection) => connection,
                     None => self
@@ -85,11 +85,11 @@ impl Cluster {
                         .ok()?
                         .ok()?,
                 };
-                let response = connection.call(&brokers_only()).await.ok()?;
+                let response = connection.call(&broker_list_request()).await.ok()?;
                 witness = Some(connection);
                 Some(response.brokers.iter().any(|it| Some(it.node_id.0) == id))
             };
-            if timeout(PROBE_TIMEOUT, ask).await == Ok(Some(false)) {
+            if timeout(PROBE_TIMEOUT, probe).await == Ok(Some(false)) {
                 return;
             }
         }
@@ -101,14 +101,14 @@ impl Cluster {
         addresses: &[HostPort],
     ) -> Result<Result<Connection, Vec<String>>, ClientError> {
         let (mut untried, mut attempts) = (addresses.iter().enumerate(), Vec::new());
-        let (mut reasons, mut next) = (vec![String::new(); addresses.len()], pin!(sleep(INTERVAL)));
+        let (mut reasons, mut next) = (vec![String::new(); addresses.len()], pin!(sleep(PROBE_INTERVAL)));
         loop {
             match untried.next() {
                 Some((index, it)) => attempts.push((index, Box::pin(self.open(None, it, it.to_string())))),
                 None if attempts.is_empty() => return Ok(Err(reasons)),
                 None => {}
             }
-            next.as_mut().reset(Instant::now() + INTERVAL);
+            next.as_mut().reset(Instant::now() + PROBE_INTERVAL);
             let first = poll_fn(|context| {
                 for (index, attempt) in &mut attempts {
                     if let Poll::Ready(opened) = attempt.as_mut().poll(context) {
@@ -120,7 +120,7 @@ impl Cluster {
             let Some((index, opened)) = first.await else { continue };
             attempts.retain(|it| it.0 != index);
             match opened? {
-                Ok(connection) => return Ok(Ok(connection.watched_by(self.watchdog(None, &addresses[index])))),
+                Ok(connection) => return Ok(Ok(connection.with_watchdog(self.watchdog(None, &addresses[index])))),
                 Err(found) => reasons[index] = found.reason,
             }
         }

@@ -1,6 +1,7 @@
 //! SASL authentication of a connection, and re-authentication before its session expires (KIP-368).
 //!
-//! Invariant: nothing else is written while one goes on, and one that does not come to its end ends the connection.
+//! Invariant: no other request is written during authentication, and an interrupted authentication closes the
+//! connection.
 
 use std::time::Duration;
 
@@ -11,81 +12,81 @@ use tokio::time::Instant;
 
 use super::{Connection, Writer};
 use crate::error::{ClientError, ErrorCode};
-use crate::text;
+use crate::str_bytes;
 
 const UNSUPPORTED_SASL_MECHANISM: i16 = 33;
 const ILLEGAL_SASL_STATE: i16 = 34;
-/// So much of a session passes before the next login.
-const SHARE_OF_SESSION: f64 = 0.8;
+/// The fraction of the session lifetime after which the client re-authenticates.
+const REAUTH_FRACTION: f64 = 0.8;
 
-/// Ends the connection unless it is forgotten.
+/// Closes the connection on drop. Disarmed with `mem::forget`.
 struct CloseGuard<'a>(&'a Connection);
 
 impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0
-            .waiting
+            .pending
             .lock()
             .close("authentication did not complete".to_owned());
     }
 }
 
 impl Connection {
-    pub(super) async fn log_in(&self, writer: &mut Writer) -> Result<(), ClientError> {
+    pub(super) async fn authenticate(&self, writer: &mut Writer) -> Result<(), ClientError> {
         let Some(client) = &self.sasl else { return Ok(()) };
-        let failed = |problem: sasl::SaslError| self.not_in(problem.to_string());
-        // First, for a token may take longer to get than a broker waits for a login.
+        let failed = |error: sasl::SaslError| self.auth_error(error.to_string());
+        // Do this before the handshake: fetching a token may take longer than the broker's authentication timeout.
         let (mut exchange, first) = client.begin().await.map_err(failed)?;
         let unfinished = CloseGuard(self);
-        self.choose(writer, client.mechanism()).await?;
+        self.sasl_handshake(writer, client.mechanism()).await?;
         let mut next = Some(first);
         while let Some(message) = next {
-            let asked_at = Instant::now();
+            let sent_at = Instant::now();
             let request = SaslAuthenticateRequest::default().with_auth_bytes(message.into());
-            let answer = self.ask_alone(writer, &request).await?;
-            if answer.error_code != 0 {
-                let said = answer.error_message.map(|message| message.to_string());
-                return Err(self.not_in(said.unwrap_or_else(|| ErrorCode(answer.error_code).to_string())));
+            let response = self.call_locked(writer, &request).await?;
+            if response.error_code != 0 {
+                let reason = response.error_message.map(|message| message.to_string());
+                return Err(self.auth_error(reason.unwrap_or_else(|| ErrorCode(response.error_code).to_string())));
             }
-            let session = u64::try_from(answer.session_lifetime_ms).ok().filter(|ms| *ms > 0);
-            writer.login_due =
-                session.and_then(|ms| asked_at.checked_add(Duration::from_millis(ms).mul_f64(SHARE_OF_SESSION)));
-            next = exchange.step(&answer.auth_bytes).map_err(failed)?;
+            let session = u64::try_from(response.session_lifetime_ms).ok().filter(|ms| *ms > 0);
+            writer.reauth_at =
+                session.and_then(|ms| sent_at.checked_add(Duration::from_millis(ms).mul_f64(REAUTH_FRACTION)));
+            next = exchange.step(&response.auth_bytes).map_err(failed)?;
         }
         std::mem::forget(unfinished);
         Ok(())
     }
 
-    async fn choose(&self, writer: &mut Writer, mechanism: &str) -> Result<(), ClientError> {
-        // Version 0 of the handshake goes on without frames; who serves this serves version 1.
+    async fn sasl_handshake(&self, writer: &mut Writer, mechanism: &str) -> Result<(), ClientError> {
+        // SaslHandshake v0 continues with raw tokens. A broker that supports SaslAuthenticate also supports v1.
         self.version::<SaslAuthenticateRequest>()?;
-        let request = SaslHandshakeRequest::default().with_mechanism(text(mechanism));
-        let answer = self.ask_alone(writer, &request).await?;
-        let served: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
-        let reason = match answer.error_code {
+        let request = SaslHandshakeRequest::default().with_mechanism(str_bytes(mechanism));
+        let response = self.call_locked(writer, &request).await?;
+        let supported: Vec<&str> = response.mechanisms.iter().map(|name| name.as_str()).collect();
+        let reason = match response.error_code {
             0 => return Ok(()),
             UNSUPPORTED_SASL_MECHANISM => format!(
                 "sasl.mechanism is {mechanism}, but the broker supports {}",
-                served.join(", ")
+                supported.join(", ")
             ),
             ILLEGAL_SASL_STATE => {
                 "the listener does not use SASL: set security.protocol to SSL or PLAINTEXT".to_owned()
             }
             other => ErrorCode(other).to_string(),
         };
-        Err(self.not_in(reason))
+        Err(self.auth_error(reason))
     }
 
-    async fn ask_alone<R: Request>(&self, writer: &mut Writer, request: &R) -> Result<R::Response, ClientError> {
+    async fn call_locked<R: Request>(&self, writer: &mut Writer, request: &R) -> Result<R::Response, ClientError> {
         let version = self.version::<R>()?;
-        let (frame, correlation) = self.frame(request, version)?;
-        let receiver = self.expect(correlation)?;
-        self.put(writer, &frame).await?;
-        let mut answer = receiver.await.map_err(|_| self.why_closed())?;
-        self.decode::<R::Response>(&mut answer, R::KEY, version)
+        let (frame, correlation) = self.encode_frame(request, version)?;
+        let receiver = self.register_request(correlation)?;
+        self.write_frame(writer, &frame).await?;
+        let mut response = receiver.await.map_err(|_| self.closed_error())?;
+        self.decode::<R::Response>(&mut response, R::KEY, version)
     }
 
-    fn not_in(&self, reason: String) -> ClientError {
+    fn auth_error(&self, reason: String) -> ClientError {
         let broker = self.peer.clone();
         ClientError::Login { broker, reason }
     }

@@ -1,4 +1,4 @@
-//! From the bytes of a Fetch answer to records: whole batches, checked, decompressed, without what was aborted.
+//! Decodes the batches of a Fetch response: validates and decompresses them, and filters out aborted records.
 
 use std::collections::BTreeSet;
 
@@ -7,16 +7,15 @@ use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Record, Records
 
 use crate::MAX_DECOMPRESSED_BYTES;
 
-/// Where the type stands in the key of a control record: version i16, type i16.
+/// The type of an abort marker. A control record's key is a version (i16) followed by a type (i16).
 const ABORT: [u8; 2] = [0, 0];
 
-/// Records are handed on once they come to so many bytes, about.
-const PIECE_BYTES: usize = 1 << 20;
+/// Approximate size of the chunks in which records are delivered.
+const CHUNK_BYTES: usize = 1 << 20;
 
-/// A piece of what an answer held.
+/// A chunk of the records in a Fetch response.
 #[derive(Debug, Default)]
 pub struct Decoded {
-    /// Its records, each with what its timestamp is.
     pub records: Vec<(Record, TimestampType)>,
 }
 
@@ -39,95 +38,95 @@ impl DecodeFailure {
 /// The valid batches at the start of a response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ValidBatches {
-    /// Their bytes.
+    /// Total size in bytes.
     pub(super) len: usize,
-    /// Where the next fetch goes on: behind the last of them, or where this one began if there is none.
+    /// The next fetch offset: after the last valid batch, or unchanged if there is none.
     pub(super) next: i64,
-    /// What stands behind them, where that is no log.
-    pub(super) broken: Option<DecodeFailure>,
+    /// Set if an invalid batch follows.
+    pub(super) failure: Option<DecodeFailure>,
 }
 
-/// Looks at the batches of an answer. Offsets lie outside a batch's CRC: they are right where they go up from `offset`, and do
-/// not leap beyond `end`, the end of the log when it was asked. Compaction leaves gaps below that.
-pub(super) fn sound(bytes: &Bytes, offset: i64, end: i64) -> ValidBatches {
-    let mut sound = ValidBatches {
+/// Finds the valid prefix of a response. The CRC does not cover base offsets, so this checks that they increase from
+/// `offset` and do not jump past `end`, the high watermark. Compaction may leave gaps below `end`.
+pub(super) fn valid_batches(bytes: &Bytes, offset: i64, end: i64) -> ValidBatches {
+    let mut valid = ValidBatches {
         len: 0,
         next: offset,
-        broken: None,
+        failure: None,
     };
-    while bytes.len() - sound.len >= HEADER_LEN {
-        let header = match BatchHeader::parse(&bytes[sound.len..]) {
+    while bytes.len() - valid.len >= HEADER_LEN {
+        let header = match BatchHeader::parse(&bytes[valid.len..]) {
             Ok(header) => header,
             Err(error) => {
-                sound.broken = Some(DecodeFailure::at(sound.next)(error));
+                valid.failure = Some(DecodeFailure::at(valid.next)(error));
                 break;
             }
         };
-        // Of the last one there may be the beginning alone; of an old one less than a header.
-        if bytes.len() - sound.len < header.size() {
+        // The last batch may be truncated, and a legacy message may be shorter than a batch header.
+        if bytes.len() - valid.len < header.size() {
             break;
         }
-        let is_below = match sound.next == offset {
-            // The first batch may begin before the record that is wanted.
+        let is_below = match valid.next == offset {
+            // The first batch may start before the fetch offset.
             true => header.last_offset() < offset,
-            false => header.base_offset < sound.next,
+            false => header.base_offset < valid.next,
         };
-        // Records that were written meanwhile follow without a gap.
-        let is_beyond = header.base_offset > sound.next && header.base_offset >= end;
+        // Records appended after `end` must be contiguous.
+        let is_beyond = header.base_offset > valid.next && header.base_offset >= end;
         if is_below || is_beyond {
             let (first, last) = (header.base_offset, header.last_offset());
-            sound.broken = Some(DecodeFailure {
-                offset: sound.next,
+            valid.failure = Some(DecodeFailure {
+                offset: valid.next,
                 reason: format!("unexpected batch with offsets {first} to {last}"),
             });
             break;
         }
-        sound.next = header.next_offset();
-        sound.len += header.size();
+        valid.next = header.next_offset();
+        valid.len += header.size();
     }
-    sound
+    valid
 }
 
-/// The records from `offset` on, below `end`, in pieces: a batch at most is decompressed beyond those that `take` has, which
-/// says whether more is wanted. `aborted` are transactions by producer and first offset, of which nothing is to be seen. What
-/// lies before a broken batch is handed on first. Says how many of these offsets are those of markers, or were aborted.
+/// Passes the records in `offset..end` to `emit` in chunks, until it returns false. Decompresses one batch at a time.
+/// Skips the `aborted` transactions, given as (producer id, first offset). Records before a corrupt batch are emitted
+/// before the error is returned. Returns the number of offsets skipped as markers or aborted records.
 pub(super) fn decode(
     bytes: &Bytes,
     offset: i64,
     end: i64,
     aborted: &[(i64, i64)],
-    mut take: impl FnMut(Decoded) -> bool,
+    mut emit: impl FnMut(Decoded) -> bool,
 ) -> Result<u64, DecodeFailure> {
-    let mut piece = Decoded::default();
-    let ended = decode_pieces(bytes, offset, end, aborted, &mut piece, &mut take);
-    if !piece.records.is_empty() {
-        take(piece);
+    let mut chunk = Decoded::default();
+    let result = decode_chunks(bytes, offset, end, aborted, &mut chunk, &mut emit);
+    if !chunk.records.is_empty() {
+        emit(chunk);
     }
-    ended
+    result
 }
 
-/// As [`decode`]; the last piece is left in `piece`.
-fn decode_pieces(
+/// Like [`decode`], but leaves the last records in `chunk`.
+fn decode_chunks(
     bytes: &Bytes,
     offset: i64,
     end: i64,
     aborted: &[(i64, i64)],
-    piece: &mut Decoded,
-    take: &mut impl FnMut(Decoded) -> bool,
+    chunk: &mut Decoded,
+    emit: &mut impl FnMut(Decoded) -> bool,
 ) -> Result<u64, DecodeFailure> {
     let mut aborted = aborted.to_vec();
     aborted.sort_unstable_by_key(|(_, first)| std::cmp::Reverse(*first));
     let mut aborting = BTreeSet::new();
-    let (mut piece_bytes, mut unseen) = (0, 0);
+    let (mut chunk_bytes, mut skipped) = (0, 0);
     let mut rest = bytes.clone();
     while rest.len() >= HEADER_LEN {
         let header = BatchHeader::parse(&rest).map_err(DecodeFailure::at(offset))?;
         if rest.len() < header.size() {
             break;
         }
-        let broken = DecodeFailure::at(header.base_offset.max(offset));
+        let to_failure = DecodeFailure::at(header.base_offset.max(offset));
         let batch = rest.split_to(header.size());
-        verify_crc(&batch, &header).map_err(&broken)?;
+        verify_crc(&batch, &header).map_err(&to_failure)?;
         while let Some((producer, _)) = aborted.pop_if(|(_, first)| *first <= header.last_offset()) {
             aborting.insert(producer);
         }
@@ -138,41 +137,41 @@ fn decode_pieces(
             .saturating_sub(header.base_offset.max(offset));
         let wanted = u64::try_from(wanted).unwrap_or(0);
         if attributes.is_control() {
-            let mut marker = Records::new(&batch, MAX_DECOMPRESSED_BYTES).map_err(&broken)?;
+            let mut marker = Records::new(&batch, MAX_DECOMPRESSED_BYTES).map_err(&to_failure)?;
             let key = marker
                 .next()
                 .transpose()
-                .map_err(&broken)?
+                .map_err(&to_failure)?
                 .and_then(|record| record.key);
             if key.as_ref().and_then(|key| key.get(2..4)) == Some(&ABORT) {
                 aborting.remove(&header.producer_id);
             }
-            unseen += wanted;
+            skipped += wanted;
             continue;
         }
         if attributes.is_transactional() && aborting.contains(&header.producer_id) {
-            unseen += wanted;
+            skipped += wanted;
             continue;
         }
-        for record in Records::new(&batch, MAX_DECOMPRESSED_BYTES).map_err(&broken)? {
-            let record = record.map_err(&broken)?;
+        for record in Records::new(&batch, MAX_DECOMPRESSED_BYTES).map_err(&to_failure)? {
+            let record = record.map_err(&to_failure)?;
             if !(offset..end).contains(&record.offset) {
                 continue;
             }
-            piece_bytes += size(&record);
-            piece.records.push((record, attributes.timestamp_type()));
-            if piece_bytes >= PIECE_BYTES {
-                piece_bytes = 0;
-                if !take(std::mem::take(piece)) {
-                    return Ok(unseen);
+            chunk_bytes += size(&record);
+            chunk.records.push((record, attributes.timestamp_type()));
+            if chunk_bytes >= CHUNK_BYTES {
+                chunk_bytes = 0;
+                if !emit(std::mem::take(chunk)) {
+                    return Ok(skipped);
                 }
             }
         }
     }
-    Ok(unseen)
+    Ok(skipped)
 }
 
-/// The memory that a record takes, about.
+/// Approximate memory usage of a record.
 fn size(record: &Record) -> usize {
     let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
     size_of::<Record>() + len(&record.key) + len(&record.value)
@@ -192,26 +191,26 @@ mod tests {
         builder.build()
     }
 
-    /// Where the next fetch goes on, or where that is not known.
+    /// Returns the next fetch offset, or the offset of the first invalid batch as an error.
     fn next_offset(bytes: &Bytes, offset: i64, end: i64) -> Result<i64, i64> {
-        let sound = sound(bytes, offset, end);
-        sound.broken.map_or(Ok(sound.next), |broken| Err(broken.offset))
+        let sound = valid_batches(bytes, offset, end);
+        sound.failure.map_or(Ok(sound.next), |broken| Err(broken.offset))
     }
 
-    /// The values of all pieces.
+    /// Decodes all record values.
     fn values(bytes: &Bytes, offset: i64, end: i64, aborted: &[(i64, i64)]) -> Vec<String> {
         let mut values = Vec::new();
-        let take = |piece: Decoded| {
+        let emit = |chunk: Decoded| {
             let value = |record: &Record| String::from_utf8(record.value.as_ref().unwrap().to_vec()).unwrap();
-            values.extend(piece.records.iter().map(|(record, _)| value(record)));
+            values.extend(chunk.records.iter().map(|(record, _)| value(record)));
             true
         };
-        decode(bytes, offset, end, aborted, take).unwrap();
+        decode(bytes, offset, end, aborted, emit).unwrap();
         values
     }
 
     #[test]
-    fn only_whole_batches_and_only_what_was_asked_for() {
+    fn decodes_only_complete_batches_in_requested_range() {
         let (one, two) = (batch(5, &["a", "b", "c"], |it| it), batch(8, &["d"], |it| it));
         let all: Bytes = [&one[..], &two[..], &one[..20]].concat().into();
         assert_eq!(next_offset(&all, 6, 9), Ok(9));
@@ -223,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_aborted_is_not_seen() {
+    fn skips_aborted_transactions() {
         let producer = |id| move |it: BatchBuilder| it.producer(id, 0, 0).transactional();
         let abort = {
             let mut builder = BatchBuilder::new(Codec::None)
@@ -244,12 +243,15 @@ mod tests {
         let all: Bytes = all.concat().into();
         assert_eq!(values(&all, 0, i64::MAX, &[(1, 0)]), ["stays", "plain", "later"]);
         assert_eq!(values(&all, 0, i64::MAX, &[]).len(), 4);
-        let unseen = |offset, end| decode(&all, offset, end, &[(1, 0)], |_| true).unwrap();
-        assert_eq!([unseen(0, 5), unseen(1, 5), unseen(0, 3), unseen(1, 3)], [2, 1, 1, 0]);
+        let skipped = |offset, end| decode(&all, offset, end, &[(1, 0)], |_| true).unwrap();
+        assert_eq!(
+            [skipped(0, 5), skipped(1, 5), skipped(0, 3), skipped(1, 3)],
+            [2, 1, 1, 0]
+        );
     }
 
     #[test]
-    fn damage_is_told() {
+    fn rejects_bad_crc_and_legacy_magic() {
         let mut one = batch(5, &["a"], |it| it).to_vec();
         *one.last_mut().unwrap() ^= 1;
         let broken = decode(&one.into(), 0, i64::MAX, &[], |_| true).unwrap_err();
@@ -260,26 +262,26 @@ mod tests {
     }
 
     #[test]
-    fn what_lies_before_the_damage_is_read() {
+    fn returns_records_before_corrupt_batch() {
         let whole = [batch(5, &["a"], |it| it), batch(6, &["b", "c"], |it| it)].concat();
         let mut wrong = batch(8, &["d"], |it| it).to_vec();
         *wrong.last_mut().unwrap() ^= 1;
         let mut read = 0;
-        let take = |piece: Decoded| {
-            read += piece.records.len();
+        let emit = |chunk: Decoded| {
+            read += chunk.records.len();
             true
         };
         let all: Bytes = [&whole[..], &wrong].concat().into();
-        let broken = decode(&all, 5, i64::MAX, &[], take).unwrap_err();
+        let broken = decode(&all, 5, i64::MAX, &[], emit).unwrap_err();
         assert_eq!((read, broken.offset), (3, 8));
         wrong[16] = 1; // the magic of an old batch
-        let sound = sound(&[&whole[..], &wrong].concat().into(), 5, 9);
+        let sound = valid_batches(&[&whole[..], &wrong].concat().into(), 5, 9);
         assert_eq!((sound.len, sound.next), (whole.len(), 8));
-        assert!(sound.broken.is_some_and(|broken| broken.offset == 8));
+        assert!(sound.failure.is_some_and(|broken| broken.offset == 8));
     }
 
     #[test]
-    fn an_offset_that_leaps_or_goes_back_is_told_and_a_gap_is_none() {
+    fn rejects_offset_jumps_but_allows_compaction_gaps() {
         let next = |bases: &[i64], offset, end| {
             let batches: Vec<Bytes> = bases.iter().map(|&base| batch(base, &["a", "b"], |it| it)).collect();
             next_offset(&batches.concat().into(), offset, end)
@@ -295,24 +297,24 @@ mod tests {
     }
 
     #[test]
-    fn much_comes_in_pieces_and_ends_when_nobody_wants_more() {
+    fn emits_chunks_until_receiver_stops() {
         const COUNT: usize = 5;
-        let large = "x".repeat(PIECE_BYTES / 2);
+        let large = "x".repeat(CHUNK_BYTES / 2);
         let all = batch(0, &[large.as_str(); COUNT], |it| it);
-        assert!(all.len() < PIECE_BYTES / 10);
-        let mut pieces = Vec::new();
-        let take = |piece: Decoded| {
-            pieces.push(piece.records.len());
+        assert!(all.len() < CHUNK_BYTES / 10);
+        let mut chunks = Vec::new();
+        let emit = |chunk: Decoded| {
+            chunks.push(chunk.records.len());
             true
         };
-        decode(&all, 0, i64::MAX, &[], take).unwrap();
-        assert_eq!(pieces, [2, 2, 1]);
+        decode(&all, 0, i64::MAX, &[], emit).unwrap();
+        assert_eq!(chunks, [2, 2, 1]);
         let mut taken = 0;
-        let take = |_| {
+        let emit = |_| {
             taken += 1;
             false
         };
-        decode(&all, 0, i64::MAX, &[], take).unwrap();
+        decode(&all, 0, i64::MAX, &[], emit).unwrap();
         assert_eq!(taken, 1);
     }
 }

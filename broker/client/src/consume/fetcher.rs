@@ -1,7 +1,7 @@
-//! One task for each leader fetches all its partitions, over and over; decoding is on threads of its own.
+//! Runs one fetch loop per leader. Decoding runs on blocking threads.
 //!
-//! A partition that nobody answers for ends the reading after [`Cluster::timeout`], whatever the others do. An empty answer
-//! ends nothing: the broker may be downloading the records from its remote store.
+//! A partition that keeps returning errors fails the consumer after [`Cluster::timeout`], even if other partitions make
+//! progress. An empty response is not an error: the broker may be downloading the records from its remote store.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -17,26 +17,25 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::decode::{DecodeFailure, Decoded, decode, sound};
+use super::decode::{DecodeFailure, Decoded, decode, valid_batches};
 use super::{FetchOptions, MAX_DECODING, MAX_WAITING};
 use crate::admin::TopicPartition;
 use crate::cluster::{Cluster, Delay};
 use crate::error::{ClientError, ErrorCode, check_code};
-use crate::{joined, topic_name};
+use crate::{task_result, topic_name};
 
-/// How often it is looked for partitions that were added.
-const GROWTH_INTERVAL: Duration = Duration::from_secs(3);
-/// Before leaders are looked up anew.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
-/// Pieces of one answer that wait to be taken, at most.
-const MAX_PIECES: usize = 2;
+const PARTITION_DISCOVERY_INTERVAL: Duration = Duration::from_secs(3);
+/// The delay before leaders are looked up again.
+const RETRY_BACKOFF: Duration = Duration::from_millis(200);
+/// Maximum number of decoded chunks buffered per partition response.
+const MAX_BUFFERED_CHUNKS: usize = 2;
 
-/// Where a partition is read.
+/// The offset range that remains to be read from a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Position {
     /// The next offset.
     pub next: i64,
-    /// Reading ends before it; `None` is never.
+    /// The exclusive end offset; `None` reads indefinitely.
     pub end: Option<i64>,
 }
 
@@ -46,105 +45,101 @@ impl Position {
     }
 }
 
-/// What came from a partition.
+/// Consecutive records of one partition.
 #[derive(Debug)]
 pub struct Chunk {
-    /// The partition.
     pub partition: TopicPartition,
-    /// Its records.
     pub decoded: Decoded,
 }
 
-/// Reads partitions until each has come to its end.
+/// Reads partitions up to their end offsets.
 #[derive(Debug)]
 pub struct Consumer {
     output: mpsc::Receiver<Fetched>,
-    /// What is being decoded, in the order in which it came.
-    decoding: VecDeque<Decoding>,
-    work: JoinHandle<Result<(), ClientError>>,
-    left: Arc<FailedPartitions>,
-    /// Whether the others are read to their ends where a partition cannot be read on.
+    /// Running decode jobs, in fetch order.
+    decoding: VecDeque<DecodeJob>,
+    task: JoinHandle<Result<(), ClientError>>,
+    failed: Arc<FailedPartitions>,
+    /// See [`FetchOptions::finish_others`].
     finish_others: bool,
-    unseen: u64,
+    skipped_offsets: u64,
 }
 
 /// Partitions that cannot be read further while the others continue.
 #[derive(Debug, Default)]
 struct FailedPartitions {
     partitions: Mutex<BTreeSet<TopicPartition>>,
-    /// Why the first of them was left.
-    problem: Mutex<Option<ClientError>>,
+    first_error: Mutex<Option<ClientError>>,
 }
 
 impl FailedPartitions {
-    fn leave(&self, partition: &TopicPartition, problem: ClientError) {
+    fn insert(&self, partition: &TopicPartition, error: ClientError) {
         self.partitions.lock().insert(partition.clone());
-        self.problem.lock().get_or_insert(problem);
+        self.first_error.lock().get_or_insert(error);
     }
 
-    fn has(&self, partition: &TopicPartition) -> bool {
+    fn contains(&self, partition: &TopicPartition) -> bool {
         self.partitions.lock().contains(partition)
     }
 }
 
-/// What came from a partition, as it came.
+/// The undecoded batches fetched from one partition.
 #[derive(Debug)]
 struct Fetched {
     partition: TopicPartition,
     bytes: Bytes,
-    /// Records from here on are wanted.
+    /// The first offset to deliver.
     offset: i64,
-    /// And below this.
+    /// The exclusive end offset.
     end: i64,
-    /// Transactions of which nothing is to be seen, by producer and first offset.
+    /// Aborted transactions, as (producer id, first offset).
     aborted: Vec<(i64, i64)>,
 }
 
-/// An answer that is being decoded.
+/// A partition response that is being decoded.
 #[derive(Debug)]
-struct Decoding {
+struct DecodeJob {
     partition: TopicPartition,
-    pieces: mpsc::Receiver<Decoded>,
-    work: JoinHandle<Result<u64, DecodeFailure>>,
+    chunks: mpsc::Receiver<Decoded>,
+    task: JoinHandle<Result<u64, DecodeFailure>>,
 }
 
 impl Drop for Consumer {
     fn drop(&mut self) {
-        self.work.abort();
+        self.task.abort();
     }
 }
 
 impl Consumer {
-    /// Begins to read.
     pub fn start(cluster: Arc<Cluster>, positions: BTreeMap<TopicPartition, Position>, options: FetchOptions) -> Self {
         let (sender, output) = mpsc::channel(MAX_WAITING);
-        let (left, finish_others) = (Arc::new(FailedPartitions::default()), options.finish_others);
+        let (failed, finish_others) = (Arc::new(FailedPartitions::default()), options.finish_others);
         let fetcher = Arc::new(Fetcher {
             cluster,
             options,
             output: sender,
-            unanswered: Mutex::default(),
-            left: left.clone(),
-            is_called_back: AtomicBool::new(false),
+            failing_since: Mutex::default(),
+            failed: failed.clone(),
+            stop_requested: AtomicBool::new(false),
         });
-        let work = tokio::spawn(run(fetcher, positions));
+        let task = tokio::spawn(run(fetcher, positions));
         Consumer {
             output,
             decoding: VecDeque::with_capacity(MAX_DECODING),
-            work,
-            left,
+            task,
+            failed,
             finish_others,
-            unseen: 0,
+            skipped_offsets: 0,
         }
     }
 
-    /// How many offsets so far were those of transactions' markers, or of records that were aborted. Others that gave no record have
-    /// left the log.
+    /// The number of offsets skipped so far as transaction markers or aborted records. Any other missing offset was
+    /// deleted from the log.
     pub fn unseen(&self) -> u64 {
-        self.unseen
+        self.skipped_offsets
     }
 
-    /// What came next; `None` when every partition has come to its end. Nothing is lost when the wait is broken off.
+    /// Returns the next chunk, or `None` after all partitions have reached their end. Cancel-safe.
     pub async fn next(&mut self) -> Result<Option<Chunk>, ClientError> {
         loop {
             while self.decoding.len() < MAX_DECODING
@@ -156,26 +151,26 @@ impl Consumer {
                 match self.output.recv().await {
                     Some(fetched) => self.decode(fetched),
                     None => {
-                        joined((&mut self.work).await).unwrap_or(Ok(()))?;
-                        return self.left.problem.lock().take().map_or(Ok(None), Err);
+                        task_result((&mut self.task).await).unwrap_or(Ok(()))?;
+                        return self.failed.first_error.lock().take().map_or(Ok(None), Err);
                     }
                 }
                 continue;
             };
-            if let Some(decoded) = first.pieces.recv().await {
+            if let Some(decoded) = first.chunks.recv().await {
                 let partition = first.partition.clone();
                 return Ok(Some(Chunk { partition, decoded }));
             }
-            let ended = joined((&mut first.work).await).unwrap_or(Ok(0));
-            self.unseen += ended.as_ref().unwrap_or(&0);
-            if let Err(problem) = ended {
+            let result = task_result((&mut first.task).await).unwrap_or(Ok(0));
+            self.skipped_offsets += result.as_ref().unwrap_or(&0);
+            if let Err(problem) = result {
                 let problem = unreadable(&first.partition, problem);
                 if !self.finish_others {
                     return Err(problem);
                 }
                 let partition = first.partition.clone();
-                self.left.leave(&partition, problem);
-                // What came of it since lies behind the damage.
+                self.failed.insert(&partition, problem);
+                // Discard this partition's later responses, which follow the corrupt batch.
                 self.decoding.retain(|it| it.partition != partition);
                 continue;
             }
@@ -186,15 +181,15 @@ impl Consumer {
 
 impl Consumer {
     fn decode(&mut self, fetched: Fetched) {
-        if !self.left.has(&fetched.partition) {
-            self.decoding.push_back(Decoding::start(fetched));
+        if !self.failed.contains(&fetched.partition) {
+            self.decoding.push_back(DecodeJob::start(fetched));
         }
     }
 }
 
-impl Decoding {
+impl DecodeJob {
     fn start(fetched: Fetched) -> Self {
-        let (sender, pieces) = mpsc::channel(MAX_PIECES);
+        let (sender, chunks) = mpsc::channel(MAX_BUFFERED_CHUNKS);
         let Fetched {
             partition,
             bytes,
@@ -203,11 +198,11 @@ impl Decoding {
             aborted,
         } = fetched;
         let take = move |piece| sender.blocking_send(piece).is_ok();
-        let work = tokio::task::spawn_blocking(move || decode(&bytes, offset, end, &aborted, take));
-        Decoding {
+        let task = tokio::task::spawn_blocking(move || decode(&bytes, offset, end, &aborted, take));
+        DecodeJob {
             partition,
-            pieces,
-            work,
+            chunks,
+            task,
         }
     }
 }
@@ -216,104 +211,100 @@ struct Fetcher {
     cluster: Arc<Cluster>,
     options: FetchOptions,
     output: mpsc::Sender<Fetched>,
-    /// Since when a partition gives nothing but errors.
-    unanswered: Mutex<BTreeMap<TopicPartition, Instant>>,
-    left: Arc<FailedPartitions>,
-    /// Partitions are to be given out anew.
-    is_called_back: AtomicBool,
+    /// When each failing partition started to return errors.
+    failing_since: Mutex<BTreeMap<TopicPartition, Instant>>,
+    failed: Arc<FailedPartitions>,
+    /// Tells the fetch tasks to stop, so that their partitions can be redistributed.
+    stop_requested: AtomicBool,
 }
 
 type Positions = BTreeMap<TopicPartition, Position>;
 
-/// Gives each leader a task with its partitions; those of a leader that is none any more are given out anew.
+/// Spawns a fetch task per leader, and redistributes a task's partitions after a leader change.
 async fn run(fetcher: Arc<Fetcher>, positions: Positions) -> Result<(), ClientError> {
     let mut known: BTreeSet<TopicPartition> = positions.keys().cloned().collect();
-    let mut left: Positions = positions
+    let mut unassigned: Positions = positions
         .into_iter()
         .filter(|(_, position)| !position.is_done())
         .collect();
     let mut tasks: JoinSet<Result<(), StopReason>> = JoinSet::new();
-    // Since when nothing was read, for want of a leader that answers.
+    // Since when no leader has been reachable.
     let mut failing: Option<Instant> = None;
     loop {
-        let failed = match fetcher.by_leader(&mut left).await {
+        let failed = match fetcher.group_by_leader(&mut unassigned).await {
             Ok(by_leader) => {
                 for (leader, partitions) in by_leader {
                     let fetcher = fetcher.clone();
-                    tasks.spawn(async move { fetcher.read(leader, partitions).await });
+                    tasks.spawn(async move { fetcher.fetch_loop(leader, partitions).await });
                 }
-                let ended = tokio::select! {
-                    ended = tasks.join_next() => ended,
-                    added = fetcher.added(&known) => {
+                let result = tokio::select! {
+                    result = tasks.join_next() => result,
+                    added = fetcher.new_partitions(&known) => {
                         known.extend(added.keys().cloned());
-                        left = added;
-                        // Two tasks at one leader would hold each other up: all is given out anew.
-                        left.extend(fetcher.call_back(&mut tasks).await?);
+                        unassigned = added;
+                        // Two tasks for one leader would block each other, so redistribute all partitions.
+                        unassigned.extend(fetcher.stop_tasks(&mut tasks).await?);
                         continue;
                     }
                 };
-                match ended.and_then(joined) {
+                match result.and_then(task_result) {
                     None => return Ok(()),
                     Some(Ok(())) => {
                         failing = None;
                         continue;
                     }
-                    Some(Err(StopReason::Moved {
-                        rest,
-                        problem,
-                        has_read,
-                    })) => {
-                        left = rest;
+                    Some(Err(StopReason::Retriable { rest, error, has_read })) => {
+                        unassigned = rest;
                         if has_read {
                             failing = None;
                         }
-                        problem
+                        error
                     }
-                    Some(Err(StopReason::CalledBack(rest))) => {
-                        left = rest;
+                    Some(Err(StopReason::Requested(rest))) => {
+                        unassigned = rest;
                         continue;
                     }
-                    // The other tasks end with this.
-                    Some(Err(StopReason::Final(problem))) => return Err(problem),
+                    // Returning aborts the other tasks.
+                    Some(Err(StopReason::Fatal(error))) => return Err(error),
                 }
             }
-            Err(problem) if problem.may_pass() => problem,
-            Err(problem) => return Err(problem),
+            Err(error) if error.may_pass() => error,
+            Err(error) => return Err(error),
         };
         let since = *failing.get_or_insert_with(Instant::now);
         let limit = fetcher.cluster.timeout();
         if since.elapsed() >= limit {
             return Err(failed);
         }
-        fetcher.cluster.still_failing(since, limit, &failed);
-        sleep(RETRY_PAUSE).await;
+        fetcher.cluster.report_retry(since, limit, &failed);
+        sleep(RETRY_BACKOFF).await;
     }
 }
 
 /// Why fetching from a leader has stopped.
 enum StopReason {
-    /// Somebody else may lead some of these.
-    Moved {
+    /// A retriable error: some partitions may have a new leader.
+    Retriable {
         rest: Positions,
-        problem: ClientError,
+        error: ClientError,
         has_read: bool,
     },
-    /// Partitions are given out anew.
-    CalledBack(Positions),
-    /// Nothing will be different later.
-    Final(ClientError),
+    /// The task was asked to stop, and returns its positions.
+    Requested(Positions),
+    /// A non-retriable error.
+    Fatal(ClientError),
 }
 
 impl Fetcher {
-    /// Waits until a growing topic has partitions that are not known.
-    async fn added(&self, known: &BTreeSet<TopicPartition>) -> Positions {
+    /// Waits until a topic in [`FetchOptions::growing`] has new partitions.
+    async fn new_partitions(&self, known: &BTreeSet<TopicPartition>) -> Positions {
         let growing: Vec<&str> = self.options.growing.iter().map(String::as_str).collect();
         if growing.is_empty() {
             return std::future::pending().await;
         }
         loop {
-            sleep(GROWTH_INTERVAL).await;
-            // Who cannot say is asked again.
+            sleep(PARTITION_DISCOVERY_INTERVAL).await;
+            // Errors are retried in the next iteration.
             let counts = self.cluster.partition_counts(&growing).await.unwrap_or_default();
             let all = counts
                 .into_iter()
@@ -323,34 +314,34 @@ impl Fetcher {
             if added.is_empty() {
                 continue;
             }
-            // Those whose leader does not know it yet come later.
-            let begins = self.cluster.beginnings(added).await.unwrap_or_default();
+            // Partitions whose leader is not ready are picked up in a later iteration.
+            let starts = self.cluster.beginnings(added).await.unwrap_or_default();
             let position = |(partition, next)| (partition, Position { next, end: None });
-            let added: Positions = begins.into_iter().map(position).collect();
+            let added: Positions = starts.into_iter().map(position).collect();
             if !added.is_empty() {
                 return added;
             }
         }
     }
 
-    /// Ends the tasks, each behind what it has read, and answers what they were to read on.
-    async fn call_back(&self, tasks: &mut JoinSet<Result<(), StopReason>>) -> Result<Positions, ClientError> {
-        self.is_called_back.store(true, Ordering::Relaxed);
-        let mut left = Positions::new();
-        while let Some(ended) = tasks.join_next().await.and_then(joined) {
-            match ended {
+    /// Stops the tasks after their current fetch, and returns their positions.
+    async fn stop_tasks(&self, tasks: &mut JoinSet<Result<(), StopReason>>) -> Result<Positions, ClientError> {
+        self.stop_requested.store(true, Ordering::Relaxed);
+        let mut remaining = Positions::new();
+        while let Some(result) = tasks.join_next().await.and_then(task_result) {
+            match result {
                 Ok(()) => {}
-                // Who leads them now is looked up anew.
-                Err(StopReason::CalledBack(rest) | StopReason::Moved { rest, .. }) => left.extend(rest),
-                Err(StopReason::Final(problem)) => return Err(problem),
+                // The caller looks up the leaders again.
+                Err(StopReason::Requested(rest) | StopReason::Retriable { rest, .. }) => remaining.extend(rest),
+                Err(StopReason::Fatal(problem)) => return Err(problem),
             }
         }
-        self.is_called_back.store(false, Ordering::Relaxed);
-        Ok(left)
+        self.stop_requested.store(false, Ordering::Relaxed);
+        Ok(remaining)
     }
 
-    /// Takes the positions out and sorts them by who leads them; on an error they stay.
-    async fn by_leader(&self, positions: &mut Positions) -> Result<BTreeMap<i32, Positions>, ClientError> {
+    /// Drains `positions` and groups them by leader. Leaves them unchanged on error.
+    async fn group_by_leader(&self, positions: &mut Positions) -> Result<BTreeMap<i32, Positions>, ClientError> {
         if positions.is_empty() {
             return Ok(BTreeMap::new());
         }
@@ -370,66 +361,60 @@ impl Fetcher {
         Ok(by_leader)
     }
 
-    /// Reads until all partitions are done. What is left when that cannot go on comes back.
-    async fn read(&self, leader: i32, mut positions: Positions) -> Result<(), StopReason> {
+    /// Fetches until all partitions are done. If it stops early, the error carries the remaining positions.
+    async fn fetch_loop(&self, leader: i32, mut positions: Positions) -> Result<(), StopReason> {
         let mut has_read = false;
         let mut rotation = 0;
-        let moved_on = |rest: Positions, problem, has_read| {
-            Err(StopReason::Moved {
-                rest,
-                problem,
-                has_read,
-            })
-        };
+        let retriable = |rest: Positions, error, has_read| Err(StopReason::Retriable { rest, error, has_read });
         loop {
             if positions.is_empty() || self.output.is_closed() {
                 return Ok(());
             }
-            if self.is_called_back.load(Ordering::Relaxed) {
-                return Err(StopReason::CalledBack(positions));
+            if self.stop_requested.load(Ordering::Relaxed) {
+                return Err(StopReason::Requested(positions));
             }
-            let answer = match self.fetch(leader, &positions, rotation).await {
-                Ok(answer) => answer,
-                Err(problem) if problem.may_pass() => return moved_on(positions, problem, has_read),
-                Err(problem) => return Err(StopReason::Final(problem)),
+            let response = match self.fetch(leader, &positions, rotation).await {
+                Ok(response) => response,
+                Err(error) if error.may_pass() => return retriable(positions, error, has_read),
+                Err(error) => return Err(StopReason::Fatal(error)),
             };
             rotation += 1;
-            let mut moved = None;
-            for (partition, data) in answer {
+            let mut retry_error = None;
+            for (partition, data) in response {
                 let Some(position) = positions.get_mut(&partition) else {
                     continue;
                 };
-                let is_waiting = self.is_waiting(position, &data);
-                let taken = match self.take(&partition, position, data).await {
+                let is_waiting = self.is_data_pending(position, &data);
+                let result = match self.handle_partition(&partition, position, data).await {
                     Ok(()) => Ok(()),
-                    Err(problem) => Err(with_storage_hint(self.cluster.diagnosed(problem).await, position.next)),
+                    Err(error) => Err(with_storage_hint(self.cluster.diagnose(error).await, position.next)),
                 };
-                match taken {
+                match result {
                     Ok(()) => {
                         has_read = true;
-                        // A failing remote store gives errors and empty answers in turn.
+                        // A failing remote store alternates between errors and empty responses.
                         if !is_waiting {
-                            self.unanswered.lock().remove(&partition);
+                            self.failing_since.lock().remove(&partition);
                         }
                     }
-                    Err(problem) if problem.may_pass() && !self.is_given_up(&partition, &problem) => {
-                        moved = Some(problem)
+                    Err(error) if error.may_pass() && !self.retries_expired(&partition, &error) => {
+                        retry_error = Some(error)
                     }
-                    Err(problem) if self.options.finish_others => {
-                        self.left.leave(&partition, problem);
+                    Err(error) if self.options.finish_others => {
+                        self.failed.insert(&partition, error);
                     }
-                    Err(problem) => return Err(StopReason::Final(problem)),
+                    Err(error) => return Err(StopReason::Fatal(error)),
                 }
             }
-            positions.retain(|partition, position| !position.is_done() && !self.left.has(partition));
-            if let Some(problem) = moved {
-                return moved_on(positions, problem, has_read);
+            positions.retain(|partition, position| !position.is_done() && !self.failed.contains(partition));
+            if let Some(error) = retry_error {
+                return retriable(positions, error, has_read);
             }
         }
     }
 
-    /// Whether an answer is empty although the partition has records at the position.
-    fn is_waiting(&self, position: &Position, data: &PartitionData) -> bool {
+    /// Whether a response is empty although the partition has records at the position.
+    fn is_data_pending(&self, position: &Position, data: &PartitionData) -> bool {
         let end = match self.options.committed {
             true => data.last_stable_offset,
             false => data.high_watermark,
@@ -437,24 +422,24 @@ impl Fetcher {
         data.error_code == 0 && data.records.as_ref().is_none_or(Bytes::is_empty) && position.next < end
     }
 
-    /// Whether a partition that has no answer once more has had none for too long.
-    fn is_given_up(&self, partition: &TopicPartition, problem: &ClientError) -> bool {
-        let mut unanswered = self.unanswered.lock();
-        let since = *unanswered.entry(partition.clone()).or_insert_with(Instant::now);
-        self.cluster.still_failing(since, self.cluster.timeout(), problem);
+    /// Records another error for a partition, and returns whether it has been failing for longer than the timeout.
+    fn retries_expired(&self, partition: &TopicPartition, error: &ClientError) -> bool {
+        let mut failing_since = self.failing_since.lock();
+        let since = *failing_since.entry(partition.clone()).or_insert_with(Instant::now);
+        self.cluster.report_retry(since, self.cluster.timeout(), error);
         since.elapsed() >= self.cluster.timeout()
     }
 
-    async fn take(
+    async fn handle_partition(
         &self,
         partition: &TopicPartition,
         position: &mut Position,
         data: PartitionData,
     ) -> Result<(), ClientError> {
         if ErrorCode(data.error_code) == ErrorCode::OFFSET_OUT_OF_RANGE
-            && let Some(begin) = self.overtaken(partition, position.next).await?
+            && let Some(start) = self.skip_deleted(partition, position.next).await?
         {
-            position.next = begin;
+            position.next = start;
             return Ok(());
         }
         check_code(data.error_code, || format!("{}-{}", partition.0, partition.1))?;
@@ -463,8 +448,8 @@ impl Fetcher {
             return Ok(());
         }
         let offset = position.next;
-        let sound = sound(&bytes, offset, data.high_watermark);
-        position.next = sound.next;
+        let valid = valid_batches(&bytes, offset, data.high_watermark);
+        position.next = valid.next;
         let aborted: Vec<(i64, i64)> = match self.options.committed {
             true => (data.aborted_transactions.unwrap_or_default().iter())
                 .map(|aborted| (aborted.producer_id.0, aborted.first_offset))
@@ -473,30 +458,30 @@ impl Fetcher {
         };
         let fetched = Fetched {
             partition: partition.clone(),
-            bytes: bytes.slice(..sound.len),
+            bytes: bytes.slice(..valid.len),
             offset,
             end: position.end.unwrap_or(i64::MAX),
             aborted,
         };
-        // Who reads may have enough.
+        // The consumer may have been dropped.
         let _ = self.output.send(fetched).await;
-        sound
-            .broken
+        valid
+            .failure
             .map_or(Ok(()), |problem| Err(unreadable(partition, problem)))
     }
 
-    /// Where the log begins now, if the records from `next` on are gone: retention was faster.
-    async fn overtaken(&self, partition: &TopicPartition, next: i64) -> Result<Option<i64>, ClientError> {
-        let begins = self.cluster.beginnings(vec![partition.clone()]).await?;
-        let begin = begins.get(partition).copied().filter(|begin| *begin > next);
-        if let Some(begin) = begin {
-            self.cluster.tell(&Delay::Overtaken {
+    /// If retention has deleted offset `next`, reports the gap and returns the new log start offset.
+    async fn skip_deleted(&self, partition: &TopicPartition, next: i64) -> Result<Option<i64>, ClientError> {
+        let starts = self.cluster.beginnings(vec![partition.clone()]).await?;
+        let start = starts.get(partition).copied().filter(|start| *start > next);
+        if let Some(start) = start {
+            self.cluster.report_delay(&Delay::Overtaken {
                 partition: format!("{}-{}", partition.0, partition.1),
                 from: next,
-                to: begin - 1,
+                to: start - 1,
             });
         }
-        Ok(begin)
+        Ok(start)
     }
 
     async fn fetch(
@@ -506,23 +491,23 @@ impl Fetcher {
         rotation: usize,
     ) -> Result<Vec<(TopicPartition, PartitionData)>, ClientError> {
         let connection = self.cluster.broker(leader).await?;
-        // The first in the request are served first: each takes its turn.
+        // Brokers fill the response in request order, so rotate the partitions for fairness.
         let skip = rotation % positions.len();
-        let in_turn = positions.iter().skip(skip).chain(positions.iter().take(skip));
+        let rotated = positions.iter().skip(skip).chain(positions.iter().take(skip));
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for ((topic, partition), position) in in_turn {
-            let asked = FetchPartition::default()
+        for ((topic, partition), position) in rotated {
+            let entry = FetchPartition::default()
                 .with_partition(*partition)
                 .with_current_leader_epoch(-1)
                 .with_fetch_offset(position.next)
                 .with_log_start_offset(-1)
                 .with_partition_max_bytes(self.options.partition_max_bytes);
             match topics.last_mut().filter(|last| last.topic.as_str() == topic) {
-                Some(last) => last.partitions.push(asked),
+                Some(last) => last.partitions.push(entry),
                 None => topics.push(
                     FetchTopic::default()
                         .with_topic(topic_name(topic))
-                        .with_partitions(vec![asked]),
+                        .with_partitions(vec![entry]),
                 ),
             }
         }
@@ -535,10 +520,10 @@ impl Fetcher {
             .with_isolation_level(i8::from(self.options.committed))
             .with_session_epoch(-1)
             .with_topics(topics);
-        let answer = connection.call_within(&request, max_wait).await?;
-        check_code(answer.error_code, || format!("a fetch from broker {leader}"))?;
+        let response = connection.call_within(&request, max_wait).await?;
+        check_code(response.error_code, || format!("a fetch from broker {leader}"))?;
         let mut data = Vec::new();
-        for topic in answer.responses {
+        for topic in response.responses {
             let name = topic.topic.to_string();
             data.extend(
                 topic
@@ -552,18 +537,18 @@ impl Fetcher {
 }
 
 /// A Fetch response has no error message, and this code is the same for both tiers.
-fn with_storage_hint(mut problem: ClientError, offset: i64) -> ClientError {
+fn with_storage_hint(mut error: ClientError, offset: i64) -> ClientError {
     if let ClientError::Refused {
         code: ErrorCode::KAFKA_STORAGE_ERROR,
         message,
         ..
-    } = &mut problem
+    } = &mut error
     {
         *message = Some(format!(
             "cannot read offset {offset} from the disk or, if the topic is tiered, from the remote store"
         ));
     }
-    problem
+    error
 }
 
 fn unreadable(partition: &TopicPartition, problem: DecodeFailure) -> ClientError {

@@ -1,8 +1,8 @@
-//! A consumer without a group: reads partitions from given offsets on, many at a time.
+//! A consumer without a group, which reads many partitions concurrently from given offsets.
 //!
-//! Invariant: records of one partition come in order, each once. What was fetched and not yet taken is bounded by
-//! [`MAX_WAITING`] answers of at most [`FetchOptions::max_bytes`] (or one batch, where that is larger). Of [`MAX_DECODING`]
-//! of them, what is decompressed is a batch and a few pieces of records each, however much the answer may hold.
+//! Invariant: each partition's records are delivered once and in order. At most [`MAX_WAITING`] partition responses are
+//! buffered, each limited to [`FetchOptions::max_bytes`] or one larger batch. At most [`MAX_DECODING`] are decoded at a
+//! time, each holding only one decompressed batch and a few chunks of records.
 
 mod decode;
 mod fetcher;
@@ -12,26 +12,25 @@ pub use fetcher::{Chunk, Consumer, Position};
 
 use std::time::Duration;
 
-/// Answers of partitions that wait to be taken, at most.
+/// Maximum number of buffered partition responses.
 pub const MAX_WAITING: usize = 8;
 
-/// Answers of partitions that are decoded at a time, at most.
+/// Maximum number of partition responses decoded concurrently.
 pub const MAX_DECODING: usize = 4;
 
-/// How a consumer fetches.
 #[derive(Debug, Clone)]
 pub struct FetchOptions {
-    /// Only what transactions have committed.
+    /// Use the `read_committed` isolation level.
     pub committed: bool,
     /// How long a broker waits for new records.
     pub max_wait: Duration,
-    /// Bytes of one answer.
+    /// Like `fetch.max.bytes`.
     pub max_bytes: i32,
-    /// Bytes of one partition in an answer.
+    /// Like `max.partition.fetch.bytes`.
     pub partition_max_bytes: i32,
-    /// Whether the others are read to their ends where a partition cannot be read on. Its error comes after them.
+    /// If a partition fails, read the other partitions to their end before returning the error.
     pub finish_others: bool,
-    /// Topics of which partitions are read, too, that are added later: from their beginning.
+    /// Topics to watch for new partitions, which are read from the beginning.
     pub growing: Vec<String>,
 }
 

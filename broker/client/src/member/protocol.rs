@@ -1,6 +1,6 @@
-//! What members of a group tell each other through the coordinator: `ConsumerProtocolSubscription` and
-//! `ConsumerProtocolAssignment`, each behind its version. Of both the beginning is read, which is the same in every version:
-//! by a reader that reserves nothing for what a member only claims.
+//! The consumer protocol's `ConsumerProtocolSubscription` and `ConsumerProtocolAssignment`, each prefixed with its
+//! version. Only the leading fields, which all versions share, are decoded, and nothing is preallocated for an
+//! untrusted count.
 
 use std::collections::BTreeMap;
 
@@ -11,19 +11,19 @@ use kafka_protocol::protocol::Encodable;
 
 use crate::admin::TopicPartition;
 use crate::reader::Reader;
-use crate::{DecodeError, text, topic_name};
+use crate::{DecodeError, str_bytes, topic_name};
 
-/// The version that is written: it has all that is said here.
-const WRITTEN: i16 = 0;
+/// Version 0 has all fields that this client needs.
+const VERSION: i16 = 0;
 
-/// The topics that a member wants.
-pub(super) fn subscription(topics: &[String]) -> Bytes {
-    let subscription = ConsumerProtocolSubscription::default().with_topics(topics.iter().map(|it| text(it)).collect());
-    versioned(&subscription)
+pub(super) fn encode_subscription(topics: &[String]) -> Bytes {
+    let subscription =
+        ConsumerProtocolSubscription::default().with_topics(topics.iter().map(|it| str_bytes(it)).collect());
+    encode_versioned(&subscription)
 }
 
-/// The topics that another member wants; none where it does not read.
-pub(super) fn topics(subscription: &Bytes) -> Vec<String> {
+/// Returns the subscribed topics, or an empty list if the bytes are malformed.
+pub(super) fn decode_subscription(subscription: &Bytes) -> Vec<String> {
     let mut bytes = subscription.clone();
     let mut reader = Reader::new(&mut bytes, false);
     let mut read = || {
@@ -35,8 +35,7 @@ pub(super) fn topics(subscription: &Bytes) -> Vec<String> {
     read().unwrap_or_default()
 }
 
-/// The partitions that a member is to read.
-pub(super) fn assignment(partitions: &[TopicPartition]) -> Bytes {
+pub(super) fn encode_assignment(partitions: &[TopicPartition]) -> Bytes {
     let mut topics: BTreeMap<&str, Vec<i32>> = BTreeMap::new();
     for (topic, partition) in partitions {
         topics.entry(topic).or_default().push(*partition);
@@ -46,10 +45,12 @@ pub(super) fn assignment(partitions: &[TopicPartition]) -> Bytes {
             .with_topic(topic_name(name))
             .with_partitions(partitions)
     };
-    versioned(&ConsumerProtocolAssignment::default().with_assigned_partitions(topics.into_iter().map(topic).collect()))
+    encode_versioned(
+        &ConsumerProtocolAssignment::default().with_assigned_partitions(topics.into_iter().map(topic).collect()),
+    )
 }
 
-/// What an assignment says; `None` where it is no consumer's.
+/// Returns `None` if the bytes are not a consumer assignment.
 pub(crate) fn partitions(assignment: &Bytes) -> Option<Vec<TopicPartition>> {
     let mut bytes = assignment.clone();
     let mut reader = Reader::new(&mut bytes, false);
@@ -64,11 +65,11 @@ pub(crate) fn partitions(assignment: &Bytes) -> Option<Vec<TopicPartition>> {
     Some(partitions)
 }
 
-fn versioned(message: &impl Encodable) -> Bytes {
+fn encode_versioned(message: &impl Encodable) -> Bytes {
     let mut bytes = BytesMut::new();
-    bytes.put_i16(WRITTEN);
+    bytes.put_i16(VERSION);
     message
-        .encode(&mut bytes, WRITTEN)
+        .encode(&mut bytes, VERSION)
         .expect("names are shorter than 32 KiB, and nothing of a later version is set");
     bytes.freeze()
 }
@@ -78,14 +79,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn round_trips_and_rejects_malformed_input() {
         let wanted = ["a".to_owned(), "b".to_owned()];
-        assert_eq!(topics(&subscription(&wanted)), wanted);
+        assert_eq!(decode_subscription(&encode_subscription(&wanted)), wanted);
         let mine = [("a".to_owned(), 0), ("a".to_owned(), 2), ("b".to_owned(), 1)];
-        assert_eq!(partitions(&assignment(&mine)).as_deref(), Some(&mine[..]));
+        assert_eq!(partitions(&encode_assignment(&mine)).as_deref(), Some(&mine[..]));
         assert_eq!(partitions(&Bytes::from_static(&[0])), None);
-        assert_eq!(topics(&Bytes::new()), Vec::<String>::new());
+        assert_eq!(decode_subscription(&Bytes::new()), Vec::<String>::new());
         let claim = Bytes::from_static(&[0, 0, 0x7f, 0xff, 0xff, 0xff]);
-        assert_eq!((topics(&claim), partitions(&claim)), (Vec::new(), None));
+        assert_eq!((decode_subscription(&claim), partitions(&claim)), (Vec::new(), None));
     }
 }

@@ -1,8 +1,7 @@
-//! A producer of one topic: records in, in any amount; batches out, in order for each partition.
+//! A batching producer for one topic, which preserves the order within each partition.
 //!
-//! Invariant: one batch of a partition is under way at a time, and is sent again as it was until its outcome is known: with
-//! `idempotent`, a record is in the log once, and order is kept. What waits is bounded by [`MAX_BUFFERED_BYTES`]: the input
-//! is then left alone.
+//! Invariant: each partition has at most one batch in flight, which is retried unchanged until its outcome is known.
+//! With `idempotent`, each record is written exactly once and in order. Input is paused above [`MAX_BUFFERED_BYTES`].
 
 mod partitioner;
 mod sender;
@@ -16,56 +15,52 @@ use std::time::Duration;
 use bytes::Bytes;
 use storage::compression::Codec;
 
-/// Bytes of records that wait to be answered, about; more input is not taken.
+/// Approximate limit on unacknowledged record bytes, above which input is paused.
 pub const MAX_BUFFERED_BYTES: usize = 64 << 20;
 
-/// When a batch is answered.
+/// The producer's `acks` setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Acks {
-    /// Never: it may be lost unseen.
+    /// `acks=0`: no acknowledgement, so records may be lost silently.
     None,
-    /// Once the leader has it.
+    /// `acks=1`: acknowledged after the leader has appended the batch.
     Leader,
-    /// Once it is as durable as the topic promises.
+    /// `acks=all`: acknowledged with the topic's full durability.
     All,
 }
 
-/// How a producer works.
 #[derive(Debug, Clone)]
 pub struct ProducerOptions {
-    /// When a batch is answered.
     pub acks: Acks,
     /// How batches are compressed.
     pub codec: Codec,
-    /// The codec's level; its default, if not given.
+    /// The compression level; `None` uses the codec's default.
     pub level: Option<i32>,
-    /// Records are collected up to so many bytes.
+    /// Like `batch.size`.
     pub batch_bytes: usize,
-    /// A batch waits for more records up to so long.
+    /// Like `linger.ms`.
     pub linger: Duration,
-    /// Whether the broker drops what it gets twice.
+    /// Like `enable.idempotence`: the broker discards duplicate batches.
     pub idempotent: bool,
-    /// The partition, of so many, for a key: [`partition_of`], unless the topic wants another one.
+    /// The partitioner: maps a key and the partition count to a partition. Usually [`partition_of`].
     pub place: fn(&[u8], usize) -> usize,
 }
 
 /// A record to be sent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NewRecord {
-    /// Its key.
     pub key: Option<Bytes>,
-    /// Its value; null for a tombstone.
+    /// `None` for a tombstone.
     pub value: Option<Bytes>,
-    /// Its headers, in order.
     pub headers: Vec<(String, Option<Bytes>)>,
-    /// Where it goes; by its key, or anywhere, if not given.
+    /// If `None`, the key selects the partition; records without a key use a sticky partition.
     pub partition: Option<i32>,
-    /// ms since the epoch.
+    /// Unix time in milliseconds.
     pub timestamp: i64,
 }
 
 impl NewRecord {
-    /// Its bytes, about.
+    /// Approximate encoded size in bytes.
     pub fn size(&self) -> usize {
         const OVERHEAD: usize = 24;
         let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);

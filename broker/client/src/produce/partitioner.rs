@@ -1,17 +1,17 @@
-//! Which partition a key goes to: the same that Java's default partitioner picks, so that keys stay where they are.
+//! Key partitioning that is compatible with Java's default partitioner.
 
 const SEED: u32 = 0x9747_b28c;
 const M: u32 = 0x5bd1_e995;
 const R: u32 = 24;
 
-/// The partition, of so many, for a key. `partitions` is not 0.
+/// Returns the partition for a key. `partitions` must not be 0.
 pub fn partition_of(key: &[u8], partitions: usize) -> usize {
     (murmur2(key) & 0x7fff_ffff) as usize % partitions
 }
 
 /// MurmurHash2 with Kafka's seed (`Utils.murmur2`).
 pub fn murmur2(bytes: &[u8]) -> u32 {
-    // Java's length is 32 bits, and so is this one.
+    // Truncate the length to 32 bits, as in Java.
     let mut hash = SEED ^ bytes.len() as u32;
     let (words, rest) = bytes.as_chunks::<4>();
     for word in words {
@@ -19,8 +19,8 @@ pub fn murmur2(bytes: &[u8]) -> u32 {
         word ^= word >> R;
         hash = hash.wrapping_mul(M) ^ word.wrapping_mul(M);
     }
-    for (place, byte) in rest.iter().enumerate().rev() {
-        hash ^= u32::from(*byte) << (8 * place);
+    for (index, byte) in rest.iter().enumerate().rev() {
+        hash ^= u32::from(*byte) << (8 * index);
     }
     if !rest.is_empty() {
         hash = hash.wrapping_mul(M);
@@ -36,7 +36,7 @@ mod tests {
 
     /// From Kafka's own test of its hash (`UtilsTest.testMurmur2`).
     #[test]
-    fn hashes_as_java() {
+    fn murmur2_matches_java() {
         for (key, hash) in [
             ("21", -973932308),
             ("foobar", -790332482),

@@ -1,4 +1,4 @@
-//! The producer's loop: takes records, sends what is ready to the partitions' leaders, takes the answers.
+//! The producer's event loop: batches records, sends them to the partition leaders and handles the responses.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,29 +17,28 @@ use super::state::{Identity, PartitionState, SealedBatch};
 use super::{Acks, MAX_BUFFERED_BYTES, NewRecord, ProducerOptions};
 use crate::admin::Topic;
 use crate::cluster::{Cluster, Effect};
-use crate::error::{ClientError, ErrorCode, check, check_code, lacks};
-use crate::{joined, topic_name};
+use crate::error::{ClientError, ErrorCode, check, check_code, missing_entry};
+use crate::{task_result, topic_name};
 
-/// Bytes of records in one request, about.
+/// Approximate limit on the record bytes in one request.
 const MAX_REQUEST_BYTES: usize = 8 << 20;
-/// Before a batch is sent again.
-const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
-/// What a producer has done so far.
+/// A producer's running totals.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Sent {
-    /// Records that were answered.
+    /// Number of acknowledged records.
     pub records: u64,
-    /// Their bytes, about.
+    /// Approximate size of the acknowledged records.
     pub bytes: u64,
 }
 
-/// What a producer has written to a partition.
+/// A producer's totals for one partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Written {
-    /// Records that were answered.
+    /// Number of acknowledged records.
     pub records: u64,
-    /// The offsets of the first and of the last; others may have written between them. `None` where the broker did not tell.
+    /// The first and last offset, if the broker reported them. Other producers' records may lie in between.
     pub offsets: Option<(i64, i64)>,
 }
 
@@ -52,28 +51,27 @@ pub struct Producer {
     identity: Option<Identity>,
     partitions: Vec<PartitionState>,
     leaders: BTreeMap<i32, i32>,
-    /// Where records without a key go until a batch is full.
-    sticky: usize,
+    /// The partition for records without a key, until its batch is full.
+    sticky_partition: usize,
     buffered: usize,
     sent: Sent,
     written: BTreeMap<i32, Written>,
-    tasks: JoinSet<Vec<Outcome>>,
+    tasks: JoinSet<Vec<BatchResult>>,
 }
 
-/// What became of a batch.
 #[derive(Debug)]
-struct Outcome {
+struct BatchResult {
     partition: i32,
     batch: SealedBatch,
-    /// The offset of its first record, where the broker told it.
+    /// The base offset, if the broker reported it.
     result: Result<Option<i64>, ClientError>,
 }
 
 impl Producer {
-    /// A producer of a topic that was looked up.
+    /// Creates a producer, and obtains a producer id if it is idempotent.
     pub async fn new(cluster: Arc<Cluster>, topic: &Topic, options: ProducerOptions) -> Result<Self, ClientError> {
         let identity = match options.idempotent {
-            true => Some(identity(&cluster).await?),
+            true => Some(init_producer_id(&cluster).await?),
             false => None,
         };
         let leaders = topic.partitions.iter().filter_map(|it| Some((it.index, it.leader?)));
@@ -82,7 +80,7 @@ impl Producer {
             topic: topic.name.as_str().into(),
             identity,
             leaders: leaders.collect(),
-            sticky: rand::rng().random_range(0..topic.partitions.len().max(1)),
+            sticky_partition: rand::rng().random_range(0..topic.partitions.len().max(1)),
             partitions: topic.partitions.iter().map(|_| PartitionState::default()).collect(),
             buffered: 0,
             sent: Sent::default(),
@@ -92,8 +90,8 @@ impl Producer {
         })
     }
 
-    /// Sends all that comes until the input ends, and waits for the last answer; `on_progress` is told after each. On an
-    /// error [`Producer::sent`] says how far it came.
+    /// Sends records until `input` closes and all are acknowledged. Calls `on_progress` after each response. After an
+    /// error, [`Producer::sent`] has the progress so far.
     pub async fn run(
         &mut self,
         input: &mut mpsc::Receiver<Vec<NewRecord>>,
@@ -105,41 +103,41 @@ impl Producer {
             if is_ended && self.partitions.iter().all(PartitionState::is_done) {
                 return Ok(self.sent);
             }
-            let due = self.due();
+            let due = self.linger_deadline();
             tokio::select! {
                 records = input.recv(), if !is_ended && self.buffered < MAX_BUFFERED_BYTES => match records {
-                    Some(records) => self.take(&records)?,
+                    Some(records) => self.enqueue(&records)?,
                     None => {
                         is_ended = true;
-                        self.close_all();
+                        self.seal_all();
                     }
                 },
                 Some(done) = self.tasks.join_next() => {
-                    self.settle(joined(done).unwrap_or_default()).await?;
+                    self.handle_results(task_result(done).unwrap_or_default()).await?;
                     on_progress(self.sent);
                 }
-                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => self.close_due(),
+                () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => self.seal_expired(),
             }
         }
     }
 
-    /// What was answered so far.
+    /// Totals of the records acknowledged so far.
     pub fn sent(&self) -> Sent {
         self.sent
     }
 
-    /// The same by partition.
+    /// The acknowledged records per partition.
     pub fn written(&self) -> &BTreeMap<i32, Written> {
         &self.written
     }
 
-    fn take(&mut self, records: &[NewRecord]) -> Result<(), ClientError> {
+    fn enqueue(&mut self, records: &[NewRecord]) -> Result<(), ClientError> {
         let count = self.partitions.len();
         for record in records {
             let partition = match (record.partition, &record.key) {
                 (Some(partition), _) => usize::try_from(partition).unwrap_or(usize::MAX),
                 (None, Some(key)) if count > 0 => (self.options.place)(key, count),
-                (None, _) => self.sticky,
+                (None, _) => self.sticky_partition,
             };
             let Some(state) = self.partitions.get_mut(partition) else {
                 return Err(ClientError::Refused {
@@ -151,38 +149,38 @@ impl Producer {
             self.buffered += record.size();
             let is_filled = state.push(record, &self.options, self.identity);
             if is_filled && record.partition.is_none() && record.key.is_none() {
-                self.sticky = rand::rng().random_range(0..count);
+                self.sticky_partition = rand::rng().random_range(0..count);
             }
         }
         Ok(())
     }
 
-    /// When the oldest collecting batch has waited long enough.
-    fn due(&self) -> Option<Instant> {
+    /// When the linger time of the oldest open batch expires.
+    fn linger_deadline(&self) -> Option<Instant> {
         let open = self.partitions.iter().filter_map(|state| state.open.as_ref());
-        open.map(|open| open.since + self.options.linger).min()
+        open.map(|open| open.opened_at + self.options.linger).min()
     }
 
-    fn close_due(&mut self) {
+    fn seal_expired(&mut self) {
         let now = Instant::now();
         for state in &mut self.partitions {
             if state
                 .open
                 .as_ref()
-                .is_some_and(|open| open.since + self.options.linger <= now)
+                .is_some_and(|open| open.opened_at + self.options.linger <= now)
             {
-                state.close(self.identity);
+                state.seal(self.identity);
             }
         }
     }
 
-    fn close_all(&mut self) {
+    fn seal_all(&mut self) {
         for state in &mut self.partitions {
-            state.close(self.identity);
+            state.seal(self.identity);
         }
     }
 
-    /// Sends the first batch of every partition that has one and none under way.
+    /// Sends the next batch of every partition that has none in flight.
     fn dispatch(&mut self) {
         let mut requests: BTreeMap<i32, Vec<(i32, SealedBatch)>> = BTreeMap::new();
         let mut bytes: BTreeMap<i32, usize> = BTreeMap::new();
@@ -190,7 +188,7 @@ impl Producer {
             if !state.is_ready() {
                 continue;
             }
-            // Without a leader any broker is asked, whose refusal is what makes the leaders be looked up.
+            // If the leader is unknown, send to any broker: its error triggers a metadata refresh.
             let leader = self.leaders.get(&partition).copied().unwrap_or(-1);
             let size = bytes.entry(leader).or_default();
             if *size >= MAX_REQUEST_BYTES {
@@ -198,8 +196,8 @@ impl Producer {
             }
             if let Some(mut batch) = state.ready.pop_front() {
                 *size += batch.bytes;
-                batch.since.get_or_insert_with(Instant::now);
-                state.is_under_way = true;
+                batch.first_sent_at.get_or_insert_with(Instant::now);
+                state.is_in_flight = true;
                 requests.entry(leader).or_default().push((partition, batch));
             }
         }
@@ -210,11 +208,11 @@ impl Producer {
         }
     }
 
-    async fn settle(&mut self, outcomes: Vec<Outcome>) -> Result<(), ClientError> {
+    async fn handle_results(&mut self, outcomes: Vec<BatchResult>) -> Result<(), ClientError> {
         let mut is_stale = false;
-        // The others of the same request count all the same.
+        // Defer the error, so that the request's other batches are still counted.
         let mut failed = None;
-        for Outcome {
+        for BatchResult {
             partition,
             mut batch,
             result,
@@ -222,9 +220,9 @@ impl Producer {
         {
             let state = usize::try_from(partition)
                 .ok()
-                .and_then(|place| self.partitions.get_mut(place));
+                .and_then(|index| self.partitions.get_mut(index));
             let state = state.expect("only partitions that are there are sent to");
-            state.is_under_way = false;
+            state.is_in_flight = false;
             match result {
                 Ok(first) => {
                     let records = batch.builder.len() as u64;
@@ -233,28 +231,28 @@ impl Producer {
                     self.sent.bytes += batch.bytes as u64;
                     let written = Written::batch(first, records);
                     let so_far = self.written.entry(partition);
-                    so_far.and_modify(|it| *it = it.and(written)).or_insert(written);
+                    so_far.and_modify(|it| *it = it.merge(written)).or_insert(written);
                 }
-                Err(problem) => {
-                    let problem = self.cluster.diagnosed(problem).await;
-                    let since = *batch.since.get_or_insert_with(Instant::now);
+                Err(error) => {
+                    let error = self.cluster.diagnose(error).await;
+                    let since = *batch.first_sent_at.get_or_insert_with(Instant::now);
                     let limit = self.cluster.timeout();
-                    if may_send_again(&problem) && since.elapsed() < limit {
-                        self.cluster.still_failing(since, limit, &problem);
+                    if is_retriable(&error) && since.elapsed() < limit {
+                        self.cluster.report_retry(since, limit, &error);
                         is_stale = true;
                         state.ready.push_front(batch);
                     } else {
-                        failed.get_or_insert(problem);
+                        failed.get_or_insert(error);
                     }
                 }
             }
         }
-        if let Some(problem) = failed {
-            return Err(problem);
+        if let Some(error) = failed {
+            return Err(error);
         }
         if is_stale {
-            sleep(RETRY_PAUSE).await;
-            // Its own trouble shows when the batch is sent again.
+            sleep(RETRY_BACKOFF).await;
+            // If the refresh fails, the retry reports the error.
             if let Ok(leaders) = self.cluster.leaders(&[&self.topic]).await {
                 self.leaders = leaders
                     .into_iter()
@@ -275,8 +273,8 @@ impl Written {
         }
     }
 
-    /// With a later batch.
-    fn and(self, later: Written) -> Self {
+    /// Adds a later batch to the totals.
+    fn merge(self, later: Written) -> Self {
         let offsets = match (self.offsets, later.offsets) {
             (Some((first, _)), Some((_, last))) => Some((first, last)),
             (one, other) => one.or(other),
@@ -288,13 +286,13 @@ impl Written {
     }
 }
 
-/// Whether the same batch may be sent again; without idempotence it may then be there twice, as with every client.
-fn may_send_again(problem: &ClientError) -> bool {
-    // A leader that does not know the topic yet may be told of it.
-    problem.may_pass() || matches!(problem, ClientError::Refused { code, .. } if code.is_retriable())
+/// Without idempotence a retry may duplicate the batch, as with any Kafka client.
+fn is_retriable(error: &ClientError) -> bool {
+    // Also retry UNKNOWN_TOPIC_OR_PARTITION: the leader may not have the new topic's metadata yet.
+    error.may_pass() || matches!(error, ClientError::Refused { code, .. } if code.is_retriable())
 }
 
-async fn identity(cluster: &Cluster) -> Result<Identity, ClientError> {
+async fn init_producer_id(cluster: &Cluster) -> Result<Identity, ClientError> {
     let request = InitProducerIdRequest::default()
         .with_transactional_id(None)
         .with_transaction_timeout_ms(i32::MAX)
@@ -302,11 +300,11 @@ async fn identity(cluster: &Cluster) -> Result<Identity, ClientError> {
         .with_producer_epoch(-1);
     cluster
         .retry(Effect::None, async || {
-            let answer = cluster.any().await?.call(&request).await?;
-            check_code(answer.error_code, || "the producer id request".to_owned())?;
+            let response = cluster.any().await?.call(&request).await?;
+            check_code(response.error_code, || "the producer id request".to_owned())?;
             Ok(Identity {
-                id: answer.producer_id.0,
-                epoch: answer.producer_epoch,
+                id: response.producer_id.0,
+                epoch: response.producer_epoch,
             })
         })
         .await
@@ -318,24 +316,24 @@ async fn send(
     topic: &str,
     leader: i32,
     batches: Vec<(i32, SealedBatch)>,
-) -> Vec<Outcome> {
-    let (built, batches) = match build(options.codec, batches).await {
+) -> Vec<BatchResult> {
+    let (built, batches) = match encode_batches(options.codec, batches).await {
         Ok(built) => built,
         Err(outcomes) => return outcomes,
     };
-    let answers = ask(cluster, options, topic, leader, built).await;
+    let responses = send_produce(cluster, options, topic, leader, built).await;
     let outcome = |(partition, batch): (i32, SealedBatch)| {
-        let result = match &answers {
-            Ok(answers) => match answers.get(&partition) {
-                None => Err(lacks("the leader", &format!("{topic}-{partition}"))),
-                // It was written the last time, nobody says where.
-                Some(answer) if ErrorCode(answer.code) == ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
-                Some(answer) => check(answer.code, &answer.message, || format!("{topic}-{partition}"))
-                    .map(|()| Some(answer.first_offset).filter(|offset| *offset >= 0)),
+        let result = match &responses {
+            Ok(responses) => match responses.get(&partition) {
+                None => Err(missing_entry("the leader", &format!("{topic}-{partition}"))),
+                // An earlier attempt succeeded, but its offset is unknown.
+                Some(response) if ErrorCode(response.code) == ErrorCode::DUPLICATE_SEQUENCE_NUMBER => Ok(None),
+                Some(response) => check(response.code, &response.message, || format!("{topic}-{partition}"))
+                    .map(|()| Some(response.first_offset).filter(|offset| *offset >= 0)),
             },
-            Err(problem) => Err(problem.clone()),
+            Err(error) => Err(error.clone()),
         };
-        Outcome {
+        BatchResult {
             partition,
             batch,
             result,
@@ -349,14 +347,14 @@ async fn send(
 struct PartitionResponse {
     code: i16,
     message: Option<String>,
-    /// −1 where it is not told.
+    /// −1 if unknown.
     first_offset: i64,
 }
 
 type Batches = Vec<(i32, SealedBatch)>;
 
-/// Compresses the batches, on a thread where that may take long.
-async fn build(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Batches), Vec<Outcome>> {
+/// Encodes the batches, on a blocking thread if they need compression.
+async fn encode_batches(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Batches), Vec<BatchResult>> {
     let work = move || {
         let built: Result<Vec<_>, String> = (batches.iter())
             .map(|(partition, batch)| {
@@ -370,13 +368,13 @@ async fn build(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Bat
     };
     let (built, batches) = match codec {
         Codec::None => work(),
-        _ => joined(tokio::task::spawn_blocking(work).await).ok_or_else(Vec::new)?,
+        _ => task_result(tokio::task::spawn_blocking(work).await).ok_or_else(Vec::new)?,
     };
     match built {
         Ok(built) => Ok((built, batches)),
         Err(reason) => Err(batches
             .into_iter()
-            .map(|(partition, batch)| Outcome {
+            .map(|(partition, batch)| BatchResult {
                 partition,
                 batch,
                 result: Err(ClientError::Protocol {
@@ -388,7 +386,7 @@ async fn build(codec: Codec, batches: Batches) -> Result<(Vec<(i32, Bytes)>, Bat
     }
 }
 
-async fn ask(
+async fn send_produce(
     cluster: &Cluster,
     options: &ProducerOptions,
     topic: &str,
@@ -405,7 +403,7 @@ async fn ask(
             .with_index(partition)
             .with_records(Some(bytes))
     };
-    let asked = TopicProduceData::default()
+    let topic_data = TopicProduceData::default()
         .with_name(topic_name(topic))
         .with_partition_data(batches.into_iter().map(data).collect());
     let request = ProduceRequest::default()
@@ -415,32 +413,35 @@ async fn ask(
             Acks::All => -1,
         })
         .with_timeout_ms(cluster.timeout_ms())
-        .with_topic_data(vec![asked]);
+        .with_topic_data(vec![topic_data]);
     if options.acks == Acks::None {
         connection.send(&request).await?;
-        let unanswered = || PartitionResponse {
+        let assumed_ok = || PartitionResponse {
             code: 0,
             message: None,
             first_offset: -1,
         };
         return Ok(partitions
             .into_iter()
-            .map(|partition| (partition, unanswered()))
+            .map(|partition| (partition, assumed_ok()))
             .collect());
     }
-    let answer = connection.call_within(&request, cluster.timeout()).await?;
-    let results = answer.responses.into_iter().flat_map(|topic| topic.partition_responses);
-    let said = |message: Option<kafka_protocol::protocol::StrBytes>| message.map(|text| text.to_string());
+    let response = connection.call_within(&request, cluster.timeout()).await?;
+    let results = response
+        .responses
+        .into_iter()
+        .flat_map(|topic| topic.partition_responses);
+    let to_string = |message: Option<kafka_protocol::protocol::StrBytes>| message.map(|text| text.to_string());
     Ok(results
         .map(|result| {
             let first = result.record_errors.into_iter().next();
-            let first = first.and_then(|error| said(error.batch_index_error_message));
-            let answer = PartitionResponse {
+            let first = first.and_then(|error| to_string(error.batch_index_error_message));
+            let response = PartitionResponse {
                 code: result.error_code,
-                message: said(result.error_message).or(first),
+                message: to_string(result.error_message).or(first),
                 first_offset: result.base_offset,
             };
-            (result.index, answer)
+            (result.index, response)
         })
         .collect())
 }

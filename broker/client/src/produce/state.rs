@@ -1,4 +1,4 @@
-//! What a producer has of each partition: the batch that collects records, those that wait, whether one is under way.
+//! Per-partition producer state: the open batch, the queue of sealed batches and the next sequence number.
 
 use std::collections::VecDeque;
 
@@ -18,10 +18,9 @@ pub(super) struct Identity {
 #[derive(Debug)]
 pub(super) struct SealedBatch {
     pub(super) builder: BatchBuilder,
-    /// Bytes of its records, as counted when they came.
+    /// The sum of the records' estimated sizes.
     pub(super) bytes: usize,
-    /// When it was sent for the first time.
-    pub(super) since: Option<Instant>,
+    pub(super) first_sent_at: Option<Instant>,
 }
 
 /// A batch that collects records.
@@ -29,20 +28,19 @@ pub(super) struct SealedBatch {
 pub(super) struct OpenBatch {
     builder: BatchBuilder,
     bytes: usize,
-    pub(super) since: Instant,
+    pub(super) opened_at: Instant,
 }
 
-/// One partition.
 #[derive(Debug, Default)]
 pub(super) struct PartitionState {
     pub(super) open: Option<OpenBatch>,
     pub(super) ready: VecDeque<SealedBatch>,
-    pub(super) is_under_way: bool,
+    pub(super) is_in_flight: bool,
     next_sequence: i32,
 }
 
 impl PartitionState {
-    /// Adds a record; whether that filled a batch.
+    /// Adds a record. Returns whether a batch was sealed.
     pub(super) fn push(&mut self, record: &NewRecord, options: &ProducerOptions, identity: Option<Identity>) -> bool {
         let size = record.size();
         let mut filled = false;
@@ -51,7 +49,7 @@ impl PartitionState {
             .as_ref()
             .is_some_and(|open| open.bytes + size > options.batch_bytes)
         {
-            self.close(identity);
+            self.seal(identity);
             filled = true;
         }
         let open = self.open.get_or_insert_with(|| {
@@ -62,7 +60,7 @@ impl PartitionState {
                     None => builder,
                 },
                 bytes: 0,
-                since: Instant::now(),
+                opened_at: Instant::now(),
             }
         });
         let headers: Vec<_> = (record.headers.iter())
@@ -76,37 +74,37 @@ impl PartitionState {
         );
         open.bytes += size;
         if open.bytes >= options.batch_bytes {
-            self.close(identity);
+            self.seal(identity);
             filled = true;
         }
         filled
     }
 
-    /// Moves the collecting batch, if there is one, to those that wait.
-    pub(super) fn close(&mut self, identity: Option<Identity>) {
+    /// Assigns a sequence number to the open batch, if any, and queues it for sending.
+    pub(super) fn seal(&mut self, identity: Option<Identity>) {
         let Some(open) = self.open.take() else { return };
-        // A batch holds less than 2³¹ records, for it holds less than 2³¹ bytes.
+        // The count fits an i32, because a batch is smaller than 2³¹ bytes.
         let count = open.builder.len() as i32;
         let builder = match identity {
             Some(Identity { id, epoch }) => open.builder.producer(id, epoch, self.next_sequence),
             None => open.builder,
         };
-        // After i32::MAX comes 0.
+        // Sequence numbers wrap from i32::MAX to 0.
         self.next_sequence = self.next_sequence.wrapping_add(count) & i32::MAX;
         self.ready.push_back(SealedBatch {
             builder,
             bytes: open.bytes,
-            since: None,
+            first_sent_at: None,
         });
     }
 
     /// Whether a batch can be sent.
     pub(super) fn is_ready(&self) -> bool {
-        !self.is_under_way && !self.ready.is_empty()
+        !self.is_in_flight && !self.ready.is_empty()
     }
 
-    /// Whether nothing waits or is under way.
+    /// Whether no batch is open, queued or in flight.
     pub(super) fn is_done(&self) -> bool {
-        self.open.is_none() && self.ready.is_empty() && !self.is_under_way
+        self.open.is_none() && self.ready.is_empty() && !self.is_in_flight
     }
 }

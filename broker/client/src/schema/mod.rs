@@ -1,11 +1,11 @@
-//! Whether a message is what it claims, before the codec crate decodes it.
+//! Validates a message's lengths and counts before the codec crate decodes it.
 //!
-//! The codec reserves memory for whatever element count a message claims, and reads the elements afterwards. So each
-//! message is walked first, by a table of its fields: no memory is taken, and every count and length must be followed by
-//! what it announces. Invariant: what passes here makes the codec reserve no more than it fills.
+//! The codec preallocates for a declared array length before it reads the elements. So each message is first checked
+//! against its schema, without allocating: every count and length must be backed by data. Invariant: for a validated
+//! message, the codec allocates no more than it fills.
 //!
-//! `messages.txt` has the fields of all of Kafka's messages for clients, as `messages.py` makes it from Kafka's schemas.
-//! [`plan`] makes steps of a message at a version, once, when the first such message comes; [`validate`] takes them.
+//! `messages.py` generates `messages.txt`, the fields of all client-facing messages, from Kafka's schemas. [`plan`]
+//! compiles each message version into validation steps on first use, and [`validate`] runs them.
 
 mod plan;
 mod validate;
@@ -15,38 +15,38 @@ use std::sync::{LazyLock, OnceLock};
 use super::reader::DecodeError;
 use plan::Step;
 
-/// The table of fields. `messages.py` says how it is written.
+/// The schema table. `messages.py` documents its format.
 pub const MESSAGES: &str = include_str!("messages.txt");
 
-/// Versions of a message, from 0 on; Kafka's highest is 18.
-const VERSIONS: usize = 32;
+/// Number of version slots per message. Kafka's highest version is 18.
+const MAX_VERSIONS: usize = 32;
 
-/// A message's fields, and its plans.
+/// A message's schema, and its lazily compiled validation steps per version.
 struct Message {
-    /// The lines of its fields.
+    /// The message's field lines in `messages.txt`.
     fields: &'static str,
     versions: std::ops::RangeInclusive<i16>,
     flexible_from: i16,
-    plans: [OnceLock<Box<[Step]>>; VERSIONS],
+    plans: [OnceLock<Box<[Step]>>; MAX_VERSIONS],
 }
 
-/// By API key.
+/// Message schemas, indexed by API key.
 #[derive(Default)]
 struct Messages {
     requests: Vec<Option<Message>>,
     responses: Vec<Option<Message>>,
 }
 
-static ALL: LazyLock<Messages> = LazyLock::new(|| plan::messages(MESSAGES));
+static SCHEMAS: LazyLock<Messages> = LazyLock::new(|| plan::parse_messages(MESSAGES));
 
-/// Checks the body of a request, which may have so many fields. Bytes that follow it are not looked at.
+/// Validates a request body with at most `max_fields` fields. Ignores trailing bytes.
 pub fn check_request(key: i16, version: i16, body: &[u8], max_fields: usize) -> Result<(), DecodeError> {
-    check(&ALL.requests, key, version, body, max_fields)
+    check(&SCHEMAS.requests, key, version, body, max_fields)
 }
 
-/// Checks the body of an answer.
+/// Validates a response body.
 pub fn check_response(key: i16, version: i16, body: &[u8]) -> Result<(), DecodeError> {
-    check(&ALL.responses, key, version, body, usize::MAX)
+    check(&SCHEMAS.responses, key, version, body, usize::MAX)
 }
 
 fn check(
@@ -62,7 +62,7 @@ fn check(
     let Some((message, plan)) = plan else {
         return Err(DecodeError::Codec(format!("API {key} has no version {version}")));
     };
-    let steps = plan.get_or_init(|| plan::steps(message.fields, version, message.flexible_from));
+    let steps = plan.get_or_init(|| plan::compile(message.fields, version, message.flexible_from));
     validate::walk(steps, version >= message.flexible_from, body, max_fields)
 }
 

@@ -1,4 +1,4 @@
-//! From lines of `messages.txt` to the steps through a message.
+//! Compiles the schemas in `messages.txt` into validation steps.
 
 use std::iter::Peekable;
 use std::ops::RangeInclusive;
@@ -7,37 +7,37 @@ use std::sync::OnceLock;
 
 use super::{Message, Messages};
 
-/// What stands next in a message.
+/// The next element to validate in a message.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Fields that always have the same size.
+    /// A run of fixed-size fields.
     Fixed {
-        /// Of all of them.
+        /// Total size.
         bytes: u32,
-        /// How many.
+        /// Number of fields.
         fields: u32,
     },
-    /// A length and so many bytes. `is_short`: the length has two bytes where it is not compact.
+    /// Length-prefixed bytes. If `is_short`, the non-compact prefix is an i16.
     Bytes { is_short: bool },
-    /// A count and so many elements.
+    /// A length-prefixed array.
     Array {
-        /// The fewest bytes of an element.
-        least: u32,
-        /// Of each element.
+        /// Minimum encoded size of an element.
+        min_size: u32,
+        /// The steps for one element.
         element: Box<[Step]>,
     },
     /// A structure that may be null.
     Optional(Box<[Step]>),
-    /// Tagged fields; those that are known, with their tags.
+    /// A tagged field section, with the steps for each known tag.
     Tags(Box<[(u32, Box<[Step]>)]>),
 }
 
-/// All messages of the table, without their plans.
-pub(super) fn messages(table: &'static str) -> Messages {
+/// Splits the schema table into messages, without compiling them.
+pub(super) fn parse_messages(table: &'static str) -> Messages {
     let mut all = Messages::default();
     let mut rest = table;
     while let Some((head, fields)) = rest.split_once('\n') {
-        // Lines of fields begin with a dot.
+        // Field lines start with a dot.
         let end = (fields.match_indices('\n'))
             .map(|(at, _)| at + 1)
             .find(|at| !fields[*at..].starts_with('.'));
@@ -48,7 +48,7 @@ pub(super) fn messages(table: &'static str) -> Messages {
         rest = &fields[end..];
         let mut words = head.split(' ');
         let (kind, key) = (words.next(), words.next().and_then(|key| key.parse::<usize>().ok()));
-        let versions = words.nth(1).map(range);
+        let versions = words.nth(1).map(parse_range);
         let (Some(key), Some(versions)) = (key, versions) else {
             continue;
         };
@@ -56,7 +56,7 @@ pub(super) fn messages(table: &'static str) -> Messages {
             fields: &fields[..end],
             versions,
             flexible_from: words.next().and_then(|first| first.parse().ok()).unwrap_or(i16::MAX),
-            plans: [const { OnceLock::new() }; super::VERSIONS],
+            plans: [const { OnceLock::new() }; super::MAX_VERSIONS],
         };
         let of_kind = match kind {
             Some("request") => &mut all.requests,
@@ -70,8 +70,8 @@ pub(super) fn messages(table: &'static str) -> Messages {
     all
 }
 
-/// The steps through a message with these lines of fields.
-pub(super) fn steps(fields: &str, version: i16, flexible_from: i16) -> Box<[Step]> {
+/// Compiles a message's field lines for one version.
+pub(super) fn compile(fields: &str, version: i16, flexible_from: i16) -> Box<[Step]> {
     let plan = Plan {
         version,
         flexible: version >= flexible_from,
@@ -85,22 +85,22 @@ struct Plan {
 }
 
 impl Plan {
-    /// The fields at this depth, and what is below them.
+    /// Compiles the fields at this nesting depth, recursively.
     fn structure(&self, depth: usize, lines: &mut Peekable<Lines<'_>>) -> Box<[Step]> {
         let (mut steps, mut tagged) = (Vec::new(), Vec::new());
-        while let Some(line) = lines.next_if(|line| dots(line) == depth) {
+        while let Some(line) = lines.next_if(|line| nesting_depth(line) == depth) {
             let mut words = line.split(' ').skip(2);
             let kind = words.next().unwrap_or_default();
-            let is_there = words
+            let is_present = words
                 .next()
-                .is_some_and(|versions| range(versions).contains(&self.version));
+                .is_some_and(|versions| parse_range(versions).contains(&self.version));
             let (mut is_nullable, mut tag) = (false, None);
             for word in words {
                 match word.split_once('=') {
-                    Some(("null", versions)) => is_nullable = range(versions).contains(&self.version),
+                    Some(("null", versions)) => is_nullable = parse_range(versions).contains(&self.version),
                     Some(("tag", text)) => {
                         let (number, versions) = text.split_once('@').unwrap_or((text, "0+"));
-                        tag = range(versions)
+                        tag = parse_range(versions)
                             .contains(&self.version)
                             .then(|| number.parse().ok())
                             .flatten();
@@ -112,16 +112,16 @@ impl Plan {
                 true => self.structure(depth + 1, lines),
                 false => Box::default(),
             };
-            if !is_there {
+            if !is_present {
                 continue;
             }
             match tag {
                 Some(tag) => {
                     let mut alone = Vec::new();
-                    add(&mut alone, kind, is_nullable, inner);
+                    add_field(&mut alone, kind, is_nullable, inner);
                     tagged.push((tag, alone.into()));
                 }
-                None => add(&mut steps, kind, is_nullable, inner),
+                None => add_field(&mut steps, kind, is_nullable, inner),
             }
         }
         if self.flexible {
@@ -131,22 +131,22 @@ impl Plan {
     }
 }
 
-/// Adds a field; those of fixed sizes become one step.
-fn add(steps: &mut Vec<Step>, kind: &str, is_nullable: bool, inner: Box<[Step]>) {
+/// Appends the step for a field. Adjacent fixed-size fields are merged.
+fn add_field(steps: &mut Vec<Step>, kind: &str, is_nullable: bool, inner: Box<[Step]>) {
     let step = match kind {
         _ if kind.starts_with("[]") => {
             let mut element = inner.into_vec();
             if kind != "[]{}" {
-                add(&mut element, &kind[2..], false, Box::default());
+                add_field(&mut element, &kind[2..], false, Box::default());
             }
             Step::Array {
-                least: element.iter().map(least).sum(),
+                min_size: element.iter().map(min_size).sum(),
                 element: element.into(),
             }
         }
         "{}" if is_nullable => Step::Optional(inner),
         "{}" => {
-            inner.into_iter().for_each(|step| push(steps, step));
+            inner.into_iter().for_each(|step| push_merged(steps, step));
             return;
         }
         "string" => Step::Bytes { is_short: true },
@@ -162,10 +162,10 @@ fn add(steps: &mut Vec<Step>, kind: &str, is_nullable: bool, inner: Box<[Step]>)
             fields: 1,
         },
     };
-    push(steps, step);
+    push_merged(steps, step);
 }
 
-fn push(steps: &mut Vec<Step>, step: Step) {
+fn push_merged(steps: &mut Vec<Step>, step: Step) {
     match (steps.last_mut(), step) {
         (
             Some(Step::Fixed { bytes, fields }),
@@ -181,20 +181,20 @@ fn push(steps: &mut Vec<Step>, step: Step) {
     }
 }
 
-/// The fewest bytes that a step takes; lengths and counts may be compact.
-fn least(step: &Step) -> u32 {
+/// Minimum encoded size of a step. A compact length takes one byte.
+fn min_size(step: &Step) -> u32 {
     match step {
         Step::Fixed { bytes, .. } => *bytes,
         _ => 1,
     }
 }
 
-fn dots(line: &str) -> usize {
+fn nesting_depth(line: &str) -> usize {
     line.bytes().take_while(|byte| *byte == b'.').count()
 }
 
-/// `3`, `3-9` or `3+`.
-fn range(text: &str) -> RangeInclusive<i16> {
+/// Parses a version range: `3`, `3-9` or `3+`.
+fn parse_range(text: &str) -> RangeInclusive<i16> {
     let version = |text: &str| text.parse().unwrap_or(i16::MAX);
     match text.split_once('-') {
         _ if text.ends_with('+') => version(text.trim_end_matches('+'))..=i16::MAX,

@@ -25,7 +25,7 @@ fn check(version: i16, bytes: &[u8]) -> Result<(), DecodeError> {
 }
 
 #[test]
-fn a_count_needs_its_elements() {
+fn rejects_array_length_exceeding_input() {
     for version in [4, 7] {
         let whole = request(version);
         assert_eq!(check(version, &whole), Ok(()), "{version}");
@@ -48,7 +48,7 @@ fn a_count_needs_its_elements() {
         matches!(refused, Err(DecodeError::TooManyElements { .. })),
         "{refused:?}"
     );
-    // As many elements as there are bytes, each of which needs more.
+    // 100 elements in 100 bytes, although each element needs several bytes.
     let bytes = [&100_i32.to_be_bytes()[..], &[0; 100]].concat();
     assert_eq!(
         check(4, &bytes),
@@ -57,8 +57,8 @@ fn a_count_needs_its_elements() {
 }
 
 #[test]
-fn a_tagged_field_has_the_length_that_it_claims() {
-    // ApiVersions 3: two names; Fetch 12 and up: ClusterId at tag 0.
+fn rejects_tagged_field_with_wrong_length() {
+    // Fetch v12 and later have ClusterId at tag 0.
     let fetch = ApiKey::Fetch as i16;
     let head = [&[0; 4 + 4 + 4 + 4 + 1 + 4 + 4][..], &[1, 1, 1]].concat();
     let with = |tags: &[u8]| check_request(fetch, 12, &[&head[..], tags].concat(), 1000);
@@ -73,7 +73,7 @@ fn a_tagged_field_has_the_length_that_it_claims() {
 }
 
 #[test]
-fn fields_are_counted_and_versions_known() {
+fn rejects_too_many_fields_and_unknown_versions() {
     let limit = 3;
     assert_eq!(
         check_request(KEY, 7, &request(7), limit),

@@ -1,47 +1,46 @@
 //! Validates a message against its schema's steps, without decoding it.
 //!
-//! It reads lengths as the codec does, and refuses the few encodings that the codec and Kafka take differently: after any
-//! of them the codec would find counts where this walk has seen something else.
+//! Lengths are read exactly as the codec reads them. The few encodings that the codec and Kafka interpret differently
+//! are rejected, because the codec would then read counts that were never validated.
 
 use super::plan::Step;
 use crate::reader::DecodeError;
 
-/// Whether these bytes begin with a message of these steps and of so many fields at most.
+/// Checks that `bytes` start with a message that matches `steps` and has at most `max_fields` fields.
 pub(super) fn walk(steps: &[Step], flexible: bool, bytes: &[u8], max_fields: usize) -> Result<(), DecodeError> {
-    Walk {
+    Validator {
         bytes,
         flexible,
-        fields: max_fields,
+        fields_left: max_fields,
         max_fields,
     }
     .steps(steps)
 }
 
-struct Walk<'a> {
-    /// What is left.
+struct Validator<'a> {
+    /// The unread input.
     bytes: &'a [u8],
     flexible: bool,
-    /// As many more there may be.
-    fields: usize,
+    fields_left: usize,
     max_fields: usize,
 }
 
-impl Walk<'_> {
+impl Validator<'_> {
     fn steps(&mut self, steps: &[Step]) -> Result<(), DecodeError> {
         for step in steps {
             match step {
                 Step::Fixed { bytes, fields } => {
-                    self.count(*fields as usize)?;
+                    self.count_fields(*fields as usize)?;
                     self.skip(*bytes as usize)?;
                 }
                 Step::Bytes { is_short } => {
-                    self.count(2)?;
+                    self.count_fields(2)?;
                     let length = self.length(*is_short)?;
                     self.skip(length.unwrap_or(0))?;
                 }
-                Step::Array { least, element } => {
-                    self.count(1)?;
-                    self.array(*least as usize, element)?;
+                Step::Array { min_size, element } => {
+                    self.count_fields(1)?;
+                    self.array(*min_size as usize, element)?;
                 }
                 Step::Optional(inner) => match self.byte()? as i8 {
                     1 => self.steps(inner)?,
@@ -54,16 +53,16 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn array(&mut self, least: usize, element: &[Step]) -> Result<(), DecodeError> {
+    fn array(&mut self, min_size: usize, element: &[Step]) -> Result<(), DecodeError> {
         let Some(count) = self.length(false)? else {
             return Ok(());
         };
-        let limit = self.bytes.len() / least.max(1);
+        let limit = self.bytes.len() / min_size.max(1);
         if count > limit {
             return Err(DecodeError::TooManyElements { count, limit });
         }
         if let [Step::Fixed { bytes, fields }] = element {
-            self.count(count.saturating_mul(*fields as usize))?;
+            self.count_fields(count.saturating_mul(*fields as usize))?;
             return self.skip(count * *bytes as usize);
         }
         for _ in 0..count {
@@ -73,21 +72,22 @@ impl Walk<'_> {
     }
 
     fn tags(&mut self, known: &[(u32, Box<[Step]>)]) -> Result<(), DecodeError> {
-        // As a rule there are none.
+        // Fast path: no tagged fields.
         if let [0, rest @ ..] = self.bytes {
             self.bytes = rest;
             return Ok(());
         }
         for _ in 0..self.varint()? {
-            self.count(3)?;
+            self.count_fields(3)?;
             let tag = self.varint()?;
             let length = self.varint()? as usize;
-            let behind = self.left_after(length)?;
+            let remaining = self.left_after(length)?;
             match known.iter().find(|(number, _)| *number == tag) {
                 Some((_, steps)) => {
                     self.steps(steps)?;
-                    // Whoever knows the tag reads the field, all others skip the length: both must end at the same place.
-                    if self.bytes.len() != behind {
+                    // Decoders that know the tag parse the field, while others skip its length. Both must reach the
+                    // same position.
+                    if self.bytes.len() != remaining {
                         return Err(DecodeError::TagLength { tag, length });
                     }
                 }
@@ -116,7 +116,7 @@ impl Walk<'_> {
 
     #[inline]
     fn varint(&mut self) -> Result<u32, DecodeError> {
-        // As a rule it has one byte.
+        // Fast path: a single byte.
         if let [byte @ 0..0x80, rest @ ..] = self.bytes {
             self.bytes = rest;
             return Ok((*byte).into());
@@ -136,9 +136,9 @@ impl Walk<'_> {
         Err(DecodeError::VarintTooLong)
     }
 
-    fn count(&mut self, fields: usize) -> Result<(), DecodeError> {
+    fn count_fields(&mut self, fields: usize) -> Result<(), DecodeError> {
         let limit = self.max_fields;
-        self.fields = (self.fields.checked_sub(fields)).ok_or(DecodeError::TooManyFields { limit })?;
+        self.fields_left = (self.fields_left.checked_sub(fields)).ok_or(DecodeError::TooManyFields { limit })?;
         Ok(())
     }
 
@@ -162,7 +162,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// The bytes that are left after so many.
+    /// The number of bytes that would remain after reading `needed` bytes.
     fn left_after(&self, needed: usize) -> Result<usize, DecodeError> {
         let left = self.bytes.len();
         left.checked_sub(needed).ok_or(DecodeError::Truncated { needed, left })

@@ -19,19 +19,19 @@ api!(
 );
 
 structures! {
-    /// Asks for groups of one coordinator.
+    /// Describes groups that share a coordinator.
     StreamsGroupDescribeRequest {
         group_ids: Vec<Arc<str>>,
         include_authorized_operations: bool,
     }
 
-    /// The groups that were asked for.
+    /// Has one entry per requested group.
     StreamsGroupDescribeResponse {
         throttle_time_ms: i32,
         groups: Vec<DescribedGroup>,
     }
 
-    /// A group, or why it is not described.
+    /// A group's description, or an error.
     DescribedGroup {
         error_code: i16,
         error_message: Option<Arc<str>>,
@@ -41,7 +41,7 @@ structures! {
         assignment_epoch: i32,
         topology: Option<DescribedTopology>,
         members: Vec<DescribedMember>,
-        /// The least number where they were not asked for.
+        /// `i32::MIN` if not requested.
         authorized_operations: i32,
     }
 
@@ -75,13 +75,13 @@ structures! {
         assignor_name: Option<Arc<str>>,
     }
 
-    /// A group's topology; once the group is ready, with the partitions that its internal topics have.
+    /// A group's topology. Includes the partition counts of internal topics once the group is ready.
     DescribedTopology {
         epoch: i32,
         subtopologies: Option<Vec<DescribedSubtopology>>,
     }
 
-    /// A part of it.
+    /// The input, output and changelog topics of a subtopology.
     DescribedSubtopology {
         subtopology_id: Arc<str>,
         source_topics: Vec<Arc<str>>,
@@ -109,7 +109,7 @@ structures! {
         is_classic: bool,
     }
 
-    /// A member's tasks. The record of its target has them in the same form.
+    /// A member's tasks. The target assignment record uses the same encoding.
     Assignment {
         active_tasks: Vec<TaskIds>,
         standby_tasks: Vec<TaskIds>,
@@ -118,7 +118,7 @@ structures! {
 }
 
 impl DescribedGroup {
-    /// What stands for a group that is not described.
+    /// Creates an error entry for a group.
     pub fn refused(group_id: &Arc<str>, error_code: i16, error_message: Option<&str>) -> Self {
         Self {
             error_code,

@@ -1,6 +1,6 @@
-//! The fields of flexible messages, and structures of them.
+//! Encoding of fields and structures in flexible message versions.
 //!
-//! Invariant: reading never panics, and takes memory only for elements that it has read.
+//! Invariant: decoding never panics, and allocates only for elements that it has read.
 
 use std::sync::Arc;
 
@@ -8,16 +8,15 @@ use bytes::{BufMut, Bytes};
 
 use crate::reader::{DecodeError, Reader};
 
-/// Kafka reads no longer string.
+/// Kafka rejects longer strings.
 const MAX_STRING_BYTES: usize = i16::MAX as usize;
 
-/// What stands in a flexible message.
+/// A type that can be encoded in a flexible message.
 pub trait Field: Sized {
-    /// Takes it off the front of `bytes`.
+    /// Decodes a value and advances `bytes`.
     fn read(bytes: &mut Bytes) -> Result<Self, DecodeError>;
-    /// Appends it.
     fn write(&self, out: &mut impl BufMut);
-    /// How many bytes that appends.
+    /// The encoded size in bytes.
     fn size(&self) -> usize;
 }
 
@@ -55,7 +54,7 @@ impl Field for bool {
     }
 }
 
-/// What is longer than a string may be is not read, and is cut where it is written.
+/// Overlong strings are rejected when read and truncated when written.
 impl Field for Arc<str> {
     fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
         let text = Reader::new(bytes, true).string()?;
@@ -96,12 +95,12 @@ impl<T: Field> Field for Vec<T> {
     }
 }
 
-/// What may be null.
+/// A field type that has a null encoding.
 pub trait Nullable: Field {
-    /// The one byte of a null.
+    /// The byte that encodes null.
     const NULL: i8;
-    /// Whether a byte says that it is there. Else its length does.
-    const IS_ANNOUNCED: bool = false;
+    /// Whether a presence byte precedes a non-null value. Otherwise the length prefix encodes null.
+    const HAS_PRESENCE_BYTE: bool = false;
 }
 
 impl Nullable for Arc<str> {
@@ -115,7 +114,7 @@ impl<T: Field> Nullable for Vec<T> {
 impl<T: Nullable> Field for Option<T> {
     fn read(bytes: &mut Bytes) -> Result<Self, DecodeError> {
         let is_null = bytes.first() == Some(&T::NULL.cast_unsigned());
-        if is_null || T::IS_ANNOUNCED {
+        if is_null || T::HAS_PRESENCE_BYTE {
             i8::read(bytes)?;
         }
         (!is_null).then(|| T::read(bytes)).transpose()
@@ -125,7 +124,7 @@ impl<T: Nullable> Field for Option<T> {
         let Some(value) = self else {
             return out.put_i8(T::NULL);
         };
-        if T::IS_ANNOUNCED {
+        if T::HAS_PRESENCE_BYTE {
             out.put_i8(1);
         }
         value.write(out);
@@ -133,11 +132,11 @@ impl<T: Nullable> Field for Option<T> {
 
     fn size(&self) -> usize {
         self.as_ref()
-            .map_or(1, |value| usize::from(T::IS_ANNOUNCED) + value.size())
+            .map_or(1, |value| usize::from(T::HAS_PRESENCE_BYTE) + value.size())
     }
 }
 
-/// A length is written one higher, as an unsigned varint.
+/// Writes a compact length: `length + 1` as an unsigned varint.
 fn write_length(length: usize, out: &mut impl BufMut) {
     let mut rest = length + 1;
     while rest >= 0x80 {
@@ -151,7 +150,7 @@ fn length_size(length: usize) -> usize {
     (length + 1).ilog2() as usize / 7 + 1
 }
 
-/// Structures whose fields stand in the order given. Tagged fields are skipped.
+/// Defines structs whose fields are encoded in declaration order. Tagged fields are skipped.
 macro_rules! structures {
     ($($(#[$doc:meta])* $name:ident { $($(#[$of_field:meta])* $field:ident: $kind:ty,)* })*) => {$(
         $(#[$doc])*
@@ -181,12 +180,12 @@ macro_rules! structures {
 
         impl $crate::streams::field::Nullable for $name {
             const NULL: i8 = -1;
-            const IS_ANNOUNCED: bool = true;
+            const HAS_PRESENCE_BYTE: bool = true;
         }
     )*};
 }
 
-/// Gives a request and its response, of one version, the codec's traits.
+/// Implements the codec's traits for one version of a request and its response.
 macro_rules! api {
     ($key:expr, $version:expr, $request:ident, $response:ident) => {
         impl kafka_protocol::protocol::Request for $request {

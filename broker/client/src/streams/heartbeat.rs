@@ -14,16 +14,16 @@ api!(
 api!(message StreamsGroupHeartbeatResponseV1, 1, 1);
 
 structures! {
-    /// A member joins, goes on or leaves. What is null is as it was.
+    /// Joins, stays in or leaves a group. Null fields are unchanged since the last heartbeat.
     StreamsGroupHeartbeatRequest {
         group_id: Arc<str>,
         member_id: Arc<str>,
-        /// 0 joins, −1 leaves, −2 leaves a static member's place open.
+        /// 0 to join, −1 to leave, −2 for a static member that leaves temporarily.
         member_epoch: i32,
         endpoint_information_epoch: i32,
         instance_id: Option<Arc<str>>,
         rack_id: Option<Arc<str>>,
-        /// −1 where it is as it was.
+        /// −1 if unchanged.
         rebalance_timeout_ms: i32,
         topology: Option<Topology>,
         active_tasks: Option<Vec<TaskIds>>,
@@ -37,7 +37,7 @@ structures! {
         shutdown_application: bool,
     }
 
-    /// What a member is to do. What is null is as it was.
+    /// A member's epoch and assignment. Null fields are unchanged since the last heartbeat.
     StreamsGroupHeartbeatResponse {
         throttle_time_ms: i32,
         error_code: i16,
@@ -55,7 +55,7 @@ structures! {
         partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
     }
 
-    /// The response of version 1, whose request is that of version 0.
+    /// The version 1 response. The request is the same as in version 0.
     StreamsGroupHeartbeatResponseV1 {
         throttle_time_ms: i32,
         error_code: i16,
@@ -74,13 +74,13 @@ structures! {
         partitions_by_user_endpoint: Option<Vec<EndpointPartitions>>,
     }
 
-    /// Which topics the parts of an application read and write. A group's record has it in the same form.
+    /// The topics that each subtopology reads and writes. The group's topology record uses the same encoding.
     Topology {
         epoch: i32,
         subtopologies: Vec<Subtopology>,
     }
 
-    /// A part of an application: it has a task for each partition that it reads.
+    /// A part of a topology, with one task per input partition.
     Subtopology {
         subtopology_id: Arc<str>,
         source_topics: Vec<Arc<str>>,
@@ -91,17 +91,17 @@ structures! {
         copartition_groups: Vec<CopartitionGroup>,
     }
 
-    /// A topic that the broker makes for an application.
+    /// An internal topic that the broker creates for an application.
     TopicInfo {
         name: Arc<str>,
-        /// 0 where the broker decides.
+        /// 0 lets the broker choose.
         partitions: i32,
         /// 0 for the broker's default.
         replication_factor: i16,
         topic_configs: Vec<KeyValue>,
     }
 
-    /// Topics that need the same number of partitions, by their places in the lists of their subtopology.
+    /// Topics that need the same partition count, as indexes into their subtopology's lists.
     CopartitionGroup {
         source_topics: Vec<i16>,
         source_topic_regex: Vec<i16>,
@@ -127,19 +127,19 @@ structures! {
         port: u16,
     }
 
-    /// A property of a topic, or a tag of a client.
+    /// A topic config or a client tag.
     KeyValue {
         key: Arc<str>,
         value: Arc<str>,
     }
 
-    /// Something that holds for a member or its group, and is no error.
+    /// A non-fatal condition of a member or its group.
     Status {
         status_code: i8,
         status_detail: Arc<str>,
     }
 
-    /// The partitions whose state one member has.
+    /// The partitions whose state is hosted at one member's endpoint.
     EndpointPartitions {
         user_endpoint: Endpoint,
         active_partitions: Vec<TopicPartitions>,
@@ -156,15 +156,15 @@ structures! {
 impl Status {
     /// The member's topology is older than its group's.
     pub const STALE_TOPOLOGY: i8 = 0;
-    /// Topics that the application reads are not there.
+    /// Source topics do not exist.
     pub const MISSING_SOURCE_TOPICS: i8 = 1;
     /// Topics do not have the number of partitions that they need.
     pub const INCORRECTLY_PARTITIONED_TOPICS: i8 = 2;
-    /// Topics that the broker makes are not there yet.
+    /// Internal topics have not been created yet.
     pub const MISSING_INTERNAL_TOPICS: i8 = 3;
-    /// A member has asked that all stop.
+    /// A member has requested a shutdown of the whole application.
     pub const SHUTDOWN_APPLICATION: i8 = 4;
-    /// The group's tasks are assigned later.
+    /// Task assignment is postponed.
     pub const ASSIGNMENT_DELAYED: i8 = 5;
     /// The member lacks a client tag that its group requires. From version 1 on.
     pub const MISSING_CLIENT_TAGS: i8 = 6;

@@ -1,8 +1,8 @@
 //! The messages of streams groups (KIP-1071), which the codec crate lacks, with their API keys. A type is of version 0 unless its
 //! name ends in `V1`.
 //!
-//! They have the codec's traits, so they are looked at, sent and answered as its own are. Unlike its own they hold no slice of
-//! the frame that they were read from.
+//! They implement the codec's traits, so they are validated and sent like its own messages. Unlike those, they do not
+//! keep the frame's buffer alive.
 
 mod describe;
 mod field;

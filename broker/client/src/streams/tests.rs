@@ -1,4 +1,4 @@
-//! The messages against the table of Kafka's schemas, and against bytes that are none.
+//! Tests the streams messages against Kafka's schemas and with malformed input.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -9,9 +9,9 @@ use super::*;
 use crate::DecodeError;
 use crate::schema::{check_request, check_response};
 
-/// What is written has the size that was said, ends where Kafka's schema does, and is read back. No part of it is read, and no
-/// change of a byte panics.
-fn check<T: Field + Debug + PartialEq>(message: &T, by_schema: impl Fn(&[u8]) -> Result<(), DecodeError>) {
+/// Checks that a message has its computed size, matches Kafka's schema and round-trips. Every truncation must be
+/// rejected, and corrupt bytes must not panic.
+fn check_round_trip<T: Field + Debug + PartialEq>(message: &T, by_schema: impl Fn(&[u8]) -> Result<(), DecodeError>) {
     let mut bytes = BytesMut::new();
     message.write(&mut bytes);
     let bytes = bytes.freeze();
@@ -49,7 +49,7 @@ fn endpoint() -> Option<Endpoint> {
 }
 
 #[test]
-fn heartbeats_are_as_the_schema_says() {
+fn heartbeat_messages_match_schema() {
     let subtopologies = vec![Subtopology {
         source_topics: vec!["in".into()],
         state_changelog_topics: topics(),
@@ -74,7 +74,7 @@ fn heartbeats_are_as_the_schema_says() {
         ..StreamsGroupHeartbeatRequest::default()
     };
     for request in [request, StreamsGroupHeartbeatRequest::default()] {
-        check(&request, |bytes| check_request(STREAMS_GROUP_HEARTBEAT, 0, bytes, 1000));
+        check_round_trip(&request, |bytes| check_request(STREAMS_GROUP_HEARTBEAT, 0, bytes, 1000));
     }
     let response = StreamsGroupHeartbeatResponse {
         status: Some(vec![Status::default()]),
@@ -85,16 +85,16 @@ fn heartbeats_are_as_the_schema_says() {
         }]),
         ..StreamsGroupHeartbeatResponse::default()
     };
-    check(&response, |bytes| check_response(STREAMS_GROUP_HEARTBEAT, 0, bytes));
+    check_round_trip(&response, |bytes| check_response(STREAMS_GROUP_HEARTBEAT, 0, bytes));
 }
 
 #[test]
-fn descriptions_are_as_the_schema_says() {
+fn describe_messages_match_schema() {
     let request = StreamsGroupDescribeRequest {
         group_ids: vec!["a".into(), "".into()],
         include_authorized_operations: true,
     };
-    check(&request, |bytes| check_request(STREAMS_GROUP_DESCRIBE, 0, bytes, 1000));
+    check_round_trip(&request, |bytes| check_request(STREAMS_GROUP_DESCRIBE, 0, bytes, 1000));
     let subtopologies = Some(vec![DescribedSubtopology {
         state_changelog_topics: topics(),
         ..DescribedSubtopology::default()
@@ -118,11 +118,11 @@ fn descriptions_are_as_the_schema_says() {
         throttle_time_ms: 0,
         groups: vec![group, DescribedGroup::refused(&"b".into(), 69, Some("no"))],
     };
-    check(&response, |bytes| check_response(STREAMS_GROUP_DESCRIBE, 0, bytes));
+    check_round_trip(&response, |bytes| check_response(STREAMS_GROUP_DESCRIBE, 0, bytes));
 }
 
 #[test]
-fn what_is_claimed_and_not_there_or_too_long_is_refused() {
+fn rejects_oversized_array_and_string_lengths() {
     let mut claim = Bytes::from_static(&[0xff, 0xff, 0xff, 0xff, 0x07, 0]);
     let read = Vec::<Subtopology>::read(&mut claim);
     assert!(matches!(read, Err(DecodeError::TooManyElements { .. })));

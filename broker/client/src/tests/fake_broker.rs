@@ -1,4 +1,5 @@
-//! One broker, number 1, of one topic, all of whose partitions it leads: versions and metadata it answers itself.
+//! A fake broker with id 1 that leads all partitions of one topic. It handles ApiVersions, Metadata and DescribeLogDirs
+//! itself.
 
 use kafka_protocol::messages::api_versions_response::{ApiVersion, ApiVersionsResponse};
 use kafka_protocol::messages::describe_log_dirs_response::{
@@ -18,12 +19,12 @@ use tokio::net::{TcpListener, TcpStream};
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::{text, topic_name};
+use crate::{str_bytes, topic_name};
 use node::config::HostPort;
 use node::fault::{PartitionFault, TAG};
 
-/// The versions that it speaks: all with topics by name.
-const SERVED: [(ApiKey, i16); 7] = [
+/// All of these versions identify topics by name.
+const SUPPORTED_VERSIONS: [(ApiKey, i16); 7] = [
     (ApiKey::ApiVersions, 0),
     (ApiKey::Metadata, 8),
     (ApiKey::ListOffsets, 5),
@@ -34,45 +35,44 @@ const SERVED: [(ApiKey, i16); 7] = [
 ];
 const UNSUPPORTED_VERSION: i16 = 35;
 
-/// A broker in this process.
 pub(super) struct FakeBroker {
     pub(super) address: HostPort,
-    serving: tokio::task::JoinHandle<()>,
+    task: tokio::task::JoinHandle<()>,
 }
 
 impl Drop for FakeBroker {
     fn drop(&mut self) {
-        self.serving.abort();
+        self.task.abort();
     }
 }
 
 impl FakeBroker {
-    /// Serves a topic of so many partitions; `answer` answers what is neither versions nor metadata.
-    pub(super) async fn start(topic: &'static str, partitions: i32, answer: fn(&RequestKind) -> ResponseKind) -> Self {
-        FakeBroker::start_with_trouble(topic, partitions, None, answer).await
+    /// Starts the broker. `handler` responds to the requests that it does not handle itself.
+    pub(super) async fn start(topic: &'static str, partitions: i32, handler: fn(&RequestKind) -> ResponseKind) -> Self {
+        FakeBroker::start_with_fault(topic, partitions, None, handler).await
     }
 
-    /// The same, with a partition that it says is out of service.
-    pub(super) async fn start_with_trouble(
+    /// Like `start`, but DescribeLogDirs reports a fault for one partition.
+    pub(super) async fn start_with_fault(
         topic: &'static str,
         partitions: i32,
-        trouble: Option<(i32, PartitionFault)>,
-        answer: fn(&RequestKind) -> ResponseKind,
+        fault: Option<(i32, PartitionFault)>,
+        handler: fn(&RequestKind) -> ResponseKind,
     ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
-        let serving = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let trouble = trouble.clone();
+                let fault = fault.clone();
                 tokio::spawn(async move {
-                    // The client ends it.
+                    // Ends with an error when the client disconnects.
                     let _ = serve(stream, |request| match request {
                         RequestKind::Metadata(_) => ResponseKind::Metadata(metadata(topic, partitions, port)),
                         RequestKind::DescribeLogDirs(_) => {
-                            ResponseKind::DescribeLogDirs(log_dirs(topic, trouble.as_ref()))
+                            ResponseKind::DescribeLogDirs(log_dirs(topic, fault.as_ref()))
                         }
-                        other => answer(other),
+                        other => handler(other),
                     })
                     .await;
                 });
@@ -83,7 +83,7 @@ impl FakeBroker {
                 host: "127.0.0.1".to_owned(),
                 port,
             },
-            serving,
+            task,
         }
     }
 }
@@ -128,7 +128,10 @@ messages!(
     Metadata(MetadataRequest, MetadataResponse)
 );
 
-pub(super) async fn serve(mut stream: TcpStream, answer: impl Fn(&RequestKind) -> ResponseKind) -> std::io::Result<()> {
+pub(super) async fn serve(
+    mut stream: TcpStream,
+    handler: impl Fn(&RequestKind) -> ResponseKind,
+) -> std::io::Result<()> {
     loop {
         let length = stream.read_i32().await?;
         let mut frame = vec![0; usize::try_from(length).unwrap()];
@@ -139,15 +142,15 @@ pub(super) async fn serve(mut stream: TcpStream, answer: impl Fn(&RequestKind) -
         let header = RequestHeader::decode(&mut frame, key.request_header_version(version)).unwrap();
         let mut body = BytesMut::new();
         if key == ApiKey::ApiVersions {
-            // It is an old broker: first it says so.
+            // Act as an old broker, which only supports ApiVersions v0.
             let code = if version > 0 { UNSUPPORTED_VERSION } else { 0 };
             versions(code).encode(&mut body, 0).unwrap();
         } else {
             let request = RequestKind::decode(key, &mut frame, version);
-            answer(&request).encode(&mut body, version);
+            handler(&request).encode(&mut body, version);
         }
         let mut out = BytesMut::new();
-        // Newer headers have tagged fields, here none.
+        // Flexible headers end with an empty tagged field section.
         let tags = &[0][..usize::from(key.response_header_version(version) > 0)];
         out.put_i32((4 + tags.len() + body.len()) as i32);
         out.put_i32(header.correlation_id);
@@ -166,14 +169,14 @@ fn versions(code: i16) -> ApiVersionsResponse {
     };
     ApiVersionsResponse::default()
         .with_error_code(code)
-        .with_api_keys(SERVED.into_iter().map(api).collect())
+        .with_api_keys(SUPPORTED_VERSIONS.into_iter().map(api).collect())
 }
 
 pub(super) fn metadata(topic: &str, partitions: i32, port: u16) -> MetadataResponse {
     let id = BrokerId(1);
     let broker = MetadataResponseBroker::default()
         .with_node_id(id)
-        .with_host(text("127.0.0.1"))
+        .with_host(str_bytes("127.0.0.1"))
         .with_port(port.into());
     let partition = |index| {
         MetadataResponsePartition::default()
@@ -191,14 +194,14 @@ pub(super) fn metadata(topic: &str, partitions: i32, port: u16) -> MetadataRespo
         .with_topics(vec![topic])
 }
 
-fn log_dirs(topic: &str, trouble: Option<&(i32, PartitionFault)>) -> DescribeLogDirsResponse {
-    let partition = |(index, trouble): &(i32, PartitionFault)| {
+fn log_dirs(topic: &str, fault: Option<&(i32, PartitionFault)>) -> DescribeLogDirsResponse {
+    let partition = |(index, fault): &(i32, PartitionFault)| {
         DescribeLogDirsPartition::default()
             .with_partition_index(*index)
-            .with_unknown_tagged_fields([(TAG, trouble.tagged())].into())
+            .with_unknown_tagged_fields([(TAG, fault.tagged())].into())
     };
     let topic = DescribeLogDirsTopic::default()
         .with_name(topic_name(topic))
-        .with_partitions(trouble.iter().copied().map(partition).collect());
+        .with_partitions(fault.iter().copied().map(partition).collect());
     DescribeLogDirsResponse::default().with_results(vec![DescribeLogDirsResult::default().with_topics(vec![topic])])
 }

@@ -20,7 +20,7 @@ enum PausedAfter {
     Request,
 }
 
-async fn fails_over(bootstrap: &[usize], paused_after: PausedAfter) {
+async fn assert_fails_over(bootstrap: &[usize], paused_after: PausedAfter) {
     let bind = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
     let listeners = [bind().await, bind().await];
     let ports = listeners.each_ref().map(|it| it.local_addr().unwrap().port());
@@ -73,13 +73,13 @@ async fn fails_over(bootstrap: &[usize], paused_after: PausedAfter) {
 }
 
 #[tokio::test]
-async fn requests_do_not_wait_for_their_timeout_at_a_paused_broker() {
+async fn requests_fail_over_from_paused_broker_before_timeout() {
     let all = async {
         tokio::join!(
-            fails_over(&[1, 2], PausedAfter::Start),
-            fails_over(&[2], PausedAfter::Metadata),
-            fails_over(&[2], PausedAfter::Request),
-            fails_over(&[1], PausedAfter::Metadata),
+            assert_fails_over(&[1, 2], PausedAfter::Start),
+            assert_fails_over(&[2], PausedAfter::Metadata),
+            assert_fails_over(&[2], PausedAfter::Request),
+            assert_fails_over(&[1], PausedAfter::Metadata),
         )
     };
     tokio::time::timeout(LONG_TIMEOUT, all).await.unwrap();

@@ -1,4 +1,4 @@
-//! The client against a broker that answers as it is told: what no broker does on purpose.
+//! Tests the client's error handling against a scripted fake broker.
 
 mod fake_broker;
 mod hung;
@@ -23,7 +23,7 @@ use node::fault::{FaultKind, PartitionFault};
 const TOPIC: &str = "t";
 const STORAGE_ERROR: i16 = 56;
 const TIMEOUT: Duration = Duration::from_secs(2);
-/// Of those where to wait for it would be the fault.
+/// For tests that must finish well before the timeout.
 const LONG_TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn cluster(broker: &FakeBroker) -> std::sync::Arc<Cluster> {
@@ -47,14 +47,14 @@ fn batch(offset: i64, value: &str) -> Bytes {
     builder.build()
 }
 
-/// What a fetch asked for has, by partition and offset.
-fn fetched(request: &RequestKind, answer: impl Fn(i32, i64) -> Result<Bytes, i16>) -> ResponseKind {
+/// Builds a Fetch response by calling `respond` with each requested partition and offset.
+fn fetch_response(request: &RequestKind, respond: impl Fn(i32, i64) -> Result<Bytes, i16>) -> ResponseKind {
     let RequestKind::Fetch(request) = request else {
         panic!("{request:?}")
     };
     let data = |partition: &kafka_protocol::messages::fetch_request::FetchPartition| {
         let data = PartitionData::default().with_partition_index(partition.partition);
-        match answer(partition.partition, partition.fetch_offset) {
+        match respond(partition.partition, partition.fetch_offset) {
             Ok(records) => data.with_records(Some(records)),
             Err(code) => data.with_error_code(code),
         }
@@ -68,19 +68,19 @@ fn fetched(request: &RequestKind, answer: impl Fn(i32, i64) -> Result<Bytes, i16
     ResponseKind::Fetch(response)
 }
 
-fn from_the_beginning(partitions: i32, end: Option<i64>) -> BTreeMap<(String, i32), Position> {
+fn start_positions(partitions: i32, end: Option<i64>) -> BTreeMap<(String, i32), Position> {
     (0..partitions)
         .map(|partition| ((TOPIC.to_owned(), partition), Position { next: 0, end }))
         .collect()
 }
 
-/// A partition that never answers ends the reading, though the other goes on; and it is asked in peace.
+/// The consumer fails although the other partition makes progress, and it backs off between retries.
 #[tokio::test]
-async fn a_partition_out_of_service_ends_the_reading_in_time() {
+async fn consumer_times_out_on_offline_partition() {
     static FETCHES: AtomicUsize = AtomicUsize::new(0);
     let broker = FakeBroker::start(TOPIC, 2, |request| {
         FETCHES.fetch_add(1, Ordering::Relaxed);
-        fetched(request, |partition, offset| match partition {
+        fetch_response(request, |partition, offset| match partition {
             0 => Ok(batch(offset, "v")),
             _ => Err(STORAGE_ERROR),
         })
@@ -88,38 +88,38 @@ async fn a_partition_out_of_service_ends_the_reading_in_time() {
     .await;
     let mut consumer = Consumer::start(
         cluster(&broker).await,
-        from_the_beginning(2, None),
+        start_positions(2, None),
         FetchOptions::default(),
     );
     let begin = Instant::now();
     let mut read = 0;
-    let problem = loop {
+    let error = loop {
         match consumer.next().await {
             Ok(Some(chunk)) => read += chunk.decoded.records.len(),
             Ok(None) => panic!("it came to an end"),
-            Err(problem) => break problem,
+            Err(error) => break error,
         }
     };
-    assert_eq!(problem.code(), Some(ErrorCode(STORAGE_ERROR)), "{problem}");
-    assert!(problem.to_string().starts_with("t-1: "), "{problem}");
+    assert_eq!(error.code(), Some(ErrorCode(STORAGE_ERROR)), "{error}");
+    assert!(error.to_string().starts_with("t-1: "), "{error}");
     assert!(
         begin.elapsed() >= TIMEOUT && read > 1,
         "{read} in {:?}",
         begin.elapsed()
     );
-    // Five times a second.
+    // The backoff allows five fetches per second.
     assert!(FETCHES.load(Ordering::Relaxed) < 30, "{FETCHES:?}");
 }
 
-/// Where the broker names the damage nobody waits for better times, and what is whole is read before.
+/// Corruption that the broker reports is not retried.
 #[tokio::test]
-async fn damage_that_is_named_is_told_after_what_is_whole() {
-    let trouble = PartitionFault {
+async fn reports_corruption_after_reading_intact_records() {
+    let fault = PartitionFault {
         kind: FaultKind::Damaged,
         reason: "byte 5".to_owned(),
     };
-    let broker = FakeBroker::start_with_trouble(TOPIC, 2, Some((1, trouble)), |request| {
-        fetched(request, |partition, offset| match partition {
+    let broker = FakeBroker::start_with_fault(TOPIC, 2, Some((1, fault)), |request| {
+        fetch_response(request, |partition, offset| match partition {
             1 if offset > 0 => Err(STORAGE_ERROR),
             _ => Ok(batch(offset, "v")),
         })
@@ -129,27 +129,27 @@ async fn damage_that_is_named_is_told_after_what_is_whole() {
         finish_others: true,
         ..FetchOptions::default()
     };
-    let mut consumer = Consumer::start(cluster(&broker).await, from_the_beginning(2, Some(3)), options);
+    let mut consumer = Consumer::start(cluster(&broker).await, start_positions(2, Some(3)), options);
     let mut read = 0;
-    let problem = loop {
+    let error = loop {
         match consumer.next().await {
             Ok(Some(chunk)) => read += chunk.decoded.records.len(),
             Ok(None) => panic!("it came to an end"),
-            Err(problem) => break problem,
+            Err(error) => break error,
         }
     };
     assert_eq!(read, 4);
-    assert_eq!(problem.to_string(), "t-1 is out of service (damaged): byte 5");
+    assert_eq!(error.to_string(), "t-1 is out of service (damaged): byte 5");
 }
 
-/// A group whose partition only a restart brings back is not waited for.
+/// The lookup is not retried, because a failed partition needs a restart.
 #[tokio::test]
-async fn a_group_without_coordinator_is_told_what_its_partition_has() {
-    let trouble = PartitionFault {
+async fn coordinator_lookup_reports_failed_offsets_partition() {
+    let fault = PartitionFault {
         kind: FaultKind::Failed,
         reason: "a sync failed".to_owned(),
     };
-    let broker = FakeBroker::start_with_trouble("__consumer_offsets", 1, Some((0, trouble)), |request| {
+    let broker = FakeBroker::start_with_fault("__consumer_offsets", 1, Some((0, fault)), |request| {
         let RequestKind::FindCoordinator(_) = request else {
             panic!("{request:?}")
         };
@@ -158,21 +158,20 @@ async fn a_group_without_coordinator_is_told_what_its_partition_has() {
     })
     .await;
     let began = Instant::now();
-    let problem = cluster_with(&broker, LONG_TIMEOUT).await.group("g").await.unwrap_err();
+    let error = cluster_with(&broker, LONG_TIMEOUT).await.group("g").await.unwrap_err();
     assert_eq!(
-        problem.to_string(),
+        error.to_string(),
         "the coordinator of group g needs __consumer_offsets-0, which is out of service (failed): a sync failed"
     );
     assert!(began.elapsed() < LONG_TIMEOUT / 2, "{:?}", began.elapsed());
 }
 
-/// One that is out of service for a while is read when it is back, each record once.
 #[tokio::test]
-async fn a_partition_that_comes_back_is_read_on() {
+async fn consumer_resumes_without_duplicates_after_outage() {
     static FETCHES: AtomicUsize = AtomicUsize::new(0);
     let broker = FakeBroker::start(TOPIC, 2, |request| {
         let fetch = FETCHES.fetch_add(1, Ordering::Relaxed);
-        fetched(request, |partition, offset| match partition {
+        fetch_response(request, |partition, offset| match partition {
             1 if fetch < 4 => Err(STORAGE_ERROR),
             _ => Ok(batch(offset, "v")),
         })
@@ -180,7 +179,7 @@ async fn a_partition_that_comes_back_is_read_on() {
     .await;
     let mut consumer = Consumer::start(
         cluster(&broker).await,
-        from_the_beginning(2, Some(3)),
+        start_positions(2, Some(3)),
         FetchOptions::default(),
     );
     let mut offsets: BTreeMap<i32, Vec<i64>> = BTreeMap::new();
@@ -192,9 +191,9 @@ async fn a_partition_that_comes_back_is_read_on() {
 }
 
 #[tokio::test]
-async fn damage_ends_the_reading_and_says_where() {
+async fn corrupt_batch_error_includes_offset() {
     let broker = FakeBroker::start(TOPIC, 1, |request| {
-        fetched(request, |_, offset| match offset {
+        fetch_response(request, |_, offset| match offset {
             0 => Ok(batch(0, "v")),
             _ => {
                 let mut damaged = batch(offset, "w").to_vec();
@@ -206,22 +205,21 @@ async fn damage_ends_the_reading_and_says_where() {
     .await;
     let mut consumer = Consumer::start(
         cluster(&broker).await,
-        from_the_beginning(1, None),
+        start_positions(1, None),
         FetchOptions::default(),
     );
     assert_eq!(consumer.next().await.unwrap().unwrap().decoded.records.len(), 1);
-    let problem = consumer.next().await.unwrap_err();
+    let error = consumer.next().await.unwrap_err();
     assert!(
-        problem
+        error
             .to_string()
             .starts_with("t-0: cannot read the records from offset 1: the batch is corrupt"),
-        "{problem}"
+        "{error}"
     );
 }
 
-/// Retention may be faster than who reads: what is there is read on.
 #[tokio::test]
-async fn records_that_are_gone_are_passed_over() {
+async fn consumer_skips_records_deleted_by_retention() {
     let broker = FakeBroker::start(TOPIC, 1, |request| match request {
         RequestKind::ListOffsets(_) => {
             let begin = ListOffsetsPartitionResponse::default().with_offset(5);
@@ -230,7 +228,7 @@ async fn records_that_are_gone_are_passed_over() {
                 .with_partitions(vec![begin]);
             ResponseKind::ListOffsets(ListOffsetsResponse::default().with_topics(vec![topic]))
         }
-        fetch => fetched(fetch, |_, offset| match offset {
+        fetch => fetch_response(fetch, |_, offset| match offset {
             0 | 5.. => Ok(batch(offset, "v")),
             _ => Err(ErrorCode::OFFSET_OUT_OF_RANGE.0),
         }),
@@ -238,7 +236,7 @@ async fn records_that_are_gone_are_passed_over() {
     .await;
     let mut consumer = Consumer::start(
         cluster(&broker).await,
-        from_the_beginning(1, Some(7)),
+        start_positions(1, Some(7)),
         FetchOptions::default(),
     );
     let mut offsets = Vec::new();
@@ -248,9 +246,9 @@ async fn records_that_are_gone_are_passed_over() {
     assert_eq!(offsets, [0, 5, 6]);
 }
 
-/// Offsets of those partitions that have them, at once; to ask for all is to wait.
+/// `offsets_at_hand` returns immediately, whereas `offsets` retries and then fails.
 #[tokio::test]
-async fn offsets_at_hand_leave_out_what_is_out_of_service() {
+async fn offset_lookup_returns_per_partition_errors() {
     let broker = FakeBroker::start(TOPIC, 2, |request| {
         let RequestKind::ListOffsets(_) = request else {
             panic!("{request:?}")
@@ -268,19 +266,19 @@ async fn offsets_at_hand_leave_out_what_is_out_of_service() {
     })
     .await;
     let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
-    let asked: Vec<_> = (0..2).map(|it| ((TOPIC.to_owned(), it), OffsetSpec::Latest)).collect();
+    let queries: Vec<_> = (0..2).map(|it| ((TOPIC.to_owned(), it), OffsetSpec::Latest)).collect();
     let begin = Instant::now();
-    let found = cluster.offsets_at_hand(&asked).await.unwrap();
+    let found = cluster.offsets_at_hand(&queries).await.unwrap();
     assert!(begin.elapsed() < LONG_TIMEOUT / 2);
-    assert!(matches!(found[&asked[0].0], Ok(Some(7))));
-    let problem = found[&asked[1].0].as_ref().unwrap_err();
-    assert_eq!(problem.code(), Some(ErrorCode(STORAGE_ERROR)));
+    assert!(matches!(found[&queries[0].0], Ok(Some(7))));
+    let error = found[&queries[1].0].as_ref().unwrap_err();
+    assert_eq!(error.code(), Some(ErrorCode(STORAGE_ERROR)));
     let impatient = self::cluster(&broker).await;
-    assert!(impatient.offsets(&asked, false).await.is_err());
+    assert!(impatient.offsets(&queries, false).await.is_err());
 }
 
 #[tokio::test]
-async fn a_broker_that_there_is_not_is_told_at_once() {
+async fn unknown_broker_id_fails_without_retries() {
     let broker = FakeBroker::start(TOPIC, 1, |request| panic!("{request:?}")).await;
     let cluster = cluster_with(&broker, LONG_TIMEOUT).await;
     let resource = Resource {
@@ -288,14 +286,8 @@ async fn a_broker_that_there_is_not_is_told_at_once() {
         name: "99".to_owned(),
     };
     let begin = Instant::now();
-    let problem = cluster.configs(&resource, false).await.unwrap_err();
-    assert!(
-        matches!(problem, ClientError::UnknownBroker { id: 99, .. }),
-        "{problem}"
-    );
+    let error = cluster.configs(&resource, false).await.unwrap_err();
+    assert!(matches!(error, ClientError::UnknownBroker { id: 99, .. }), "{error}");
     assert!(begin.elapsed() < LONG_TIMEOUT / 2);
-    assert_eq!(
-        problem.to_string(),
-        "broker 99 does not exist; the cluster has brokers 1"
-    );
+    assert_eq!(error.to_string(), "broker 99 does not exist; the cluster has brokers 1");
 }

@@ -1,25 +1,25 @@
-//! Where the copy of a partition stands: what is asked of the source, and what of its answer is appended. Pure.
+//! The position of a mirrored partition: decides which offset to fetch and which batches to append. No I/O.
 //!
-//! A new cursor asks for the last batch that is here once more, and goes on only if the source has the same. Whoever has lost sight of
-//! the source's log, by an error or by another leader on either side, takes a new one.
+//! A new cursor refetches the last local batch, and continues only if the source's batch is identical. After an error,
+//! or a leader change in either cluster, the cursor is replaced.
 //!
-//! Offsets that the source has no batch for become batches without records, for Raft's log has no gaps.
+//! Offset gaps at the source are filled with empty batches, because the Raft log cannot have gaps.
 
 use bytes::Bytes;
 use storage::planted::{Bug, is_planted};
 use storage::record_batch::{BatchError, BatchHeader, HEADER_LEN, Marker, ProducedBatch, verify_crc, without_records};
 
-/// The most offsets that one batch stands for.
-const MAX_OF_A_BATCH: i64 = i32::MAX as i64;
-/// The longest gap, 17 trillion offsets. It takes a segment for each [`MAX_OF_A_BATCH`], until the log's start has passed them.
-const LONGEST_GAP: i64 = 1 << 44;
-/// Where each batch says of which format it is.
+const MAX_BATCH_OFFSETS: i64 = i32::MAX as i64;
+/// About 17 trillion offsets. A gap occupies one segment per [`MAX_BATCH_OFFSETS`] until the log start offset passes
+/// it.
+const MAX_GAP: i64 = 1 << 44;
+/// Byte position of the magic (format version) in a batch.
 const MAGIC_AT: usize = 16;
 
-/// Why nothing of an answer is appended.
+/// Why a fetch response cannot be appended.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Fault {
-    /// It cannot pass.
+pub(crate) enum CursorError {
+    /// Permanent: mirroring of the topic stops.
     #[error("the mirror diverges from the source below offset {0}: the source was truncated, or both were written to")]
     Diverged(i64),
     #[error(
@@ -30,30 +30,29 @@ pub(crate) enum Fault {
     Unreadable(i64, String),
 }
 
-/// Where a copy stands.
 #[derive(Debug, Clone)]
 pub(crate) struct Cursor {
-    /// Of the log here, with all that was given out.
+    /// The local log end offset, including the batches returned for appending.
     end: i64,
-    /// The batch that ends there, until it is compared.
+    /// The last local batch, until it has been compared with the source.
     last: Option<LastBatch>,
     is_compared: bool,
-    /// Only that batch shows that the log is the source's at all.
+    /// The log was taken over, so only a match of `last` proves that it is a copy of the source.
     must_match: bool,
-    /// The source has nothing below.
+    /// The source's log start offset, learned after OFFSET_OUT_OF_RANGE.
     source_start: i64,
 }
 
-/// What is known of the last batch here.
+/// Identifies the last batch of the local log.
 #[derive(Debug, Clone, Copy)]
 enum LastBatch {
     Local(BatchHeader),
-    /// It is only in the remote store. The pointer has its CRC, unless the topic is compacted.
+    /// The batch is only in the remote store. The remote log pointer has its CRC, unless the topic is compacted.
     Remote(Option<u32>),
 }
 
 impl Cursor {
-    /// At the end of a log, whose last batch may be gone.
+    /// Creates a cursor at the log end. `last` is `None` if the log has no batches.
     pub(crate) fn new(end: i64, last: Option<BatchHeader>) -> Self {
         Cursor {
             end,
@@ -66,7 +65,7 @@ impl Cursor {
         }
     }
 
-    /// The same if the last batch is only in the remote store.
+    /// Like `new`, for a last batch that is only in the remote store.
     pub(crate) fn after_remote(end: i64, crc: Option<u32>) -> Self {
         Cursor {
             last: Some(LastBatch::Remote(crc)),
@@ -74,105 +73,111 @@ impl Cursor {
         }
     }
 
-    /// The same for a log that was not copied from this source: it has diverged unless the source has its last batch.
-    pub(crate) fn unproven(self) -> Self {
+    /// For a log that was not copied from this source: it counts as diverged unless the source has its last batch.
+    pub(crate) fn require_match(self) -> Self {
         Cursor {
             must_match: self.last.is_some(),
             ..self
         }
     }
 
-    /// From where to fetch.
+    /// The next fetch offset.
     pub(crate) fn offset(&self) -> i64 {
         (self.end - i64::from(self.last.is_some())).max(self.source_start)
     }
 
-    /// Whether the source's log is known to go on where this one ends.
+    /// Whether the local log has been verified to be a prefix of the source's.
     pub(crate) fn is_compared(&self) -> bool {
         self.is_compared
     }
 
-    /// The source has refused the offset, and begins at `start`.
-    pub(crate) fn refused(&mut self, start: i64) -> Result<(), Fault> {
+    /// Handles OFFSET_OUT_OF_RANGE, given the source's log start offset.
+    pub(crate) fn on_out_of_range(&mut self, start: i64) -> Result<(), CursorError> {
         if self.must_match {
-            return Err(Fault::Diverged(self.end));
+            return Err(CursorError::Diverged(self.end));
         }
         if start <= self.offset() {
-            return Err(Fault::Shorter(self.end));
+            return Err(CursorError::Shorter(self.end));
         }
         self.source_start = start;
         Ok(())
     }
 
-    /// Of what was given out only that below `end` was appended.
-    pub(crate) fn back_to(&mut self, end: i64) {
+    /// Moves back to `end` after only some of the returned batches were appended.
+    pub(crate) fn rewind(&mut self, end: i64) {
         self.end = end;
     }
 
-    /// The batches to append for an answer. `aborts` ends each transaction that is open here: that is done where their markers may have
-    /// been deleted at the source unseen. After an error the cursor is of no use.
-    pub(crate) fn take(
+    /// Turns fetched records into the batches to append. `aborts` supplies abort markers for the open local
+    /// transactions, which are used if the source may have deleted their real markers. After an error, the cursor must
+    /// be discarded.
+    pub(crate) fn advance(
         &mut self,
         mut records: Bytes,
         high_watermark: i64,
         aborts: impl FnOnce() -> Vec<Marker>,
-    ) -> Result<Vec<ProducedBatch>, Fault> {
-        let asked = self.offset();
-        let mut aborts = if asked > self.end { aborts() } else { Vec::new() };
-        let (mut taken, mut has_seen) = (Vec::new(), false);
+    ) -> Result<Vec<ProducedBatch>, CursorError> {
+        let fetch_offset = self.offset();
+        let mut aborts = if fetch_offset > self.end { aborts() } else { Vec::new() };
+        let (mut batches, mut has_seen) = (Vec::new(), false);
         loop {
             let batch = match next_batch(&mut records) {
-                Ok(Some(batch)) if batch.header.next_offset() <= asked => continue,
+                Ok(Some(batch)) if batch.header.next_offset() <= fetch_offset => continue,
                 Ok(Some(batch)) => batch,
-                Err(problem) if taken.is_empty() => return Err(Fault::Unreadable(self.end, problem)),
+                Err(error) if batches.is_empty() => return Err(CursorError::Unreadable(self.end, error)),
                 Ok(None) | Err(_) => break,
             };
             let header = batch.header;
             if std::mem::take(&mut self.must_match) && !self.ends_with(&header) {
-                return Err(Fault::Diverged(self.end));
+                return Err(CursorError::Diverged(self.end));
             }
             if header.base_offset >= self.end {
-                self.fill(header.base_offset, &mut aborts, &mut taken)?;
+                self.fill_gap(header.base_offset, &mut aborts, &mut batches)?;
                 self.end = header.next_offset();
-                taken.push(batch);
+                batches.push(batch);
             } else if header.record_count == 0 && !header.has_producer() {
-                // It stands for a gap.
-                self.fill(header.next_offset(), &mut aborts, &mut taken)?;
+                // An empty batch that fills an offset gap.
+                self.fill_gap(header.next_offset(), &mut aborts, &mut batches)?;
             } else if has_seen {
-                return Err(Fault::Unreadable(self.end, "its offsets decrease".to_owned()));
+                return Err(CursorError::Unreadable(self.end, "its offsets decrease".to_owned()));
             } else if !self.ends_with(&header) {
-                return Err(Fault::Diverged(self.end));
+                return Err(CursorError::Diverged(self.end));
             }
             has_seen = true;
         }
         if !has_seen && high_watermark < self.end {
-            return Err(Fault::Shorter(self.end));
+            return Err(CursorError::Shorter(self.end));
         }
-        if !has_seen && high_watermark == asked {
-            // All of its records are deleted.
-            self.fill(asked, &mut aborts, &mut taken)?;
+        if !has_seen && high_watermark == fetch_offset {
+            // The source has deleted all its records.
+            self.fill_gap(fetch_offset, &mut aborts, &mut batches)?;
         }
-        if has_seen || asked >= self.end {
+        if has_seen || fetch_offset >= self.end {
             (self.last, self.is_compared) = (None, true);
         }
-        Ok(taken)
+        Ok(batches)
     }
 
-    /// Whether this batch of the source is the last one here.
-    fn ends_with(&self, theirs: &BatchHeader) -> bool {
+    /// Whether a source batch matches the last local batch.
+    fn ends_with(&self, source: &BatchHeader) -> bool {
         match self.last {
             None => false,
-            Some(LastBatch::Local(ours)) => is_same(&ours, theirs),
+            Some(LastBatch::Local(local)) => is_same_batch(&local, source),
             Some(LastBatch::Remote(crc)) => {
-                theirs.next_offset() == self.end && (is_cleaned(theirs) || crc.is_none_or(|crc| crc == theirs.crc))
+                source.next_offset() == self.end && (is_compacted(source) || crc.is_none_or(|crc| crc == source.crc))
             }
         }
     }
 
-    /// Gives the offsets up to `until` to these markers, and the rest to nothing.
-    fn fill(&mut self, until: i64, aborts: &mut Vec<Marker>, taken: &mut Vec<ProducedBatch>) -> Result<(), Fault> {
-        if until - self.end > LONGEST_GAP {
-            return Err(Fault::Unreadable(
+    /// Fills the offsets below `until` with the abort markers, then with empty batches.
+    fn fill_gap(
+        &mut self,
+        until: i64,
+        aborts: &mut Vec<Marker>,
+        batches: &mut Vec<ProducedBatch>,
+    ) -> Result<(), CursorError> {
+        if until - self.end > MAX_GAP {
+            return Err(CursorError::Unreadable(
                 self.end,
                 format!("its log resumes only at offset {until}"),
             ));
@@ -181,20 +186,20 @@ impl Cursor {
         for (marker, offset) in aborts.drain(..).zip(deleted) {
             let mut batch = marker.batch(-1);
             (batch.header.base_offset, self.end) = (offset, offset + 1);
-            taken.push(batch);
+            batches.push(batch);
         }
         while self.end < until {
-            let next = until.min(self.end.saturating_add(MAX_OF_A_BATCH));
+            let next = until.min(self.end.saturating_add(MAX_BATCH_OFFSETS));
             let bytes = without_records(self.end, next, -1);
             let header = BatchHeader::parse(&bytes).expect("it was just built");
-            taken.push(ProducedBatch::new(header, bytes));
+            batches.push(ProducedBatch::new(header, bytes));
             self.end = next;
         }
         Ok(())
     }
 }
 
-/// Takes the first batch off an answer, whose last may be cut off.
+/// Splits off and validates the first batch. Returns `None` if it is incomplete.
 fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     if let Some(&magic @ (0 | 1)) = records.get(MAGIC_AT) {
         return Err(format!(
@@ -204,28 +209,28 @@ fn next_batch(records: &mut Bytes) -> Result<Option<ProducedBatch>, String> {
     if records.len() < HEADER_LEN {
         return Ok(None);
     }
-    let said = |problem: BatchError| problem.to_string();
-    let header = BatchHeader::parse(records).map_err(said)?;
+    let to_string = |error: BatchError| error.to_string();
+    let header = BatchHeader::parse(records).map_err(to_string)?;
     if records.len() < header.size() {
         return Ok(None);
     }
-    verify_crc(records, &header).map_err(said)?;
-    header.attributes.codec().map_err(said)?;
-    let most = i64::from(header.last_offset_delta) + 1;
-    let has_offsets = (0..i64::MAX / 2).contains(&header.base_offset) && (1..=MAX_OF_A_BATCH).contains(&most);
-    if !has_offsets || !(0..=most).contains(&i64::from(header.record_count)) {
+    verify_crc(records, &header).map_err(to_string)?;
+    header.attributes.codec().map_err(to_string)?;
+    let span = i64::from(header.last_offset_delta) + 1;
+    let has_offsets = (0..i64::MAX / 2).contains(&header.base_offset) && (1..=MAX_BATCH_OFFSETS).contains(&span);
+    if !has_offsets || !(0..=span).contains(&i64::from(header.record_count)) {
         return Err("a batch has invalid offsets".to_owned());
     }
     Ok(Some(ProducedBatch::new(header, records.split_to(header.size()))))
 }
 
-fn is_cleaned(batch: &BatchHeader) -> bool {
+fn is_compacted(batch: &BatchHeader) -> bool {
     batch.record_count <= batch.last_offset_delta || batch.attributes.has_delete_horizon()
 }
 
-/// Whether both are one batch, of which either side's cleaner may have taken records.
-fn is_same(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
-    let lasting = |it: &BatchHeader| {
+/// Whether two headers belong to the same batch, allowing for compaction in either cluster.
+fn is_same_batch(local: &BatchHeader, source: &BatchHeader) -> bool {
+    let identity = |it: &BatchHeader| {
         let producer = (it.producer_id, it.producer_epoch, it.base_sequence);
         (
             it.base_offset,
@@ -234,11 +239,11 @@ fn is_same(ours: &BatchHeader, theirs: &BatchHeader) -> bool {
             it.attributes.is_control(),
         )
     };
-    lasting(ours) == lasting(theirs)
-        && match (is_cleaned(ours), is_cleaned(theirs)) {
-            (false, false) => ours.crc == theirs.crc,
-            (false, true) => theirs.max_timestamp <= ours.max_timestamp,
-            (true, false) => ours.max_timestamp <= theirs.max_timestamp,
+    identity(local) == identity(source)
+        && match (is_compacted(local), is_compacted(source)) {
+            (false, false) => local.crc == source.crc,
+            (false, true) => source.max_timestamp <= local.max_timestamp,
+            (true, false) => local.max_timestamp <= source.max_timestamp,
             (true, true) => true,
         }
 }

@@ -1,4 +1,4 @@
-//! The log here: how it ends, and what is appended to it.
+//! The local side of a mirrored partition: reads the log's last batch and appends to it.
 
 use std::sync::Arc;
 use std::task::Waker;
@@ -18,28 +18,29 @@ pub(super) struct LocalPartition {
 }
 
 impl LocalPartition {
-    pub(super) fn is(&self, other: &LocalPartition) -> bool {
+    pub(super) fn is_same_leadership(&self, other: &LocalPartition) -> bool {
         Arc::ptr_eq(&self.partition, &other.partition) && self.epoch == other.epoch
     }
 
-    /// A cursor at its end. It reads from the disk. It needs the remote store only to prove a log whose pointer has no CRC.
-    pub(super) fn cursor(&self, node: &Node, is_unproven: bool) -> Result<Cursor, String> {
+    /// Creates a cursor at the log end, reading the last batch from disk. Reads the remote store only to verify a
+    /// taken-over log whose pointer has no CRC.
+    pub(super) fn cursor(&self, node: &Node, is_unverified: bool) -> Result<Cursor, String> {
         let reader = self.partition.reader();
         let end = reader.end();
         if end.offset <= self.partition.log_start_offset() {
             return Ok(Cursor::new(end.offset, None));
         }
-        let unread = |problem: &dyn std::fmt::Display| format!("cannot read the mirror's last batch: {problem}");
+        let read_error = |problem: &dyn std::fmt::Display| format!("cannot read the mirror's last batch: {problem}");
         let bytes = match self
             .partition
             .remote_pointer()
             .filter(|_| end.offset <= reader.start_offset())
         {
             None => {
-                let slice = reader.read(end.offset - 1, end, 1).map_err(|it| unread(&it))?;
-                slice.map(|it| it.read()).transpose().map_err(|it| unread(&it))?
+                let slice = reader.read(end.offset - 1, end, 1).map_err(|it| read_error(&it))?;
+                slice.map(|it| it.read()).transpose().map_err(|it| read_error(&it))?
             }
-            Some(pointer) if pointer.last_batch.crc.is_some() || !is_unproven => {
+            Some(pointer) if pointer.last_batch.crc.is_some() || !is_unverified => {
                 return Ok(Cursor::after_remote(end.offset, pointer.last_batch.crc));
             }
             Some(_) => {
@@ -50,18 +51,19 @@ impl LocalPartition {
                     1,
                     Waker::noop(),
                 );
-                match read.map_err(|it| unread(&it))? {
+                match read.map_err(|it| read_error(&it))? {
                     TieredRead::Remote(batches) => Some(batches.parts.concat()),
                     TieredRead::Local(_) => None,
-                    TieredRead::Pending => return Err(unread(&"it is being downloaded from the remote store")),
+                    TieredRead::Pending => return Err(read_error(&"it is being downloaded from the remote store")),
                 }
             }
         };
         let last = bytes.map(|bytes| BatchHeader::parse(&bytes));
-        Ok(Cursor::new(end.offset, last.transpose().map_err(|it| unread(&it))?))
+        Ok(Cursor::new(end.offset, last.transpose().map_err(|it| read_error(&it))?))
     }
 
-    /// Appends them in their order, each at its own offset, until one is refused. Nobody waits for their commit.
+    /// Appends batches at their own offsets, up to the first error, and returns the bytes appended. Does not wait for
+    /// the commit.
     pub(super) fn append(&self, node: &Node, batches: Vec<ProducedBatch>) -> (u64, Result<(), AppendError>) {
         let (mut bytes, mut end) = (0, None);
         let appended = batches.into_iter().try_for_each(|mut batch| {
@@ -78,8 +80,8 @@ impl LocalPartition {
         (bytes, appended)
     }
 
-    /// A marker that aborts it for each transaction that is open, the oldest first.
-    pub(super) fn aborts(&self) -> Vec<Marker> {
+    /// An abort marker for each open transaction, oldest first.
+    pub(super) fn abort_markers(&self) -> Vec<Marker> {
         let open = self.partition.with_producers(|producers| {
             let open = producers.iter().filter_map(|(producer_id, producer)| {
                 let marker = Marker {

@@ -1,7 +1,7 @@
-//! The copier: on each node, for the linked partitions that it leads. All of it runs on one thread.
+//! The copier: mirrors the linked partitions that this node leads. It runs on a single thread.
 //!
-//! It finds the source's leader of each, and has a [`fetcher`] for each such broker. What is fetched is what the source has committed, with
-//! all of its transactions, whatever became of them.
+//! It looks up each partition's leader at the source and runs one [`fetcher`] per source broker. It fetches up to the
+//! high watermark, including aborted and open transactions.
 
 pub(crate) mod cursor;
 mod fetcher;
@@ -29,82 +29,81 @@ use crate::topic_settings;
 use local::LocalPartition;
 use partition::{MirroredPartition, Route};
 
-/// Between two looks at what is to be copied.
-const INTERVAL: Duration = Duration::from_millis(100);
-/// Between two looks at the source's topics while nothing fails.
-const ROUTES_INTERVAL: Duration = Duration::from_secs(10);
-/// Between two moves of the logs' starts, each of which is a sync of the journal.
-const STARTS_INTERVAL: Duration = Duration::from_secs(1);
+/// How often the set of mirrored partitions and their fetchers is refreshed.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// How often the source's metadata is refreshed in the absence of errors.
+const METADATA_INTERVAL: Duration = Duration::from_secs(10);
+/// How often log start offsets are advanced. Each update syncs the journal.
+const LOG_START_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A topic, and the number of a partition.
-pub(crate) type Key = (Arc<str>, i32);
+/// Topic name and partition index.
+pub(crate) type PartitionKey = (Arc<str>, i32);
 
-/// What the tasks of a copier share. Nothing of it is borrowed while one waits.
+/// State shared by the copier's tasks. No `RefCell` borrow is held across an await.
 pub(crate) struct Copier {
     link: Arc<Link>,
-    followed: RefCell<BTreeMap<Key, MirroredPartition>>,
-    /// From when on the rate allows the next fetch.
-    free_at: Cell<Instant>,
-    /// How many cursors there were.
-    cursors: Cell<u64>,
+    mirrors: RefCell<BTreeMap<PartitionKey, MirroredPartition>>,
+    /// The earliest time at which `max.rate` allows the next fetch.
+    next_fetch_at: Cell<Instant>,
+    next_cursor_id: Cell<u64>,
 }
 
-/// Copies, until it is dropped.
+/// Runs the copier until the future is dropped.
 pub(crate) async fn run(copier: Rc<Copier>) {
     if copier.link.definition.is_promoted {
         return settle::run(&copier.link).await;
     }
-    let stock = async {
+    let refresh = async {
         loop {
-            copier.take_stock();
-            tokio::time::sleep(INTERVAL).await;
+            copier.refresh_partitions();
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
-    let upkeep = async {
+    let maintenance = async {
         loop {
-            copier.follow_starts().await;
+            copier.sync_log_starts().await;
             copier.stop_diverged().await;
-            tokio::time::sleep(STARTS_INTERVAL).await;
+            tokio::time::sleep(LOG_START_INTERVAL).await;
         }
     };
-    tokio::join!(stock, keep_lanes(&copier), upkeep);
+    tokio::join!(refresh, supervise_fetchers(&copier), maintenance);
 }
 
-/// Finds the way for each partition that has none, and has it fetched.
-async fn keep_lanes(copier: &Rc<Copier>) {
+/// Looks up missing source leaders, and keeps a fetcher running for each of them.
+async fn supervise_fetchers(copier: &Rc<Copier>) {
     let (mut source, mut routed) = (None, Instant::now());
-    let mut lanes: BTreeMap<i32, JoinHandle<()>> = BTreeMap::new();
+    let mut fetchers: BTreeMap<i32, JoinHandle<()>> = BTreeMap::new();
     loop {
         let is_due =
-            |it: &MirroredPartition| needs_route(it) || (it.route().is_some() && routed.elapsed() >= ROUTES_INTERVAL);
-        if copier.followed.borrow().values().any(is_due) {
-            if let Err(problem) = copier.route(&mut source).await {
-                let mut followed = copier.followed.borrow_mut();
-                let waiting = followed.values_mut().filter(|it| needs_route(it));
+            |it: &MirroredPartition| needs_route(it) || (it.route().is_some() && routed.elapsed() >= METADATA_INTERVAL);
+        if copier.mirrors.borrow().values().any(is_due) {
+            if let Err(problem) = copier.refresh_routes(&mut source).await {
+                let mut mirrors = copier.mirrors.borrow_mut();
+                let waiting = mirrors.values_mut().filter(|it| needs_route(it));
                 waiting.for_each(|it| it.fail(problem.clone()));
-                // The next one reads keys and certificates anew.
-                source = source.filter(|_| followed.values().any(|it| it.route().is_some()));
+                // Drop the client if no partition has a route, so that reconnecting reloads keys and certificates.
+                source = source.filter(|_| mirrors.values().any(|it| it.route().is_some()));
             }
             routed = Instant::now();
         }
         if let Some(source) = &source {
-            lanes.retain(|_, lane| !lane.is_finished());
-            for Route { broker, .. } in copier.followed.borrow().values().filter_map(MirroredPartition::route) {
+            fetchers.retain(|_, task| !task.is_finished());
+            for Route { broker, .. } in copier.mirrors.borrow().values().filter_map(MirroredPartition::route) {
                 let begin = || tokio::task::spawn_local(fetcher::run(copier.clone(), source.clone(), broker));
-                lanes.entry(broker).or_insert_with(begin);
+                fetchers.entry(broker).or_insert_with(begin);
             }
-            copier.find_starts(source).await;
+            copier.fetch_log_starts(source).await;
         }
-        tokio::time::sleep(INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn needs_route(followed: &MirroredPartition) -> bool {
-    followed.route().is_none() && !followed.has_diverged && followed.resume <= Instant::now()
+fn needs_route(mirror: &MirroredPartition) -> bool {
+    mirror.route().is_none() && !mirror.has_diverged && mirror.retry_at <= Instant::now()
 }
 
-/// The partitions that this node leads of the link's topics, of those that are `wanted`.
-fn led_here(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<Key, LocalPartition> {
+/// The partitions that this node leads among the link's topics that match `wanted`.
+fn led_partitions(link: &Link, wanted: impl Fn(&str, &Overrides) -> bool) -> BTreeMap<PartitionKey, LocalPartition> {
     let (image, here) = (link.node.image(), link.node.topics().load());
     let topics =
         topic_settings::topics_of(&image, &link.definition.name).filter(|(name, settings)| wanted(name, settings));
@@ -125,84 +124,91 @@ impl Copier {
     pub(crate) fn new(link: Arc<Link>) -> Self {
         Copier {
             link,
-            followed: RefCell::default(),
-            free_at: Cell::new(Instant::now()),
-            cursors: Cell::new(0),
+            mirrors: RefCell::default(),
+            next_fetch_at: Cell::new(Instant::now()),
+            next_cursor_id: Cell::new(0),
         }
     }
 
-    /// Follows what this node leads now, and reports on it.
-    fn take_stock(&self) {
-        // Whoever may configure a topic can mark it: that gives him nothing of the source but what the link is about.
+    /// Updates the mirrored partitions to those that this node currently leads, and publishes a report.
+    fn refresh_partitions(&self) {
+        // Anyone who can alter a topic's configs can set `weir.link`. Check the patterns, so that this exposes no other
+        // source topics.
         let is_wanted = |name: &str, settings: &Overrides| {
-            self.link.definition.has_topic(name) && !settings.contains_key(topic_settings::STOPPED)
+            self.link.definition.selects_topic(name) && !settings.contains_key(topic_settings::STOPPED)
         };
-        let mut followed = self.followed.borrow_mut();
-        let mut before = std::mem::take(&mut *followed);
+        let mut mirrors = self.mirrors.borrow_mut();
+        let mut before = std::mem::take(&mut *mirrors);
         let mut report = Report::default();
-        for (key, led) in led_here(&self.link, is_wanted) {
-            let known = before.remove(&key).filter(|it| it.led.is(&led));
-            let one = known.unwrap_or_else(|| MirroredPartition::new(led));
+        for (key, local) in led_partitions(&self.link, is_wanted) {
+            let known = before.remove(&key).filter(|it| it.local.is_same_leadership(&local));
+            let mirror = known.unwrap_or_else(|| MirroredPartition::new(local));
             let (topic, reader) = (
                 report.topics.entry(key.0.to_string()).or_default(),
-                one.led.partition.reader(),
+                mirror.local.partition.reader(),
             );
-            topic.compared.extend(one.is_compared().then_some(key.1));
+            topic.compared.extend(mirror.is_compared().then_some(key.1));
             topic.in_transaction += usize::from(reader.is_in_transaction());
-            let is_settled = one.is_compared() && !reader.is_in_transaction();
+            let is_settled = mirror.is_compared() && !reader.is_in_transaction();
             topic.settled.extend(is_settled.then_some(key.1));
-            let missing = one.source.end.saturating_sub(reader.committed().max(one.source.start));
+            let missing = mirror
+                .source
+                .end
+                .saturating_sub(reader.committed().max(mirror.source.start));
             topic.lag = topic.lag.saturating_add(missing.max(0));
-            if missing > 0 || one.problem.is_some() {
+            if missing > 0 || mirror.problem.is_some() {
                 topic
                     .unfinished
-                    .push((key.1, reader.committed(), one.problem.is_some()));
+                    .push((key.1, reader.committed(), mirror.problem.is_some()));
             }
-            if let Some(problem) = &one.problem {
+            if let Some(problem) = &mirror.problem {
                 topic.failing += 1;
                 (topic.problem).get_or_insert_with(|| format!("partition {}: {problem}", key.1));
             }
-            followed.insert(key, one);
+            mirrors.insert(key, mirror);
         }
         *self.link.report.lock() = report;
     }
 
-    /// Asks the source who leads what.
-    async fn route(&self, source: &mut Option<Arc<Cluster>>) -> Result<(), String> {
+    /// Refreshes the partition leaders from the source's metadata.
+    async fn refresh_routes(&self, source: &mut Option<Arc<Cluster>>) -> Result<(), String> {
         let source = match source {
             Some(source) => source,
-            None => source.insert(self.link.source().await?),
+            None => source.insert(self.link.connect_source().await?),
         };
-        let topics: BTreeSet<Arc<str>> = self.followed.borrow().keys().map(|key| key.0.clone()).collect();
+        let topics: BTreeSet<Arc<str>> = self.mirrors.borrow().keys().map(|key| key.0.clone()).collect();
         let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
-        let answer = source.metadata(Some(&names), false).await;
-        let routes = self.routes(&answer.map_err(|it| it.to_string())?);
-        for (key, followed) in self.followed.borrow_mut().iter_mut() {
-            if !topics.contains(&key.0) || !(followed.route().is_some() || needs_route(followed)) {
+        let response = source.metadata(Some(&names), false).await;
+        let routes = self.routes(&response.map_err(|it| it.to_string())?);
+        for (key, mirror) in self.mirrors.borrow_mut().iter_mut() {
+            if !topics.contains(&key.0) || !(mirror.route().is_some() || needs_route(mirror)) {
                 continue;
             }
             match routes
                 .get(&key.0)
                 .map(|of_topic| of_topic.as_ref().map(|it| it.get(&key.1)))
             {
-                Some(Ok(Some(route))) if followed.route() == Some(*route) => {}
+                Some(Ok(Some(route))) if mirror.route() == Some(*route) => {}
                 Some(Ok(Some(route))) => {
-                    let is_unproven =
-                        topic_settings::is_unproven(self.link.node.image().overrides(ResourceType::Topic, &key.0));
-                    let number = self.cursors.replace(self.cursors.get() + 1);
-                    followed.begin(&self.link.node, *route, number, is_unproven);
+                    let is_unverified =
+                        topic_settings::is_unverified(self.link.node.image().overrides(ResourceType::Topic, &key.0));
+                    let id = self.next_cursor_id.replace(self.next_cursor_id.get() + 1);
+                    mirror.start(&self.link.node, *route, id, is_unverified);
                 }
-                Some(Err(problem)) => followed.fail(problem.clone()),
-                _ => followed.fail("no leader at the source".to_owned()),
+                Some(Err(problem)) => mirror.fail(problem.clone()),
+                _ => mirror.fail("no leader at the source".to_owned()),
             }
         }
         Ok(())
     }
 
-    /// Of each topic the leaders of its partitions, if it is the one that is copied.
-    fn routes(&self, answer: &MetadataResponse) -> BTreeMap<Arc<str>, Result<BTreeMap<i32, Route>, String>> {
-        let (image, cluster_id) = (self.link.node.image(), answer.cluster_id.as_deref().unwrap_or_default());
-        let topics = answer.topics.iter().filter_map(|topic| {
+    /// Returns each topic's partition leaders, or an error if the source topic is unavailable or was recreated.
+    fn routes(&self, response: &MetadataResponse) -> BTreeMap<Arc<str>, Result<BTreeMap<i32, Route>, String>> {
+        let (image, cluster_id) = (
+            self.link.node.image(),
+            response.cluster_id.as_deref().unwrap_or_default(),
+        );
+        let topics = response.topics.iter().filter_map(|topic| {
             let name = topic.name.as_ref()?.as_str();
             let checked = match topic.error_code {
                 0 => topic_settings::check_origin(
@@ -220,52 +226,53 @@ impl Copier {
         topics.collect()
     }
 
-    /// Asks where the partitions begin whose offsets the source has refused.
-    async fn find_starts(&self, source: &Cluster) {
-        let lacking = |(key, it): (&Key, &MirroredPartition)| {
-            it.lacks_start
+    /// Looks up the source's log start offset for partitions that got OFFSET_OUT_OF_RANGE.
+    async fn fetch_log_starts(&self, source: &Cluster) {
+        let lacking = |(key, it): (&PartitionKey, &MirroredPartition)| {
+            it.needs_log_start
                 .then(|| ((key.0.to_string(), key.1), OffsetSpec::Earliest))
         };
-        let asked: Vec<_> = self.followed.borrow().iter().filter_map(lacking).collect();
-        if asked.is_empty() {
+        let queries: Vec<_> = self.mirrors.borrow().iter().filter_map(lacking).collect();
+        if queries.is_empty() {
             return;
         }
-        let starts = source.offsets_at_hand(&asked).await;
-        let mut followed = self.followed.borrow_mut();
-        for (at, _) in &asked {
+        let starts = source.offsets_at_hand(&queries).await;
+        let mut mirrored = self.mirrors.borrow_mut();
+        for (at, _) in &queries {
             let key = (at.0.as_str().into(), at.1);
-            let Some(followed) = followed.get_mut(&key).filter(|it| it.lacks_start) else {
+            let Some(mirrored) = mirrored.get_mut(&key).filter(|it| it.needs_log_start) else {
                 continue;
             };
             match starts.as_ref().map(|starts| starts.get(at)) {
-                Ok(Some(Ok(Some(start)))) => followed.found_start(*start),
-                Ok(Some(Err(problem))) | Err(problem) => followed.fail(problem.to_string()),
-                Ok(_) => followed.fail("the source did not return its log start offset".to_owned()),
+                Ok(Some(Ok(Some(start)))) => mirrored.on_log_start(*start),
+                Ok(Some(Err(problem))) | Err(problem) => mirrored.fail(problem.to_string()),
+                Ok(_) => mirrored.fail("the source did not return its log start offset".to_owned()),
             }
         }
     }
 
-    /// Deletes here what the source has deleted. What cannot be yet is for the next time.
-    async fn follow_starts(&self) {
+    /// Advances the local log start offsets to the source's. Failures are retried on the next call.
+    async fn sync_log_starts(&self) {
         let target = |it: &MirroredPartition| {
-            let partition = &it.led.partition;
+            let partition = &it.local.partition;
             let start = it.source.start.min(partition.reader().committed());
             (it.is_compared() && start > partition.log_start_offset()).then(|| (partition.clone(), start))
         };
-        let targets: Vec<_> = self.followed.borrow().values().filter_map(target).collect();
+        let targets: Vec<_> = self.mirrors.borrow().values().filter_map(target).collect();
         if !targets.is_empty() {
             let node = self.link.node.clone();
             let _ = tokio::task::spawn_blocking(move || node.delete_records(&targets)).await;
         }
     }
 
-    /// Notes on a topic that it has diverged: the source's cleaner or retention may take away what shows it.
+    /// Persists a divergence in the topic's config, because compaction or retention at the source may remove the
+    /// evidence.
     async fn stop_diverged(&self) {
-        let stop = |((topic, index), it): (&Key, &MirroredPartition)| {
+        let stop = |((topic, index), it): (&PartitionKey, &MirroredPartition)| {
             let problem = it.problem.as_ref().filter(|_| it.has_diverged)?;
             Some((topic.to_string(), format!("partition {index}: {problem}")))
         };
-        let diverged: BTreeMap<_, _> = self.followed.borrow().iter().filter_map(stop).collect();
+        let diverged: BTreeMap<_, _> = self.mirrors.borrow().iter().filter_map(stop).collect();
         for (name, reason) in diverged {
             tracing::error!(
                 link = self.link.definition.name,
@@ -274,9 +281,9 @@ impl Copier {
                 "stopped mirroring a topic"
             );
             let stop = [ConfigChange::Set(topic_settings::STOPPED.to_owned(), reason)];
-            if let Ok(here) = self.link.home.client().await {
-                // Else it is still there the next time.
-                let _ = here.alter_configs(&Resource::topic(&name), &stop, false).await;
+            if let Ok(local) = self.link.home.client().await {
+                // A failure is retried on the next call.
+                let _ = local.alter_configs(&Resource::topic(&name), &stop, false).await;
             }
         }
     }

@@ -8,13 +8,13 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use node::Node;
 use tokio::time::Instant;
 
-use super::cursor::{Cursor, Fault};
+use super::cursor::{Cursor, CursorError};
 use super::local::LocalPartition;
 use super::session::PartitionFetch;
 
-/// After something has failed for the first time; twice that the next time.
-const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(3);
+/// Doubles after each consecutive failure.
+const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
+const MAX_BACKOFF: Duration = Duration::from_secs(3);
 
 /// The source's leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,35 +23,35 @@ pub(super) struct Route {
     pub(super) leader_epoch: i32,
 }
 
-/// A partition that is mirrored.
 #[derive(Debug)]
 pub(super) struct MirroredPartition {
-    pub(super) led: LocalPartition,
-    /// With the number of the cursor. They go together: another leader's log is compared first.
-    way: Option<(Route, Cursor, u64)>,
-    /// Nothing is tried before.
-    pub(super) resume: Instant,
-    pause: Duration,
-    /// It waits until what is appended is committed.
+    pub(super) local: LocalPartition,
+    /// The source leader, the cursor and the cursor's id. They are replaced together, because a new leader's log must
+    /// be compared first.
+    state: Option<(Route, Cursor, u64)>,
+    /// The end of the backoff after a failure.
+    pub(super) retry_at: Instant,
+    backoff: Duration,
+    /// Fetching is paused until the appended batches are committed.
     is_backlogged: bool,
-    /// The source has refused the offset, and is to be asked where it begins.
-    pub(super) lacks_start: bool,
+    /// The last fetch got OFFSET_OUT_OF_RANGE, so the source's log start offset must be looked up.
+    pub(super) needs_log_start: bool,
     pub(super) problem: Option<String>,
-    /// That problem cannot pass.
+    /// Whether `problem` is a permanent divergence from the source.
     pub(super) has_diverged: bool,
-    /// Where the source's log began and ended when it last answered.
+    /// The source's log start offset and high watermark, from its last response.
     pub(super) source: std::ops::Range<i64>,
 }
 
 impl MirroredPartition {
-    pub(super) fn new(led: LocalPartition) -> Self {
+    pub(super) fn new(local: LocalPartition) -> Self {
         MirroredPartition {
-            led,
-            way: None,
-            resume: Instant::now(),
-            pause: FIRST_PAUSE,
+            local,
+            state: None,
+            retry_at: Instant::now(),
+            backoff: INITIAL_BACKOFF,
             is_backlogged: false,
-            lacks_start: false,
+            needs_log_start: false,
             problem: None,
             has_diverged: false,
             source: 0..0,
@@ -59,74 +59,74 @@ impl MirroredPartition {
     }
 
     pub(super) fn route(&self) -> Option<Route> {
-        self.way.as_ref().map(|(route, ..)| *route)
+        self.state.as_ref().map(|(route, ..)| *route)
     }
 
-    /// Whether it is known to be a copy of what the source has now.
+    /// Whether the local log has been verified against the current source leader.
     pub(super) fn is_compared(&self) -> bool {
-        self.way.as_ref().is_some_and(|(_, cursor, _)| cursor.is_compared())
+        self.state.as_ref().is_some_and(|(_, cursor, _)| cursor.is_compared())
     }
 
-    /// It is fetched from there, by a new cursor with this number.
-    pub(super) fn begin(&mut self, node: &Node, route: Route, number: u64, is_unproven: bool) {
+    /// Starts fetching from `route` with a new cursor.
+    pub(super) fn start(&mut self, node: &Node, route: Route, id: u64, is_unverified: bool) {
         match self
-            .led
-            .cursor(node, is_unproven)
-            .map(|cursor| if is_unproven { cursor.unproven() } else { cursor })
+            .local
+            .cursor(node, is_unverified)
+            .map(|cursor| if is_unverified { cursor.require_match() } else { cursor })
         {
-            Ok(cursor) => (self.way, self.lacks_start) = (Some((route, cursor, number)), false),
+            Ok(cursor) => (self.state, self.needs_log_start) = (Some((route, cursor, id)), false),
             Err(problem) => self.fail(problem),
         }
     }
 
-    /// After a pause it begins anew.
+    /// Records an error and drops the cursor. Fetching restarts after a backoff.
     pub(super) fn fail(&mut self, problem: String) {
-        (self.way, self.problem, self.lacks_start) = (None, Some(problem), false);
-        self.resume = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(LONGEST_PAUSE);
+        (self.state, self.problem, self.needs_log_start) = (None, Some(problem), false);
+        self.retry_at = Instant::now() + self.backoff;
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
     }
 
-    fn fault(&mut self, fault: &Fault) {
-        self.has_diverged = matches!(fault, Fault::Diverged(_));
-        self.fail(fault.to_string());
+    fn error(&mut self, error: &CursorError) {
+        self.has_diverged = matches!(error, CursorError::Diverged(_));
+        self.fail(error.to_string());
     }
 
-    /// What its cursor asks for.
-    pub(super) fn asked(&self) -> Option<PartitionFetch> {
-        self.way.as_ref().map(|(route, cursor, number)| PartitionFetch {
+    pub(super) fn fetch_params(&self) -> Option<PartitionFetch> {
+        self.state.as_ref().map(|(route, cursor, id)| PartitionFetch {
             offset: cursor.offset(),
             leader_epoch: route.leader_epoch,
-            cursor: *number,
+            cursor_id: *id,
         })
     }
 
-    /// Whether it can take an answer.
+    /// Whether the partition can be included in the next fetch.
     pub(super) fn is_ready(&mut self) -> bool {
-        self.is_backlogged &= self.led.partition.uncommitted_end().is_some();
-        !self.is_backlogged && !self.lacks_start
+        self.is_backlogged &= self.local.partition.uncommitted_end().is_some();
+        !self.is_backlogged && !self.needs_log_start
     }
 
-    /// The source begins there.
-    pub(super) fn found_start(&mut self, start: i64) {
-        self.lacks_start = false;
-        if let Some(Err(fault)) = self.way.as_mut().map(|(_, cursor, _)| cursor.refused(start)) {
-            self.fault(&fault);
+    /// Handles the result of a log start offset lookup at the source.
+    pub(super) fn on_log_start(&mut self, start: i64) {
+        self.needs_log_start = false;
+        if let Some(Err(fault)) = self.state.as_mut().map(|(_, cursor, _)| cursor.on_out_of_range(start)) {
+            self.error(&fault);
         }
     }
 
-    /// Appends what the source has answered to [`MirroredPartition::asked`]; says how many bytes.
-    pub(super) fn take(&mut self, node: &Node, answer: PartitionData) -> u64 {
-        let Some((_, cursor, _)) = &mut self.way else { return 0 };
+    /// Handles the response to [`MirroredPartition::fetch_params`]. Returns the number of bytes appended.
+    pub(super) fn on_response(&mut self, node: &Node, data: PartitionData) -> u64 {
+        let Some((_, cursor, _)) = &mut self.state else {
+            return 0;
+        };
         // The source is still downloading the records from its remote store, or the response was full.
-        let is_waiting =
-            answer.records.as_ref().is_none_or(|it| it.is_empty()) && cursor.offset() < answer.high_watermark;
-        let taken = match ErrorCode(answer.error_code) {
+        let is_waiting = data.records.as_ref().is_none_or(|it| it.is_empty()) && cursor.offset() < data.high_watermark;
+        let taken = match ErrorCode(data.error_code) {
             ErrorCode(0) => {
-                let records = answer.records.unwrap_or_default();
-                cursor.take(records, answer.high_watermark, || self.led.aborts())
+                let records = data.records.unwrap_or_default();
+                cursor.advance(records, data.high_watermark, || self.local.abort_markers())
             }
             ErrorCode::OFFSET_OUT_OF_RANGE => {
-                self.lacks_start = true;
+                self.needs_log_start = true;
                 return 0;
             }
             code @ ErrorCode::KAFKA_STORAGE_ERROR => {
@@ -141,18 +141,18 @@ impl MirroredPartition {
             }
         };
         let (bytes, appended) = match taken {
-            Ok(batches) => self.led.append(node, batches),
+            Ok(batches) => self.local.append(node, batches),
             Err(fault) => {
-                self.fault(&fault);
+                self.error(&fault);
                 return 0;
             }
         };
-        self.source = answer.log_start_offset..answer.high_watermark;
+        self.source = data.log_start_offset..data.high_watermark;
         match appended {
             Ok(()) if is_waiting => {}
-            Ok(()) => (self.problem, self.pause) = (None, FIRST_PAUSE),
+            Ok(()) => (self.problem, self.backoff) = (None, INITIAL_BACKOFF),
             Err(AppendError::Backlog { .. } | AppendError::NotReady) => {
-                cursor.back_to(self.led.partition.reader().end_offset());
+                cursor.rewind(self.local.partition.reader().end_offset());
                 self.is_backlogged = true;
             }
             Err(refused) => self.fail(format!("cannot append to the mirror: {refused}")),

@@ -1,88 +1,95 @@
-//! A fetch session with one broker of the source (KIP-227): a request names only what has changed. Pure.
+//! An incremental fetch session (KIP-227) with one source broker. No I/O.
 
 use std::collections::BTreeMap;
 
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ForgottenTopic};
 use kafka_protocol::messages::{FetchRequest, TopicName};
 
-use super::Key;
+use super::PartitionKey;
 
 /// The fetch parameters of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct PartitionFetch {
     pub(crate) offset: i64,
-    /// Of the source's leader: another one refuses.
+    /// The source leader's epoch, so that the fetch is rejected after a leader change.
     pub(crate) leader_epoch: i32,
-    /// Which cursor asks. A new one needs an answer, which in a session comes only if there is news.
-    pub(crate) cursor: u64,
+    /// A new cursor needs a full fetch, because incremental responses omit unchanged partitions.
+    pub(crate) cursor_id: u64,
 }
 
-/// What the broker remembers.
+/// The client's copy of the broker's fetch session state.
 #[derive(Debug, Default)]
 pub(crate) struct Session {
-    /// 0 where there is none.
+    /// 0 if there is no session.
     id: i32,
-    /// 0 before a request that names all.
+    /// 0 if the next request is a full fetch.
     epoch: i32,
-    told: BTreeMap<Key, PartitionFetch>,
+    partitions: BTreeMap<PartitionKey, PartitionFetch>,
     requests: usize,
 }
 
 impl Session {
-    /// The next request, for so many bytes of each of these.
-    pub(crate) fn request(&mut self, wanted: BTreeMap<Key, PartitionFetch>, bytes: i32) -> FetchRequest {
-        let has_new_cursor =
-            |(key, asked): (&Key, &PartitionFetch)| self.told.get(key).is_some_and(|it| it.cursor != asked.cursor);
+    /// Builds the next request, with a limit of `bytes` per partition.
+    pub(crate) fn request(&mut self, wanted: BTreeMap<PartitionKey, PartitionFetch>, bytes: i32) -> FetchRequest {
+        let has_new_cursor = |(key, fetch): (&PartitionKey, &PartitionFetch)| {
+            self.partitions
+                .get(key)
+                .is_some_and(|it| it.cursor_id != fetch.cursor_id)
+        };
         if wanted.iter().any(has_new_cursor) {
             self.epoch = 0;
         }
         if self.epoch == 0 {
-            self.told.clear();
+            self.partitions.clear();
         }
-        let is_news = |(key, asked): &(&Key, &PartitionFetch)| self.told.get(*key) != Some(*asked);
-        let mut named: Vec<_> = wanted.iter().filter(is_news).collect();
-        // Without a session the first ones would get all bytes, each time.
+        let is_changed = |(key, fetch): &(&PartitionKey, &PartitionFetch)| self.partitions.get(*key) != Some(*fetch);
+        let mut changed: Vec<_> = wanted.iter().filter(is_changed).collect();
+        // Rotate, because without a session the first partitions would always use up the byte limit.
         self.requests += 1;
-        let first = self.requests.checked_rem(named.len()).unwrap_or(0);
-        named.rotate_left(first);
-        let topics = named.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
-            let partition = |((_, index), asked): &(&Key, &PartitionFetch)| {
+        let first = self.requests.checked_rem(changed.len()).unwrap_or(0);
+        changed.rotate_left(first);
+        let topics = changed.chunk_by(|a, b| a.0.0 == b.0.0).map(|of_topic| {
+            let partition = |((_, index), fetch): &(&PartitionKey, &PartitionFetch)| {
                 FetchPartition::default()
                     .with_partition(*index)
-                    .with_fetch_offset(asked.offset)
-                    .with_current_leader_epoch(asked.leader_epoch)
+                    .with_fetch_offset(fetch.offset)
+                    .with_current_leader_epoch(fetch.leader_epoch)
                     .with_partition_max_bytes(bytes)
             };
             FetchTopic::default()
-                .with_topic(name_of(of_topic[0].0))
+                .with_topic(topic_name(of_topic[0].0))
                 .with_partitions(of_topic.iter().map(partition).collect())
         });
-        let forgotten = self.told.keys().filter(|key| !wanted.contains_key(*key)).map(|key| {
-            ForgottenTopic::default()
-                .with_topic(name_of(key))
-                .with_partitions(vec![key.1])
-        });
+        let forgotten = self
+            .partitions
+            .keys()
+            .filter(|key| !wanted.contains_key(*key))
+            .map(|key| {
+                ForgottenTopic::default()
+                    .with_topic(topic_name(key))
+                    .with_partitions(vec![key.1])
+            });
         let request = FetchRequest::default()
             .with_session_id(self.id)
             .with_session_epoch(self.epoch)
             .with_topics(topics.collect())
             .with_forgotten_topics_data(forgotten.collect());
-        self.told = wanted;
+        self.partitions = wanted;
         request
     }
 
-    /// The broker has answered in this session; 0 if in none.
-    pub(crate) fn answered(&mut self, id: i32) {
+    /// Advances the epoch. `id` is the response's session id, or 0 if there is no session.
+    pub(crate) fn on_response(&mut self, id: i32) {
         self.id = id;
         self.epoch = if id == 0 { 0 } else { self.epoch % i32::MAX + 1 };
     }
 
-    /// What the last request has asked of a partition.
-    pub(crate) fn asked(&self, key: &Key) -> Option<PartitionFetch> {
-        self.told.get(key).copied()
+    /// A partition's fetch parameters as of the last request.
+    pub(crate) fn last_params(&self, key: &PartitionKey) -> Option<PartitionFetch> {
+        self.partitions.get(key).copied()
     }
 }
 
-fn name_of((topic, _): &Key) -> TopicName {
+fn topic_name((topic, _): &PartitionKey) -> TopicName {
     TopicName(topic.to_string().into())
 }

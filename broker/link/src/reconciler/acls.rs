@@ -1,6 +1,7 @@
-//! Access rules: those of the source that are about the link's names are made here, and go when they go there.
+//! Mirrors the source's ACLs that apply to the link's topics and groups, including their deletion.
 //!
-//! Invariant: only a rule that the link has made is removed. It is noted in the link's settings before it is made, until after it has gone.
+//! Invariant: only ACLs that the link created are deleted. Each is tracked in the link's settings from before its
+//! creation until after its deletion.
 
 use std::collections::BTreeSet;
 
@@ -12,25 +13,26 @@ use security::acl::{Operation, Permission, ResourceType, Rule};
 use crate::Definition;
 use crate::definition::COPIED_RULE;
 use crate::links::Link;
-use crate::report::{Survey, resource};
+use crate::report::{Comparison, resource};
 
-/// So many rules are made, or removed, by one change of the metadata.
-const AT_A_TIME: usize = 1_000;
+/// Maximum number of ACLs per metadata change.
+const ACL_BATCH_SIZE: usize = 1_000;
 
-/// What is to be done. Nobody may do more in between than before or after: rules that deny are made first, and removed last.
+/// The ACL changes of one round. Deny ACLs are created first and deleted last, so that no intermediate state grants
+/// extra access.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) create: Vec<Rule>,
     pub(crate) delete: Vec<Rule>,
-    /// Notes of rules that are wanted no more.
-    pub(crate) forget: Vec<String>,
-    pub(crate) followed: usize,
-    /// Rules on the source's cluster, users and tokens.
-    pub(crate) left_out: usize,
+    /// The tracking keys of ACLs that are no longer mirrored.
+    pub(crate) stale_keys: Vec<String>,
+    pub(crate) mirrored: usize,
+    /// Number of source ACLs on the cluster, users or tokens, which are not mirrored.
+    pub(crate) skipped: usize,
 }
 
-/// The name under which a rule is noted.
-pub(crate) fn note_of(rule: &Rule) -> String {
+/// The name of the link setting that tracks an ACL.
+pub(crate) fn tracking_key(rule: &Rule) -> String {
     let words = [
         rule.permission.name(),
         rule.operation.name(),
@@ -41,98 +43,105 @@ pub(crate) fn note_of(rule: &Rule) -> String {
     format!("{COPIED_RULE}{}", serde_json::json!(fields))
 }
 
-/// The plan for a link with these settings. Pure.
-pub(crate) fn plan(link: &Definition, settings: &Overrides, theirs: &[Rule], ours: &[Rule]) -> Plan {
+/// Computes the changes from both clusters' ACLs and the link's tracking keys. No I/O.
+pub(crate) fn plan(link: &Definition, settings: &Overrides, source: &[Rule], local: &[Rule]) -> Plan {
     let mut plan = Plan::default();
     let is_wanted = |rule: &&Rule| match rule.resource {
-        ResourceType::Topic => link.topics.meets(rule),
-        ResourceType::Group => link.groups.meets(rule),
+        ResourceType::Topic => link.topics.overlaps_acl(rule),
+        ResourceType::Group => link.groups.overlaps_acl(rule),
         ResourceType::TransactionalId => true,
         ResourceType::Cluster if rule.operation == Operation::IdempotentWrite => true,
         _ => {
-            plan.left_out += 1;
+            plan.skipped += 1;
             false
         }
     };
-    let wanted: BTreeSet<&Rule> = theirs.iter().filter(is_wanted).collect();
-    let notes: BTreeSet<String> = wanted.iter().map(|rule| note_of(rule)).collect();
-    let is_over = |note: &String| note.starts_with(COPIED_RULE) && settings.contains_key(note) && !notes.contains(note);
-    plan.followed = wanted.len();
-    plan.forget = settings.keys().filter(|note| is_over(note)).cloned().collect();
-    plan.delete = ours.iter().filter(|rule| is_over(&note_of(rule))).cloned().collect();
-    plan.create = wanted.difference(&ours.iter().collect()).copied().cloned().collect();
+    let wanted: BTreeSet<&Rule> = source.iter().filter(is_wanted).collect();
+    let keys: BTreeSet<String> = wanted.iter().map(|rule| tracking_key(rule)).collect();
+    let is_stale = |key: &String| key.starts_with(COPIED_RULE) && settings.contains_key(key) && !keys.contains(key);
+    plan.mirrored = wanted.len();
+    plan.stale_keys = settings.keys().filter(|key| is_stale(key)).cloned().collect();
+    plan.delete = local
+        .iter()
+        .filter(|rule| is_stale(&tracking_key(rule)))
+        .cloned()
+        .collect();
+    plan.create = wanted.difference(&local.iter().collect()).copied().cloned().collect();
     plan.create.sort_by_key(|rule| rule.permission == Permission::Allow);
     plan.delete.sort_by_key(|rule| rule.permission == Permission::Deny);
     plan
 }
 
-/// One round.
-pub(super) async fn follow(
+/// Runs one round of ACL synchronization.
+pub(super) async fn sync(
     link: &Link,
-    (source, here): (&Cluster, &Cluster),
-    survey: &mut Survey,
+    (source, local): (&Cluster, &Cluster),
+    result: &mut Comparison,
 ) -> Result<(), ClientError> {
-    let Some(theirs) = rules_of(source).await? else {
+    let Some(source_acls) = list_acls(source).await? else {
         return Ok(());
     };
-    let (ours, name) = (rules_of(here).await?, &link.definition.name);
+    let (local_acls, name) = (list_acls(local).await?, &link.definition.name);
     let image = std::sync::Arc::clone(&link.node.image());
     let settings = image.overrides(Configured::Link, name);
-    // One that another link has made is noted by both, and goes with the last of them.
-    let is_anothers = |rule: &Rule| {
-        let note = note_of(rule);
-        (image.resources(Configured::Link)).any(|(other, noted)| other != name && noted.contains_key(&note))
+    // An ACL that another link created is tracked by both, and deleted when the last of them drops it.
+    let is_shared = |rule: &Rule| {
+        let key = tracking_key(rule);
+        (image.resources(Configured::Link)).any(|(other, noted)| other != name && noted.contains_key(&key))
     };
-    let is_to_note = |rule: &&Rule| is_anothers(rule) && !settings.contains_key(&note_of(rule));
-    let there: Vec<Rule> = ours
+    let needs_tracking = |rule: &&Rule| is_shared(rule) && !settings.contains_key(&tracking_key(rule));
+    let existing: Vec<Rule> = local_acls
         .iter()
         .flatten()
-        .filter(|rule| !is_to_note(rule))
+        .filter(|rule| !needs_tracking(rule))
         .cloned()
         .collect();
-    let mut plan = plan(&link.definition, settings, &theirs, &there);
-    plan.delete.retain(|rule| !is_anothers(rule));
-    if ours.is_none() {
+    let mut plan = plan(&link.definition, settings, &source_acls, &existing);
+    plan.delete.retain(|rule| !is_shared(rule));
+    if local_acls.is_none() {
         let (count, advice) = (
-            plan.followed,
+            plan.mirrored,
             "set authorizer.class.name, or skip them with --acls false",
         );
         let open = format!("the source has {count} ACLs, but this cluster has no authorizer: {advice}");
-        survey.obstacles.extend((count > 0).then_some(open));
+        result.obstacles.extend((count > 0).then_some(open));
         return Ok(());
     }
     let create = async {
-        for rules in plan.create.chunks(AT_A_TIME) {
-            let notes = rules.iter().map(|rule| ConfigChange::Set(note_of(rule), String::new()));
-            here.alter_configs(&resource(name), &notes.collect::<Vec<_>>(), false)
+        for rules in plan.create.chunks(ACL_BATCH_SIZE) {
+            let keys = rules
+                .iter()
+                .map(|rule| ConfigChange::Set(tracking_key(rule), String::new()));
+            local
+                .alter_configs(&resource(name), &keys.collect::<Vec<_>>(), false)
                 .await?;
-            here.create_rules(rules).await?;
+            local.create_rules(rules).await?;
         }
         Ok::<_, ClientError>(())
     };
     let created = create.await;
-    // A permission is revoked even if new rules were refused.
+    // Revoke permissions even if creating the new ACLs failed.
     plan.delete
         .retain(|rule| created.is_ok() || rule.permission == Permission::Allow);
-    here.delete_rules(&plan.delete).await?;
+    local.delete_rules(&plan.delete).await?;
     created?;
-    for notes in plan.forget.chunks(AT_A_TIME) {
-        let notes: Vec<_> = notes.iter().cloned().map(ConfigChange::Unset).collect();
-        here.alter_configs(&resource(name), &notes, false).await?;
+    for keys in plan.stale_keys.chunks(ACL_BATCH_SIZE) {
+        let keys: Vec<_> = keys.iter().cloned().map(ConfigChange::Unset).collect();
+        local.alter_configs(&resource(name), &keys, false).await?;
     }
-    survey.rules = plan.followed;
-    let left_out = format!(
+    result.rules = plan.mirrored;
+    let skipped = format!(
         "{} ACLs on the source's cluster resource, users or tokens are not mirrored",
-        plan.left_out
+        plan.skipped
     );
-    survey.differences.extend((plan.left_out > 0).then_some(left_out));
+    result.differences.extend((plan.skipped > 0).then_some(skipped));
     Ok(())
 }
 
-/// `None` where it has no authorizer.
-async fn rules_of(cluster: &Cluster) -> Result<Option<Vec<Rule>>, ClientError> {
+/// Returns `None` if the cluster has no authorizer.
+async fn list_acls(cluster: &Cluster) -> Result<Option<Vec<Rule>>, ClientError> {
     match cluster.rules().await {
         Err(problem) if problem.code() == Some(ErrorCode::SECURITY_DISABLED) => Ok(None),
-        answer => answer.map(Some),
+        result => result.map(Some),
     }
 }

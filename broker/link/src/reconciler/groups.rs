@@ -1,4 +1,4 @@
-//! Groups' offsets: committed here as at the source, but never beyond what is here, and never back behind what was read here.
+//! Mirrors committed group offsets. They are capped at the local log end, and never undo progress made on this cluster.
 
 use std::collections::BTreeMap;
 
@@ -6,65 +6,64 @@ use client::admin::{Committed, ListedGroup, TopicPartition};
 use client::{ClientError, Cluster, ErrorCode};
 use futures_util::{StreamExt, stream};
 
-use super::AT_ONCE;
+use super::CONCURRENCY;
 use crate::Definition;
-use crate::report::Survey;
-use crate::status::some_of;
+use crate::report::Comparison;
+use crate::status::abbreviate;
 
-/// Offsets by their partitions.
 pub(crate) type Offsets = BTreeMap<TopicPartition, i64>;
 type Commits = BTreeMap<TopicPartition, Committed>;
 
-/// What is to be committed for a group, and whether it is further here than at the source. `ends` has the partitions that are followed;
-/// `placed` where the link has left the group: one that has gone on from there is not moved back. Where that is forgotten the source
-/// counts, for to read records again does less harm than to pass over some. Pure.
-pub(crate) fn plan(theirs: &Commits, ours: &Commits, ends: &Offsets, placed: &mut Offsets) -> (Commits, bool) {
-    let (mut commits, mut is_further) = (Commits::new(), false);
-    for (at, theirs) in theirs {
+/// Returns the offsets to commit for a group, and whether it is ahead of the source. `ends` has the mirrored partitions
+/// and `synced` the link's last commits. A group that has advanced beyond those is not rewound. If they are unknown,
+/// the source wins, because rereading records is safer than skipping them.
+pub(crate) fn plan(source: &Commits, local: &Commits, ends: &Offsets, synced: &mut Offsets) -> (Commits, bool) {
+    let (mut commits, mut is_ahead) = (Commits::new(), false);
+    for (at, source) in source {
         let Some(end) = ends.get(at) else { continue };
         let wanted = Committed {
-            offset: theirs.offset.min(*end),
-            metadata: theirs.metadata.clone(),
+            offset: source.offset.min(*end),
+            metadata: source.metadata.clone(),
         };
-        match ours.get(at) {
-            Some(ours) if *ours == wanted => drop(placed.insert(at.clone(), wanted.offset)),
-            Some(ours) if ours.offset > wanted.offset && placed.get(at).is_some_and(|it| *it != ours.offset) => {
-                is_further = true
+        match local.get(at) {
+            Some(local) if *local == wanted => drop(synced.insert(at.clone(), wanted.offset)),
+            Some(local) if local.offset > wanted.offset && synced.get(at).is_some_and(|it| *it != local.offset) => {
+                is_ahead = true
             }
             _ => drop(commits.insert(at.clone(), wanted)),
         }
     }
-    (commits, is_further)
+    (commits, is_ahead)
 }
 
-/// What has become of a group that reads the link's topics.
+/// The result of syncing one group's offsets.
 enum Outcome {
-    Followed,
-    /// It has gone on here.
-    Moved,
+    Synced,
+    /// The group has members on this cluster, or is ahead of the source.
+    Ahead,
 }
 
-/// Where the link has left each group.
+/// The offsets that the link last committed for each group.
 #[derive(Debug, Default)]
 pub(super) struct Groups(BTreeMap<String, Offsets>);
 
 impl Groups {
-    /// One round.
-    pub(super) async fn follow(
+    /// Runs one round of group offset synchronization.
+    pub(super) async fn sync(
         &mut self,
         link: &Definition,
-        (source, here): (&Cluster, &Cluster),
+        (source, local): (&Cluster, &Cluster),
         ends: &Offsets,
-        survey: &mut Survey,
+        result: &mut Comparison,
     ) -> Result<(), ClientError> {
         let mut listed = source.groups().await?;
-        listed.retain(|group| link.groups.has(&group.name));
+        listed.retain(|group| link.groups.matches(&group.name));
         let (shared, listed): (Vec<_>, Vec<_>) = listed.into_iter().partition(|it| it.kind.as_deref() == Some("share"));
         let mut before = std::mem::take(&mut self.0);
         let each = listed.into_iter().map(|mut group| {
-            let mut placed = before.remove(&group.name).unwrap_or_default();
+            let mut synced = before.remove(&group.name).unwrap_or_default();
             async move {
-                let mut outcome = follow(&group.name, (source, here), ends, &mut placed).await;
+                let mut outcome = sync_group(&group.name, (source, local), ends, &mut synced).await;
                 if group.state.is_none() && matches!(outcome, Ok(Some(_))) {
                     // Before Kafka 2.6, ListGroups has no states.
                     match source.group(&group.name).await {
@@ -73,32 +72,33 @@ impl Groups {
                         Err(problem) => outcome = Err(problem),
                     }
                 }
-                (group, placed, outcome)
+                (group, synced, outcome)
             }
         });
         let (mut busy, mut moved, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-        for (group, placed, outcome) in stream::iter(each).buffered(AT_ONCE).collect::<Vec<_>>().await {
+        for (group, synced, outcome) in stream::iter(each).buffered(CONCURRENCY).collect::<Vec<_>>().await {
             match outcome {
                 Ok(None) => continue,
-                Ok(Some(Outcome::Followed)) => survey.groups += 1,
-                Ok(Some(Outcome::Moved)) => moved.push(group.name.clone()),
+                Ok(Some(Outcome::Synced)) => result.groups += 1,
+                Ok(Some(Outcome::Ahead)) => moved.push(group.name.clone()),
                 Err(problem) => failed.push(problem.to_string()),
             }
             busy.extend(has_members(&group).then(|| group.name.clone()));
-            self.0.insert(group.name, placed);
+            self.0.insert(group.name, synced);
         }
-        survey.has_failed_groups = !failed.is_empty();
+        result.has_failed_groups = !failed.is_empty();
         let shared: Vec<_> = shared.into_iter().map(|group| group.name).collect();
-        let said = |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", some_of(names)));
-        survey
+        let message =
+            |what: &str, names: &[String]| (!names.is_empty()).then(|| format!("{what}: {}", abbreviate(names)));
+        result
             .obstacles
-            .extend(said("groups have active members at the source", &busy));
-        survey.obstacles.extend(said("offsets are not mirrored", &failed));
-        (survey.differences).extend(said(
+            .extend(message("groups have active members at the source", &busy));
+        result.obstacles.extend(message("offsets are not mirrored", &failed));
+        (result.differences).extend(message(
             "groups have members on this cluster, or are ahead of the source, and are left unchanged",
             &moved,
         ));
-        (survey.differences).extend(said("share group offsets are not mirrored", &shared));
+        (result.differences).extend(message("share group offsets are not mirrored", &shared));
         Ok(())
     }
 }
@@ -107,27 +107,27 @@ fn has_members(group: &ListedGroup) -> bool {
     (group.state.as_deref()).is_some_and(|state| !["Empty", "Dead"].contains(&state))
 }
 
-/// `None` where it has no offset in the link's topics.
-async fn follow(
+/// Returns `None` if the group has no offsets for the link's topics.
+async fn sync_group(
     group: &str,
-    (source, here): (&Cluster, &Cluster),
+    (source, local): (&Cluster, &Cluster),
     ends: &Offsets,
-    placed: &mut Offsets,
+    synced: &mut Offsets,
 ) -> Result<Option<Outcome>, ClientError> {
     let theirs = source.committed(group).await?;
     if !theirs.keys().any(|at| ends.contains_key(at)) {
         return Ok(None);
     }
-    let (commits, mut has_moved) = plan(&theirs, &here.committed(group).await?, ends, placed);
+    let (commits, mut has_moved) = plan(&theirs, &local.committed(group).await?, ends, synced);
     if !commits.is_empty() {
-        for (at, outcome) in here.commit_with_texts(group, &commits).await? {
+        for (at, outcome) in local.commit_with_texts(group, &commits).await? {
             match outcome {
-                Ok(()) => placed.extend(commits.get(&at).map(|it| (at, it.offset))),
+                Ok(()) => synced.extend(commits.get(&at).map(|it| (at, it.offset))),
                 Err(
                     ErrorCode::UNKNOWN_MEMBER_ID | ErrorCode::ILLEGAL_GENERATION | ErrorCode::REBALANCE_IN_PROGRESS,
                 ) => {
                     has_moved = true;
-                    placed.extend(commits.get(&at).map(|it| (at, it.offset)));
+                    synced.extend(commits.get(&at).map(|it| (at, it.offset)));
                 }
                 Err(code) => {
                     let (subject, message) = (format!("group {group} on this cluster"), None);
@@ -136,5 +136,5 @@ async fn follow(
             }
         }
     }
-    Ok(Some(if has_moved { Outcome::Moved } else { Outcome::Followed }))
+    Ok(Some(if has_moved { Outcome::Ahead } else { Outcome::Synced }))
 }

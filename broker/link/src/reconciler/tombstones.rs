@@ -1,8 +1,8 @@
-//! Notices a copy of a compacted topic that may have missed deletions.
+//! Detects mirrors of compacted topics that may have missed deletions.
 //!
-//! The source keeps a tombstone, or the marker of a transaction, for `delete.retention.ms`. So a topic notes when it last had all of the
-//! source's records. A note that has grown older than that while records came is never renewed:
-//! the doubt outlives restarts, until somebody ends it.
+//! The source keeps tombstones and transaction markers for `delete.retention.ms`. Each mirror therefore stores a
+//! checkpoint of when it was last caught up. If the checkpoint gets older than that while the source receives records,
+//! it is never renewed, so the warning survives restarts until an operator clears it.
 
 use std::collections::BTreeMap;
 
@@ -13,24 +13,24 @@ use node::metadata::image::ResourceType;
 
 use super::groups::Offsets;
 use crate::links::Link;
-use crate::report::Survey;
+use crate::report::Comparison;
 use crate::topic_settings;
 
 const LOG_TARGET: &str = "link::steward::tombstones";
 
-/// Tombstones count as kept for at least so long: else each restart would raise a doubt.
-const LEAST_KEPT_MS: i64 = 600_000;
-/// A note is renewed so often in that time.
-const RENEWALS: i64 = 16;
+/// A lower bound on the assumed tombstone retention. Without it, every restart could trigger the warning.
+const MIN_RETENTION_MS: i64 = 600_000;
+/// How often the checkpoint is renewed per retention period.
+const RENEWALS_PER_PERIOD: i64 = 16;
 
 /// A time at which a mirror had all of the source's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CaughtUp {
     pub(crate) at_ms: i64,
-    /// The sum of its partitions' ends. While the source has the same, nothing was written there.
+    /// The sum of the end offsets. While the source's sum is equal, it has received no new records.
     pub(crate) offsets: i64,
-    /// Tombstones were kept so long then. To raise that brings none back.
-    pub(crate) kept_ms: i64,
+    /// The tombstone retention at that time. Raising it later does not bring tombstones back.
+    pub(crate) retention_ms: i64,
 }
 
 impl CaughtUp {
@@ -39,7 +39,7 @@ impl CaughtUp {
         Some(CaughtUp {
             at_ms: numbers.next()??,
             offsets: numbers.next()??,
-            kept_ms: numbers.next()??,
+            retention_ms: numbers.next()??,
         })
     }
 }
@@ -52,120 +52,123 @@ fn sum(ends: &[i64]) -> i64 {
 #[derive(Debug, Clone)]
 pub(crate) struct Observation {
     pub(crate) now_ms: i64,
-    /// Its `delete.retention.ms`.
-    pub(crate) kept_ms: i64,
-    pub(crate) noted: Option<CaughtUp>,
-    /// The ends of its partitions, where all are known.
-    pub(crate) theirs: Option<Vec<i64>>,
-    pub(crate) ours: Option<Vec<i64>>,
+    /// The topic's `delete.retention.ms`.
+    pub(crate) retention_ms: i64,
+    pub(crate) stored: Option<CaughtUp>,
+    /// The source's end offsets; `None` unless all are known.
+    pub(crate) source_ends: Option<Vec<i64>>,
+    pub(crate) local_ends: Option<Vec<i64>>,
 }
 
-/// What the rounds since a note have found.
+/// In-memory progress since the stored checkpoint.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct History {
-    noted: CaughtUp,
-    whole: CaughtUp,
-    /// A time, and the source's ends then. A copy that has reached them has all from before.
+    stored: CaughtUp,
+    latest: CaughtUp,
+    /// A time and the source's end offsets at that time. A mirror that reaches them is caught up as of that time.
     goal: Option<(i64, Vec<i64>)>,
 }
 
-/// What is done about a topic.
+/// The action for a topic after one round.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Remember(History),
-    Note(CaughtUp),
-    Doubt,
+    Persist(CaughtUp),
+    Warn,
 }
 
-/// The step for a topic, with what the round before has left. Pure.
+/// Decides the action from this round's observation and the previous round's history. No I/O.
 pub(crate) fn step(seen: Observation, known: Option<History>) -> Step {
-    let (now_ms, kept_ms) = (seen.now_ms, seen.kept_ms.max(LEAST_KEPT_MS));
-    let whole_at = |at_ms, ends: &[i64]| CaughtUp {
+    let (now_ms, retention_ms) = (seen.now_ms, seen.retention_ms.max(MIN_RETENTION_MS));
+    let caught_up_at = |at_ms, ends: &[i64]| CaughtUp {
         at_ms,
         offsets: sum(ends),
-        kept_ms,
+        retention_ms,
     };
-    let Some(noted) = seen.noted else {
-        return Step::Note(whole_at(now_ms, &seen.ours.unwrap_or_default()));
+    let Some(stored) = seen.stored else {
+        return Step::Persist(caught_up_at(now_ms, &seen.local_ends.unwrap_or_default()));
     };
-    let known = known.filter(|known| known.noted == noted);
-    let (mut whole, goal) = known.map_or((noted, None), |known| (known.whole, known.goal));
-    let is_unwritten = (seen.theirs.as_ref()).is_some_and(|ends| sum(ends) == whole.offsets);
-    if now_ms.saturating_sub(whole.at_ms) > kept_ms.min(whole.kept_ms) && !is_unwritten {
-        return Step::Doubt;
+    let known = known.filter(|known| known.stored == stored);
+    let (mut latest, goal) = known.map_or((stored, None), |known| (known.latest, known.goal));
+    let is_unwritten = (seen.source_ends.as_ref()).is_some_and(|ends| sum(ends) == latest.offsets);
+    if now_ms.saturating_sub(latest.at_ms) > retention_ms.min(latest.retention_ms) && !is_unwritten {
+        return Step::Warn;
     }
-    let mut goal = goal.or(seen.theirs.map(|ends| (now_ms, ends)));
+    let mut goal = goal.or(seen.source_ends.map(|ends| (now_ms, ends)));
     let is_reached = |ends: &[i64]| {
-        seen.ours
+        seen.local_ends
             .is_some_and(|ours| ours.iter().zip(ends).all(|(ours, end)| ours >= end))
     };
     if let Some((at_ms, ends)) = goal.take_if(|(_, ends)| is_reached(ends)) {
-        whole = whole_at(at_ms, &ends);
+        latest = caught_up_at(at_ms, &ends);
     }
-    match whole.at_ms.saturating_sub(noted.at_ms) >= kept_ms.min(noted.kept_ms) / RENEWALS {
-        true => Step::Note(whole),
-        false => Step::Remember(History { noted, whole, goal }),
+    match latest.at_ms.saturating_sub(stored.at_ms) >= retention_ms.min(stored.retention_ms) / RENEWALS_PER_PERIOD {
+        true => Step::Persist(latest),
+        false => Step::Remember(History { stored, latest, goal }),
     }
 }
 
-/// What is known of each topic.
+/// The history of each compacted topic, by name.
 #[derive(Default)]
 pub(super) struct Tombstones(BTreeMap<String, History>);
 
 impl Tombstones {
-    /// One round, with ends that were asked for after `now_ms`. The survey gets the doubts.
-    pub(super) async fn watch(
+    /// Runs one round and adds warnings to `result`. The end offsets must have been fetched after `now_ms`.
+    pub(super) async fn check(
         &mut self,
-        (link, here): (&Link, &Cluster),
-        followed: &[TopicPartition],
+        (link, local): (&Link, &Cluster),
+        mirrored: &[TopicPartition],
         (theirs, ours, now_ms): (&Offsets, &Offsets, i64),
-        survey: &mut Survey,
+        result: &mut Comparison,
     ) {
         let (image, broker) = (std::sync::Arc::clone(&link.node.image()), link.home.settings());
         let mut known = std::mem::take(&mut self.0);
-        for partitions in followed.chunk_by(|a, b| a.0 == b.0) {
+        for partitions in mirrored.chunk_by(|a, b| a.0 == b.0) {
             let name = &partitions[0].0;
             let settings = image.overrides(ResourceType::Topic, name);
             let config = TopicConfig::resolve(&broker, settings, TopicKind::User);
-            let noted = settings.get(topic_settings::WHOLE);
+            let stored = settings.get(topic_settings::CAUGHT_UP);
             let ends = |all: &Offsets| partitions.iter().map(|at| all.get(at).copied()).collect();
             let seen = Observation {
                 now_ms,
-                kept_ms: config.delete_retention_ms,
-                noted: noted.and_then(|text| CaughtUp::parse(text)),
-                theirs: ends(theirs),
-                ours: ends(ours),
+                retention_ms: config.delete_retention_ms,
+                stored: stored.and_then(|text| CaughtUp::parse(text)),
+                source_ends: ends(theirs),
+                local_ends: ends(ours),
             };
             let change = match config.cleanup_policy.compact.then(|| step(seen, known.remove(name))) {
-                None if noted.is_none() => continue,
-                None => ConfigChange::Unset(topic_settings::WHOLE.to_owned()),
-                Some(Step::Note(CaughtUp {
+                None if stored.is_none() => continue,
+                None => ConfigChange::Unset(topic_settings::CAUGHT_UP.to_owned()),
+                Some(Step::Persist(CaughtUp {
                     at_ms,
                     offsets,
-                    kept_ms,
-                })) => ConfigChange::Set(topic_settings::WHOLE.to_owned(), format!("{at_ms}/{offsets}/{kept_ms}")),
+                    retention_ms,
+                })) => ConfigChange::Set(
+                    topic_settings::CAUGHT_UP.to_owned(),
+                    format!("{at_ms}/{offsets}/{retention_ms}"),
+                ),
                 Some(Step::Remember(known)) => {
                     self.0.insert(name.clone(), known);
                     continue;
                 }
-                Some(Step::Doubt) => {
-                    let found = survey.topics.entry(name.clone()).or_default();
-                    (found.is_in_doubt, found.problem) = (true, Some(doubt(name)));
+                Some(Step::Warn) => {
+                    let found = result.topics.entry(name.clone()).or_default();
+                    (found.is_in_doubt, found.problem) = (true, Some(warning(name)));
                     continue;
                 }
             };
-            if let Err(problem) = here.alter_configs(&Resource::topic(name), &[change], false).await {
-                tracing::warn!(target: LOG_TARGET, topic = name, %problem, "cannot update {}; retrying", topic_settings::WHOLE);
+            if let Err(problem) = local.alter_configs(&Resource::topic(name), &[change], false).await {
+                tracing::warn!(target: LOG_TARGET, topic = name, %problem, "cannot update {}; retrying", topic_settings::CAUGHT_UP);
             }
         }
     }
 }
 
-fn doubt(topic: &str) -> String {
+fn warning(topic: &str) -> String {
     format!(
         "the mirror lagged for longer than delete.retention.ms and may contain keys that were deleted at the source: {}; or accept \
          that with `weir config set --unset {} --topic {topic}`",
-        topic_settings::ANEW,
-        topic_settings::WHOLE
+        topic_settings::RECREATE_ADVICE,
+        topic_settings::CAUGHT_UP
     )
 }

@@ -1,4 +1,4 @@
-//! What is done here so that a topic is as the source's. Pure.
+//! Plans the changes that make a local topic match its source topic. No I/O.
 
 use client::admin::{ConfigChange, ConfigEntry, ConfigSource, NewTopic};
 use node::config::settings::checked_property;
@@ -8,8 +8,9 @@ use node::metadata::image::Overrides;
 
 use crate::{Definition, Report, status, topic_settings};
 
-/// Settings that say which records stay, and which are taken. They are the source's also where it has them of its brokers.
-const DECISIVE: [&str; 11] = [
+/// Settings that determine which records are kept and accepted. They are mirrored even if they are broker defaults at
+/// the source.
+const ALWAYS_MIRRORED: [&str; 11] = [
     "cleanup.policy",
     "compression.type",
     "delete.retention.ms",
@@ -22,8 +23,8 @@ const DECISIVE: [&str; 11] = [
     "retention.bytes",
     "retention.ms",
 ];
-/// Settings with one of these in their names are about a cluster's own replicas, disks and writers.
-const OWN: [&str; 9] = [
+/// Settings whose names contain one of these concern a cluster's own replicas, disks or writers.
+const NEVER_MIRRORED: [&str; 9] = [
     "min.insync.replicas",
     "unclean.leader.election",
     "replication.throttled",
@@ -35,8 +36,9 @@ const OWN: [&str; 9] = [
     // A view is copied as a plain table.
     "weir.view",
 ];
-/// Settings with one of these in their names change together or not at all: a part could delete records that the source keeps.
-const COUPLED: [&str; 6] = [
+/// Settings whose names contain one of these change atomically, because a partial change could delete records that the
+/// source keeps.
+const COUPLED_SETTINGS: [&str; 6] = [
     "cleanup.policy",
     "retention.",
     "compaction.",
@@ -59,7 +61,7 @@ pub(crate) struct SourceTopic {
     pub(crate) settings: Vec<ConfigEntry>,
 }
 
-/// This cluster.
+/// The state of the destination cluster that planning needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct LocalCluster<'a> {
     pub(crate) settings: &'a Settings,
@@ -68,40 +70,41 @@ pub(crate) struct LocalCluster<'a> {
     /// `default.replication.factor`.
     pub(crate) min_replicas: usize,
     pub(crate) brokers: usize,
-    /// What its nodes say, where a topic was taken over.
+    /// The nodes' reports. Only fetched while a taken-over topic awaits verification.
     pub(crate) reports: &'a [Report],
 }
 
-/// What is to be done for a topic.
+/// The changes to apply to one local topic.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     pub(crate) create: Option<NewTopic>,
     pub(crate) changes: Vec<ConfigChange>,
     pub(crate) grow_to: Option<i32>,
-    /// The source's settings that it cannot have here.
-    pub(crate) left_out: Vec<String>,
+    /// Source settings that are invalid on this cluster.
+    pub(crate) unsupported: Vec<String>,
 }
 
-/// The plan for a topic that has so many partitions and these settings here, if it is here; or why it is not followed.
+/// `existing` is the local topic's partition count and settings, if it exists. The error says why the topic cannot be
+/// mirrored.
 pub(crate) fn plan(
     link: &Definition,
-    theirs: &SourceTopic,
-    ours: Option<(usize, &Overrides)>,
-    here: LocalCluster<'_>,
+    source: &SourceTopic,
+    existing: Option<(usize, &Overrides)>,
+    local: LocalCluster<'_>,
 ) -> Result<Plan, String> {
     let mut plan = Plan::default();
-    let mut wanted = wanted(&theirs.settings, here, &mut plan.left_out);
+    let mut wanted = target_settings(&source.settings, local, &mut plan.unsupported);
     let marked = [
         (topic_settings::LINK, &link.name),
-        (topic_settings::SOURCE, &theirs.origin),
+        (topic_settings::SOURCE, &source.origin),
     ];
     let marked = marked.map(|(name, value)| (name.to_owned(), Some(value.clone())));
-    let Some((partitions, settings)) = ours else {
-        let replicas = (theirs.replicas.min(here.brokers)).max(here.min_replicas);
+    let Some((partitions, settings)) = existing else {
+        let replicas = (source.replicas.min(local.brokers)).max(local.min_replicas);
         let set = wanted.into_iter().chain(marked);
         plan.create = Some(NewTopic {
-            name: theirs.name.clone(),
-            partitions: Some(theirs.partitions as i32),
+            name: source.name.clone(),
+            partitions: Some(source.partitions as i32),
             replication_factor: i16::try_from(replicas).ok(),
             configs: set.filter_map(|(name, value)| Some((name, value?))).collect(),
         });
@@ -109,9 +112,9 @@ pub(crate) fn plan(
     };
     match settings.get(topic_settings::LINK) {
         Some(other) if *other != link.name => return Err(format!("link {other} already mirrors a topic of that name")),
-        Some(_) => topic_settings::check_origin(settings, &theirs.origin)?,
-        None if link.takes_over && partitions <= theirs.partitions => {
-            let unproven = format!("{}{}", theirs.origin, topic_settings::UNPROVEN);
+        Some(_) => topic_settings::check_origin(settings, &source.origin)?,
+        None if link.takes_over && partitions <= source.partitions => {
+            let unproven = format!("{}{}", source.origin, topic_settings::UNVERIFIED_SUFFIX);
             let marks = [
                 (topic_settings::LINK, link.name.clone()),
                 (topic_settings::SOURCE, unproven),
@@ -128,24 +131,24 @@ pub(crate) fn plan(
         }
     }
     if let Some(reason) = settings.get(topic_settings::STOPPED) {
-        return Err(format!("{reason}: {}", topic_settings::ANEW));
+        return Err(format!("{reason}: {}", topic_settings::RECREATE_ADVICE));
     }
-    if partitions > theirs.partitions {
+    if partitions > source.partitions {
         return Err(format!(
             "the mirror has {partitions} partitions, more than the source: add partitions at the source, or {}",
-            topic_settings::ANEW
+            topic_settings::RECREATE_ADVICE
         ));
     }
-    if topic_settings::is_unproven(settings) {
-        // The source's retention is not for records of others.
-        if status::copying(here.reports, &theirs.name).compared.len() < partitions {
+    if topic_settings::is_unverified(settings) {
+        // Do not apply the source's retention until the local records are verified to be the source's.
+        if status::merged_progress(local.reports, &source.name).compared.len() < partitions {
             return Err("being compared with the source topic".to_owned());
         }
         wanted.extend(marked);
     }
-    plan.grow_to = (partitions < theirs.partitions).then_some(theirs.partitions as i32);
+    plan.grow_to = (partitions < source.partitions).then_some(source.partitions as i32);
     wanted.retain(|(name, value)| settings.get(name) != value.as_ref());
-    wanted.extend(fit_local_retention(&theirs.name, settings, &wanted, here.settings));
+    wanted.extend(fit_local_retention(&source.name, settings, &wanted, local.settings));
     let change = |(name, value)| match value {
         Some(value) => ConfigChange::Set(name, value),
         None => ConfigChange::Unset(name),
@@ -154,9 +157,9 @@ pub(crate) fn plan(
     Ok(plan)
 }
 
-/// Splits changes that were refused together into those that are safe alone.
-pub(crate) fn independent(changes: &[ConfigChange]) -> Vec<Vec<ConfigChange>> {
-    let is_coupled = |change: &ConfigChange| COUPLED.iter().any(|it| change.name().contains(it));
+/// Splits a rejected set of changes into subsets that are safe to apply separately.
+pub(crate) fn split_changes(changes: &[ConfigChange]) -> Vec<Vec<ConfigChange>> {
+    let is_coupled = |change: &ConfigChange| COUPLED_SETTINGS.iter().any(|it| change.name().contains(it));
     let (coupled, others): (Vec<_>, Vec<_>) = changes.iter().cloned().partition(is_coupled);
     let parts = others.into_iter().map(|it| vec![it]).chain([coupled]);
     parts.filter(|it| (1..changes.len()).contains(&it.len())).collect()
@@ -207,31 +210,38 @@ fn fit_local_retention(
     fitted
 }
 
-/// The settings that are followed, each with the value that is to be set, if any. Those that the source does not know are free here.
-fn wanted(theirs: &[ConfigEntry], here: LocalCluster<'_>, left_out: &mut Vec<String>) -> Vec<(String, Option<String>)> {
+/// Returns the target value of each mirrored setting; `None` unsets it. Settings unknown to the source are left alone.
+fn target_settings(
+    source: &[ConfigEntry],
+    local: LocalCluster<'_>,
+    unsupported: &mut Vec<String>,
+) -> Vec<(String, Option<String>)> {
     let unset = Effective {
-        broker: here.settings,
+        broker: local.settings,
         overrides: &Overrides::new(),
         kind: TopicKind::User,
     };
     let mut wanted = Vec::new();
-    for entry in theirs.iter().filter(|it| !OWN.iter().any(|own| it.name.contains(own))) {
+    for entry in source
+        .iter()
+        .filter(|it| !NEVER_MIRRORED.iter().any(|own| it.name.contains(own)))
+    {
         let (name, is_set) = (&entry.name, entry.source == ConfigSource::TOPIC);
         let Some(text) = entry
             .value
             .as_ref()
-            .filter(|_| is_set || DECISIVE.contains(&name.as_str()))
+            .filter(|_| is_set || ALWAYS_MIRRORED.contains(&name.as_str()))
         else {
             wanted.push((name.clone(), None));
             continue;
         };
         let may_differ = properties::topic_property(name).and_then(|property| {
             let value = checked_property(property, name, text, &Origin::Request("topic")).ok()?;
-            Some(here.is_controller_only || value != unset.inherited(property))
+            Some(local.is_controller_only || value != unset.inherited(property))
         });
         match may_differ {
             Some(may_differ) => wanted.push((name.clone(), (is_set || may_differ).then(|| text.clone()))),
-            None => left_out.push(format!("{name}={text}")),
+            None => unsupported.push(format!("{name}={text}")),
         }
     }
     wanted

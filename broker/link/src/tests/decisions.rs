@@ -1,4 +1,4 @@
-//! What is decided of patterns, settings, groups, rules and sessions, and when it is safe to switch.
+//! Unit tests of patterns, settings, group offsets, ACLs, fetch sessions and promotion safety.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::patterns::Patterns;
 use crate::reconciler::tombstones::{CaughtUp, Observation, Step, step};
 use crate::reconciler::topics::{self, LocalCluster, SourceTopic};
 use crate::reconciler::{acls, groups};
-use crate::report::{MirrorProgress, Survey, TopicSurvey};
+use crate::report::{Comparison, MirrorProgress, TopicComparison};
 use crate::{Definition, Report, Status};
 
 fn overrides(settings: &[(&str, &str)]) -> Overrides {
@@ -27,25 +27,25 @@ fn link(more: &[(&str, &str)]) -> Result<Definition, String> {
 }
 
 #[test]
-fn a_star_stands_for_anything_and_a_dot_for_itself() {
+fn patterns_treat_star_as_wildcard_and_dot_as_literal() {
     let patterns = Patterns::new("orders.*, a*b*ab,exact,!*.tmp");
     let fitting = ["orders.", "orders.eu", "abab", "a-b-ab", "exact"];
     let others = ["orders", "ordersX", "orders.eu.tmp", "aab", "ab", "exactly", ""];
-    assert!(fitting.iter().all(|name| patterns.has(name)) && !others.iter().any(|name| patterns.has(name)));
-    assert!(!link(&[("topics", "*")]).unwrap().has_topic("__consumer_offsets"));
+    assert!(fitting.iter().all(|name| patterns.matches(name)) && !others.iter().any(|name| patterns.matches(name)));
+    assert!(!link(&[("topics", "*")]).unwrap().selects_topic("__consumer_offsets"));
 }
 
 #[test]
-fn an_applications_topic_is_followed_although_it_looks_internal() {
+fn mirrors_application_topics_with_double_underscore_prefix() {
     let name = "__debezium-heartbeat.shop";
-    assert!(link(&[("topics", name)]).unwrap().has_topic(name));
+    assert!(link(&[("topics", name)]).unwrap().selects_topic(name));
     let all = link(&[("topics", "*")]).unwrap();
-    assert!(all.has_topic(name));
-    assert!(!all.has_topic("__transaction_state") && !all.has_topic("__amazon_msk_canary"));
+    assert!(all.selects_topic(name));
+    assert!(!all.selects_topic("__transaction_state") && !all.selects_topic("__amazon_msk_canary"));
 }
 
 #[test]
-fn wrong_settings_are_named_and_passwords_are_not() {
+fn rejects_invalid_settings_and_hides_passwords() {
     for (name, value) in [
         ("bootstrap.servers", "a"),
         ("topics", "!a"),
@@ -117,14 +117,14 @@ fn plan_on(
 }
 
 #[test]
-fn a_copy_keeps_its_records_as_long_as_the_sources_brokers_say() {
-    let made = plan(&link(&[]).unwrap(), None).unwrap();
-    let topic = made.create.unwrap();
+fn mirror_inherits_source_broker_retention() {
+    let planned = plan(&link(&[]).unwrap(), None).unwrap();
+    let topic = planned.create.unwrap();
     let marked = [("weir.link", "prod"), ("weir.link.source", "cluster/topic")];
     let expected = overrides(&[&marked[..], &[("retention.ms", "-1"), ("segment.ms", "5000")]].concat());
     assert_eq!(Overrides::from_iter(topic.configs), expected);
     assert_eq!((topic.partitions, topic.replication_factor), (Some(4), Some(2)));
-    assert_eq!(made.left_out, ["confluent.placement=x"]);
+    assert_eq!(planned.unsupported, ["confluent.placement=x"]);
 
     let own = [
         ("segment.ms", "5000"),
@@ -140,15 +140,15 @@ fn a_copy_keeps_its_records_as_long_as_the_sources_brokers_say() {
 }
 
 #[test]
-fn a_dedicated_controller_pins_decisive_settings_that_equal_its_own_defaults() {
-    let made = plan_on(true, &link(&[]).unwrap(), None).unwrap();
-    let configs = Overrides::from_iter(made.create.unwrap().configs);
+fn dedicated_controller_sets_cleanup_policy_even_if_default() {
+    let planned = plan_on(true, &link(&[]).unwrap(), None).unwrap();
+    let configs = Overrides::from_iter(planned.create.unwrap().configs);
     assert_eq!(configs["cleanup.policy"], "delete");
     assert!(!configs.contains_key("segment.bytes"));
 }
 
 #[test]
-fn no_other_topic_is_touched() {
+fn plan_rejects_conflicting_local_topics() {
     let (plain, taking) = (link(&[]).unwrap(), link(&[("take.over", "true")]).unwrap());
     let refusal = |link, count, set: &[(&str, &str)]| plan(link, Some((count, set))).unwrap_err();
     assert!(refusal(&plain, 4, &[]).contains("--take-over"));
@@ -176,7 +176,7 @@ fn no_other_topic_is_touched() {
 }
 
 #[test]
-fn a_group_is_never_beyond_the_copy_and_goes_back_only_from_where_the_link_has_put_it() {
+fn group_offsets_are_capped_at_log_end_and_keep_local_progress() {
     let at = || ("t".to_owned(), 0);
     let planned = |theirs, ours: Option<i64>, placed: Option<i64>| {
         let commit = |offset| {
@@ -208,7 +208,7 @@ fn a_group_is_never_beyond_the_copy_and_goes_back_only_from_where_the_link_has_p
 }
 
 #[test]
-fn only_rules_that_the_link_has_made_go_and_none_opens_more_in_between() {
+fn acl_plan_deletes_only_tracked_acls_and_never_widens_access() {
     let rule = |resource, name: &str, permission| Rule {
         resource,
         name: name.trim_end_matches('+').to_owned(),
@@ -236,29 +236,29 @@ fn only_rules_that_the_link_has_made_go_and_none_opens_more_in_between() {
         allow("orders.gone"),
         allow("orders.own"),
     ];
-    let noted = [&ours[1], &ours[2], &allow("orders.never")].map(|it| (acls::note_of(it), String::new()));
+    let noted = [&ours[1], &ours[2], &allow("orders.never")].map(|it| (acls::tracking_key(it), String::new()));
     let plan = acls::plan(&link(&[]).unwrap(), &noted.into(), &theirs, &ours);
     assert_eq!(plan.create, [deny("orders.secret"), allow("ord+")]);
     assert_eq!(plan.delete, [allow("orders.gone"), deny("orders.gone")]);
-    assert_eq!((plan.forget.len(), plan.followed, plan.left_out), (3, 3, 1));
+    assert_eq!((plan.stale_keys.len(), plan.mirrored, plan.skipped), (3, 3, 1));
 }
 
 #[test]
-fn a_session_names_what_has_changed_and_all_for_a_new_cursor() {
+fn fetch_session_is_incremental_until_cursor_changes() {
     let mut session = Session::default();
     let mut ask = |wanted: &[(i32, i64, u64)], answer| {
-        let one = |&(index, offset, cursor): &(i32, i64, u64)| {
+        let one = |&(index, offset, cursor_id): &(i32, i64, u64)| {
             (
                 ("t".into(), index),
                 PartitionFetch {
                     offset,
                     leader_epoch: 0,
-                    cursor,
+                    cursor_id,
                 },
             )
         };
         let request = session.request(wanted.iter().map(one).collect(), 1);
-        session.answered(answer);
+        session.on_response(answer);
         let named = request.topics.iter().map(|it| it.partitions.len()).sum::<usize>();
         (
             request.session_id,
@@ -275,66 +275,66 @@ fn a_session_names_what_has_changed_and_all_for_a_new_cursor() {
 }
 
 #[test]
-fn it_is_safe_to_switch_only_when_nothing_is_in_doubt() {
-    let obstacles = |change: fn(&mut Survey, &mut MirrorProgress)| {
-        let found = TopicSurvey {
+fn each_unsafe_condition_blocks_promotion() {
+    let obstacles = |change: fn(&mut Comparison, &mut MirrorProgress)| {
+        let found = TopicComparison {
             partitions: 2,
             lag: Some(0),
-            ..TopicSurvey::default()
+            ..TopicComparison::default()
         };
-        let mut survey = Survey {
+        let mut survey = Comparison {
             topics: [("t".to_owned(), found)].into(),
             quiet_ms: 5_000,
-            ..Survey::default()
+            ..Comparison::default()
         };
-        let mut copying = MirrorProgress {
+        let mut progress = MirrorProgress {
             settled: [1].into(),
             ..MirrorProgress::default()
         };
         let other = Report {
-            topics: BTreeMap::from([("t".to_owned(), copying.clone())]),
+            topics: BTreeMap::from([("t".to_owned(), progress.clone())]),
             ..Report::default()
         };
-        copying.settled = [0].into();
-        change(&mut survey, &mut copying);
+        progress.settled = [0].into();
+        change(&mut survey, &mut progress);
         let own = Report {
-            topics: [("t".to_owned(), copying)].into(),
+            topics: [("t".to_owned(), progress)].into(),
             survey: Some(survey),
             is_promoted: false,
         };
         Status::of(&[own, other]).obstacles.len()
     };
     assert_eq!(obstacles(|_, _| {}), 0);
-    let doubts: [fn(&mut Survey, &mut MirrorProgress); 9] = [
+    let faults: [fn(&mut Comparison, &mut MirrorProgress); 9] = [
         |survey, _| survey.quiet_ms = 0,
         |survey, _| survey.failure = Some("gone".into()),
         |survey, _| survey.topics.clear(),
         |survey, _| survey.topics.values_mut().for_each(|it| it.lag = None),
         |survey, _| survey.topics.values_mut().for_each(|it| it.lag = Some(1)),
-        |_, copying| copying.settled.clear(),
-        // Two nodes think that they lead the same.
-        |_, copying| copying.settled = [1].into(),
-        |_, copying| copying.in_transaction = 1,
-        |_, copying| copying.problem = Some("cut back".into()),
+        |_, progress| progress.settled.clear(),
+        // Two nodes believe that they lead the same partition.
+        |_, progress| progress.settled = [1].into(),
+        |_, progress| progress.in_transaction = 1,
+        |_, progress| progress.problem = Some("cut back".into()),
     ];
-    assert_eq!(doubts.map(obstacles), [1; 9]);
+    assert_eq!(faults.map(obstacles), [1; 9]);
     assert_eq!(Status::of(&[]).obstacles.len(), 1);
 }
 
 #[test]
-fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
+fn warns_if_mirror_lags_longer_than_tombstone_retention() {
     const HOUR: i64 = 3_600_000;
-    let whole = |hour: i64, offsets| CaughtUp {
+    let caught_up = |hour: i64, offsets| CaughtUp {
         at_ms: hour * HOUR,
         offsets,
-        kept_ms: 24 * HOUR,
+        retention_ms: 24 * HOUR,
     };
     let seen = |hour: i64, theirs: i64, ours: i64| Observation {
         now_ms: hour * HOUR,
-        kept_ms: 24 * HOUR,
-        noted: Some(whole(0, 6)),
-        theirs: Some(vec![5, theirs]),
-        ours: Some(vec![5, ours]),
+        retention_ms: 24 * HOUR,
+        stored: Some(caught_up(0, 6)),
+        source_ends: Some(vec![5, theirs]),
+        local_ends: Some(vec![5, ours]),
     };
     let known = |step| match step {
         Step::Remember(known) => Some(known),
@@ -343,62 +343,62 @@ fn a_copy_that_was_behind_for_longer_than_tombstones_stay_is_doubted() {
     assert_eq!(
         step(
             Observation {
-                noted: None,
+                stored: None,
                 ..seen(1, 9, 0)
             },
             None
         ),
-        Step::Note(whole(1, 5))
+        Step::Persist(caught_up(1, 5))
     );
-    assert_eq!(step(seen(2, 9, 9), None), Step::Note(whole(2, 14)));
+    assert_eq!(step(seen(2, 9, 9), None), Step::Persist(caught_up(2, 14)));
     known(step(
         Observation {
-            ours: None,
+            local_ends: None,
             ..seen(2, 9, 9)
         },
         None,
     ));
 
-    // Under load it is never at the source's end: it has had all from before an earlier look.
+    // Under load the mirror never reaches the current end, but it does reach the end offsets of an earlier round.
     let behind = known(step(seen(3, 20, 8), known(step(seen(2, 9, 8), None))));
-    assert_eq!(step(seen(4, 30, 9), behind.clone()), Step::Note(whole(2, 14)));
-    assert_eq!(step(seen(25, 30, 30), behind), Step::Doubt);
-    // Nothing was written while it was away.
-    assert_eq!(step(seen(25, 1, 1), None), Step::Note(whole(25, 6)));
+    assert_eq!(step(seen(4, 30, 9), behind.clone()), Step::Persist(caught_up(2, 14)));
+    assert_eq!(step(seen(25, 30, 30), behind), Step::Warn);
+    // The source received no records while the link was down.
+    assert_eq!(step(seen(25, 1, 1), None), Step::Persist(caught_up(25, 6)));
 
-    // The retention falls below the note's age.
-    let hasty = Observation {
-        kept_ms: 0,
+    // The retention drops below the checkpoint's age.
+    let shortened = Observation {
+        retention_ms: 0,
         ..seen(1, 9, 9)
     };
     let renewed = CaughtUp {
-        kept_ms: 600_000,
-        ..whole(1, 14)
+        retention_ms: 600_000,
+        ..caught_up(1, 14)
     };
     assert_eq!(
-        step(hasty.clone(), known(step(seen(1, 8, 8), None))),
-        Step::Note(renewed)
+        step(shortened.clone(), known(step(seen(1, 8, 8), None))),
+        Step::Persist(renewed)
     );
-    assert_eq!(step(hasty, None), Step::Doubt);
-    // To raise it afterwards ends no doubt.
+    assert_eq!(step(shortened, None), Step::Warn);
+    // Raising the retention afterwards does not clear the warning.
     assert_eq!(
         step(
             Observation {
-                kept_ms: 99 * HOUR,
+                retention_ms: 99 * HOUR,
                 ..seen(25, 9, 9)
             },
             None
         ),
-        Step::Doubt
+        Step::Warn
     );
 }
 
 #[test]
-fn a_broker_relays_only_the_survey_of_a_dedicated_controller() {
+fn broker_merges_controller_comparison_into_own_report() {
     let of_controller = Report {
-        survey: Some(Survey {
+        survey: Some(Comparison {
             groups: 7,
-            ..Survey::default()
+            ..Comparison::default()
         }),
         ..Report::default()
     };

@@ -1,4 +1,4 @@
-//! The copy of a partition, simulated with faults of both clusters; and the reconciler's decisions.
+//! A simulation of partition mirroring with faults in both clusters, and unit tests of the reconciler's decisions.
 
 mod decisions;
 mod simulation;

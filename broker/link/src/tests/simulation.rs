@@ -1,6 +1,7 @@
-//! A cursor between a [`Source`] and a log that crashes, changes its leader, is cleaned, and refuses batches.
+//! Simulates a cursor between a [`Source`] and a mirror log that crashes, changes leaders, is compacted and rejects
+//! batches.
 //!
-//! `WEIR_SEEDS` says how many runs, and `WEIR_SEED` repeats one.
+//! `WEIR_SEEDS` sets the number of runs, and `WEIR_SEED` replays one.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +9,24 @@ use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use storage::record_batch::{BatchHeader, Marker, ProducedBatch};
 
-use super::source::{Source, Stored, placed, records};
-use crate::copy::cursor::{Cursor, Fault};
+use super::source::{NumberedBatch, Source, at_offset, records};
+use crate::copy::cursor::{Cursor, CursorError};
 
 const STEPS: usize = 300;
 
-struct World {
+struct Simulation {
     random: StdRng,
     source: Source,
-    /// The copy. What the link has made itself has the number −1.
-    log: Vec<Stored>,
+    /// The mirror log. Batches that the link generated have the number −1.
+    log: Vec<NumberedBatch>,
     committed: usize,
     cursor: Option<Cursor>,
     has_diverged: bool,
-    /// The source is cut back in this run, and never cleaned or shortened, which may hide that.
-    is_cut: bool,
+    /// In this run the source is truncated, but never compacted or expired, which could hide the truncation.
+    truncates: bool,
 }
 
-impl World {
+impl Simulation {
     fn end(&self) -> i64 {
         self.log.last().map_or(0, |it| it.batch.header.next_offset())
     }
@@ -34,21 +35,21 @@ impl World {
         let random = &mut self.random;
         match random.random_range(0..40) {
             0..12 => self.source.produce(random),
-            12 if self.is_cut && random.random_bool(0.3) => {
-                self.source.cut_back(random);
+            12 if self.truncates && random.random_bool(0.3) => {
+                self.source.truncate(random);
                 self.cursor = None;
             }
-            13 if !self.is_cut => self.source.clean(random),
-            14 if !self.is_cut => self
+            13 if !self.truncates => self.source.compact(random),
+            14 if !self.truncates => self
                 .source
                 .delete_below(random.random_range(self.source.start..=self.source.end)),
-            15 if !self.is_cut && random.random_bool(0.1) => self.source.delete_below(self.source.end + (5 << 30)),
+            15 if !self.truncates && random.random_bool(0.1) => self.source.delete_below(self.source.end + (5 << 30)),
             16 => self.cursor = None,
             17 => {
                 self.log.truncate(random.random_range(self.committed..=self.log.len()));
                 self.cursor = None;
             }
-            18 if !self.is_cut => self.log[..self.committed].iter_mut().for_each(Stored::thin_out),
+            18 if !self.truncates => self.log[..self.committed].iter_mut().for_each(NumberedBatch::compact),
             19..22 => self.committed = self.log.len(),
             _ => self.fetch(true),
         }
@@ -61,8 +62,8 @@ impl World {
         let last = self.log.last().map(|it| it.batch.header);
         let mut cursor = self.cursor.take().unwrap_or_else(|| Cursor::new(self.end(), last));
         let taken = match self.source.fetch(cursor.offset(), self.random.random_range(0..600)) {
-            Some(bytes) => cursor.take(bytes, self.source.end, || self.open().into_values().collect()),
-            None => cursor.refused(self.source.start).map(|()| Vec::new()),
+            Some(bytes) => cursor.advance(bytes, self.source.end, || self.abort_markers().into_values().collect()),
+            None => cursor.on_out_of_range(self.source.start).map(|()| Vec::new()),
         };
         match taken {
             Ok(mut batches) => {
@@ -70,12 +71,12 @@ impl World {
                     batches.truncate(self.random.random_range(0..=batches.len()));
                 }
                 batches.into_iter().for_each(|batch| self.append(batch));
-                cursor.back_to(self.end());
+                cursor.rewind(self.end());
                 self.cursor = Some(cursor);
             }
             Err(fault) => {
                 assert!(!self.is_prefix(), "{fault}, though the copy is the source's");
-                self.has_diverged = matches!(fault, Fault::Diverged(_));
+                self.has_diverged = matches!(fault, CursorError::Diverged(_));
             }
         }
     }
@@ -84,7 +85,7 @@ impl World {
         let header = batch.header;
         assert_eq!(header.base_offset, self.end(), "a gap, or a batch twice");
         assert!(self.is_prefix(), "it goes on behind a batch that the source has lost");
-        let overlaps = |it: &&Stored| {
+        let overlaps = |it: &&NumberedBatch| {
             it.batch.header.base_offset < header.next_offset() && header.base_offset < it.batch.header.next_offset()
         };
         let theirs = self.source.batches.iter().find(overlaps);
@@ -96,17 +97,17 @@ impl World {
             assert!(header.attributes.is_control() && header.base_offset < self.source.start);
         }
         let number = theirs.map_or(-1, |it| it.number);
-        self.log.push(Stored { batch, number });
+        self.log.push(NumberedBatch { batch, number });
     }
 
-    /// Whether the source has lost nothing that is here.
+    /// Whether the mirror is a prefix of the source's history.
     fn is_prefix(&self) -> bool {
         let last = self.log.iter().rfind(|it| it.number >= 0);
         last.is_none_or(|it| self.source.history.contains(&(it.batch.header.base_offset, it.number)))
     }
 
-    /// What aborts the transactions that are open here, by where they begin.
-    fn open(&self) -> BTreeMap<i64, Marker> {
+    /// Abort markers for the mirror's open transactions, by first offset.
+    fn abort_markers(&self) -> BTreeMap<i64, Marker> {
         let mut open = BTreeMap::new();
         for header in self
             .log
@@ -134,33 +135,33 @@ fn abort(producer_id: i64) -> Marker {
     }
 }
 
-/// Says whether it has ended as diverged.
+/// Returns whether the run ended with a divergence.
 fn run(seed: u64) -> bool {
-    let mut world = World {
+    let mut sim = Simulation {
         random: StdRng::seed_from_u64(seed),
         source: Source::default(),
         log: Vec::new(),
         committed: 0,
         cursor: None,
         has_diverged: false,
-        is_cut: seed.is_multiple_of(3),
+        truncates: seed.is_multiple_of(3),
     };
-    (0..STEPS).for_each(|_| world.step());
-    while world.source.end < world.end() {
-        world.source.produce(&mut world.random);
+    (0..STEPS).for_each(|_| sim.step());
+    while sim.source.end < sim.end() {
+        sim.source.produce(&mut sim.random);
     }
-    (0..world.source.batches.len() + 4).for_each(|_| world.fetch(false));
+    (0..sim.source.batches.len() + 4).for_each(|_| sim.fetch(false));
     assert!(
-        world.has_diverged || world.is_prefix(),
+        sim.has_diverged || sim.is_prefix(),
         "a source that was cut back is not noticed"
     );
-    if !world.has_diverged {
-        assert_eq!(world.end(), world.source.end);
-        assert!(world.cursor.is_some_and(|cursor| cursor.is_compared()));
-        let is_here = |theirs: &Stored| world.log.iter().any(|ours| ours.number == theirs.number);
-        assert!(world.source.batches.iter().all(is_here));
+    if !sim.has_diverged {
+        assert_eq!(sim.end(), sim.source.end);
+        assert!(sim.cursor.is_some_and(|cursor| cursor.is_compared()));
+        let is_here = |theirs: &NumberedBatch| sim.log.iter().any(|ours| ours.number == theirs.number);
+        assert!(sim.source.batches.iter().all(is_here));
     }
-    world.has_diverged
+    sim.has_diverged
 }
 
 fn seeds() -> std::ops::Range<u64> {
@@ -169,74 +170,80 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 #[test]
-fn the_copy_is_the_sources_or_stops() {
+fn mirror_matches_source_or_detects_divergence() {
     let ran = |seed: &u64| std::panic::catch_unwind(|| run(*seed)).unwrap_or_else(|_| panic!("WEIR_SEED={seed}"));
     let diverged = seeds().filter(ran).count();
     assert!(diverged >= seeds().count() / 10, "only {diverged} runs have diverged");
 }
 
 #[test]
-fn going_on_without_a_look_is_caught() {
+fn simulation_catches_resume_without_divergence_check() {
     storage::planted::plant(Some(storage::planted::Bug::LinkResumesUnseen));
     assert!((0..100).any(|seed| std::panic::catch_unwind(|| run(seed)).is_err()));
 }
 
 #[test]
-fn transactions_whose_markers_may_be_gone_unseen_are_ended_in_the_gap() {
+fn aborts_open_transactions_if_source_deleted_unfetched_offsets() {
     let mut cursor = Cursor::new(10, None);
-    cursor.refused(21).unwrap();
-    let batch = placed(&records(1, 3, None), 20, 3);
-    let taken = cursor.take(batch.bytes, 23, || vec![abort(7), abort(8)]).unwrap();
-    let told = taken
+    cursor.on_out_of_range(21).unwrap();
+    let batch = at_offset(&records(1, 3, None), 20, 3);
+    let taken = cursor.advance(batch.bytes, 23, || vec![abort(7), abort(8)]).unwrap();
+    let headers = taken
         .iter()
         .map(|it| (it.header.base_offset, it.header.producer_id, it.header.record_count));
     assert_eq!(
-        told.collect::<Vec<_>>(),
+        headers.collect::<Vec<_>>(),
         [(10, 7, 1), (11, 8, 1), (12, -1, 0), (20, -1, 3)]
     );
 }
 
 #[test]
-fn a_log_that_is_taken_over_goes_on_only_behind_a_batch_of_the_sources() {
-    let last = placed(&records(1, 2, None), 0, 2);
-    let cursor = || Cursor::new(2, Some(last.header)).unproven();
-    assert_eq!(cursor().refused(5), Err(Fault::Diverged(2)));
-    let later = placed(&records(2, 2, None), 5, 2).bytes;
-    assert_eq!(cursor().take(later, 7, Vec::new).unwrap_err(), Fault::Diverged(2));
-    assert!(cursor().take(last.bytes.clone(), 2, Vec::new).is_ok());
+fn take_over_requires_matching_last_batch() {
+    let last = at_offset(&records(1, 2, None), 0, 2);
+    let cursor = || Cursor::new(2, Some(last.header)).require_match();
+    assert_eq!(cursor().on_out_of_range(5), Err(CursorError::Diverged(2)));
+    let later = at_offset(&records(2, 2, None), 5, 2).bytes;
+    assert_eq!(
+        cursor().advance(later, 7, Vec::new).unwrap_err(),
+        CursorError::Diverged(2)
+    );
+    assert!(cursor().advance(last.bytes.clone(), 2, Vec::new).is_ok());
 }
 
 #[test]
-fn a_last_batch_in_the_remote_store_is_compared_by_its_crc_and_its_end() {
-    let (last, other) = (placed(&records(1, 2, None), 0, 2), placed(&records(2, 2, None), 0, 2));
+fn remote_last_batch_is_compared_by_crc_and_end_offset() {
+    let (last, other) = (
+        at_offset(&records(1, 2, None), 0, 2),
+        at_offset(&records(2, 2, None), 0, 2),
+    );
     let mut cursor = Cursor::after_remote(2, Some(last.header.crc));
     assert_eq!(
-        cursor.clone().take(other.bytes, 2, Vec::new).unwrap_err(),
-        Fault::Diverged(2)
+        cursor.clone().advance(other.bytes, 2, Vec::new).unwrap_err(),
+        CursorError::Diverged(2)
     );
-    // A source that is still downloading proves nothing.
-    assert!(cursor.take(Vec::new().into(), 9, Vec::new).unwrap().is_empty());
+    // An empty response, while the source downloads from its remote store, does not verify the log.
+    assert!(cursor.advance(Vec::new().into(), 9, Vec::new).unwrap().is_empty());
     assert_eq!((cursor.is_compared(), cursor.offset()), (false, 1));
-    assert!(cursor.take(last.bytes.clone(), 2, Vec::new).unwrap().is_empty());
+    assert!(cursor.advance(last.bytes.clone(), 2, Vec::new).unwrap().is_empty());
     assert_eq!((cursor.is_compared(), cursor.offset()), (true, 2));
 
-    let longer = placed(&records(1, 3, None), 0, 3).bytes;
+    let longer = at_offset(&records(1, 3, None), 0, 3).bytes;
     assert_eq!(
-        Cursor::after_remote(2, None).take(longer, 3, Vec::new).unwrap_err(),
-        Fault::Diverged(2)
+        Cursor::after_remote(2, None).advance(longer, 3, Vec::new).unwrap_err(),
+        CursorError::Diverged(2)
     );
-    assert!(Cursor::after_remote(2, None).take(last.bytes, 2, Vec::new).is_ok());
+    assert!(Cursor::after_remote(2, None).advance(last.bytes, 2, Vec::new).is_ok());
 }
 
 #[test]
-fn what_is_no_log_is_not_copied_and_what_comes_before_it_is() {
-    let good = placed(&records(1, 2, None), 0, 2).bytes.to_vec();
+fn copies_valid_prefix_and_rejects_malformed_batch() {
+    let good = at_offset(&records(1, 2, None), 0, 2).bytes.to_vec();
     let changed = |at: usize, byte: u8| {
-        let mut bytes = placed(&good, 2, 2).bytes.to_vec();
+        let mut bytes = at_offset(&good, 2, 2).bytes.to_vec();
         bytes[at] = byte;
         bytes
     };
-    let odd = |base, offsets| placed(&good, base, offsets).bytes.to_vec();
+    let odd = |base, offsets| at_offset(&good, base, offsets).bytes.to_vec();
     for bad in [
         changed(70, 0xff),
         changed(16, 1),
@@ -249,16 +256,16 @@ fn what_is_no_log_is_not_copied_and_what_comes_before_it_is() {
         let mut cursor = Cursor::new(0, None);
         assert_eq!(
             cursor
-                .take([&good[..], &bad].concat().into(), 9, Vec::new)
+                .advance([&good[..], &bad].concat().into(), 9, Vec::new)
                 .unwrap()
                 .len(),
             1
         );
         assert!(matches!(
-            cursor.take(bad.into(), 9, Vec::new),
-            Err(Fault::Unreadable(2, _))
+            cursor.advance(bad.into(), 9, Vec::new),
+            Err(CursorError::Unreadable(2, _))
         ));
     }
-    let far = Cursor::new(0, None).take(odd(1 << 60, 2).into(), 1 << 61, Vec::new);
-    assert!(matches!(far, Err(Fault::Unreadable(0, _))));
+    let far = Cursor::new(0, None).advance(odd(1 << 60, 2).into(), 1 << 61, Vec::new);
+    assert!(matches!(far, Err(CursorError::Unreadable(0, _))));
 }

@@ -1,4 +1,4 @@
-//! A partition of the source, as fetches see it: it grows, is cleaned, expires, and is cut back.
+//! A simulated source partition that is appended to, compacted, expired and truncated.
 
 use bytes::Bytes;
 use rand::RngExt;
@@ -6,30 +6,30 @@ use rand::rngs::StdRng;
 use storage::compression::Codec;
 use storage::record_batch::{BatchBuilder, BatchHeader, Marker, ProducedBatch};
 
-/// Where a header has its CRC, what that covers, and its last offset's distance from the first.
+/// Byte positions in a batch header: the CRC, the start of the checksummed data, and the last offset delta.
 const CRC_AT: usize = 17;
 const COVERED_AT: usize = 21;
 const DELTA_AT: usize = 23;
 
-/// A batch, and which of all that were ever produced it is or was made of.
+/// A batch with a unique serial number, which survives compaction.
 #[derive(Debug, Clone)]
-pub(super) struct Stored {
+pub(super) struct NumberedBatch {
     pub(super) batch: ProducedBatch,
     pub(super) number: i64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Source {
-    pub(super) batches: Vec<Stored>,
+    pub(super) batches: Vec<NumberedBatch>,
     pub(super) start: i64,
     pub(super) end: i64,
-    /// The numbers of all batches that were not cut off, whether they are still there or not.
+    /// The base offset and number of every batch that was not truncated, including deleted batches.
     pub(super) history: Vec<(i64, i64)>,
     produced: i64,
 }
 
-/// The same batch at an offset, and with so many offsets.
-pub(super) fn placed(bytes: &[u8], base_offset: i64, offsets: i32) -> ProducedBatch {
+/// Rewrites a batch to start at `base_offset` and span `offsets` offsets.
+pub(super) fn at_offset(bytes: &[u8], base_offset: i64, offsets: i32) -> ProducedBatch {
     let mut bytes = bytes.to_vec();
     bytes[..8].copy_from_slice(&base_offset.to_be_bytes());
     bytes[DELTA_AT..DELTA_AT + 4].copy_from_slice(&(offsets - 1).to_be_bytes());
@@ -38,7 +38,7 @@ pub(super) fn placed(bytes: &[u8], base_offset: i64, offsets: i32) -> ProducedBa
     ProducedBatch::new(BatchHeader::parse(&bytes).unwrap(), bytes.into())
 }
 
-/// So many records whose time is the batch's number, in a producer's transaction or in none.
+/// Builds a batch of `count` records with timestamp `number`. It is transactional if `producer` is set.
 pub(super) fn records(number: i64, count: i32, producer: Option<i64>) -> Bytes {
     let mut builder = match producer {
         Some(id) => BatchBuilder::new(Codec::None)
@@ -52,13 +52,13 @@ pub(super) fn records(number: i64, count: i32, producer: Option<i64>) -> Bytes {
     builder.build()
 }
 
-impl Stored {
-    /// As a cleaner leaves it: with its first record alone.
-    pub(super) fn thin_out(&mut self) {
+impl NumberedBatch {
+    /// Simulates compaction by keeping only the first record.
+    pub(super) fn compact(&mut self) {
         let header = self.batch.header;
         if !header.attributes.is_control() && header.record_count > 1 {
             let bytes = records(self.number, 1, header.has_producer().then_some(header.producer_id));
-            self.batch = placed(&bytes, header.base_offset, header.last_offset_delta + 1);
+            self.batch = at_offset(&bytes, header.base_offset, header.last_offset_delta + 1);
         }
     }
 }
@@ -74,36 +74,36 @@ impl Source {
             commits: true,
         };
         let batch = match random.random_range(0..4) {
-            0 => placed(&marker(random.random_range(0..2)).batch(number).bytes, self.end, 1),
-            1 => placed(
+            0 => at_offset(&marker(random.random_range(0..2)).batch(number).bytes, self.end, 1),
+            1 => at_offset(
                 &records(number, count, Some(random.random_range(0..2))),
                 self.end,
                 count,
             ),
-            _ => placed(&records(number, count, None), self.end, count),
+            _ => at_offset(&records(number, count, None), self.end, count),
         };
         self.history.push((self.end, number));
         self.end = batch.header.next_offset();
-        self.batches.push(Stored { batch, number });
+        self.batches.push(NumberedBatch { batch, number });
     }
 
-    /// The last batch stays, and those of transactions.
-    pub(super) fn clean(&mut self, random: &mut StdRng) {
+    /// Randomly removes and shrinks batches. Never removes transactional batches or the last batch.
+    pub(super) fn compact(&mut self, random: &mut StdRng) {
         let end = self.end;
-        let must_stay = |it: &Stored| it.batch.header.has_producer() || it.batch.header.next_offset() == end;
+        let must_stay = |it: &NumberedBatch| it.batch.header.has_producer() || it.batch.header.next_offset() == end;
         self.batches.retain(|it| must_stay(it) || random.random_bool(0.7));
         let some = self.batches.iter_mut().filter(|_| random.random_bool(0.3));
-        some.for_each(Stored::thin_out);
+        some.for_each(NumberedBatch::compact);
     }
 
-    /// It may begin in the middle of a batch then.
+    /// Advances the log start offset, possibly into the middle of a batch.
     pub(super) fn delete_below(&mut self, offset: i64) {
         (self.start, self.end) = (offset, self.end.max(offset));
         self.batches.retain(|it| it.batch.header.next_offset() > offset);
     }
 
-    /// Loses its last batches, as by an unclean election.
-    pub(super) fn cut_back(&mut self, random: &mut StdRng) {
+    /// Drops the last batches, as an unclean election does.
+    pub(super) fn truncate(&mut self, random: &mut StdRng) {
         let whole = self.batches.iter().map(|it| it.batch.header.base_offset);
         let whole: Vec<_> = whole.filter(|base| *base >= self.start).collect();
         if !whole.is_empty() {
@@ -113,7 +113,7 @@ impl Source {
         }
     }
 
-    /// At least one batch if there is any, and the last one perhaps in part. `None` where the offset is out of range.
+    /// Returns at least one batch, if available; the last may be partial. Returns `None` if the offset is out of range.
     pub(super) fn fetch(&self, offset: i64, bytes: usize) -> Option<Bytes> {
         let mut from = self
             .batches

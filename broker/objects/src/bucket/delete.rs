@@ -11,27 +11,27 @@ use super::Bucket;
 use crate::failure::{Failure, Kind};
 
 /// S3's limit for one request.
-const BULK_OBJECTS: usize = 1000;
+const MAX_BULK_OBJECTS: usize = 1000;
 const SINGLE_DELETES_IN_FLIGHT: usize = 16;
 
-pub(super) fn all(bucket: Bucket, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
+pub(super) fn delete_all(bucket: Bucket, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
     let chunks = paths
-        .chunks(BULK_OBJECTS)
-        .then(move |paths| chunk(bucket.clone(), paths));
+        .chunks(MAX_BULK_OBJECTS)
+        .then(move |paths| delete_chunk(bucket.clone(), paths));
     chunks.flatten().boxed()
 }
 
-async fn chunk(bucket: Bucket, paths: Vec<Result<Path>>) -> BoxStream<'static, Result<Path>> {
-    let is_done = in_bulk(&bucket, paths.iter().flatten().cloned().collect()).await;
+async fn delete_chunk(bucket: Bucket, paths: Vec<Result<Path>>) -> BoxStream<'static, Result<Path>> {
+    let is_done = try_bulk_delete(&bucket, paths.iter().flatten().cloned().collect()).await;
     if is_done {
         return stream::iter(paths).boxed();
     }
-    let deletes = stream::iter(paths).map(move |path| one(bucket.clone(), path));
+    let deletes = stream::iter(paths).map(move |path| delete_one(bucket.clone(), path));
     deletes.buffered(SINGLE_DELETES_IN_FLIGHT).boxed()
 }
 
-/// Whether one bulk request has deleted them all. It is not retried: some stores answer it with 500 every time.
-async fn in_bulk(bucket: &Bucket, paths: Vec<Path>) -> bool {
+/// Returns whether a bulk request deleted all paths. It is not retried, because some stores always respond with 500.
+async fn try_bulk_delete(bucket: &Bucket, paths: Vec<Path>) -> bool {
     let is_worthwhile = paths.len() > 1 && !bucket.0.refuses_bulk_delete.load(Relaxed);
     let Some(store) = bucket.0.backend.extended.as_ref().filter(|_| is_worthwhile) else {
         return false;
@@ -46,7 +46,7 @@ async fn in_bulk(bucket: &Bucket, paths: Vec<Path>) -> bool {
     false
 }
 
-async fn one(bucket: Bucket, path: Result<Path>) -> Result<Path> {
+async fn delete_one(bucket: Bucket, path: Result<Path>) -> Result<Path> {
     let path = path?;
     let delete = || async {
         match &bucket.0.backend.deleter {

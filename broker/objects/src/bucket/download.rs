@@ -19,7 +19,7 @@ struct Download {
     bucket: Bucket,
     path: Path,
     options: GetOptions,
-    /// From the first response.
+    /// The object's metadata from the first response.
     meta: ObjectMeta,
     remaining: Range<u64>,
     /// `None` after an interruption.
@@ -60,7 +60,7 @@ impl Download {
                 Err(_) if self.remaining.is_empty() => return Ok(None),
                 Err(error) => {
                     self.body = None;
-                    self.bucket.0.retry.pause(&self.path, error, &mut failures).await?;
+                    self.bucket.0.retry.back_off(&self.path, error, &mut failures).await?;
                 }
             }
         }

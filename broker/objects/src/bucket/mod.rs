@@ -28,7 +28,7 @@ impl<T: ObjectStore + MultipartStore + PaginatedListStore> Client for T {}
 
 /// The clients of one bucket.
 pub(crate) struct Backend {
-    /// Sends only what every store understands.
+    /// Uses only features that every store supports.
     pub(crate) basic: Box<dyn Client>,
     /// Sends CRC headers and bulk deletes, which some S3-compatible stores refuse. Object Lock requires the CRC.
     pub(crate) extended: Option<Box<dyn Client>>,
@@ -60,9 +60,9 @@ impl Bucket {
         &*self.0.backend.basic
     }
 
-    /// Stores refuse an unknown checksum with all kinds of errors, so any refusal is checked with a basic request. The
-    /// refusal can also look like an outage, so until one checksum has been accepted, every second attempt is basic.
-    /// A bucket with Object Lock refuses those, so no refusal counts until both kinds have been tried.
+    /// Stores reject unsupported checksums with arbitrary errors, so any rejection is retried without a checksum. A
+    /// rejection can also look like an outage, so attempts alternate until support is known. Object Lock requires a
+    /// checksum, so a put only fails after both variants were tried.
     async fn put_once(
         &self,
         attempt: u32,
@@ -96,7 +96,7 @@ impl Bucket {
         if is_refused(&checksummed) { basic } else { checksummed }
     }
 
-    /// Each page is retried by itself.
+    /// Each page is retried separately.
     fn pages(&self, prefix: Option<&Path>, delimiter: Option<&'static str>) -> BoxStream<'static, Result<ListResult>> {
         let first = PaginatedListOptions {
             delimiter: delimiter.map(Into::into),
@@ -140,7 +140,7 @@ impl ObjectStore for Bucket {
     }
 
     fn delete_stream(&self, paths: BoxStream<'static, Result<Path>>) -> BoxStream<'static, Result<Path>> {
-        delete::all(self.clone(), paths)
+        delete::delete_all(self.clone(), paths)
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
@@ -174,7 +174,7 @@ impl fmt::Display for Bucket {
     }
 }
 
-/// The clients would show their credentials.
+/// Not derived, because the clients would print their credentials.
 impl fmt::Debug for Bucket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)

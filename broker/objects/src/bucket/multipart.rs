@@ -1,4 +1,4 @@
-//! Multipart uploads in which each request is retried by itself.
+//! Multipart uploads in which each request is retried separately.
 //!
 //! An upload declares at its start whether its parts have a CRC. Some stores fail on that only at the end, so it starts without. A bucket
 //! with Object Lock then refuses the first part, and the upload starts again with a CRC.
@@ -26,7 +26,7 @@ struct Shared {
     bucket: Bucket,
     path: Path,
     options: PutMultipartOptions,
-    /// The upload without a CRC, and the one that replaces it. At least one is set.
+    /// The id of the upload without CRCs. `checksummed_id` supersedes it; at least one of the two is set.
     basic_id: Option<MultipartId>,
     checksummed_id: OnceLock<MultipartId>,
     /// Set once the store has accepted a part. Until then, parts are sent one at a time.
@@ -68,7 +68,7 @@ impl Shared {
         })
     }
 
-    /// Returns whether that was possible.
+    /// Returns whether the upload was restarted.
     async fn restart_with_checksums(&self) -> bool {
         let Shared { bucket, path, .. } = self;
         let (Some(client), None) = (&bucket.0.backend.extended, self.checksummed_id.get()) else {
@@ -79,7 +79,7 @@ impl Shared {
             return false;
         };
         if let Some(abandoned) = self.basic_id.as_ref().filter(|it| **it != id) {
-            // It has no parts, so a failure wastes no space.
+            // The abandoned upload has no parts, so a failed abort wastes no space.
             let _ = bucket.basic().abort_multipart(path, abandoned).await;
         }
         self.checksummed_id.set(id).is_ok()
@@ -119,7 +119,7 @@ impl MultipartUpload for Upload {
         })
     }
 
-    /// Without parts, the S3 client uploads an empty one.
+    /// If there are no parts, the S3 client uploads an empty part.
     async fn complete(&mut self) -> Result<PutResult> {
         let (shared, path) = (&*self.shared, &self.shared.path);
         let parts: Vec<_> = shared.finished_parts.lock().values().cloned().collect();

@@ -108,7 +108,7 @@ fn parse(profile: &Profile, output: &[u8]) -> Result<(AwsCredential, Timestamp),
     ))
 }
 
-/// Returns the standard output. Standard error stays the user's; standard input may hold rows to import.
+/// Returns the command's stdout. Stderr is inherited. Stdin is not, because it may hold rows to import.
 async fn run(command: &str) -> io::Result<Vec<u8>> {
     let mut shell = Command::new("/bin/sh");
     let mut process = Process(

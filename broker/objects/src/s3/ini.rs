@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 /// Settings by lowercase name. One that is indented under `s3 =` is named `s3.NAME`.
 pub(super) type Settings = BTreeMap<String, String>;
 
-/// The settings of the sections whose header has one of these word sequences; `None` if there is no such section.
-/// The error is the number of a malformed line in them. Other sections are not checked.
+/// Returns the merged settings of the sections that match one of `headers`, or `None` if none does. The error is the
+/// number of a malformed line. Other sections are not validated.
 pub(super) fn section(text: &str, headers: &[&[&str]]) -> Result<Option<Settings>, usize> {
     let (mut found, mut is_wanted) = (None, false);
     // The name and indentation of the last setting without a value.

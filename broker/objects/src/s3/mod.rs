@@ -1,4 +1,4 @@
-//! From the variables and files that AWS's own tools read to a client of S3.
+//! Builds an S3 client from the environment variables and config files that AWS's tools use.
 
 mod credentials;
 mod ini;
@@ -13,17 +13,17 @@ use reqwest::Url;
 
 use self::credentials::ProfileCredentials;
 use self::profile::{Profile, Source};
-use crate::address::is_plain;
+use crate::address::is_url_safe;
 use crate::bucket::Backend;
 use crate::failure::describe;
 use crate::http::{Connector, read_roots};
-use crate::variables::{Variables, endpoint, header_safe};
+use crate::variables::{Variables, check_header_value, endpoint};
 use crate::{LocationError, retry};
 
 /// The store ignores these without [`ENCRYPTION`], and would not encrypt with that key.
 const ENCRYPTION_KEYS: [&str; 2] = ["AWS_SSE_KMS_KEY_ID", "AWS_SSE_CUSTOMER_KEY_BASE64"];
 const ENCRYPTION: &str = "AWS_SERVER_SIDE_ENCRYPTION";
-/// The only CAs that are trusted, if it is set.
+/// If set, only the CAs in this file are trusted.
 const CA_BUNDLE: &str = "AWS_CA_BUNDLE";
 const ENDPOINTS: [&str; 3] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL", "AWS_ENDPOINT"];
 
@@ -50,7 +50,7 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
         .first(&["AWS_REGION", "AWS_DEFAULT_REGION"])
         .or(profile.get("region"))
     {
-        if !is_plain(region) || region.contains(':') {
+        if !is_url_safe(region) || region.contains(':') {
             return Err(LocationError::unusable(
                 &format!("region {region:?}"),
                 "use a name like us-east-1",
@@ -60,7 +60,7 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
     }
     let url = variables.first(&ENDPOINTS).or(profile.endpoint());
     let mut url = url.map(|it| endpoint("the S3 endpoint", it)).transpose()?;
-    let is_protected = url.as_ref().is_none_or(is_protected);
+    let is_protected = url.as_ref().is_none_or(is_secure_endpoint);
     if profile.get("s3.addressing_style") == Some("virtual") && !variables.has("AWS_VIRTUAL_HOSTED_STYLE_REQUEST") {
         // An endpoint that is an IP address keeps the bucket in the path.
         let is_virtual = url.as_mut().is_none_or(|url| {
@@ -110,7 +110,8 @@ pub(crate) fn backend(bucket: &str, variables: &Variables, stall_timeout: Durati
     })
 }
 
-/// In the order of AWS's tools. A builder without credentials asks the metadata service, so it is returned only on request.
+/// Tries credential sources in the same order as AWS's tools. Without credentials the builder queries the metadata
+/// service, so that requires an explicit opt-in.
 fn with_credentials(
     builder: AmazonS3Builder,
     variables: &Variables,
@@ -128,7 +129,7 @@ fn with_credentials(
     }
     if variables.has("AWS_ACCESS_KEY_ID") || variables.has("AWS_SECRET_ACCESS_KEY") {
         for name in ["AWS_ACCESS_KEY_ID", "AWS_SESSION_TOKEN"] {
-            header_safe(name, variables.get(name))?;
+            check_header_value(name, variables.get(name))?;
         }
         let is_complete = has(&["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"]);
         return is_complete.then_some(builder).ok_or(LocationError::NoKeys);
@@ -158,8 +159,8 @@ fn with_credentials(
     }
 }
 
-/// Whether nobody on the network can alter a payload.
-fn is_protected(url: &Url) -> bool {
+/// Whether the endpoint uses TLS or loopback, so that payloads cannot be tampered with in transit.
+fn is_secure_endpoint(url: &Url) -> bool {
     let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);
     url.scheme() == "https" || host == "localhost" || host.parse().is_ok_and(|it: std::net::IpAddr| it.is_loopback())
 }

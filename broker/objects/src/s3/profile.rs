@@ -6,14 +6,14 @@ use object_store::aws::AwsCredential;
 
 use super::ini::{self, Settings};
 use crate::LocationError;
-use crate::variables::{Variables, header_safe};
+use crate::variables::{Variables, check_header_value};
 
 /// Empty if there is no default profile and no other was selected.
 #[derive(Default)]
 pub(super) struct Profile {
     name: String,
     settings: Settings,
-    /// The `[services …]` section that it refers to.
+    /// The `[services …]` section that the profile refers to.
     services: Settings,
 }
 
@@ -40,7 +40,7 @@ impl Profile {
             "~/.aws/credentials",
             selected.is_some(),
         )?;
-        // Each file has its own form of header, and people mix them up.
+        // The two files use different header forms, which users often confuse, so accept both.
         let headers: [&[&str]; 2] = [&[name], &["profile", name]];
         let sections = [config.section(&headers)?, keys.section(&headers)?];
         if selected.is_some() && sections.iter().all(Option::is_none) {
@@ -90,7 +90,7 @@ impl Profile {
                 "{what} is not supported: use another profile with `credential_process = {command}`"
             ))
         };
-        // Keys beside a role are those of another identity.
+        // Check the role first: static keys in the same profile belong to a different identity.
         if let Some(role) = self.get("role_arn") {
             let token_file = self
                 .get("web_identity_token_file")
@@ -120,7 +120,7 @@ impl Profile {
         token: Option<&str>,
     ) -> Result<AwsCredential, LocationError> {
         for value in [Some(key_id), token] {
-            header_safe(&format!("a key of AWS profile {}", self.name), value)?;
+            check_header_value(&format!("a key of AWS profile {}", self.name), value)?;
         }
         Ok(AwsCredential {
             key_id: key_id.to_owned(),
@@ -135,7 +135,8 @@ impl Profile {
 }
 
 impl File {
-    /// A missing file is empty. So is an unreadable one that nobody asked for: a service may inherit another user's `HOME`.
+    /// A missing file counts as empty. So does an unreadable file that was not explicitly selected, since a service may
+    /// inherit another user's `HOME`.
     fn read(variables: &Variables, variable: &str, default: &str, is_selected: bool) -> Result<Self, LocationError> {
         let given = variables.get(variable).unwrap_or(default);
         let path = variables.path(given);

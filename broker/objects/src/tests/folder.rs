@@ -7,15 +7,15 @@ use futures_util::TryStreamExt;
 use object_store::{Error, ObjectStoreExt};
 use remote::{OWNER, Store, StoreError};
 
-use super::mock::{PATIENT, open};
+use super::mock::{LENIENT, open};
 use super::{get, put};
 use crate::{RemoteStore, describe};
 
 #[tokio::test]
-async fn a_missing_root_is_neither_created_nor_taken_for_an_empty_store() {
+async fn all_operations_fail_if_root_is_missing() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("mount");
-    let location = open(root.to_str().unwrap(), PATIENT, &[]);
+    let location = open(root.to_str().unwrap(), LENIENT, &[]);
     let (store, path) = (&location.store, location.below("o"));
     let errors = [
         get(&location).await.unwrap_err(),
@@ -33,11 +33,11 @@ async fn a_missing_root_is_neither_created_nor_taken_for_an_empty_store() {
 }
 
 #[tokio::test]
-async fn nothing_is_left_behind() {
+async fn removes_abandoned_staging_files_and_empty_directories() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("100% #1");
     fs::create_dir(&root).unwrap();
-    let location = open(root.to_str().unwrap(), PATIENT, &[]);
+    let location = open(root.to_str().unwrap(), LENIENT, &[]);
     for name in ["a/0/data/x", "b/0/data/x"] {
         location.store.put(&location.below(name), "text".into()).await.unwrap();
     }
@@ -68,11 +68,11 @@ async fn nothing_is_left_behind() {
 }
 
 #[tokio::test]
-async fn tiered_storage_writes_nothing_to_a_bare_mount_point() {
+async fn remote_store_rejects_writes_to_unmounted_folder() {
     let dir = tempfile::tempdir().unwrap();
     let (root, unmounted) = (dir.path().join("mount"), dir.path().join("unmounted"));
     fs::create_dir(&root).unwrap();
-    let location = open(root.to_str().unwrap(), PATIENT, &[]);
+    let location = open(root.to_str().unwrap(), LENIENT, &[]);
     let store = RemoteStore::new(location, tokio::runtime::Handle::current);
     store.put(OWNER, "a cluster".into()).await.unwrap();
 

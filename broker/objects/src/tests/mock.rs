@@ -1,4 +1,4 @@
-//! An HTTP server on loopback that plays a store, one request per connection.
+//! A mock object store on loopback, which serves one HTTP request per connection.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,12 +12,11 @@ use tokio::task::JoinHandle;
 use crate::{Location, Options};
 
 /// Neither limit is reached unless a test hangs.
-pub(super) const PATIENT: Options = Options {
+pub(super) const LENIENT: Options = Options {
     retry_for: Duration::from_secs(60),
     stall_timeout: Duration::from_secs(60),
 };
-/// The pause between the pieces of a slow transfer.
-const PACE: Duration = Duration::from_millis(20);
+const CHUNK_DELAY: Duration = Duration::from_millis(20);
 
 #[derive(Debug, Clone)]
 pub(super) struct Request {
@@ -32,8 +31,8 @@ pub(super) struct Reply {
     pub(super) status: u16,
     pub(super) headers: Vec<(&'static str, String)>,
     pub(super) body: Vec<u8>,
-    /// Both bodies move in pieces of this size, with pauses.
-    pub(super) piece: Option<usize>,
+    /// If set, the request and response bodies are transferred in delayed chunks of this size.
+    pub(super) chunk_size: Option<usize>,
     pub(super) fault: Option<Fault>,
 }
 
@@ -52,19 +51,19 @@ pub(super) struct Mock {
 }
 
 impl Mock {
-    /// `answer` gets the number of the request, and the request without its body.
-    pub(super) fn start(answer: impl Fn(usize, &Request) -> Reply + Send + Sync + 'static) -> Self {
+    /// `handler` gets the request's sequence number and the request without its body.
+    pub(super) fn start(handler: impl Fn(usize, &Request) -> Reply + Send + Sync + 'static) -> Self {
         let socket = TcpSocket::new_v4().unwrap();
         socket.set_recv_buffer_size(128 << 10).unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let listener = socket.listen(128).unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        let (requests, answer) = (Arc::<Mutex<_>>::default(), Arc::new(answer));
+        let (requests, handler) = (Arc::<Mutex<_>>::default(), Arc::new(handler));
         let log = requests.clone();
         let server = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (log, answer) = (log.clone(), answer.clone());
-                tokio::spawn(async move { serve(stream, &log, &*answer).await });
+                let (log, handler) = (log.clone(), handler.clone());
+                tokio::spawn(async move { serve(stream, &log, &*handler).await });
             }
         });
         Mock { url, requests, server }
@@ -96,7 +95,7 @@ impl Mock {
             .collect()
     }
 
-    /// From now on connections are refused.
+    /// Closes the listener, so that new connections are refused.
     pub(super) async fn stop(&mut self) {
         self.server.abort();
         let _ = (&mut self.server).await;
@@ -135,7 +134,7 @@ impl Reply {
         Reply::new(status, format!("<Error><Code>{code}</Code></Error>"))
     }
 
-    /// The range of an object that a request asks for.
+    /// Responds with the requested range of an object.
     pub(super) fn object(request: &Request, bytes: &[u8], etag: &str) -> Self {
         let reply = match request
             .header("range")
@@ -159,16 +158,16 @@ impl Reply {
         Reply { fault, ..self }
     }
 
-    pub(super) fn in_pieces(self, bytes: usize) -> Self {
-        let piece = Some(bytes);
-        Reply { piece, ..self }
+    pub(super) fn in_slow_chunks(self, bytes: usize) -> Self {
+        let chunk_size = Some(bytes);
+        Reply { chunk_size, ..self }
     }
 }
 
 async fn serve(
     stream: TcpStream,
     log: &Mutex<Vec<Request>>,
-    answer: &(dyn Fn(usize, &Request) -> Reply + Sync),
+    handler: &(dyn Fn(usize, &Request) -> Reply + Sync),
 ) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     let (mut stream, mut head) = (BufReader::new(stream), String::new());
@@ -186,7 +185,7 @@ async fn serve(
         body: Vec::new(),
     };
     let number = log.lock().len();
-    let reply = answer(number, &request);
+    let reply = handler(number, &request);
     let mut body = vec![0; request.header("content-length").parse().unwrap_or(0)];
     log.lock().push(request);
     let end = match reply.fault {
@@ -195,7 +194,9 @@ async fn serve(
         Some(Fault::CloseAfter(bytes) | Fault::HangAfter(bytes)) => bytes,
         None => reply.body.len(),
     };
-    let (piece, pace) = reply.piece.map_or((usize::MAX, Duration::ZERO), |it| (it, PACE));
+    let (piece, pace) = reply
+        .chunk_size
+        .map_or((usize::MAX, Duration::ZERO), |it| (it, CHUNK_DELAY));
     for piece in body.chunks_mut(piece) {
         stream.read_exact(piece).await?;
         tokio::time::sleep(pace).await;

@@ -11,7 +11,7 @@ use object_store::{ObjectStoreExt, PutPayload};
 
 use super::*;
 
-fn named(name: &str, variables: &[(&str, &str)]) -> Result<Location, LocationError> {
+fn parse(name: &str, variables: &[(&str, &str)]) -> Result<Location, LocationError> {
     Location::named_with(name, variables.iter().map(|&(name, value)| (name.into(), value.into())))
 }
 
@@ -26,29 +26,29 @@ async fn put(location: &Location, content: impl Into<PutPayload>) -> Result<(), 
 }
 
 #[tokio::test]
-async fn a_folder_is_made_under_the_name_that_it_was_given() {
+async fn folder_path_keeps_special_characters() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir(dir.path().join("beside")).unwrap();
-    let place = named(&format!("{}/beside/../Größe 100% #1", dir.path().display()), &[]).unwrap();
-    place.store.put(&place.below("a/b"), "text".into()).await.unwrap();
+    let location = parse(&format!("{}/beside/../Größe 100% #1", dir.path().display()), &[]).unwrap();
+    location.store.put(&location.below("a/b"), "text".into()).await.unwrap();
     assert_eq!(std::fs::read(dir.path().join("Größe 100% #1/a/b")).unwrap(), b"text");
 }
 
 #[test]
-fn a_bucket_needs_keys() {
+fn bucket_url_requires_credentials_and_valid_syntax() {
     let endpoint = ("AWS_ENDPOINT_URL", "http://127.0.0.1:1");
-    assert!(matches!(named("s3://b/p", &[endpoint]), Err(LocationError::NoKeys)));
+    assert!(matches!(parse("s3://b/p", &[endpoint]), Err(LocationError::NoKeys)));
     let keys = [endpoint, ("AWS_ACCESS_KEY_ID", "a"), ("AWS_SECRET_ACCESS_KEY", "b")];
-    let place = named("s3://b/p/q/", &keys).unwrap();
-    assert_eq!((place.below("r").as_ref(), place.local), ("p/q/r", None));
-    assert!(matches!(named("s3:///p", &keys), Err(LocationError::Unusable { .. })));
+    let location = parse("s3://b/p/q/", &keys).unwrap();
+    assert_eq!((location.below("r").as_ref(), location.local), ("p/q/r", None));
+    assert!(matches!(parse("s3:///p", &keys), Err(LocationError::Unusable { .. })));
     for typo in ["s3:/b/p", "s3:b", "gs//b", "az:/c"] {
-        assert!(named(typo, &keys).unwrap_err().to_string().contains("needs ://"));
+        assert!(parse(typo, &keys).unwrap_err().to_string().contains("needs ://"));
     }
     for folder in ["./s3:/b", "s3/b", "s3-copy:1"] {
-        assert!(named(folder, &keys).unwrap().local.is_some());
+        assert!(parse(folder, &keys).unwrap().local.is_some());
     }
-    assert!(matches!(named("ftp://b/p", &keys), Err(LocationError::Scheme(_))));
+    assert!(matches!(parse("ftp://b/p", &keys), Err(LocationError::Scheme(_))));
 }
 
 #[test]
@@ -58,10 +58,10 @@ fn security_settings_are_not_ignored() {
         ("AWS_ACCESS_KEY_ID", "a"),
         ("AWS_SECRET_ACCESS_KEY", "b"),
     ];
-    let refusal = |name, more: &[_]| named(name, &[&keys, more].concat()).unwrap_err().to_string();
+    let refusal = |name, more: &[_]| parse(name, &[&keys, more].concat()).unwrap_err().to_string();
     assert!(refusal("s3://b", &[("AWS_CA_BUNDLE", "/dev/null")]).contains("must contain CA certificates"));
     let kms = [("AWS_SSE_KMS_KEY_ID", "k"), ("AWS_SERVER_SIDE_ENCRYPTION", "aws:kms")];
     assert!(refusal("s3://b", &kms[..1]).contains("AWS_SERVER_SIDE_ENCRYPTION"));
-    assert!(named("s3://b/a@b", &[&keys[..], &kms].concat()).is_ok());
+    assert!(parse("s3://b/a@b", &[&keys[..], &kms].concat()).is_ok());
     assert!(!refusal("s3://id:hunter2/x@b/p", &[]).contains("hunter2"));
 }

@@ -5,12 +5,12 @@ use std::time::{Duration, Instant};
 use futures_util::TryStreamExt;
 use object_store::{ObjectStoreExt, PutPayload};
 
-use super::mock::{Fault, Mock, PATIENT, Reply};
+use super::mock::{Fault, LENIENT, Mock, Reply};
 use super::{get, put};
 use crate::Options;
 
 const STALL: Duration = Duration::from_millis(400);
-/// Retries absorb a pause of the test machine. They would not help a client that limits a request's duration.
+/// Retries tolerate a stall of the test machine, but would not mask a client that limits a request's total duration.
 const STRICT: Options = Options {
     retry_for: Duration::from_secs(10),
     stall_timeout: STALL,
@@ -21,8 +21,8 @@ fn pattern(length: usize) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn a_slow_upload_outlasts_the_stall_timeout() {
-    let mock = Mock::start(|_, _| Reply::ok().in_pieces(128 << 10));
+async fn slow_upload_does_not_time_out() {
+    let mock = Mock::start(|_, _| Reply::ok().in_slow_chunks(128 << 10));
     let bytes = pattern(251).repeat(80_000);
     let variables = [
         ("AWS_SKIP_SIGNATURE", "true"),
@@ -36,8 +36,8 @@ async fn a_slow_upload_outlasts_the_stall_timeout() {
 }
 
 #[tokio::test]
-async fn a_slow_download_outlasts_the_stall_timeout() {
-    let mock = Mock::start(|_, request| Reply::object(request, &pattern(1500), "1").in_pieces(10));
+async fn slow_download_does_not_time_out() {
+    let mock = Mock::start(|_, request| Reply::object(request, &pattern(1500), "1").in_slow_chunks(10));
     let started = Instant::now();
     assert_eq!(get(&mock.s3(STRICT)).await.unwrap(), pattern(1500));
     assert!(started.elapsed() > 7 * STALL);
@@ -45,7 +45,7 @@ async fn a_slow_download_outlasts_the_stall_timeout() {
 }
 
 #[tokio::test]
-async fn a_stall_is_reported_in_either_direction() {
+async fn stalled_uploads_and_downloads_time_out() {
     let options = Options {
         retry_for: STALL,
         ..STRICT
@@ -73,7 +73,7 @@ async fn a_stall_is_reported_in_either_direction() {
 }
 
 #[tokio::test]
-async fn a_burst_of_errors_is_waited_out() {
+async fn retries_transient_errors_with_backoff() {
     let mock = Mock::start(|number, _| match number {
         0 => Reply::error(503, "SlowDown").with("retry-after", "1"),
         1 => Reply::ok().failing(Fault::Close),
@@ -83,19 +83,19 @@ async fn a_burst_of_errors_is_waited_out() {
         _ => Reply::ok(),
     });
     let started = Instant::now();
-    put(&mock.s3(PATIENT), "text").await.unwrap();
+    put(&mock.s3(LENIENT), "text").await.unwrap();
     assert!(started.elapsed() > Duration::from_millis(1000 + 100 + 200 + 400 + 800));
     assert_eq!(mock.lines(), ["PUT /b/p/o"; 6]);
     assert_eq!(mock.requests()[5].body, b"text");
 }
 
 #[tokio::test]
-async fn retries_end_with_the_budget() {
+async fn gives_up_when_retry_budget_is_exhausted() {
     let mock = Mock::start(|_, _| Reply::error(503, "SlowDown"));
     let started = Instant::now();
     let error = get(&mock.s3(Options {
         retry_for: STALL,
-        ..PATIENT
+        ..LENIENT
     }))
     .await
     .unwrap_err();
@@ -108,10 +108,10 @@ async fn retries_end_with_the_budget() {
 }
 
 #[tokio::test]
-async fn a_refused_connection_is_retried_only_after_the_store_has_answered() {
+async fn refused_connection_fails_fast_unless_store_has_responded() {
     let mut mock = Mock::start(|_, _| Reply::ok());
     let retry_for = Duration::from_secs(2);
-    let (known, unknown) = (mock.s3(Options { retry_for, ..PATIENT }), mock.s3(PATIENT));
+    let (known, unknown) = (mock.s3(Options { retry_for, ..LENIENT }), mock.s3(LENIENT));
     put(&known, "x").await.unwrap();
     mock.stop().await;
     let started = Instant::now();
@@ -128,13 +128,13 @@ async fn a_refused_connection_is_retried_only_after_the_store_has_answered() {
             .unwrap_err()
             .starts_with("cannot connect: Connection refused")
     );
-    assert!(started.elapsed() < PATIENT.retry_for);
+    assert!(started.elapsed() < LENIENT.retry_for);
 }
 
 #[tokio::test]
-async fn a_download_resumes_long_after_the_retry_budget_has_passed() {
+async fn download_progress_resets_retry_budget() {
     let mock = Mock::start(|number, request| {
-        let reply = Reply::object(request, &pattern(1000), "1").in_pieces(10);
+        let reply = Reply::object(request, &pattern(1000), "1").in_slow_chunks(10);
         match number {
             0 | 2 => reply.failing(Fault::CloseAfter(300)),
             _ => reply,
@@ -142,7 +142,7 @@ async fn a_download_resumes_long_after_the_retry_budget_has_passed() {
     });
     let location = mock.s3(Options {
         retry_for: STALL / 2,
-        ..PATIENT
+        ..LENIENT
     });
     assert_eq!(get(&location).await.unwrap(), pattern(1000));
     let range = location.store.get_range(&location.below("o"), 500..900).await.unwrap();
@@ -164,13 +164,13 @@ async fn a_stalled_download_resumes() {
 }
 
 #[tokio::test]
-async fn a_download_does_not_mix_versions() {
+async fn download_fails_if_object_changes_before_resume() {
     let mock = Mock::start(|number, request| match number {
         0 => Reply::object(request, b"oldold", "1").failing(Fault::CloseAfter(3)),
         1 => Reply::object(request, b"newnew", "2"),
         _ => Reply::new(200, "oldold").failing(Fault::CloseAfter(3)),
     });
-    let (location, interrupted) = (mock.s3(PATIENT), "the download of p/o was interrupted at byte 3, and");
+    let (location, interrupted) = (mock.s3(LENIENT), "the download of p/o was interrupted at byte 3, and");
     assert_eq!(
         get(&location).await.unwrap_err(),
         format!("{interrupted} the object has changed since")
@@ -180,7 +180,7 @@ async fn a_download_does_not_mix_versions() {
 }
 
 #[tokio::test]
-async fn a_listing_repeats_only_the_page_that_failed() {
+async fn listing_retries_only_failed_page() {
     let page = |key: &str, next: &str| {
         let object = format!("<Key>p/{key}</Key><Size>7</Size><LastModified>2026-01-01T00:00:00Z</LastModified>");
         Reply::new(
@@ -193,7 +193,7 @@ async fn a_listing_repeats_only_the_page_that_failed() {
         1 => page("b", "").failing(Fault::CloseAfter(30)),
         _ => page("b", ""),
     });
-    let location = mock.s3(PATIENT);
+    let location = mock.s3(LENIENT);
     let listed = location
         .store
         .list(Some(&location.path))
@@ -212,7 +212,7 @@ async fn each_step_of_a_multipart_upload_is_retried() {
         5 => Reply::error(200, "InternalError"),
         _ => Reply::new(200, "<R><ETag>e</ETag></R>"),
     });
-    let location = mock.s3(PATIENT);
+    let location = mock.s3(LENIENT);
     let mut upload = location.store.put_multipart(&location.below("o")).await.unwrap();
     let [first, second] = ["a", "b"].map(|it| upload.put_part(PutPayload::from(it)));
     second.await.unwrap();

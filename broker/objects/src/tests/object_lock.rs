@@ -2,10 +2,10 @@
 
 use object_store::ObjectStoreExt;
 
-use super::mock::{Mock, PATIENT, Reply, Request};
+use super::mock::{LENIENT, Mock, Reply, Request};
 use super::put;
 
-fn locked(request: &Request) -> Reply {
+fn object_lock_reply(request: &Request) -> Reply {
     let (line, has_crc) = (&request.line, !request.header("x-amz-checksum-crc64nvme").is_empty());
     let algorithm = request.header("x-amz-checksum-algorithm");
     match line.split(' ').next().unwrap() {
@@ -21,17 +21,17 @@ async fn a_put_survives_initial_failures() {
     for failing in [&[0][..], &[0, 2], &[0, 1, 2]] {
         let mock = Mock::start(move |number, request| match failing.contains(&number) {
             true => Reply::error(503, "SlowDown"),
-            false => locked(request),
+            false => object_lock_reply(request),
         });
-        put(&mock.s3(PATIENT), "x").await.unwrap();
+        put(&mock.s3(LENIENT), "x").await.unwrap();
     }
 }
 
 #[tokio::test]
-async fn a_multipart_upload_starts_again_with_checksums() {
+async fn multipart_upload_restarts_with_checksums() {
     for parts in [0, 3] {
-        let mock = Mock::start(|_, request| locked(request));
-        let location = mock.s3(PATIENT);
+        let mock = Mock::start(|_, request| object_lock_reply(request));
+        let location = mock.s3(LENIENT);
         let mut upload = location.store.put_multipart(&location.below("o")).await.unwrap();
         let puts = Vec::from_iter((0..parts).map(|_| upload.put_part("x".into())));
         futures_util::future::try_join_all(puts).await.unwrap();

@@ -5,7 +5,7 @@ use std::fs;
 use tempfile::TempDir;
 
 use super::mock::{Mock, Reply};
-use super::{named, put};
+use super::{parse, put};
 
 fn home(config: impl AsRef<[u8]>, credentials: impl AsRef<[u8]>) -> TempDir {
     let home = tempfile::tempdir().unwrap();
@@ -17,7 +17,7 @@ fn home(config: impl AsRef<[u8]>, credentials: impl AsRef<[u8]>) -> TempDir {
 
 fn open(home: &TempDir, variables: &[(&str, &str)]) -> Result<crate::Location, String> {
     let home = [("HOME", home.path().to_str().unwrap())];
-    named("s3://b/p", &[&home, variables].concat()).map_err(|error| error.to_string())
+    parse("s3://b/p", &[&home, variables].concat()).map_err(|error| error.to_string())
 }
 
 /// The key id, region and session token of the last request.
@@ -28,7 +28,7 @@ fn identity(mock: &Mock) -> String {
 }
 
 #[tokio::test]
-async fn a_profile_gives_keys_region_and_endpoint() {
+async fn reads_keys_region_and_endpoint_from_profile() {
     let mock = Mock::start(|_, _| Reply::ok());
     let config = format!(
         "\u{feff}[default]\r\nregion=eu-west-1 # Ireland\r\nendpoint_url = {0}/\r\noutput =\r\n\r\n[broken]\r\nnot a setting\r\n\
@@ -97,7 +97,7 @@ async fn a_credential_process_runs_again_when_its_keys_expire() {
 }
 
 #[test]
-fn an_unusable_profile_is_explained() {
+fn invalid_profiles_have_descriptive_errors() {
     let config = "[profile sso]\nsso_session = x\n[profile role]\nrole_arn = r\nsource_profile = half\n\
                   [profile half]\naws_access_key_id = a\n[profile typo]\nhunter2\n[profile bare]\nendpoint_url = localhost:9000";
     let home = home(config, "");
@@ -122,7 +122,7 @@ fn an_unusable_profile_is_explained() {
 }
 
 #[tokio::test]
-async fn explicit_keys_work_beside_a_profile_that_cannot_be_loaded() {
+async fn explicit_keys_work_despite_invalid_profile() {
     let mock = Mock::start(|_, _| Reply::ok());
     let home = home("[default]\nnot a setting\n[profile dangling]\nservices = absent", "");
     let keys = [

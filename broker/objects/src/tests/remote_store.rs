@@ -1,11 +1,11 @@
-//! A location as the store of tiered storage.
+//! Tests of the store adapter for tiered storage.
 
 use std::fs;
 
 use remote::{Owner, Store};
 use tokio::runtime::Handle;
 
-use super::mock::{Mock, PATIENT, Reply, open};
+use super::mock::{LENIENT, Mock, Reply, open};
 use crate::RemoteStore;
 
 fn owner(id: u8) -> Owner {
@@ -13,7 +13,7 @@ fn owner(id: u8) -> Owner {
 }
 
 #[tokio::test]
-async fn an_owner_that_changed_during_the_write_is_kept() {
+async fn replace_owner_fails_after_concurrent_change() {
     for (conditional, second_read, succeeds, conditions) in [
         (200, 1, true, &["", "e"][..]),
         (412, 9, false, &["", "e", ""]),
@@ -31,7 +31,7 @@ async fn an_owner_that_changed_during_the_write_is_kept() {
                 _ => Reply::new(conditional, "").with("etag", "f"),
             },
         );
-        let store = RemoteStore::new(mock.s3(PATIENT), Handle::current);
+        let store = RemoteStore::new(mock.s3(LENIENT), Handle::current);
         assert_eq!(store.replace_owner(Some(owner(1)), owner(2)).await.is_ok(), succeeds);
         assert_eq!(mock.header("if-match"), conditions);
     }
@@ -40,7 +40,7 @@ async fn an_owner_that_changed_during_the_write_is_kept() {
 #[tokio::test]
 async fn a_folder_replaces_only_the_expected_owner() {
     let folder = tempfile::tempdir().unwrap();
-    let store = RemoteStore::new(open(folder.path().to_str().unwrap(), PATIENT, &[]), Handle::current);
+    let store = RemoteStore::new(open(folder.path().to_str().unwrap(), LENIENT, &[]), Handle::current);
     for (expected, new, stored) in [
         (Some(1), 2, None),
         (None, 1, Some(1)),
@@ -64,18 +64,18 @@ async fn a_range_after_the_end_is_a_short_read() {
         Mock::start(|_, _| Reply::error(416, "InvalidRange")),
     );
     fs::write(folder.path().join("o"), "short").unwrap();
-    for location in [mock.s3(PATIENT), open(folder.path().to_str().unwrap(), PATIENT, &[])] {
+    for location in [mock.s3(LENIENT), open(folder.path().to_str().unwrap(), LENIENT, &[])] {
         let read = RemoteStore::new(location, Handle::current).get("o", Some(5..9)).await;
         assert_eq!(read, Ok("".into()));
     }
 }
 
 #[tokio::test]
-async fn an_archived_object_is_explained() {
+async fn archived_object_has_descriptive_error() {
     for (status, code) in [(403, "InvalidObjectState"), (409, "BlobArchived")] {
         let mock = Mock::start(move |_, _| Reply::error(status, code));
         assert!(
-            super::get(&mock.s3(PATIENT))
+            super::get(&mock.s3(LENIENT))
                 .await
                 .unwrap_err()
                 .starts_with("the object is archived")

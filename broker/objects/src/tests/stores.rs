@@ -1,14 +1,14 @@
-//! What is sent to each kind of store, and what is made of its refusals.
+//! Tests the requests sent to each kind of store, and the handling of its errors.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use object_store::{Error, ObjectStoreExt, PutMode};
 
-use super::mock::{Fault, Mock, PATIENT, Reply, open};
-use super::{get, named, put};
+use super::mock::{Fault, LENIENT, Mock, Reply, open};
+use super::{get, parse, put};
 use crate::Location;
 
 /// The input for which CRC catalogues list check values.
-const CHECK: &str = "123456789";
+const CRC_INPUT: &str = "123456789";
 const SHA256: &str = "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225";
 
 async fn delete(location: &Location, names: &[&str]) -> object_store::Result<usize> {
@@ -19,7 +19,7 @@ async fn delete(location: &Location, names: &[&str]) -> object_store::Result<usi
 
 fn azure(mock: &Mock, credential: &str) -> Location {
     let connection = format!("AccountName=acct;{credential};BlobEndpoint={}/acct;", mock.url);
-    open("az://c/p", PATIENT, &[("AZURE_STORAGE_CONNECTION_STRING", &connection)])
+    open("az://c/p", LENIENT, &[("AZURE_STORAGE_CONNECTION_STRING", &connection)])
 }
 
 #[tokio::test]
@@ -27,11 +27,11 @@ async fn uploads_carry_a_checksum() {
     let mock = Mock::start(|_, _| Reply::ok());
     let google = [("GOOGLE_BEARER_TOKEN", "t"), ("GOOGLE_BASE_URL", &mock.url)];
     for location in [
-        mock.s3(PATIENT),
-        open("gs://b/p", PATIENT, &google),
+        mock.s3(LENIENT),
+        open("gs://b/p", LENIENT, &google),
         azure(&mock, "AccountKey=a2V5"),
     ] {
-        put(&location, CHECK).await.unwrap();
+        put(&location, CRC_INPUT).await.unwrap();
     }
     assert_eq!(mock.lines(), ["PUT /b/p/o", "PUT /b/p%2Fo", "PUT /acct/c/p/o"]);
     // 0xae8b14860a799888 in big-endian order, 0xe3069283, and the first in little-endian order.
@@ -50,20 +50,20 @@ async fn payloads_are_signed_on_plain_http_to_another_host() {
         ("AWS_ENDPOINT_URL", "http://store.invalid"),
         ("AWS_PROXY_URL", &proxy.url),
     ];
-    put(&open("s3://b/p", PATIENT, &variables), CHECK).await.unwrap();
+    put(&open("s3://b/p", LENIENT, &variables), CRC_INPUT).await.unwrap();
     assert_eq!(proxy.lines(), ["PUT http://store.invalid/b/p/o"]);
     assert_eq!(proxy.header("x-amz-content-sha256"), [SHA256]);
 }
 
 #[tokio::test]
-async fn a_store_that_refuses_the_checksum_gets_signed_payloads() {
+async fn falls_back_to_signed_payload_if_checksum_is_rejected() {
     let mock = Mock::start(|_, request| match request.header("x-amz-checksum-crc64nvme") {
         "" => Reply::ok(),
         _ => Reply::error(501, "NotImplemented"),
     });
-    let location = mock.s3(PATIENT);
-    put(&location, CHECK).await.unwrap();
-    put(&location, CHECK).await.unwrap();
+    let location = mock.s3(LENIENT);
+    put(&location, CRC_INPUT).await.unwrap();
+    put(&location, CRC_INPUT).await.unwrap();
     assert_eq!(
         mock.header("x-amz-content-sha256"),
         ["UNSIGNED-PAYLOAD", SHA256, SHA256]
@@ -71,31 +71,31 @@ async fn a_store_that_refuses_the_checksum_gets_signed_payloads() {
 }
 
 #[tokio::test]
-async fn a_store_that_hangs_up_on_the_checksum_still_works() {
+async fn put_succeeds_if_store_disconnects_on_checksum() {
     let mock = Mock::start(|_, request| match request.header("x-amz-checksum-crc64nvme") {
         "" => Reply::ok(),
         _ => Reply::ok().failing(Fault::Close),
     });
-    put(&mock.s3(PATIENT), CHECK).await.unwrap();
+    put(&mock.s3(LENIENT), CRC_INPUT).await.unwrap();
     assert_eq!(mock.header("x-amz-content-sha256"), ["UNSIGNED-PAYLOAD", SHA256]);
 }
 
 #[tokio::test]
-async fn an_azure_emulator_that_refuses_the_checksum_still_works() {
+async fn omits_checksum_after_azure_emulator_rejects_it() {
     let mock = Mock::start(|_, request| match request.header("x-ms-content-crc64") {
         "" => Reply::ok(),
         _ => Reply::error(500, "FeatureNotSupported"),
     });
     let location = azure(&mock, "AccountKey=a2V5");
-    put(&location, CHECK).await.unwrap();
-    put(&location, CHECK).await.unwrap();
+    put(&location, CRC_INPUT).await.unwrap();
+    put(&location, CRC_INPUT).await.unwrap();
     assert_eq!(mock.header("x-ms-content-crc64"), ["iJh5CoYUi64=", "", ""]);
 }
 
 #[tokio::test]
-async fn deletes_are_sent_in_bulk_only_if_the_store_can() {
+async fn bulk_delete_falls_back_to_single_deletes() {
     let able = Mock::start(|_, _| Reply::new(200, "<DeleteResult><Deleted><Key>p/a</Key></Deleted></DeleteResult>"));
-    assert_eq!(delete(&able.s3(PATIENT), &["a", "b"]).await.unwrap(), 2);
+    assert_eq!(delete(&able.s3(LENIENT), &["a", "b"]).await.unwrap(), 2);
     assert_eq!(able.lines(), ["POST /b?delete"]);
 
     for (status, bulk_requests) in [(501, 1), (400, 1), (404, 1), (500, 2)] {
@@ -105,7 +105,7 @@ async fn deletes_are_sent_in_bulk_only_if_the_store_can() {
             "DELETE /b/p/locked" => Reply::error(403, "AccessDenied"),
             _ => Reply::new(204, ""),
         });
-        let location = unable.s3(PATIENT);
+        let location = unable.s3(LENIENT);
         assert_eq!(delete(&location, &["a", "missing"]).await.unwrap(), 2);
         let error = delete(&location, &["a", "locked"]).await.unwrap_err();
         assert!(error.to_string().contains("AccessDenied"));
@@ -115,7 +115,7 @@ async fn deletes_are_sent_in_bulk_only_if_the_store_can() {
 }
 
 #[tokio::test]
-async fn only_a_missing_object_is_not_found() {
+async fn distinguishes_missing_object_from_other_errors() {
     let mock = Mock::start(|number, _| match number {
         0 => Reply::error(404, "NoSuchKey"),
         1 => Reply::error(404, "NoSuchBucket"),
@@ -123,7 +123,7 @@ async fn only_a_missing_object_is_not_found() {
         3 => Reply::error(403, "InvalidAccessKeyId"),
         _ => Reply::error(301, "PermanentRedirect").with("x-amz-bucket-region", "eu-west-1"),
     });
-    let location = mock.s3(PATIENT);
+    let location = mock.s3(LENIENT);
     let missing = location.store.get(&location.below("o")).await;
     assert!(matches!(missing, Err(Error::NotFound { .. })));
     for expected in [
@@ -147,7 +147,7 @@ async fn a_conditional_put_reports_an_existing_object() {
         1 => Reply::error(412, "PreconditionFailed"),
         _ => Reply::error(409, "BlobAlreadyExists"),
     });
-    for location in [mock.s3(PATIENT), azure(&mock, "SharedAccessSignature=sv=1&sig=hunter2")] {
+    for location in [mock.s3(LENIENT), azure(&mock, "SharedAccessSignature=sv=1&sig=hunter2")] {
         let path = location.below("o");
         let error = location
             .store
@@ -183,8 +183,8 @@ async fn errors_do_not_show_credentials() {
     let google = [("GOOGLE_BEARER_TOKEN", secret), ("GOOGLE_BASE_URL", &mock.url)];
     let sas = format!("SharedAccessSignature=sv=1&sig={secret}");
     for location in [
-        open("s3://b/p", PATIENT, &s3),
-        open("gs://b/p", PATIENT, &google),
+        open("s3://b/p", LENIENT, &s3),
+        open("gs://b/p", LENIENT, &google),
         azure(&mock, &sas),
     ] {
         let errors = [
@@ -206,14 +206,14 @@ async fn errors_do_not_show_credentials() {
         ("s3://b", "AWS_ENDPOINT_URL", "https://id:hunter2@127.0.0.1"),
         ("s3://b", "AWS_SESSION_TOKEN", "hunter2\nhunter2"),
     ] {
-        let error = named(name, &[s3[0], s3[1], (variable, value)]).unwrap_err().to_string();
+        let error = parse(name, &[s3[0], s3[1], (variable, value)]).unwrap_err().to_string();
         assert!(!error.contains("hunter2"), "{error}");
     }
 }
 
 /// No request is made: the locations are only opened.
 #[test]
-fn a_metadata_service_is_used_only_on_request() {
+fn metadata_service_requires_opt_in() {
     let account = ("AZURE_STORAGE_ACCOUNT_NAME", "acct");
     for (name, incomplete, request) in [
         (
@@ -237,16 +237,16 @@ fn a_metadata_service_is_used_only_on_request() {
             ("AZURE_CREDENTIAL_TYPE", "managed_identity"),
         ),
     ] {
-        let error = named(name, &[account, incomplete]).unwrap_err().to_string();
+        let error = parse(name, &[account, incomplete]).unwrap_err().to_string();
         assert!(error.contains(&format!("set {}={}", request.0, request.1)), "{error}");
         // The builder for Google would read the credentials of whoever runs the test.
-        assert!(name == "gs://b" || named(name, &[account, request]).is_ok());
+        assert!(name == "gs://b" || parse(name, &[account, request]).is_ok());
     }
 }
 
 #[test]
 fn hadoop_urls_name_the_azure_account() {
-    let location = named(
+    let location = parse(
         "abfss://c@acct.dfs.core.windows.net/p/q",
         &[("AZURE_STORAGE_KEY", "a2V5")],
     )

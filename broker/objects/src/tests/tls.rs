@@ -9,7 +9,7 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-use super::mock::{Mock, PATIENT, Reply, open};
+use super::mock::{LENIENT, Mock, Reply, open};
 use super::put;
 use crate::Options;
 
@@ -44,14 +44,14 @@ async fn serve(mock: &Mock, host: &str) -> (String, String) {
 }
 
 #[tokio::test]
-async fn a_listed_certificate_is_trusted_for_its_own_host() {
+async fn trusts_bundled_certificate_only_for_its_host() {
     let (mock, bundle) = (Mock::start(|_, _| Reply::ok()), tempfile::NamedTempFile::new().unwrap());
     let listed = serve(&mock, "127.0.0.1").await;
     let (misnamed, unlisted) = (serve(&mock, "127.0.0.2").await, serve(&mock, "127.0.0.1").await);
     std::fs::write(&bundle, format!("# A comment\n{}{}", misnamed.1, listed.1)).unwrap();
     let options = Options {
         retry_for: Duration::ZERO,
-        ..PATIENT
+        ..LENIENT
     };
     for (name, variable) in [
         ("s3://b", "AWS_CA_BUNDLE"),

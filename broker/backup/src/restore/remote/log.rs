@@ -1,7 +1,8 @@
 //! Seeds partitions from their remote logs.
 //!
-//! A local log begins at the remote end, with the markers of the transactions that are open there. A table's has the whole remote log
-//! before those. Its leaders have higher epochs than any object in the store, so their rounds are the newest.
+//! A local log starts at the remote log's end, with markers for the transactions that are open there. For a table, the
+//! whole remote log is downloaded first. The restored leader epoch exceeds that of every object in the store, so new
+//! upload rounds sort last.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,29 +21,29 @@ use super::RemoteRestoreError;
 use super::salvage::{Filler, store_repair};
 use super::survey::{RemoteLog, segments};
 use crate::batches::{Batch, split};
-use crate::restore::log::{Written, blocking};
-use crate::restore::offsets::{self, Ends};
+use crate::restore::log::{WriteResult, blocking};
+use crate::restore::offsets::{self, LogEnds};
 use crate::restore::origin::Origin;
 use crate::restore::plan::Plan;
 use crate::restore::range::RestoreRange;
 use crate::tiered::{GroupOffset, SavedState};
-use crate::{Progress, REGISTRY};
+use crate::{Progress, REGISTRY_TOPIC};
 
 /// The remote logs and the saved state as the source of a restore.
 pub(super) struct RemoteOrigin<'a> {
     bucket: &'a Bucket,
     logs: HashMap<GroupId, RemoteLog>,
-    topics: HashMap<Uuid, (String, Kind)>,
+    topics: HashMap<Uuid, (String, LocalCopy)>,
     /// The groups of each partition of `__consumer_offsets`.
     groups: BTreeMap<i32, Vec<(&'a str, &'a [GroupOffset])>>,
     schemas: &'a Bytes,
     is_read_only: bool,
 }
 
-/// What a topic's local logs have.
+/// How much of a topic's remote log is restored locally.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// Nothing below the remote end.
+enum LocalCopy {
+    /// No records: the local log starts at the remote log's end.
     Tail,
     /// All records.
     Whole,
@@ -58,14 +59,14 @@ impl<'a> RemoteOrigin<'a> {
     ) -> Self {
         let topics = plan.topics.iter().map(|topic| {
             let kind = match is_read_only || says_table(&topic.settings) {
-                true => Kind::Whole,
-                false => Kind::Tail,
+                true => LocalCopy::Whole,
+                false => LocalCopy::Tail,
             };
             (topic.id, (topic.name.clone(), kind))
         });
         let topics: HashMap<_, _> = topics.collect();
         let offsets_topic = plan.topics.iter().find(|it| it.name == CONSUMER_OFFSETS_TOPIC);
-        let partitions = offsets_topic.map_or(0, |it| it.stretches.len() as i32);
+        let partitions = offsets_topic.map_or(0, |it| it.ranges.len() as i32);
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (group, offsets) in &state.groups {
             if offsets.iter().any(|it| topics.contains_key(&it.topic_id)) {
@@ -83,13 +84,13 @@ impl<'a> RemoteOrigin<'a> {
         }
     }
 
-    /// How many groups have offsets of the restored topics.
-    pub(super) fn groups(&self) -> usize {
+    /// The number of groups with offsets for restored topics.
+    pub(super) fn group_count(&self) -> usize {
         self.groups.values().map(Vec::len).sum()
     }
 
-    /// A partition's manifest, repaired if it is damaged, and the fillers that are not in the store.
-    async fn prepare(
+    /// Returns a partition's manifest, repaired if necessary, and any fillers that were not uploaded.
+    async fn prepare_manifest(
         &self,
         range: &RestoreRange,
         remote: &RemoteLog,
@@ -122,14 +123,14 @@ impl<'a> RemoteOrigin<'a> {
         Ok((manifest, fillers))
     }
 
-    /// Appends a remote log, one segment at a time. Returns `None` if it `is_to_stop`.
+    /// Appends a remote log, one segment at a time. Returns `None` if `should_stop` interrupts it.
     async fn download(
         &self,
         (group, manifest): (GroupId, &Manifest),
         fillers: Vec<Filler>,
         mut log: SeedLog,
         progress: Progress<'_>,
-        is_to_stop: impl Fn() -> bool,
+        should_stop: impl Fn() -> bool,
     ) -> Result<Option<SeedLog>, RemoteRestoreError> {
         let failed = |error| RemoteRestoreError::Topic(manifest.topic.clone(), error);
         let mut fillers = fillers.into_iter().peekable();
@@ -137,14 +138,14 @@ impl<'a> RemoteOrigin<'a> {
             if let Some(filler) = fillers.next_if(|it| it.offsets.end <= segment.extent.start) {
                 log = append(log, filler.batches, 0).await?;
             }
-            if is_to_stop() {
+            if should_stop() {
                 return Ok(None);
             }
             let read = async {
                 let footer = self.bucket.get_footer(group, &segment).await?;
                 let blocks = footer.block_from(segment.extent.start)..footer.blocks.len();
                 let bytes = self.bucket.get_blocks(group, segment.id, &footer, blocks).await?;
-                batches(bytes, &segment.id.name(group))
+                parse_batches(bytes, &segment.id.name(group))
             };
             let batches = read.await.map_err(failed)?;
             let records = batches.iter().map(|it| it.header.record_count as u64).sum();
@@ -163,24 +164,24 @@ impl Origin for RemoteOrigin<'_> {
         seed: &Seed,
         range: &RestoreRange,
         progress: Progress<'_>,
-        is_to_stop: impl Fn() -> bool,
-    ) -> Result<Option<Written>, RemoteRestoreError> {
+        should_stop: impl Fn() -> bool,
+    ) -> Result<Option<WriteResult>, RemoteRestoreError> {
         let (group, remote) = (range.group, self.logs.get(&range.group));
         let known = range.leader_epoch.max(remote.map_or(0, |it| it.round.epoch)).max(0);
         let epoch = recovery_epoch(known as u64, Timestamp::now().as_millisecond()) as i32;
-        let (kind, mut written) = (self.topics[&group.topic_id].1, Written::default());
+        let (kind, mut written) = (self.topics[&group.topic_id].1, WriteResult::default());
         let start = remote.map_or(range.start, |remote| match kind {
-            Kind::Whole => remote.manifest.log_start,
-            Kind::Tail => remote.manifest.end,
+            LocalCopy::Whole => remote.manifest.log_start,
+            LocalCopy::Tail => remote.manifest.end,
         });
         let mut log = seed.log(&range.topic, group, start);
         let mut open = Vec::new();
         if let Some(remote) = remote {
-            let (manifest, fillers) = self.prepare(range, remote).await?;
+            let (manifest, fillers) = self.prepare_manifest(range, remote).await?;
             let pointer = manifest.pointer();
-            if kind == Kind::Whole {
+            if kind == LocalCopy::Whole {
                 let Some(downloaded) = self
-                    .download((group, &manifest), fillers, log, progress, is_to_stop)
+                    .download((group, &manifest), fillers, log, progress, should_stop)
                     .await?
                 else {
                     return Ok(None);
@@ -191,10 +192,10 @@ impl Origin for RemoteOrigin<'_> {
             if !self.is_read_only {
                 log.set_remote_log(&pointer, pointer.log_start);
             }
-            open.extend(markers(&manifest));
+            open.extend(closing_markers(&manifest));
         }
-        if range.topic == REGISTRY && group.partition == 0 {
-            let batches = batches(self.schemas.clone(), "the saved schemas")?;
+        if range.topic == REGISTRY_TOPIC && group.partition == 0 {
+            let batches = parse_batches(self.schemas.clone(), "the saved schemas")?;
             log = append(log, batches, 0).await?;
             written.bytes += self.schemas.len() as u64;
         }
@@ -213,7 +214,7 @@ impl Origin for RemoteOrigin<'_> {
         Ok(Some(written))
     }
 
-    async fn end_of(&self, range: &RestoreRange, _: bool) -> Result<i64, RemoteRestoreError> {
+    async fn end_offset(&self, range: &RestoreRange, _: bool) -> Result<i64, RemoteRestoreError> {
         let remote_end = self.logs.get(&range.group).map_or(0, |log| log.manifest.end);
         Ok(remote_end.max(range.end))
     }
@@ -222,7 +223,7 @@ impl Origin for RemoteOrigin<'_> {
         &self,
         seed: &Seed,
         range: &RestoreRange,
-        ends: &Ends,
+        ends: &LogEnds,
         mut records: Vec<(Bytes, Bytes)>,
     ) -> Result<usize, RemoteRestoreError> {
         let (mut groups, now_ms) = (BTreeSet::new(), Timestamp::now().as_millisecond());
@@ -231,8 +232,8 @@ impl Origin for RemoteOrigin<'_> {
                 if let Some((topic, _)) = self.topics.get(&it.topic_id)
                     && let Some((_, end)) = ends.get(&(topic.clone(), it.partition))
                 {
-                    let value = offsets::value(it.offset.min(*end), &it.metadata, now_ms);
-                    records.push((offsets::key(group, topic, it.partition), value.into()));
+                    let value = offsets::encode_value(it.offset.min(*end), &it.metadata, now_ms);
+                    records.push((offsets::encode_key(group, topic, it.partition), value.into()));
                     groups.insert(group);
                 }
             }
@@ -242,8 +243,8 @@ impl Origin for RemoteOrigin<'_> {
     }
 }
 
-/// The markers that end the open transactions as they ended in the lost log, each with its timestamp.
-fn markers(manifest: &Manifest) -> impl Iterator<Item = (Marker, i64)> {
+/// Markers, with timestamps, that give the open transactions the outcome they had in the lost log.
+fn closing_markers(manifest: &Manifest) -> impl Iterator<Item = (Marker, i64)> {
     manifest.open_transactions.iter().map(|open| {
         let marker = Marker {
             producer_id: open.producer_id,
@@ -255,7 +256,7 @@ fn markers(manifest: &Manifest) -> impl Iterator<Item = (Marker, i64)> {
     })
 }
 
-fn batches(bytes: Bytes, name: &str) -> Result<Vec<Batch>, RemoteError> {
+fn parse_batches(bytes: Bytes, name: &str) -> Result<Vec<Batch>, RemoteError> {
     let batches: Result<_, _> = split(bytes).collect();
     batches.map_err(|reason| RemoteError::Corrupt {
         name: name.to_owned(),
@@ -263,7 +264,7 @@ fn batches(bytes: Bytes, name: &str) -> Result<Vec<Batch>, RemoteError> {
     })
 }
 
-/// Appends the batches that end after `from` and after the log.
+/// Appends batches, skipping those that lie entirely below `from` or the log end offset.
 async fn append(mut log: SeedLog, batches: Vec<Batch>, from: i64) -> Result<SeedLog, SeedError> {
     blocking(move || {
         let from = from.max(log.end());

@@ -10,12 +10,12 @@ use node::tiering::remote::OpenTransaction;
 use storage::record_batch::{BatchHeader, Marker};
 use storage::txn_index::AbortedSet;
 
-/// A pass over the intact batches.
+/// The state of a scan over the intact batches.
 pub(super) struct LostMarkers {
     gaps: Vec<Range<i64>>,
     /// By producer: the marker that its open transaction needs, and the offset after its last batch.
     open: BTreeMap<i64, (Marker, i64)>,
-    /// By offset.
+    /// The reconstructed markers, by offset.
     placed: BTreeMap<i64, Marker>,
 }
 
@@ -28,8 +28,8 @@ impl LostMarkers {
         }
     }
 
-    /// Takes the next batch, with the aborted transactions of its segment.
-    pub(super) fn pass(&mut self, header: &BatchHeader, batch: &[u8], aborted: &AbortedSet) {
+    /// Processes the next batch. `aborted` lists the aborted transactions of its segment.
+    pub(super) fn observe(&mut self, header: &BatchHeader, batch: &[u8], aborted: &AbortedSet) {
         if !header.is_of_transaction() {
             return;
         }
@@ -45,7 +45,7 @@ impl LostMarkers {
             && earlier.commits
             && (!marker.commits || (earlier.producer_epoch != marker.producer_epoch && !header.attributes.is_control()))
         {
-            self.place(earlier, from..header.base_offset);
+            self.place_marker(earlier, from..header.base_offset);
         }
         match abort_offset.filter(|offset| self.gaps.iter().any(|gap| gap.contains(offset))) {
             _ if header.attributes.is_control() => {}
@@ -54,7 +54,7 @@ impl LostMarkers {
         }
     }
 
-    /// The markers by offset. Adds to the transactions that are known to be open at the end.
+    /// Returns the markers by offset, and adds transactions that are still open to `at_end`.
     pub(super) fn finish(mut self, at_end: &mut Vec<OpenTransaction>) -> BTreeMap<i64, Marker> {
         for (producer_id, (marker, from)) in std::mem::take(&mut self.open) {
             let Marker {
@@ -64,7 +64,7 @@ impl LostMarkers {
             } = marker;
             match at_end.binary_search_by_key(&producer_id, |it| it.producer_id) {
                 Ok(known) if at_end[known].commits == commits => {}
-                Ok(_) => self.place(marker, from..i64::MAX),
+                Ok(_) => self.place_marker(marker, from..i64::MAX),
                 Err(index) => at_end.insert(
                     index,
                     OpenTransaction {
@@ -78,8 +78,9 @@ impl LostMarkers {
         self.placed
     }
 
-    /// Uses the first free offset. The lost marker had one in this range, and ranges come in the order of their ends, so there is one.
-    fn place(&mut self, marker: Marker, within: Range<i64>) {
+    /// Puts a marker at the first free gap offset in `within`. One must exist: the lost marker was in this range, and
+    /// ranges arrive sorted by their end.
+    fn place_marker(&mut self, marker: Marker, within: Range<i64>) {
         let mut offsets = self
             .gaps
             .iter()
@@ -128,7 +129,7 @@ mod tests {
                 };
                 let header = BatchHeader { base_offset: offset, ..BatchHeader::parse(&batch).unwrap() };
                 let aborted = (!commits).then_some(Aborted { producer_id, first_offset: offset, last_offset, last_stable_offset: 0 });
-                markers.pass(&header, &batch, &AbortedSet::new(Vec::from_iter(aborted)));
+                markers.observe(&header, &batch, &AbortedSet::new(Vec::from_iter(aborted)));
             }
             let is_open = |id| log.range(..end).rfind(|(_, it)| it.0 == id).is_some_and(|(_, it)| it.1.is_none());
             let open = (0..).zip(last_outcomes).filter(|(id, _)| has_manifest && is_open(*id));

@@ -1,9 +1,12 @@
-//! Makes a node's data directory of the remote store alone: the state that the controller saved, and each partition's newest manifest.
+//! Builds a node's data directory from the remote store alone, using the controller's saved state and each partition's
+//! newest manifest.
 //!
-//! Order: everything is [verified](survey) and [planned](plan); a [`probe`] shows that the old cluster is off; the directory is begun; the
-//! store gets a new id, which locks the old cluster out; the [logs](log) and the metadata are written.
+//! Order: everything is [verified](survey) and [planned](plan); a [`probe`] confirms that the old cluster is down; the
+//! directory is created; the store gets a new id, which fences the old cluster; the [logs](log) and the metadata are
+//! written.
 //!
-//! The new id is the state's plus one. So all nodes of a cluster get the same, and a restore that was interrupted can be repeated.
+//! The new store id is the saved state's id plus one, so all nodes derive the same id and an interrupted restore can be
+//! retried.
 
 mod log;
 mod lost_markers;
@@ -18,7 +21,7 @@ use node::{NewDir, NewDirError, SeedError};
 use serde::Serialize;
 use uuid::Uuid;
 
-use super::{Restore, Restored, begin_seed, check_target, layout_of, users, write};
+use super::{Restore, Restored, begin_seed, check_target, compute_layout, user_records, write};
 use crate::Error;
 use crate::tiered::{SavedState, probe};
 use log::RemoteOrigin;
@@ -32,34 +35,32 @@ const WARNINGS: [&str; 3] = [
 const STATE_LOST: &str =
     "the saved state is lost, and with it topic settings, ACLs, quotas, users, schemas and group offsets";
 
-/// Why a cluster is not restored from its remote store.
+/// Why a restore from the remote store failed.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoteRestoreError {
-    /// What any restore can fail with.
+    /// An error common to all restores.
     #[error(transparent)]
     Restore(#[from] Error),
-    /// The store.
+    /// Access to the remote store failed.
     #[error(transparent)]
     Remote(#[from] RemoteError),
-    /// The objects of a topic.
+    /// A topic's objects cannot be read.
     #[error("cannot restore {0}: {1}; to restore the other topics, name them with --topic")]
     Topic(String, RemoteError),
     /// No cluster has claimed the store.
     #[error("this is not a remote store, because it has no `owner` object: give the old cluster's weir.remote.store")]
     NoOwner,
-    /// The owner cannot be read, and no cluster is left that could repair it.
+    /// The `owner` object is corrupt, and no cluster is left that could repair it.
     #[error("{0}; restore that object from a copy, or check its values and remove its `crc` line")]
     CorruptOwner(RemoteError),
-    /// The key was not given.
     #[error("the remote store is encrypted: pass its key with --remote-key-file or --remote-key-command")]
     NoKey,
-    /// The controller has saved nothing.
+    /// The controller never saved the cluster state.
     #[error(
         "the remote store has no state of its cluster under `state/`, so topics and settings are unknown; --accept-loss restores only the records"
     )]
     NoState,
-    /// A topic that was asked for.
     #[error("the remote store has no topic {0}")]
     NoSuchTopic(String),
     /// The store changed during the restore.
@@ -71,7 +72,7 @@ pub enum RemoteRestoreError {
          stop that cluster, copy topics out of its store with --read-only, or lock it out with --force"
     )]
     Running,
-    /// Objects are missing or corrupt. It has a line for each partition.
+    /// Objects are missing or corrupt. Holds one message per partition.
     #[error(
         "{}\n  restore these objects from a copy, restore everything else with --accept-loss, or name other topics with --topic",
         .0.join("\n  ")
@@ -93,30 +94,29 @@ pub struct RemoteOptions {
     pub force: bool,
 }
 
-/// What was restored from a remote store, or would be.
+/// The result of a restore from the remote store, or of a dry run.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct RestoredFromRemote {
-    /// Its `backups` name the saved state, and `bytes` counts what was downloaded.
+    /// `backups` names the saved state, and `bytes` is the downloaded size.
     #[serde(flatten)]
     pub restored: Restored,
-    /// If so, nothing was changed.
+    /// If true, nothing was changed.
     pub dry_run: bool,
     /// The topics with a remote log.
     pub tiered_topics: Vec<TopicEnd>,
-    /// The topics without one, which have no records.
+    /// The topics without a remote log, which are restored empty.
     pub empty_topics: Vec<String>,
-    /// For each partition with missing or corrupt objects, what that loses.
+    /// A description of the data loss for each partition with missing or corrupt objects.
     pub damage: Vec<String>,
 }
 
-/// Where a tiered topic ends.
+/// The end offsets of a restored tiered topic.
 #[derive(Debug, Serialize)]
 #[non_exhaustive]
 pub struct TopicEnd {
-    /// Its name.
     pub topic: String,
-    /// The bytes of its batches in the store.
+    /// The topic's size in the remote store.
     pub bytes: u64,
     /// For each partition, the offset after its last restored record.
     pub end_offsets: Vec<i64>,
@@ -126,8 +126,8 @@ pub struct TopicEnd {
     pub not_uploaded_offsets: Option<i64>,
 }
 
-/// Makes a data directory and takes over the store. Of `restore.wanted`, only `topics` and `accepts_loss` count.
-/// After an error the directory is as it was.
+/// Builds a data directory and takes over the store. Uses only `topics` and `accepts_loss` from `restore.wanted`. On
+/// error, the directory is left unchanged.
 pub async fn restore_from_remote(
     bucket: &Bucket,
     keys: Option<&dyn Keys>,
@@ -141,7 +141,7 @@ pub async fn restore_from_remote(
     restore_from_remote_with(bucket, keys, restore, options).await
 }
 
-/// The same with all options.
+/// Like [`restore_from_remote`], with all options.
 #[doc(hidden)]
 pub async fn restore_from_remote_with(
     bucket: &Bucket,
@@ -165,13 +165,13 @@ pub async fn restore_from_remote_with(
         tiered_topics,
         empty_topics,
         damage,
-    } = RemotePlan::of(&bucket, (id, &state), &restore.wanted, options).await?;
-    if restore.unseal_users.is_some() && plan.others.users.is_none() {
+    } = RemotePlan::build(&bucket, (id, &state), &restore.wanted, options).await?;
+    if restore.unseal_users.is_some() && plan.state.users.is_none() {
         let problem =
             "the remote store has no users that are encrypted with such a key: restore without --users-key-file";
         return Err(Error::Users(problem.to_owned()).into());
     }
-    let mut records = users(&mut plan, &restore)?;
+    let mut records = user_records(&mut plan, &restore)?;
     records.extend(plain_users(id, &state)?);
     plan.notes.splice(
         ..0,
@@ -179,15 +179,15 @@ pub async fn restore_from_remote_with(
     );
     let origin = RemoteOrigin::new(&bucket, &plan, logs, &state, options.read_only);
     let restored = if options.dry_run {
-        let layout = layout_of(&mut plan, &restore);
+        let layout = compute_layout(&mut plan, &restore);
         Restored {
-            partitions: plan.topics_of_users().map(|it| it.stretches.len()).sum(),
-            groups: origin.groups() + plan.others.shares.groups.len(),
+            partitions: plan.user_topics().map(|it| it.ranges.len()).sum(),
+            groups: origin.group_count() + plan.state.shares.groups.len(),
             ..plan.summary(&records, layout.as_ref())
         }
     } else {
         let owner = Owner {
-            store_id: successor(id.store_id),
+            store_id: next_store_id(id.store_id),
             ..found.clone()
         };
         let takes_over = owner != found && !options.read_only;
@@ -233,7 +233,7 @@ async fn read_state(
         Ok((id, SavedState::read(bucket, id).await))
     };
     let mut found = read().await;
-    // A running controller may have replaced it, and bytes may be damaged in transit.
+    // Retry once: a running controller may have replaced the state, or it was corrupted in transit.
     if matches!(
         found,
         Ok((_, Err(RemoteError::Missing(_) | RemoteError::Corrupt { .. })))
@@ -246,7 +246,7 @@ async fn read_state(
             return Err(RemoteRestoreError::Damaged(vec![format!("{error}; {STATE_LOST}")]));
         }
         Ok((id, state)) => return Ok((id, state?)),
-        // All nodes need the same name, and write the same bytes under it.
+        // A fixed id, so that all nodes write the same object.
         Err(RemoteRestoreError::NoState) if accepts_loss => StateId {
             store_id,
             round: Round { epoch: 0, counter: 0 },
@@ -262,13 +262,14 @@ async fn read_state(
     Ok((id, empty))
 }
 
-/// The newest state of the store's owner or, if that was restored and has saved none, of its predecessor.
+/// The newest state saved by the store's owner. A restored cluster that has saved none yet falls back to its
+/// predecessor's.
 fn newest_state(states: &[StateId], store_id: Uuid) -> Option<StateId> {
-    let is_usable = |id: &&StateId| id.store_id == store_id || successor(id.store_id) == store_id;
+    let is_usable = |id: &&StateId| id.store_id == store_id || next_store_id(id.store_id) == store_id;
     states.iter().rfind(is_usable).copied()
 }
 
-fn successor(store_id: Uuid) -> Uuid {
+fn next_store_id(store_id: Uuid) -> Uuid {
     Uuid::from_u128(store_id.as_u128().wrapping_add(1))
 }
 

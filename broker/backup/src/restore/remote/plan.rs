@@ -12,28 +12,28 @@ use uuid::Uuid;
 
 use super::survey::{RemoteLog, RemoteLogs, survey};
 use super::{RemoteOptions, RemoteRestoreError, TopicEnd};
-use crate::manifest::{self, Chain};
-use crate::restore::plan::{Plan, Topic, UNTIERED};
+use crate::manifest::{self, PartitionBackup};
+use crate::restore::plan::{Plan, Topic, UNTIERED_NOTE};
 use crate::tiered::SavedState;
-use crate::{REGISTRY, SIDE_BY_SIDE, TIERED, Wanted, some_of};
+use crate::{CONCURRENCY, REGISTRY_TOPIC, TIERING_SETTING, Wanted, abbreviate};
 
-const DELETED: &str = "not restored, because it was deleted";
-const NO_OBJECTS: &str =
+const DELETED_NOTE: &str = "not restored, because it was deleted";
+const NO_OBJECTS_NOTE: &str =
     "tiered, but restored empty, because the store has no object of it: it was new, or had just been deleted";
-const UNKNOWN: &str =
+const UNKNOWN_TOPIC_NOTE: &str =
     "not in the saved state, so it is restored with unlimited retention, one replica and no other settings";
-const OMITTED: &str =
+const OMITTED_NOTE: &str =
     "the cluster did not have it, for example after a restore with --topic; it has the settings that were saved before";
-const STALE_KEYS: &str = "keys that were updated or deleted at the lost offsets may have an older value again";
-const DAMAGED_VIEW: &str = "restored empty, because the view's checkpoint also covers the lost rows";
-const LATER_SEGMENTS: &str = "segments after its newest manifest are not restored (an upload was interrupted, or a manifest is lost); to \
+const STALE_KEYS_NOTE: &str = "keys that were updated or deleted at the lost offsets may have an older value again";
+const DAMAGED_VIEW_NOTE: &str = "restored empty, because the view's checkpoint also covers the lost rows";
+const LATER_SEGMENTS_NOTE: &str = "segments after its newest manifest are not restored (an upload was interrupted, or a manifest is lost); to \
     include them, restore with --accept-loss before you start the cluster";
-const VIEW: &str =
+const VIEW_NOTE: &str =
     "not tiered, so the view is rebuilt from its source; it stops if the source no longer begins at offset 0";
-const TIERED_VIEW: &str = "the view continues from its restored checkpoint; it stops if it is ahead of its restored source or the \
+const TIERED_VIEW_NOTE: &str = "the view continues from its restored checkpoint; it stops if it is ahead of its restored source or the \
     source has a gap: see `weir view list`";
 
-/// What a restore from the store writes.
+/// The plan for a restore from the remote store.
 pub(super) struct RemotePlan {
     pub(super) plan: Plan,
     pub(super) logs: HashMap<GroupId, RemoteLog>,
@@ -42,34 +42,37 @@ pub(super) struct RemotePlan {
     pub(super) damage: Vec<String>,
 }
 
-/// The topics by name, and what is to be said of which.
+/// The topics found in the store, by name, and warnings with the topics they apply to.
 #[derive(Default)]
-struct Found {
+struct Inventory {
     topics: BTreeMap<String, (manifest::Topic, RemoteLogs)>,
     notes: BTreeMap<String, Vec<String>>,
 }
 
 impl RemotePlan {
-    /// Verifies the remote logs of the topics that are wanted.
-    pub(super) async fn of(
+    /// Builds the plan and verifies the remote logs of the requested topics.
+    pub(super) async fn build(
         bucket: &Bucket,
         (id, state): (StateId, &SavedState),
         wanted: &Wanted,
         options: RemoteOptions,
     ) -> Result<Self, RemoteRestoreError> {
-        let asked = &wanted.topics;
+        let requested = &wanted.topics;
         let is_wanted = |name: &str| {
-            asked.is_empty() || asked.iter().any(|it| it == name) || is_internal_topic(name) || name == REGISTRY
+            requested.is_empty()
+                || requested.iter().any(|it| it == name)
+                || is_internal_topic(name)
+                || name == REGISTRY_TOPIC
         };
-        let mut found = Found::survey(bucket, state, is_wanted, options, wanted.accepts_loss).await?;
-        if let Some(name) = asked.iter().find(|name| !found.topics.contains_key(*name)) {
+        let mut found = Inventory::scan(bucket, state, is_wanted, options, wanted.accepts_loss).await?;
+        if let Some(name) = requested.iter().find(|name| !found.topics.contains_key(*name)) {
             return Err(RemoteRestoreError::NoSuchTopic(name.clone()));
         }
         let mut remote = RemotePlan {
             plan: Plan {
                 backups: vec![id.name()],
                 as_of_ms: state.backup.taken_ms,
-                others: state.backup.others.clone(),
+                state: state.backup.others.clone(),
                 producer_id: state.backup.producer_id,
                 ..Plan::default()
             },
@@ -88,16 +91,19 @@ impl RemotePlan {
         }
         for topic in remote.plan.topics.iter_mut().filter(|_| options.read_only) {
             if topic.turn_tiering_off() {
-                found.note(UNTIERED, &topic.name);
+                found.note(UNTIERED_NOTE, &topic.name);
             }
         }
-        let notes = found.notes.iter().map(|(what, it)| format!("{}: {what}", some_of(it)));
+        let notes = found
+            .notes
+            .iter()
+            .map(|(message, it)| format!("{}: {message}", abbreviate(it)));
         remote.plan.notes = notes.collect();
-        remote.plan.others.left_out.extend(state.notes.iter().cloned());
+        remote.plan.state.left_out.extend(state.notes.iter().cloned());
         Ok(remote)
     }
 
-    fn add_damage(&mut self, topic: &manifest::Topic, logs: &mut RemoteLogs, found: &mut Found) {
+    fn add_damage(&mut self, topic: &manifest::Topic, logs: &mut RemoteLogs, found: &mut Inventory) {
         let policy = topic
             .settings
             .get("cleanup.policy")
@@ -114,54 +120,54 @@ impl RemotePlan {
         {
             let name = format!("{}-{partition}", topic.name);
             if *has_later_segments {
-                found.note(LATER_SEGMENTS, &name);
+                found.note(LATER_SEGMENTS_NOTE, &name);
             }
             let Some(damage) = damage else { continue };
             let mut line = format!("{name}: {damage}");
             if !damage.lost.is_empty() && topic.settings.contains_key(tables::VIEW_SETTING) {
                 *manifest = Manifest::empty(manifest.id, &topic.name, manifest.end);
-                found.note(DAMAGED_VIEW, &name);
+                found.note(DAMAGED_VIEW_NOTE, &name);
             } else if !damage.lost.is_empty() && policy.is_some_and(|it| it.contains("compact")) {
-                line += &format!("; {STALE_KEYS}");
+                line += &format!("; {STALE_KEYS_NOTE}");
             }
             self.damage.push(line);
         }
     }
 
-    fn add(&mut self, mut topic: manifest::Topic, logs: RemoteLogs, state: &SavedState, found: &mut Found) {
+    fn add(&mut self, mut topic: manifest::Topic, logs: RemoteLogs, state: &SavedState, found: &mut Inventory) {
         let (name, count) = (topic.name.clone(), logs.keys().next_back().map_or(0, |last| last + 1));
         let count = topic.partitions.len().max(count as usize);
-        topic.partitions.resize_with(count, Chain::default);
+        topic.partitions.resize_with(count, PartitionBackup::default);
         let has_remote_log = logs.values().any(|log| log.manifest.is_enabled);
         if has_remote_log {
-            // It may have been enabled after the state was saved.
-            topic.settings.insert(TIERED.to_owned(), "true".to_owned());
+            // Tiering may have been enabled after the state was saved.
+            topic.settings.insert(TIERING_SETTING.to_owned(), "true".to_owned());
         }
         let is_view = topic.settings.contains_key(tables::VIEW_SETTING);
         if is_view {
-            found.note(if has_remote_log { TIERED_VIEW } else { VIEW }, &name);
+            found.note(if has_remote_log { TIERED_VIEW_NOTE } else { VIEW_NOTE }, &name);
         }
         if has_remote_log {
             self.tiered_topics
-                .push(end_of(&name, count, &logs, state.log_ends.get(&topic.id)));
-        } else if !is_view && !is_internal_topic(&name) && name != REGISTRY {
+                .push(topic_end(&name, count, &logs, state.log_ends.get(&topic.id)));
+        } else if !is_view && !is_internal_topic(&name) && name != REGISTRY_TOPIC {
             self.empty_topics.push(name.clone());
         }
         if node::config::says_tiered(&topic.settings) && !is_view {
             let lacking = (0..count as i32).filter(|partition| !logs.contains_key(partition));
-            lacking.for_each(|partition| found.note(NO_OBJECTS, &format!("{name}-{partition}")));
+            lacking.for_each(|partition| found.note(NO_OBJECTS_NOTE, &format!("{name}-{partition}")));
         }
         let logs = logs.into_iter();
         self.logs
             .extend(logs.map(|(partition, log)| (GroupId::new(topic.id, partition), log)));
-        let topic = Topic::of(&topic);
-        topic.notes.iter().for_each(|(what, name)| found.note(what, name));
+        let topic = Topic::from_backup(&topic);
+        topic.notes.iter().for_each(|(message, name)| found.note(message, name));
         self.plan.topics.push(topic);
     }
 }
 
-impl Found {
-    async fn survey(
+impl Inventory {
+    async fn scan(
         bucket: &Bucket,
         state: &SavedState,
         is_wanted: impl Fn(&str) -> bool,
@@ -173,13 +179,13 @@ impl Found {
         let mut ids = bucket.list_topics().await?;
         ids.retain(|id| !state.deleted.contains(id) && known.get(id).is_none_or(|it| is_wanted(&it.name)));
         let surveys = stream::iter(ids).map(|id| {
-            // A download must not be the first to find corruption, because it comes after the takeover.
+            // Check contents now, because downloads only happen after the store has been taken over.
             let is_table = known.get(&id).is_some_and(|it| says_table(&it.settings));
             let is_deep = options.deep || if options.read_only { accepts_loss } else { is_table };
             async move { (id, survey(bucket, id, is_deep, accepts_loss).await) }
         });
-        let mut surveys: BTreeMap<Uuid, _> = surveys.buffered(SIDE_BY_SIDE).collect().await;
-        let mut found = Found::default();
+        let mut surveys: BTreeMap<Uuid, _> = surveys.buffered(CONCURRENCY).collect().await;
+        let mut found = Inventory::default();
         for topic in topics().filter(|it| is_wanted(&it.name)) {
             // A newer topic has taken the name of an omitted one, whose objects are reported below.
             if found.topics.contains_key(&topic.name) {
@@ -187,14 +193,14 @@ impl Found {
             }
             match surveys.remove(&topic.id).unwrap_or(Ok(Some(RemoteLogs::new()))) {
                 Ok(Some(logs)) => _ = found.topics.insert(topic.name.clone(), (topic.clone(), logs)),
-                Ok(None) => found.note(DELETED, &topic.name),
+                Ok(None) => found.note(DELETED_NOTE, &topic.name),
                 Err(error @ RemoteError::Unavailable { .. }) => return Err(error.into()),
                 Err(error) => return Err(RemoteRestoreError::Topic(topic.name.clone(), error)),
             }
         }
         for topic in &state.omitted {
             if found.topics.get(&topic.name).is_some_and(|(it, _)| it.id == topic.id) {
-                found.note(OMITTED, &topic.name);
+                found.note(OMITTED_NOTE, &topic.name);
             }
         }
         let mut unknown = BTreeMap::<String, Vec<(Uuid, RemoteLogs)>>::new();
@@ -225,7 +231,8 @@ impl Found {
         Ok(found)
     }
 
-    /// Takes the topics that only the manifests know by this name.
+    /// Adds a topic that has manifests but is not in the saved state. Skips it if its name is ambiguous, invalid or
+    /// taken.
     fn add_unknown(&mut self, name: String, mut topics: Vec<(Uuid, RemoteLogs)>) {
         // A tiered topic without objects was purged, and this one has taken its name.
         let is_free = (self.topics.get(&name))
@@ -251,21 +258,21 @@ impl Found {
             inherited: BTreeMap::new(),
             partitions: Vec::new(),
         };
-        self.note(UNKNOWN, &name);
+        self.note(UNKNOWN_TOPIC_NOTE, &name);
         self.topics.insert(name, (topic, logs));
     }
 
     fn skip(&mut self, id: Uuid, reason: &str) {
-        let what = format!("not in the saved state and not restored, because {reason}; its objects are kept");
-        self.note(&what, &format!("{}/", topic_prefix(id)));
+        let message = format!("not in the saved state and not restored, because {reason}; its objects are kept");
+        self.note(&message, &format!("{}/", topic_prefix(id)));
     }
 
-    fn note(&mut self, what: &str, name: &str) {
-        self.notes.entry(what.to_owned()).or_default().push(name.to_owned());
+    fn note(&mut self, message: &str, name: &str) {
+        self.notes.entry(message.to_owned()).or_default().push(name.to_owned());
     }
 }
 
-fn end_of(topic: &str, partitions: usize, logs: &RemoteLogs, log_ends: Option<&Vec<i64>>) -> TopicEnd {
+fn topic_end(topic: &str, partitions: usize, logs: &RemoteLogs, log_ends: Option<&Vec<i64>>) -> TopicEnd {
     let pointers = || (0..partitions as i32).map(|partition| logs.get(&partition).map(|log| log.manifest.pointer()));
     let ends = || (0..partitions as i32).map(|partition| logs.get(&partition).map_or(0, |log| log.manifest.end));
     TopicEnd {

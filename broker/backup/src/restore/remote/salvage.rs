@@ -20,8 +20,8 @@ use uuid::Uuid;
 
 use super::lost_markers::LostMarkers;
 use super::survey::{RemoteLog, has_later_segments};
+use crate::abbreviate;
 use crate::batches::Batch;
-use crate::some_of;
 
 /// What is wrong with a remote log.
 #[derive(Debug)]
@@ -38,7 +38,7 @@ pub(super) struct Filler {
     pub(super) batches: Vec<Batch>,
 }
 
-/// What remains of a damaged log. It only reads.
+/// Rebuilds a damaged log's manifest from its intact segments, without writing to the store.
 pub(super) async fn salvage(
     inspector: &mut Inspector<'_>,
     found: &Inspection,
@@ -60,7 +60,8 @@ pub(super) async fn salvage(
     let segment_ids = found.unnamed.keys().filter(|id| id.kind == Kind::Segment);
     let first_offset = segment_ids.map(|id| id.offset).min().unwrap_or(0);
     let mut manifest = known.unwrap_or_else(|| Manifest::empty(id, "", first_offset));
-    // An object that is older than the records at its offset is from before an earlier restore, and has other records.
+    // An object with an older epoch than the log has at its offset predates an earlier restore, and holds different
+    // records.
     let may_use = |id: &ObjectId| {
         manifest
             .epochs
@@ -70,7 +71,8 @@ pub(super) async fn salvage(
     let is_manifest_lost = found.manifest.is_none() || has_later_segments(found);
     let offsets = manifest.log_start..if is_manifest_lost { i64::MAX } else { manifest.end };
     let mut segments = inspector.salvage(found, offsets, may_use).await?;
-    // Uploads run in parallel, so an interrupted round may have left gaps. Those are not worth a gap in the log.
+    // Parallel uploads of an interrupted round may leave gaps after the manifest's end. End the log at the first such
+    // gap.
     if let (Some(_), Some(gap)) = (&found.manifest, gaps(&segments, manifest.end..i64::MAX).first()) {
         segments.retain(|it| it.extent.end <= gap.start);
     }
@@ -115,7 +117,7 @@ impl Damage {
                 .await?;
             let aborted = AbortedSet::new(footer.aborted);
             for (header, bytes) in Footer::batches(&blocks).filter(|(it, _)| it.next_offset() > segment.extent.start) {
-                markers.pass(&header, &blocks[bytes], &aborted);
+                markers.observe(&header, &blocks[bytes], &aborted);
                 if header.leader_epoch > manifest.epochs.latest().map_or(-1, |it| it.epoch) {
                     manifest.epochs.assign(header.leader_epoch, header.base_offset);
                 }
@@ -157,7 +159,7 @@ impl fmt::Display for Damage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.faults.is_empty() {
             true => f.write_str("its newest segments have no manifest")?,
-            false => f.write_str(&some_of(&self.faults))?,
+            false => f.write_str(&abbreviate(&self.faults))?,
         }
         if self.is_manifest_lost {
             f.write_str("; without the manifest of the partition, its start and end come from its segments, so deleted records may return")?;
@@ -165,7 +167,7 @@ impl fmt::Display for Damage {
         let ranges = Vec::from_iter(self.lost.iter().map(|it| format!("{} to {}", it.start, it.end - 1)));
         match ranges.is_empty() {
             true => f.write_str("; the intact segments have no gap"),
-            false => write!(f, "; offsets {} are lost", some_of(&ranges)),
+            false => write!(f, "; offsets {} are lost", abbreviate(&ranges)),
         }
     }
 }
@@ -195,8 +197,8 @@ pub(super) async fn store_repair(
         batches.iter().for_each(|it| builder.push(&it.header, &it.bytes));
         let (segment, object) = builder.finish(offsets.end, Vec::new(), false, time_before(manifest, offsets.start));
         bucket.put(&segment.id.name(group), object).await?;
-        let place = manifest.tail.partition_point(|it| it.extent.end <= offsets.start);
-        manifest.tail.insert(place, segment);
+        let index = manifest.tail.partition_point(|it| it.extent.end <= offsets.start);
+        manifest.tail.insert(index, segment);
     }
     manifest.id = writer.new_id(Kind::Manifest, 0);
     manifest.spill(&writer).await?;

@@ -1,4 +1,4 @@
-//! Finds the newest manifest of each partition of a topic, and checks the objects that it names.
+//! Finds the newest manifest of each partition of a topic, and checks the objects that it references.
 
 use std::collections::BTreeMap;
 
@@ -10,24 +10,24 @@ use storage::journal::GroupId;
 use uuid::Uuid;
 
 use super::salvage::{Damage, salvage};
-use crate::SIDE_BY_SIDE;
+use crate::CONCURRENCY;
 
-/// A directory with a higher number is not a partition's.
+/// Directories with higher numbers are ignored.
 const MAX_PARTITIONS: i32 = 1_000_000;
 
 /// A partition's remote log.
 #[derive(Debug)]
 pub(super) struct RemoteLog {
-    /// With `damage` it is not in the store, and its tail has all intact segments.
+    /// If `damage` is set, this is a rebuilt manifest that is not in the store, with all intact segments in its tail.
     pub(super) manifest: Manifest,
-    /// The highest round in the name of any of its objects.
+    /// The highest upload round among the partition's object names.
     pub(super) round: Round,
     pub(super) damage: Option<Damage>,
     /// Segments follow the manifest's end: a round was interrupted, or its manifest is lost.
     pub(super) has_later_segments: bool,
 }
 
-/// By partition.
+/// A topic's remote logs, by partition index.
 pub(super) type RemoteLogs = BTreeMap<i32, RemoteLog>;
 
 /// `None` if the topic was deleted. With `is_deep` the contents of all segments are checked; otherwise their sizes.
@@ -51,11 +51,11 @@ pub(super) async fn survey(
         }
     }
     let logs = stream::iter(rounds).map(|(partition, round)| async move {
-        let log = survey_partition(bucket, GroupId::new(topic_id, partition), round, is_deep, accepts_loss).await?;
+        let log = inspect_partition(bucket, GroupId::new(topic_id, partition), round, is_deep, accepts_loss).await?;
         Ok::<_, RemoteError>((partition, log))
     });
     // A deep check holds a segment in memory, and topics are surveyed in parallel too.
-    logs.buffered(if is_deep || accepts_loss { 2 } else { SIDE_BY_SIDE })
+    logs.buffered(if is_deep || accepts_loss { 2 } else { CONCURRENCY })
         .try_collect()
         .await
         .map(Some)
@@ -68,12 +68,12 @@ pub(super) async fn segments(
     manifest: &Manifest,
 ) -> Result<Vec<Segment>, RemoteError> {
     let pages = stream::iter(&manifest.pages).map(|page| bucket.get_page(group, page));
-    let mut segments: Vec<Segment> = pages.buffered(SIDE_BY_SIDE).try_concat().await?;
+    let mut segments: Vec<Segment> = pages.buffered(CONCURRENCY).try_concat().await?;
     segments.extend(&manifest.tail);
     Ok(segments)
 }
 
-async fn survey_partition(
+async fn inspect_partition(
     bucket: &Bucket,
     group: GroupId,
     round: Round,
@@ -83,7 +83,7 @@ async fn survey_partition(
     let needs_repair = |found: &Inspection| !found.faults.is_empty() || (accepts_loss && has_later_segments(found));
     let mut inspector = Inspector::new(bucket, group, is_deep);
     let mut found = inspector.verify_newest().await?;
-    // A repair reads the remaining segments, and must not meet more damage after the takeover.
+    // A repair reads the remaining segments after the takeover, so find all corruption now.
     if accepts_loss && !is_deep && needs_repair(&found) {
         inspector = Inspector::new(bucket, group, true);
         found = inspector.verify_newest().await?;
